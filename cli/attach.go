@@ -13,8 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/client"
@@ -22,26 +20,11 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even if the cluster does not answer."
-
 // consoleOptions say how a remote process is connected to this one.
 type consoleOptions struct {
 	forceTerminal, noTerminal bool
 	localPaths                bool
 	forwards                  []string
-}
-
-const consoleFlags = "tty no-tty local-paths forward"
-
-// addFlags also gives the command the exit codes of attachedExitHelp.
-func (o *consoleOptions) addFlags(c *cobra.Command) {
-	f := c.Flags()
-	f.BoolVarP(&o.forceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
-	f.BoolVarP(&o.noTerminal, "no-tty", "T", false, "never give the command a terminal")
-	f.BoolVar(&o.localPaths, "local-paths", false, "translate between the worker's paths and your own also if output goes to a pipe or file")
-	f.StringArrayVar(&o.forwards, "forward", nil, "let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
-	c.MarkFlagsMutuallyExclusive("tty", "no-tty")
-	passExitCode(c)
 }
 
 // chooseTerminal returns the terminal that the remote process gets; nil: it gets pipes.
@@ -52,18 +35,6 @@ func (o *consoleOptions) chooseTerminal(e *env) *pb.Terminal {
 		return tty.New(e.stdin, e.stdout).Describe()
 	}
 	return nil
-}
-
-// findLocalTop returns the directory that --local-paths shows in place of another job's checkout; empty: there is none.
-func (o *consoleOptions) findLocalTop() string {
-	if !o.localPaths {
-		return ""
-	}
-	tree, err := findWorkingTree()
-	if err != nil {
-		return ""
-	}
-	return tree.top
 }
 
 // attachedJob is a job whose command uses the streams of this process.

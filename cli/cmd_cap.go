@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -167,5 +168,42 @@ func newCapRevoke(e *env) *cobra.Command {
 				return e.reportSuccess(err, "revoked capability %s", args[0])
 			})
 		},
+	}
+}
+
+func newCapRefresh(e *env) *cobra.Command {
+	var o refreshOptions
+	c := &cobra.Command{
+		Use: "refresh FILE...", Short: "Write the current addresses and CAs into capability files",
+		Long: "Write the addresses of the current nodes, and the CAs that they trust, into capability files. Each capability asks " +
+			"the cluster itself and keeps its rights. Each file keeps its owner and mode. A capability that was given a load balancer with --balancer keeps naming it.",
+		Example: "  weir cap refresh ci.cap worker.cap\n  weir cap refresh ci.cap --node n4.example.org:7000",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(c *cobra.Command, files []string) error {
+			for _, file := range files {
+				if err := o.refreshFile(c.Context(), e, file); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	c.Flags().StringSliceVar(&o.nodes, "node", nil, "ask the node at this `host:port`, if none of the capability's nodes still exists")
+	c.Flags().BoolVar(&o.keepAddresses, "keep-addresses", false, "change only the CAs")
+	o.balancer.addTo(c)
+	c.Flags().BoolVar(&o.noBalancer, "no-balancer", false, "name only the nodes, even if the capability names a load balancer")
+	c.MarkFlagsMutuallyExclusive("keep-addresses", "balancer", "no-balancer")
+	return c
+}
+
+// addTo adds the flag to a command and validates its value before the command runs.
+func (b *balancerFlag) addTo(c *cobra.Command) {
+	c.Flags().StringSliceVar((*[]string)(b), "balancer", nil, "name the load balancer at this `host:port` in the capability, instead of the nodes; every node's certificate needs its host; may be repeated")
+	run := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if _, err := capability.New(capability.NewToken(), *b, []mtls.Pin{{}}); err != nil && len(*b) > 0 {
+			return usageError("--balancer %s: %w", strings.Join(*b, ","), err)
+		}
+		return run(c, args)
 	}
 }

@@ -191,3 +191,10 @@ func (o *execOptions) translatePaths(e *env, spec *pb.JobSpec) {
 		e.printStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", displayName(top))
 	}
 }
+
+const workspaceFlags = "fresh no-write-back"
+
+func (o *workspaceOptions) addFlags(f *pflag.FlagSet) {
+	f.BoolVar(&o.fresh, "fresh", false, "start again with an empty workspace")
+	f.BoolVar(&o.noWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
+}

@@ -8,9 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/pflag"
-
-	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -23,13 +20,6 @@ type workspaceOptions struct {
 	fresh, noWriteBack bool
 
 	state *upload.Workspace // nil: it cannot be remembered
-}
-
-const workspaceFlags = "fresh no-write-back"
-
-func (o *workspaceOptions) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&o.fresh, "fresh", false, "start again with an empty workspace")
-	f.BoolVar(&o.noWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
 }
 
 // addToSpec names the workspace in the spec of a job that is about to be submitted.
@@ -129,14 +119,4 @@ func (e *env) printApplied(a *upload.Applied) {
 		e.printStatus("%s", strings.Join(parts, "; "))
 	}
 	e.printSkipped(a.Skipped)
-}
-
-// listNames names the first files of a list, quoted where a shell would need that.
-func listNames(names []string) string {
-	const most = 10
-	text := ui.Clean(ui.CommandLine(names[:min(most, len(names))]))
-	if len(names) > most {
-		text += fmt.Sprintf(" and %d more", len(names)-most)
-	}
-	return text
 }

@@ -3,23 +3,14 @@
 package cli
 
 import (
-	"context"
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"os"
 	"path"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/workerd"
 )
@@ -63,12 +54,6 @@ func newHealth(e *env) *cobra.Command {
 	c.Flags().BoolVar(&live, "live", false, "only check that the process answers, ready or not")
 	c.Flags().BoolVar(&container, "container", false, "without ADDRESS, check the main process of this container")
 	return c
-}
-
-// healthTarget is where a process serves its health.
-type healthTarget struct {
-	address  string
-	liveOnly bool // it has no /readyz
 }
 
 // healthServers are the commands that serve their health, and their flags for the address.
@@ -125,79 +110,4 @@ func flagValue(argv []string, name, value string) string {
 		}
 	}
 	return value
-}
-
-// loopbackAddress is the loopback address at which this machine reaches one of its listeners.
-func loopbackAddress(listen string) (string, error) {
-	host, port, err := net.SplitHostPort(listen)
-	if err != nil || port == "" {
-		return "", fmt.Errorf("%q is not host:port or :port", listen)
-	}
-	ip := net.ParseIP(host)
-	switch {
-	case host == "", ip != nil && ip.IsUnspecified():
-		host = "localhost"
-	case host != "localhost" && (ip == nil || !ip.IsLoopback()):
-		return "", fmt.Errorf("%s is not a loopback address, such as 127.0.0.1:7001; to check other machines, use `weir status`", listen)
-	}
-	return net.JoinHostPort(host, port), nil
-}
-
-// healthTimeout is how long an answer may take.
-const healthTimeout = 10 * time.Second
-
-// checkHealth returns the answer from the first address that accepts connections.
-func checkHealth(ctx context.Context, targets []healthTarget, live bool) (says string, err error) {
-	if len(targets) == 0 {
-		return "running; it serves no health page", nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
-	defer cancel()
-	var addresses []string
-	for _, t := range targets {
-		address, page := t.address, "readyz"
-		if live || t.liveOnly {
-			page = "healthz"
-		}
-		addresses = append(addresses, address)
-		says, err = fetchHealthPage(ctx, "https://"+address+"/"+page)
-		if errors.Is(err, http.ErrSchemeMismatch) { // workers answer without TLS
-			says, err = fetchHealthPage(ctx, "http://"+address+"/"+page)
-		}
-		if !errors.Is(err, syscall.ECONNREFUSED) {
-			return says, err
-		}
-	}
-	return "", fmt.Errorf("no node or worker listens on %s: give the address in its --http-listen or --metrics-listen", strings.Join(addresses, " or "))
-}
-
-// fetchHealthPage fetches a page of this machine's loopback. A node's certificate names the host
-// that others dial, so it is not checked here.
-func fetchHealthPage(ctx context.Context, url string) (string, error) {
-	client := http.Client{
-		Transport:     &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return "", err
-	}
-	answer, err := client.Do(request)
-	if err != nil {
-		return "", fmt.Errorf("check health: %w", err)
-	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
-	if err != nil {
-		return "", fmt.Errorf("read %s: %w", url, err)
-	}
-	var lines []string
-	for line := range strings.Lines(string(text)) {
-		lines = append(lines, ui.Clean(strings.TrimSpace(line)))
-	}
-	says := strings.Join(lines, "\n")
-	if answer.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s answers %s: %s", url, answer.Status, says)
-	}
-	return says, nil
 }

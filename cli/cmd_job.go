@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -198,17 +197,6 @@ func showJob(t *ui.Table, j *pb.Job) {
 			t.Line("attempt %d%s", a.Number, why)
 		}
 	}
-}
-
-// describeArtifacts summarizes the artifacts of a job that has some, or had.
-func describeArtifacts(j *pb.Job) string {
-	if j.Artifacts.Deleted {
-		return "deleted (they were " + ui.Size(j.Artifacts.Bytes) + ")"
-	}
-	if j.Artifacts.Bundle == "" {
-		return "expired (they were " + ui.Size(j.Artifacts.Bytes) + ")"
-	}
-	return fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
 }
 
 func logState(a *pb.Attempt) string {

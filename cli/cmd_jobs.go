@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"time"
@@ -116,33 +115,6 @@ func (o jobsOptions) describeEmptyList() string {
 		return "no job matches; --name and --ref must be exact, --search need not be"
 	}
 	return "no job matches"
-}
-
-// findJobs fills a page with several requests, because a node returns an incomplete page
-// after searching many jobs. Pages start below an id, so that new jobs do not shift them.
-func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
-	return findJobsWhere(ctx, cl, req, func(*pb.Job) bool { return true })
-}
-
-// findJobsWhere is findJobs with a filter that nodes do not have.
-func findJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
-	found := &pb.ListJobsReply{}
-	for want := req.Limit; ; {
-		page, err := cl.Jobs().ListJobs(ctx, req)
-		if err != nil {
-			return nil, err
-		}
-		found.NextBefore, found.SharedClients = page.NextBefore, page.SharedClients
-		for _, j := range page.Jobs {
-			if isWanted(j) {
-				found.Jobs = append(found.Jobs, j)
-			}
-		}
-		if page.NextBefore == 0 || uint32(len(found.Jobs)) >= want {
-			return found, nil
-		}
-		req.Before, req.Limit = page.NextBefore, want-uint32(len(found.Jobs))
-	}
 }
 
 func listJobs(t *ui.Table, jobs []*pb.Job) {

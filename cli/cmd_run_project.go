@@ -21,9 +21,6 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 )
 
-// projectFile holds a repository's defaults for weir run.
-const projectFile = ".weir.yaml"
-
 // project is the content of a projectFile. Its author may be anybody, so it has no setting that
 // names a cluster or reads something of the user's, and nothing in its values is expanded.
 type project struct {

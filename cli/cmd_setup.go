@@ -1,24 +1,9 @@
 package cli
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"github.com/weirbuild/weir/cli/internal/setup"
-	"github.com/weirbuild/weir/internal/smallfile"
-	"github.com/weirbuild/weir/proto/capability"
-	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/proto/seal"
 )
 
 const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
@@ -68,200 +53,55 @@ func addPlanFlags(c *cobra.Command, pool, profile *string) {
 	c.Flags().StringVar(profile, "profile", "wan", "`network` between the nodes: wan suits any; with round trips of up to 10 ms, default and local fail over sooner")
 }
 
-// writePlan fills a new directory, or writes the nodes' files again in one with the same plan.
-func (d clusterDir) writePlan(plan setup.Plan) error {
-	old, err := d.readPlan()
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		if err := d.checkIsEmpty(); err != nil {
-			return err
-		}
-		if err := d.createKeys(plan); err != nil {
-			return err
-		}
-	case err != nil:
-		return usageError("%w", err)
-	case !old.Equal(plan):
-		return usageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
-			d, strings.Join(old.Addresses(), ", "), old.Pool, old.Profile)
-	default:
-		plan = old // with the nodes that were added since
+func newSetupFinish(e *env) *cobra.Command {
+	var o finishOptions
+	c := &cobra.Command{
+		Use: "finish", Short: "Create the pool and a client, and run a test build",
+		Long: "Wait for the nodes of `weir setup plan`, create the admin capability, the pool and a client, and run a test " +
+			"build on a worker. The capabilities are written to the plan's directory. If a step fails, fix the cause and " +
+			"run the command again: it skips what is done.",
+		Example: "  weir setup finish",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return e.finishSetup(c.Context(), o) },
 	}
-	for _, n := range plan.AllNodes() {
-		f, err := d.assembleNodeFile(plan, n)
-		if err != nil {
-			return err
-		}
-		if err := mtls.WriteSecret(d.nodeFile(n), setup.Encode(f)); err != nil {
-			return err
-		}
-	}
-	return nil
+	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` that weir setup plan wrote")
+	c.Flags().StringVar(&o.client, "client", defaultSetupClient, "`name` of the client; its capability is written to NAME.cap")
+	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the nodes, and then for a worker")
+	e.addProxyFlag(c.Flags())
+	return c
 }
 
-// assembleNodeFile reads a node's keys.
-func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeFile, error) {
-	plan.Workers, plan.Packages = nil, nil // no node needs them
-	f := setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{}}
-	for _, name := range setup.TLSFiles {
-		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
-		if err != nil {
-			return f, usageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.joinPath("tls"), n.Name, n.Host)
-		}
-		f.TLS[name] = string(text)
+func newSetupSSH(e *env) *cobra.Command {
+	var o sshOptions
+	c := &cobra.Command{
+		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",
+		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
+			"in as root. The command checks all machines, installs weir, starts the nodes and workers, and runs test builds. " +
+			"Workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
+			"Name 1, 3 or 5 nodes as you would for ssh. All machines, yours too, must reach them at port 7000 of the host " +
+			"that ssh connects to; for another address, write NODE=HOST or NODE=HOST:PORT.\n\n" +
+			"If the nodes are in several datacentres, name these with --zone: in three or more, the cluster survives the loss of any one. " +
+			"The command measures the round trips between the nodes, and warns if the profile does not suit them.\n\n" +
+			"After a failure, run the command again. Later, in or beside the cluster's directory, it adds the machines that you name, " +
+			"with the package and the settings of the others. With --pool, workers join another pool, which is created if necessary. It " +
+			"upgrades no node or worker, and changes nothing on a machine of another cluster.",
+		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
+			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
+			"  weir setup ssh n1 n2 n3 --zone fra=n1 --zone ams=n2 --zone lon=n3\n" +
+			"  weir setup ssh --worker w3\n" +
+			"  weir setup ssh --worker w4 --pool arm",
+		RunE: func(c *cobra.Command, nodes []string) error {
+			return e.installOverSSH(c.Context(), nodes, o, c.Flags().Changed)
+		},
 	}
-	return f, nil
-}
-
-// checkIsEmpty refuses a directory without a plan that has other files.
-func (d clusterDir) checkIsEmpty() error {
-	entries, _ := os.ReadDir(string(d)) // it need not exist
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != clusterLockFile }) {
-		return usageError("%s is not empty, and has no plan: name a new directory with --dir", d)
-	}
-	return nil
-}
-
-func hasFile(path string) bool {
-	_, err := os.Stat(path)
-	return !errors.Is(err, fs.ErrNotExist)
-}
-
-// lostWorkerFileAdvice says how to get worker.cap back.
-func (d clusterDir) lostWorkerFileAdvice(pool string) string {
-	return fmt.Sprintf("%s is missing: copy /etc/weir/worker.cap back from a worker. If none has it, delete pool %s if it exists, and move %s away while you run `weir setup plan` again",
-		d.workerFile(), pool, d.adminFile())
-}
-
-// restoreWorkerFile replaces a lost worker.cap, as long as no cluster can know the old one.
-func (e *env) restoreWorkerFile(d clusterDir, plan setup.Plan) error {
-	switch {
-	case hasFile(d.workerFile()):
-		return nil
-	case hasFile(d.adminFile()):
-		e.printStatus("warning: %s", d.lostWorkerFileAdvice(plan.Pool))
-		return nil
-	}
-	return e.reportSuccess(d.createWorkerFile(plan),
-		"warning: %s was missing, and is now a new capability. If a worker has the old one, copy its /etc/weir/worker.cap over the new one", d.workerFile())
-}
-
-// createKeys makes the CA, the nodes' certificates and the workers' capability. The plan comes last:
-// a directory that has one is complete.
-func (d clusterDir) createKeys(plan setup.Plan) error {
-	if err := createCA(d.joinPath("tls"), "weir", 10*365*day); err != nil {
-		return err
-	}
-	for _, n := range plan.Nodes {
-		if err := d.createNodeKeys(n); err != nil {
-			return err
-		}
-	}
-	if err := d.createWorkerFile(plan); err != nil {
-		return err
-	}
-	return d.savePlan(plan)
-}
-
-func (d clusterDir) savePlan(plan setup.Plan) error {
-	return mtls.WriteSecret(d.planFile(), setup.Encode(plan))
-}
-
-func nodeRequest(n setup.Node) mtls.Request {
-	return mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * day}
-}
-
-func (d clusterDir) createNodeKeys(n setup.Node) error {
-	return createCert(d.joinPath("tls"), d.tlsDir(n), nodeRequest(n))
-}
-
-func (d clusterDir) createWorkerFile(plan setup.Plan) error {
-	ca, err := loadCA(d.joinPath("tls"))
-	if err != nil {
-		return err
-	}
-	worker, err := newPendingCapability(plan, mtls.Fingerprint(ca.Cert))
-	if err != nil {
-		return err
-	}
-	return worker.Save(d.workerFile())
-}
-
-// newPendingCapability makes the workers' capability before there is a cluster. It is worth nothing
-// until weir setup finish gives the hash of its token to the cluster.
-func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capability, error) {
-	key, err := seal.NewKey()
-	if err != nil {
-		return capability.Capability{}, err
-	}
-	c, err := capability.New(capability.NewToken(), plan.Addresses(), cas)
-	for name, value := range map[string]string{
-		capability.ParamKind: "worker", capability.ParamPool: plan.Pool, capability.ParamKey: key.Reveal(), capability.ParamPending: "yes",
-	} {
-		if err == nil {
-			c, err = c.With(name, value)
-		}
-	}
-	return c, err
-}
-
-// warnOfUnknownHosts points out typing errors while they are cheap. The machines may not exist yet.
-func (e *env) warnOfUnknownHosts(ctx context.Context, plan setup.Plan) {
-	errs := make([]error, len(plan.Nodes))
-	var lookups sync.WaitGroup
-	for i, n := range plan.Nodes {
-		lookups.Go(func() { _, errs[i] = n.LookUp(ctx) })
-	}
-	lookups.Wait()
-	for _, err := range errs {
-		if err != nil {
-			e.printStatus("warning: %v", err)
-		}
-	}
-}
-
-func (e *env) printNextSteps(d clusterDir, plan setup.Plan, isFinishing bool) {
-	fmt.Fprintf(e.stdout, "Wrote %s. Keep it, and keep it private: it has the cluster's keys.\n\n", d)
-	fmt.Fprintf(e.stdout, "Install weir's package on each machine, copy its file there, and run as root:\n\n")
-	for _, n := range plan.Nodes {
-		fmt.Fprintf(e.stdout, "  on %s, with %s:\n    weir setup apply %s\n", n.Host, d.nodeFile(n), filepath.Base(d.nodeFile(n)))
-	}
-	fmt.Fprintf(e.stdout, "  on each worker, with %s:\n    weir setup apply worker.cap\n\n", d.workerFile())
-	if !isFinishing {
-		fmt.Fprintf(e.stdout, "Then run here:\n\n    %s\n", d.finishCommand())
-	}
-}
-
-// finishCommand returns the command line that finishes this directory's plan.
-func (d clusterDir) finishCommand() string {
-	if d == findClusterDir(defaultClusterDir) {
-		return "weir setup finish"
-	}
-	return "weir setup finish --dir " + string(d)
-}
-
-type planOptions struct {
-	dir, pool, profile string
-	finish             bool
-}
-
-// planCluster writes the files for the machines of a new cluster.
-func (e *env) planCluster(ctx context.Context, hosts []string, o planOptions) error {
-	plan, err := setup.NewPlan(hosts, o.pool, o.profile)
-	if err != nil {
-		return usageError("%w; see `weir setup plan --help`", err)
-	}
-	d := findClusterDir(o.dir)
-	if err := d.writePlan(plan); err != nil {
-		return err
-	}
-	if err := e.restoreWorkerFile(d, plan); err != nil {
-		return err
-	}
-	e.warnOfUnknownHosts(ctx, plan)
-	e.printNextSteps(d, plan, o.finish)
-	if !o.finish {
-		return nil
-	}
-	return e.finishSetup(ctx, finishOptions{dir: o.dir, client: defaultSetupClient, wait: time.Hour})
+	c.Flags().StringArrayVar(&o.workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
+	c.Flags().StringArrayVar(&o.zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
+	c.Flags().BoolVar(&o.teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
+	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
+	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` for the cluster's keys and files")
+	addPlanFlags(c, &o.pool, &o.profile)
+	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
+	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")
+	e.addProxyFlag(c.Flags())
+	return c
 }

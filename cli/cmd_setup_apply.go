@@ -14,8 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/textfile"
@@ -31,35 +29,6 @@ type applyOptions struct {
 	behindNAT      bool
 	wait           time.Duration
 	hasWorkerFlags bool
-}
-
-func newSetupApply(e *env) *cobra.Command {
-	var o applyOptions
-	c := &cobra.Command{
-		Use: "apply FILE", Short: "Make this machine a node or a worker, and start it",
-		Long: "Make this machine a node or a worker: write its keys and configuration to /etc/weir, and start its service, " +
-			"now and at every boot. This needs root, systemd and weir's package.\n\n" +
-			"FILE is a node's file from `weir setup plan`, or any worker capability. A worker runs commands, and also containers " +
-			"if this machine can isolate them. The command never replaces keys, data, " +
-			"or a configuration that you have edited.",
-		Example: "  weir setup apply n1.setup\n" +
-			"  weir setup apply worker.cap --slots 4 --teams",
-		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			o.hasWorkerFlags = c.Flags().Changed("name") || c.Flags().Changed("slots") || o.worker.Teams
-			if err := e.applySetupFile(c.Context(), args[0], o); err != nil {
-				return err
-			}
-			e.adviseOnAppliedFile(args[0])
-			return nil
-		},
-	}
-	c.Flags().StringVar(&o.worker.Name, "name", "", "a worker's `name` (default: the host's name)")
-	c.Flags().IntVar(&o.worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors, and an extra one for weir exec)")
-	c.Flags().BoolVar(&o.worker.Teams, "teams", false, setupTeamsHelp)
-	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
-	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the service")
-	return c
 }
 
 // adviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
@@ -30,24 +28,6 @@ const defaultSetupClient = "ci"
 type finishOptions struct {
 	dir, client string
 	wait        time.Duration
-}
-
-func newSetupFinish(e *env) *cobra.Command {
-	var o finishOptions
-	c := &cobra.Command{
-		Use: "finish", Short: "Create the pool and a client, and run a test build",
-		Long: "Wait for the nodes of `weir setup plan`, create the admin capability, the pool and a client, and run a test " +
-			"build on a worker. The capabilities are written to the plan's directory. If a step fails, fix the cause and " +
-			"run the command again: it skips what is done.",
-		Example: "  weir setup finish",
-		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return e.finishSetup(c.Context(), o) },
-	}
-	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` that weir setup plan wrote")
-	c.Flags().StringVar(&o.client, "client", defaultSetupClient, "`name` of the client; its capability is written to NAME.cap")
-	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the nodes, and then for a worker")
-	e.addProxyFlag(c.Flags())
-	return c
 }
 
 // setupFinisher takes the steps of weir setup finish.
@@ -100,7 +80,8 @@ func (f setupFinisher) printFirstCommands() {
 		f.adminFile(), f.clientFile(), f.pool)
 }
 
-func (f setupFinisher) adminFile() string  { return f.dir.adminFile() }
+func (f setupFinisher) adminFile() string { return f.dir.adminFile() }
+
 func (f setupFinisher) clientFile() string { return f.dir.joinPath(f.client + ".cap") }
 
 func (f setupFinisher) connectWith(file string) (*client.Client, error) {

@@ -6,40 +6,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"os/exec"
 	"slices"
-
-	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/jobkind"
 )
-
-// newSetupRemote is the part of weir setup ssh that runs on the other machine.
-func newSetupRemote(e *env) *cobra.Command {
-	var showProtocol bool
-	c := &cobra.Command{
-		Use: "remote", Short: "Take a step of weir setup ssh on this machine", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if showProtocol {
-				_, err := fmt.Fprintln(e.stdout, setup.RemoteProtocol)
-				return err
-			}
-			var req setup.Request
-			if json.NewDecoder(io.LimitReader(e.stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
-				return usageError("this command is only for weir setup ssh")
-			}
-			return e.takeSetupStep(c.Context(), req)
-		},
-	}
-	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")
-	c.Flags().Bool(setup.RemoteSettingsFlag, false, "do nothing; releases that take no settings refuse this flag")
-	c.Flags().Bool(setup.RemoteZonesFlag, false, "do nothing; releases that take no zones refuse this flag")
-	return c
-}
 
 func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) {
 	m := setup.Machine{Root: "/"}

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -27,33 +25,20 @@ type removeOptions struct {
 	wait            time.Duration
 }
 
-func newSetupRemove(e *env) *cobra.Command {
-	var o removeOptions
-	c := &cobra.Command{
-		Use: "remove HOST", Short: "Take a node or a worker out of the cluster, and stop its service",
-		Long: "Take a machine out of the cluster, and stop and disable its services over ssh. HOST is its name for ssh, or the name of " +
-			"its node or worker. A worker first finishes its builds. A node leaves only if the others keep a majority and have its " +
-			"build logs and stored files.\n\n" +
-			"A machine that neither ssh nor the cluster can reach is only taken off the lists. If it comes back, run the command again. " +
-			"After a failure or an interruption, run it again too.\n\n" +
-			"Exit codes:\n" +
-			"  0  the machine has left the cluster\n" +
-			"  2  there is no such machine, or it runs and ssh does not reach it\n" +
-			"  3  the cluster has no quorum, or cannot be reached\n" +
-			"  4  votes, logs or files depend on the node",
-		Example: "  weir setup remove w2\n" +
-			"  weir setup remove admin@n4 --delete-data",
-		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			return e.removeHost(c.Context(), args[0], o)
-		},
+// removeHost takes a machine out of the cluster, and stops its services.
+func (e *env) removeHost(ctx context.Context, name string, o removeOptions) error {
+	cluster, err := e.openCluster(ctx, o.dir, o.wait)
+	if err != nil {
+		return err
 	}
-	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
-	c.Flags().BoolVar(&o.deleteData, "delete-data", false, "also delete the data, caches and keys that weir has put on the machine")
-	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask if the cluster could then not survive the loss of another node")
-	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")
-	e.addProxyFlag(c.Flags())
-	return c
+	defer cluster.Close()
+	r := &hostRemoval{env: e, removeOptions: o, cluster: cluster, name: name, ssh: &sshSetup{env: e}}
+	defer r.ssh.logOut()
+	defer e.explainInterrupts(&r.interruptNote)()
+	if err := r.findMachine(ctx); err != nil {
+		return err
+	}
+	return r.removeMachine(ctx)
 }
 
 // hostRemoval is one run of weir setup remove. Each step first looks whether it is done, and the plan changes last,
@@ -326,20 +311,4 @@ func (r *hostRemoval) updateDirectory(ctx context.Context) error {
 		r.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", dir, err)
 	}
 	return nil
-}
-
-// removeHost takes a machine out of the cluster, and stops its services.
-func (e *env) removeHost(ctx context.Context, name string, o removeOptions) error {
-	cluster, err := e.openCluster(ctx, o.dir, o.wait)
-	if err != nil {
-		return err
-	}
-	defer cluster.Close()
-	r := &hostRemoval{env: e, removeOptions: o, cluster: cluster, name: name, ssh: &sshSetup{env: e}}
-	defer r.ssh.logOut()
-	defer e.explainInterrupts(&r.interruptNote)()
-	if err := r.findMachine(ctx); err != nil {
-		return err
-	}
-	return r.removeMachine(ctx)
 }

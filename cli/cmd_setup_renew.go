@@ -11,8 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/smallfile"
@@ -29,22 +27,15 @@ const (
 	handshakeTimeout    = 10 * time.Second
 )
 
-func newSetupRenew(e *env) *cobra.Command {
-	var o maintenanceOptions
-	c := &cobra.Command{
-		Use: "renew", Short: "Give the nodes new certificates over ssh",
-		Long: "Give each node a new key and a certificate for another year, with the host names of its present one, and check " +
-			"that the node uses it. No node restarts, and builds continue. This also works after the certificates have expired.\n\n" +
-			"Run it in or beside the directory that weir setup wrote. If a node cannot be reached or its certificate is revoked, the others are renewed, " +
-			"and the exit code is 7. After a failure, run the command again.",
-		Example: "  weir setup renew",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return e.renewCertificates(c.Context(), o)
-		},
+// renewCertificates gives each node a new key and certificate.
+func (e *env) renewCertificates(ctx context.Context, o maintenanceOptions) error {
+	s, err := e.beginMaintenance(ctx, o)
+	if err != nil {
+		return err
 	}
-	o.addFlags(e, c, "longest `time` to wait until a node uses its new certificate")
-	return c
+	defer s.endMaintenance()
+	defer e.explainInterrupts(&s.interruptNote)()
+	return s.renewAllNodes(ctx)
 }
 
 // renewal is a node that is to get a new certificate.
@@ -301,14 +292,3 @@ func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
 }
 
 func formatEnd(c *x509.Certificate) string { return c.NotAfter.UTC().Format(time.DateOnly) }
-
-// renewCertificates gives each node a new key and certificate.
-func (e *env) renewCertificates(ctx context.Context, o maintenanceOptions) error {
-	s, err := e.beginMaintenance(ctx, o)
-	if err != nil {
-		return err
-	}
-	defer s.endMaintenance()
-	defer e.explainInterrupts(&s.interruptNote)()
-	return s.renewAllNodes(ctx)
-}

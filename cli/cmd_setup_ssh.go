@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/charmbracelet/x/term"
-	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
@@ -31,39 +30,32 @@ type sshOptions struct {
 	wait               time.Duration
 }
 
-func newSetupSSH(e *env) *cobra.Command {
-	var o sshOptions
-	c := &cobra.Command{
-		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",
-		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
-			"in as root. The command checks all machines, installs weir, starts the nodes and workers, and runs test builds. " +
-			"Workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
-			"Name 1, 3 or 5 nodes as you would for ssh. All machines, yours too, must reach them at port 7000 of the host " +
-			"that ssh connects to; for another address, write NODE=HOST or NODE=HOST:PORT.\n\n" +
-			"If the nodes are in several datacentres, name these with --zone: in three or more, the cluster survives the loss of any one. " +
-			"The command measures the round trips between the nodes, and warns if the profile does not suit them.\n\n" +
-			"After a failure, run the command again. Later, in or beside the cluster's directory, it adds the machines that you name, " +
-			"with the package and the settings of the others. With --pool, workers join another pool, which is created if necessary. It " +
-			"upgrades no node or worker, and changes nothing on a machine of another cluster.",
-		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
-			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
-			"  weir setup ssh n1 n2 n3 --zone fra=n1 --zone ams=n2 --zone lon=n3\n" +
-			"  weir setup ssh --worker w3\n" +
-			"  weir setup ssh --worker w4 --pool arm",
-		RunE: func(c *cobra.Command, nodes []string) error {
-			return e.installOverSSH(c.Context(), nodes, o, c.Flags().Changed)
-		},
+// installOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
+func (e *env) installOverSSH(ctx context.Context, nodes []string, o sshOptions, isGiven func(flag string) bool) error {
+	s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
+	defer s.logOut()
+	defer e.explainInterrupts(&s.interruptNote)()
+	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
+		return usageError("%w", err)
 	}
-	c.Flags().StringArrayVar(&o.workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
-	c.Flags().StringArrayVar(&o.zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
-	c.Flags().BoolVar(&o.teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
-	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
-	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` for the cluster's keys and files")
-	addPlanFlags(c, &o.pool, &o.profile)
-	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
-	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")
-	e.addProxyFlag(c.Flags())
-	return c
+	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
+		return err
+	}
+	if err := s.checkMachines(ctx); err != nil {
+		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
+		return err
+	}
+	wrongProfile, err := s.measureRoundTrips()
+	if err != nil {
+		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if err := s.confirmAtTerminal(wrongProfile); err != nil {
+		return err
+	}
+	s.noteState("the machines are partly set up\nThe services that have started keep running.")
+	return s.setUpMachines(ctx)
 }
 
 // sshSetup is one run of weir setup ssh.
@@ -107,7 +99,8 @@ type sshMachine struct {
 	hasOtherVersion bool   // it has or gets a weir that no node runs
 }
 
-func (m *sshMachine) becomesNode() bool   { return m.node != nil && m.identity.Node == "" }
+func (m *sshMachine) becomesNode() bool { return m.node != nil && m.identity.Node == "" }
+
 func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.identity.Worker == "" }
 
 // checkMachines logs in to all machines, and finds all that speaks against them before any is changed.
@@ -383,32 +376,4 @@ func (s *sshSetup) logOut() {
 	if s.unlock != nil {
 		s.unlock()
 	}
-}
-
-// installOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
-func (e *env) installOverSSH(ctx context.Context, nodes []string, o sshOptions, isGiven func(flag string) bool) error {
-	s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
-	defer s.logOut()
-	defer e.explainInterrupts(&s.interruptNote)()
-	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
-		return usageError("%w", err)
-	}
-	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
-		return err
-	}
-	if err := s.checkMachines(ctx); err != nil {
-		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
-	}
-	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
-		return err
-	}
-	wrongProfile, err := s.measureRoundTrips()
-	if err != nil {
-		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
-	}
-	if err := s.confirmAtTerminal(wrongProfile); err != nil {
-		return err
-	}
-	s.noteState("the machines are partly set up\nThe services that have started keep running.")
-	return s.setUpMachines(ctx)
 }

@@ -11,27 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
-
-const setupUpgradeHelp = "Take a package, or else this program, to every machine of the cluster over ssh. Run it in or beside the " +
-	"directory that weir setup wrote. Running builds continue.\n\n" +
-	"The command checks all machines, renews certificates that end within 90 days, and saves a snapshot. It restarts one node " +
-	"at a time, once `weir raft may-stop --votes-only` says yes, and the leader last. With one or two voters that is an outage, so " +
-	"it asks first. Then it restarts the workers, each when its builds have ended: one first, then a few at a time.\n\n" +
-	"It stops at the first machine that does not come back healthy. After a failure or an interruption, run it again: it skips " +
-	"what is done. Until the last node has been upgraded, the old package takes the cluster back; the command asks before it installs an older release." + `
-
-Exit codes:
-  0  all nodes and workers run the new weir
-  2  a check has failed, or the answer was not yes; nothing has been changed
-  3  the cluster cannot be reached
-  7  the upgrade has stopped, or has left out the machines that it names`
 
 type upgradeOptions struct {
 	packages []string
@@ -39,29 +23,18 @@ type upgradeOptions struct {
 	isDryRun bool
 }
 
-func newSetupUpgrade(e *env) *cobra.Command {
-	var o upgradeOptions
-	var shared maintenanceOptions
-	c := &cobra.Command{
-		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return usageError("unexpected argument %q: the command upgrades all machines, and takes a package with --package", args[0])
-			}
-			return nil
-		},
-		Example: "  weir setup upgrade --package weir_1.3.0_amd64.deb --dry-run\n" +
-			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
-			"  weir setup upgrade --login admin@10.0.1.9",
-		RunE: func(c *cobra.Command, _ []string) error {
-			return e.upgradeMachines(c.Context(), o, shared)
-		},
+// upgradeMachines takes a new weir to all nodes and workers.
+func (e *env) upgradeMachines(ctx context.Context, o upgradeOptions, shared maintenanceOptions) error {
+	if err := o.checkFlags(); err != nil {
+		return err
 	}
-	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
-	c.Flags().BoolVar(&o.isDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
-	c.Flags().IntVar(&o.parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
-	shared.addFlags(e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")
-	return c
+	s, err := e.beginMaintenance(ctx, shared)
+	if err != nil {
+		return err
+	}
+	defer s.endMaintenance()
+	defer e.explainInterrupts(&s.interruptNote)()
+	return (&upgrader{maintenance: s, upgradeOptions: o}).upgradeCluster(ctx)
 }
 
 func (o upgradeOptions) checkFlags() error {
@@ -131,6 +104,7 @@ func (v *memberService) readProcess() (setup.Process, error) {
 }
 
 func (v *memberService) runsNew(p setup.Process) bool { return p.Sum == v.staged.New.Sum }
+
 func (v *memberService) runsOld(p setup.Process) bool { return p.Sum != "" && !v.runsNew(p) }
 
 // needsRestart reports whether the checks have found it without a process of the new weir.
@@ -207,18 +181,4 @@ func (u *upgrader) installWeir(m *upgradeMachine) error {
 	}
 	m.isInstalled = true
 	return nil
-}
-
-// upgradeMachines takes a new weir to all nodes and workers.
-func (e *env) upgradeMachines(ctx context.Context, o upgradeOptions, shared maintenanceOptions) error {
-	if err := o.checkFlags(); err != nil {
-		return err
-	}
-	s, err := e.beginMaintenance(ctx, shared)
-	if err != nil {
-		return err
-	}
-	defer s.endMaintenance()
-	defer e.explainInterrupts(&s.interruptNote)()
-	return (&upgrader{maintenance: s, upgradeOptions: o}).upgradeCluster(ctx)
 }

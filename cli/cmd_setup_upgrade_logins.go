@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -24,14 +22,6 @@ type maintenanceOptions struct {
 	logins  []string
 	wait    time.Duration
 	yes     bool
-}
-
-func (o *maintenanceOptions) addFlags(e *env, c *cobra.Command, waitHelp string) {
-	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
-	c.Flags().StringArrayVar(&o.logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
-	c.Flags().StringVar(&o.dirFlag, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
-	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, waitHelp)
-	e.addProxyFlag(c.Flags())
 }
 
 // maintenance is one run of weir setup upgrade or renew: a cluster, and root shells on its machines.
@@ -231,19 +221,6 @@ func (s *maintenance) confirmRisk(risk string) error {
 		return usageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
 	}
 	return nil
-}
-
-func (e *env) announceRisk(risk string) {
-	fmt.Fprintf(e.stderr, "\n%s\n", strings.Join(ui.Wrap(risk, 78), "\n"))
-}
-
-func (e *env) askToGoOn() bool {
-	fmt.Fprint(e.stderr, "Go on? Type yes: ")
-	var answer string
-	if _, err := fmt.Fscanln(e.stdin, &answer); err != nil {
-		fmt.Fprintln(e.stderr)
-	}
-	return answer == "yes"
 }
 
 // listErrors puts errors below a heading, one to a paragraph.

@@ -4,13 +4,11 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/sim"
 )
@@ -69,22 +67,6 @@ func newSim(e *env) *cobra.Command {
 	c.Flags().IntVar(&load.seeds, "seeds", 0, "`number` of the load's seeds to use (default: all)")
 	c.Flags().StringVar(&load.chart, "chart", "", "draw the queue and the busy slots of the first seed to this .svg or .png `file`")
 	return c
-}
-
-// withInput opens a file, or the standard input.
-func (e *env) withInput(name string, f func(io.Reader) error) error {
-	if name == "-" {
-		return f(textfile.NewReader(e.stdin))
-	}
-	file, err := os.Open(name)
-	if err != nil {
-		return usageError("%w", err)
-	}
-	defer file.Close()
-	if err := f(textfile.NewReader(file)); err != nil {
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	return nil
 }
 
 func runScript(e *env, r io.Reader, times bool) error {

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -69,50 +67,6 @@ func newSnapshotSave(e *env) *cobra.Command {
 	return c
 }
 
-// saveSnapshot writes a snapshot file of the cluster's state to w and checks it on the way.
-func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if !stale {
-		findNodeWithLeader(ctx, cl)
-	}
-	stream, err := cl.Backups().Save(ctx, &pb.SaveSnapshotRequest{Stale: stale})
-	if err != nil {
-		return nil, err
-	}
-	f, err := backup.Open(io.TeeReader(backup.Receive(stream), w))
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	_, err = io.Copy(io.Discard, f)
-	return f.Header, err
-}
-
-// findNodeWithLeader moves a client on from a node that is cut off from the leader, which a stream does not do by itself.
-func findNodeWithLeader(ctx context.Context, cl *client.Client) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	_, _ = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}) // the stream's error has better advice
-}
-
-// writeSnapshotFile writes a private file that gets its name only when it is complete and on disk. A name
-// that cannot be used is the user's mistake.
-func writeSnapshotFile(file string, write func(*os.File) error) (size int64, err error) {
-	isCreated := false
-	err = fsutil.WriteWith(file, 0o600, fsutil.Durable, func(f *os.File) (err error) {
-		isCreated = true
-		if err = write(f); err == nil {
-			size, err = f.Seek(0, io.SeekEnd)
-		}
-		return err
-	})
-	if _, notRenamed := errors.AsType[*os.LinkError](err); notRenamed || !isCreated {
-		return 0, usageError("write %s: %w", file, err)
-	}
-	return size, err
-}
-
 func newSnapshotInspect(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "inspect FILE|-", Short: "Show what is in a snapshot, and whether it is intact",
@@ -166,4 +120,36 @@ func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 	t.Row("build logs", fmt.Sprintf("%d (%s), not in this file", c.Logs, ui.Size(c.LogBytes)))
 	t.Row("stored files", "not in this file")
 	t.Line("The snapshot is whole.")
+}
+
+func newSnapshotRestore(e *env) *cobra.Command {
+	var o restoreOptions
+	c := &cobra.Command{
+		Use: "restore FILE|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",
+		Long: "Replace the state of a running cluster with a snapshot, on all nodes at once. weir first shows what is in the snapshot " +
+			"and in the cluster, and asks. Everything that has changed since the snapshot is lost: jobs, pools, clients and capabilities.\n\n" +
+			"Before it changes anything, weir saves the present state, and afterwards prints the command that undoes the restore. " +
+			"The nodes keep the build logs and stored files that the snapshot lacks for a day. A snapshot on standard input (-) needs --yes.\n\n" +
+			"Builds that are running are stopped. Jobs that were waiting or running at the time of the snapshot run again, by the rules of " +
+			"their pool for lost workers.\n\n" +
+			"To replace a lost cluster, start a new one whose nodes have certificates of the same CA, and restore the snapshot with " +
+			"--tls-dir and --node: that needs no capability. If the nodes also have their old addresses, workers and clients " +
+			"continue with the capabilities they have. Stop the nodes of the old cluster first.\n\n" +
+			"The cluster's own admin and backup capabilities keep working; those of another cluster are removed when its snapshot is undone. " +
+			"Capabilities that were revoked since the snapshot stay revoked, unless their client or pool was removed.",
+		Example: "  weir snapshot restore weir.snap\n" +
+			"  weir snapshot restore weir.snap --yes --other-cluster \\\n    --tls-dir /etc/weir/tls --node n1.example.org:7000",
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args[0]) },
+	}
+	e.addClientFlags(c)
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&o.otherCluster, "other-cluster", false, "with --yes: restore even if the snapshot is of another cluster")
+	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile+", to use instead of a capability")
+	c.Flags().StringArrayVar(&o.nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
+	c.Flags().StringVar(&o.undoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
+	o.s3.AddFlags(c.Flags())
+	c.MarkFlagsRequiredTogether("tls-dir", "node")
+	c.MarkFlagsMutuallyExclusive("tls-dir", "connect")
+	return c
 }

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/s3"
@@ -28,38 +26,6 @@ type restoreOptions struct {
 	nodes        []string
 	undoDir      string
 	s3           s3.Options
-}
-
-func newSnapshotRestore(e *env) *cobra.Command {
-	var o restoreOptions
-	c := &cobra.Command{
-		Use: "restore FILE|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",
-		Long: "Replace the state of a running cluster with a snapshot, on all nodes at once. weir first shows what is in the snapshot " +
-			"and in the cluster, and asks. Everything that has changed since the snapshot is lost: jobs, pools, clients and capabilities.\n\n" +
-			"Before it changes anything, weir saves the present state, and afterwards prints the command that undoes the restore. " +
-			"The nodes keep the build logs and stored files that the snapshot lacks for a day. A snapshot on standard input (-) needs --yes.\n\n" +
-			"Builds that are running are stopped. Jobs that were waiting or running at the time of the snapshot run again, by the rules of " +
-			"their pool for lost workers.\n\n" +
-			"To replace a lost cluster, start a new one whose nodes have certificates of the same CA, and restore the snapshot with " +
-			"--tls-dir and --node: that needs no capability. If the nodes also have their old addresses, workers and clients " +
-			"continue with the capabilities they have. Stop the nodes of the old cluster first.\n\n" +
-			"The cluster's own admin and backup capabilities keep working; those of another cluster are removed when its snapshot is undone. " +
-			"Capabilities that were revoked since the snapshot stay revoked, unless their client or pool was removed.",
-		Example: "  weir snapshot restore weir.snap\n" +
-			"  weir snapshot restore weir.snap --yes --other-cluster \\\n    --tls-dir /etc/weir/tls --node n1.example.org:7000",
-		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args[0]) },
-	}
-	e.addClientFlags(c)
-	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
-	c.Flags().BoolVar(&o.otherCluster, "other-cluster", false, "with --yes: restore even if the snapshot is of another cluster")
-	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile+", to use instead of a capability")
-	c.Flags().StringArrayVar(&o.nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
-	c.Flags().StringVar(&o.undoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
-	o.s3.AddFlags(c.Flags())
-	c.MarkFlagsRequiredTogether("tls-dir", "node")
-	c.MarkFlagsMutuallyExclusive("tls-dir", "connect")
-	return c
 }
 
 func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {

@@ -52,6 +52,7 @@ n4: catching up
 n4: no room
 n4: it runs an older version, 0.1.0: the new features of the others wait until it is upgraded
 `
+
 	if got := nodesText(t, nodes, math.MaxInt); got != want {
 		t.Errorf("it is\n%s\nand should be\n%s", got, want)
 	}
@@ -108,18 +109,6 @@ func TestStatusKnowsTheMembers(t *testing.T) {
 	}
 	if len(knownMembers(nil)) != 0 || len(knownMembers(reports[2:])) != 0 {
 		t.Error("members of which nobody has told")
-	}
-}
-
-func TestRaftListSaysWhoHasAVote(t *testing.T) {
-	list := &pb.ListMembersReply{Members: []*pb.Member{{Name: "n1", Suffrage: "voter", Leader: true}, {Name: "n2", Suffrage: "nonvoter"}}}
-	var out bytes.Buffer
-	if err := (ui.Text{W: &out}).Print(list, func(t *ui.Table) { listMembers(t, list) }); err != nil {
-		t.Fatal(err)
-	}
-	lines := strings.Split(out.String(), "\n")
-	if !strings.HasSuffix(lines[1], "VOTE") || !strings.HasSuffix(lines[2], "yes") || !strings.HasSuffix(lines[3], "no") {
-		t.Error(out.String())
 	}
 }
 
@@ -198,5 +187,29 @@ func TestStatusNamesAWorkerWhoseHealthCommandFails(t *testing.T) {
 	})
 	if len(got) != 1 || got[0] != "Problem: worker w2 of pool linux takes no jobs: the health command fails: no cc" {
 		t.Errorf("the remarks are %q", got)
+	}
+}
+
+// Each version stands once, with who runs it; nodes and workers of before tell no commit.
+func TestStatusListsVersions(t *testing.T) {
+	now := &pb.Revision{Commit: "42e8b8d0c1f2a3b4", CommittedMs: 1797875146000}
+	all := &pb.StatusOfNodes{
+		Nodes: []*pb.StatusOfNode{
+			{Status: &pb.NodeStatus{Name: "n1"}}, {Address: "away:1"},
+			{Status: &pb.NodeStatus{Name: "n2", Version: "1.2.0", Revision: now}}, {Status: &pb.NodeStatus{Name: "n3", Version: "1.2.0", Revision: now}},
+		},
+		Workers: []*pb.Worker{{Pool: "linux", Name: "w1", Version: "1.2.0", Revision: now}, {Pool: "linux", Name: "w2", Version: "1.1.0"}},
+	}
+	var out bytes.Buffer
+	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { listVersions(t, all) }); err != nil {
+		t.Fatal(err)
+	}
+	var rows []string
+	for line := range strings.Lines(out.String()) {
+		rows = append(rows, strings.Join(strings.Fields(line), " "))
+	}
+	want := []string{"", "VERSION COMMIT DATE NODES WORKERS", "1.2.0 42e8b8d 2026-12-21 n2 n3 1: linux/w1", "unknown - - n1 -", "1.1.0 - - - 1: linux/w2"}
+	if strings.Join(rows, "\n") != strings.Join(want, "\n") {
+		t.Errorf("got\n%s", out.String())
 	}
 }

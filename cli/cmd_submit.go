@@ -11,12 +11,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protopath"
-	"google.golang.org/protobuf/reflect/protorange"
+	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
@@ -233,16 +230,6 @@ func choosePool(flag string) (string, error) {
 	return "", usageError("no pool: give --pool or set %s (`weir pool list` shows the pools)", poolEnv)
 }
 
-// checkText refuses text that protobuf cannot carry.
-func checkText(m proto.Message) error {
-	return protorange.Range(m.ProtoReflect(), func(p protopath.Values) error {
-		if text, ok := p.Index(-1).Value.Interface().(string); ok && !utf8.ValidString(text) {
-			return usageError("%q is not UTF-8: all text of a job must be", text)
-		}
-		return nil
-	})
-}
-
 // addConcurrencyAndRetries adds the concurrency limit and the exit codes to retry.
 func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 	if o.concurrency != "" {
@@ -413,4 +400,19 @@ func (e *env) printJobID(r *pb.SubmitReply) {
 	default:
 		e.printStatus("job %d", r.Job)
 	}
+}
+
+func (o *fileOptions) addFlags(f *pflag.FlagSet) {
+	f.StringArrayVar(&o.includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
+	f.StringArrayVar(&o.artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
+	f.BoolVar(&o.requireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
+	f.StringVar(&o.download.dir, "download", "", "download the artifacts into this `directory` when the build has finished")
+	f.StringArrayVar(&o.inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
+	f.StringArrayVar(&o.caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
+	f.StringVar(&o.cacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
+}
+
+func (o *secretOptions) addFlags(f *pflag.FlagSet) {
+	f.StringArrayVar(&o.files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
+	f.StringVar(&o.key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }

@@ -38,16 +38,6 @@ type fileOptions struct {
 	pool             *pb.Pool       // of the upload
 }
 
-func (o *fileOptions) addFlags(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
-	f.StringArrayVar(&o.artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
-	f.BoolVar(&o.requireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
-	f.StringVar(&o.download.dir, "download", "", "download the artifacts into this `directory` when the build has finished")
-	f.StringArrayVar(&o.inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
-	f.StringArrayVar(&o.caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
-	f.StringVar(&o.cacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
-}
-
 // checkFlags refuses flags that contradict each other, and directories that cannot work.
 func (o *fileOptions) checkFlags(f *pflag.FlagSet, detach bool) error {
 	for _, name := range []string{"upload", "download"} {
@@ -190,4 +180,34 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 		e.ci.cause = errorMessage(err)
 	}
 	return withExitCode(exitCode(err), markReported(err))
+}
+
+// adaptWindowsPaths deals with the paths of a job that was typed on Windows, and may run anywhere.
+func adaptWindowsPaths(e *env, spec *pb.JobSpec) error {
+	toSlash := func(name *string) { *name = strings.ReplaceAll(*name, `\`, "/") }
+	switch kind := spec.Kind.(type) {
+	case *pb.JobSpec_Command:
+		toSlash(&kind.Command.Dir)
+	case *pb.JobSpec_Sandbox:
+		toSlash(&kind.Sandbox.Command.Dir)
+	case *pb.JobSpec_Docker:
+		toSlash(&kind.Docker.Dir)
+		if file, ok := kind.Docker.Dockerfile.(*pb.DockerJob_Path); ok {
+			toSlash(&file.Path)
+		}
+	}
+	for _, text := range spec.Artifacts {
+		if err := bundle.CheckWindowsPattern(text); err != nil {
+			return usageError("--artifact: %w", err)
+		}
+		if strings.Contains(text, `\`) {
+			e.printStatus("warning: --artifact %q: %s", text, bundle.SlashAdvice)
+		}
+	}
+	for _, name := range spec.Caches {
+		if err := bundle.CheckWindowsCache(name); err != nil {
+			return usageError("--cache %q %w", name, err)
+		}
+	}
+	return nil
 }

@@ -4,26 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/internal/smallfile"
-	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
-)
-
-const day = 24 * time.Hour
-
-// The files of a node's TLS directory.
-const (
-	caFile      = "ca.pem"
-	caKeyFile   = "ca-key.pem"
-	nodeFile    = "node.pem"
-	nodeKeyFile = "node-key.pem"
-	gossipFile  = "gossip.key"
 )
 
 func newTLS(e *env) *cobra.Command {
@@ -63,20 +48,6 @@ func newCACreate(e *env) *cobra.Command {
 	return c
 }
 
-func createCA(dir, name string, valid time.Duration) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("create TLS directory: %w", err)
-	}
-	ca, err := mtls.NewAuthority(name, valid)
-	if err != nil {
-		return err
-	}
-	if err := ca.Save(filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile)); err != nil {
-		return err
-	}
-	return gossipkey.Create(filepath.Join(dir, gossipFile))
-}
-
 func newCertCreate(e *env) *cobra.Command {
 	dir, out := "", ""
 	r := mtls.Request{Role: mtls.RoleNode, Valid: 365 * day}
@@ -111,41 +82,66 @@ func newCertCreate(e *env) *cobra.Command {
 	return c
 }
 
-func createCert(caDir, out string, r mtls.Request) error {
-	ca, err := loadCA(caDir)
-	if err != nil {
-		return err
-	}
-	pair, err := ca.Issue(r)
-	if err != nil {
-		return usageError("%w", err)
-	}
-	if err := os.MkdirAll(out, 0o700); err != nil {
-		return fmt.Errorf("create TLS directory: %w", err)
-	}
-	if old := readCertificates(filepath.Join(out, nodeFile)); len(old) > 0 && readHistory(caDir).hasIssued(old[0]) {
-		recordIssuedCert(caDir, filepath.Join(out, nodeFile))
-	}
-	defer recordIssuedCert(caDir, filepath.Join(out, nodeFile))
-	if err := pair.Save(filepath.Join(out, nodeFile), filepath.Join(out, nodeKeyFile)); err != nil {
-		return err
-	}
-	if err := mtls.CopyTrust(filepath.Join(caDir, caFile), filepath.Join(out, caFile)); err != nil {
-		return err
-	}
-	key, err := smallfile.Read(filepath.Join(caDir, gossipFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return fmt.Errorf("copy gossip key: %w", err)
-	}
-	return mtls.WriteSecret(filepath.Join(out, gossipFile), key)
+func addCADirFlag(c *cobra.Command, dir *string) {
+	c.Flags().StringVar(dir, "dir", "tls", "`directory` with the CA, from weir tls ca create")
 }
 
-func loadCA(dir string) (*mtls.Authority, error) {
-	ca, err := mtls.LoadAuthority(filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile))
-	if err != nil {
-		return nil, usageError("%w", err)
+func newCARotate(e *env) *cobra.Command {
+	dir, valid := "", 10*365*day
+	c := &cobra.Command{
+		Use: "rotate", Short: "Create a new CA, and keep trusting the old one",
+		Long: "Create a new CA, which signs all new certificates. The old one stays trusted until weir tls ca retire. " +
+			"The command prints the steps in between. No node needs a restart.",
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			return e.rotateCA(dir, valid)
+		},
 	}
-	return ca, nil
+	addCADirFlag(c, &dir)
+	c.Flags().DurationVar(&valid, "valid", valid, "`time` until the new CA's certificate expires")
+	return c
+}
+
+func newCARetire(e *env) *cobra.Command {
+	dir := ""
+	c := &cobra.Command{
+		Use: "retire", Short: "Stop trusting the old CA after a rotation", Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			return e.retireCA(dir)
+		},
+	}
+	addCADirFlag(c, &dir)
+	return c
+}
+
+func newCertRevoke(e *env) *cobra.Command {
+	dir := ""
+	c := &cobra.Command{
+		Use: "revoke FILE", Short: "Revoke a node's certificate, for example after its key was stolen",
+		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + caFile + ". " +
+			"Within seconds of getting that file, a node refuses " +
+			"them and closes the connections that were made to it with them. This needs no leader and no restart.",
+		Example: "  weir tls cert revoke tls/n2/node.pem",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return e.revokeCertificates(dir, args[0])
+		},
+	}
+	addCADirFlag(c, &dir)
+	return c
+}
+
+func newTLSSync(e *env) *cobra.Command {
+	dir := ""
+	c := &cobra.Command{
+		Use: "sync", Short: "Copy " + caFile + " and " + gossipFile + " to the nodes' directories here",
+		Long: "Copy " + caFile + " and " + gossipFile + " from --dir to the directories that weir tls cert create has written. " +
+			"The commands that change these files do this themselves. Run it after you have changed one by hand.",
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			return e.syncNodeDirs(dir)
+		},
+	}
+	addCADirFlag(c, &dir)
+	return c
 }

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -35,121 +33,6 @@ capability must have been refreshed since the rotation. If not:
   - If you are locked out, weir admin init --again makes a new admin capability from
     a node's files.
 `
-
-func addCADirFlag(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "dir", "tls", "`directory` with the CA, from weir tls ca create")
-}
-
-func newCARotate(e *env) *cobra.Command {
-	dir, valid := "", 10*365*day
-	c := &cobra.Command{
-		Use: "rotate", Short: "Create a new CA, and keep trusting the old one",
-		Long: "Create a new CA, which signs all new certificates. The old one stays trusted until weir tls ca retire. " +
-			"The command prints the steps in between. No node needs a restart.",
-		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			return e.rotateCA(dir, valid)
-		},
-	}
-	addCADirFlag(c, &dir)
-	c.Flags().DurationVar(&valid, "valid", valid, "`time` until the new CA's certificate expires")
-	return c
-}
-
-func newCARetire(e *env) *cobra.Command {
-	dir := ""
-	c := &cobra.Command{
-		Use: "retire", Short: "Stop trusting the old CA after a rotation", Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			return e.retireCA(dir)
-		},
-	}
-	addCADirFlag(c, &dir)
-	return c
-}
-
-// certificatesInUse returns the files of the certificates that nodes may still depend on. One in
-// another place does not count once its node has a certificate of the new CA.
-func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
-	for _, n := range nodes {
-		isRenewed := slices.ContainsFunc(nodes, func(o nodeDir) bool {
-			return mtls.NodeName(o.cert) == mtls.NodeName(n.cert) && o.cert.CheckSignatureFrom(ca.Cert) == nil
-		})
-		if n.isInside || (n.isWritten && !isRenewed) {
-			files = append(files, filepath.Join(n.path, nodeFile))
-		}
-	}
-	return files
-}
-
-func newCertRevoke(e *env) *cobra.Command {
-	dir := ""
-	c := &cobra.Command{
-		Use: "revoke FILE", Short: "Revoke a node's certificate, for example after its key was stolen",
-		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + caFile + ". " +
-			"Within seconds of getting that file, a node refuses " +
-			"them and closes the connections that were made to it with them. This needs no leader and no restart.",
-		Example: "  weir tls cert revoke tls/n2/node.pem",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return e.revokeCertificates(dir, args[0])
-		},
-	}
-	addCADirFlag(c, &dir)
-	return c
-}
-
-// revokeNode revokes the certificate in a file, and all others that were issued for its node.
-func revokeNode(dir, file string) (name string, count int, err error) {
-	cert, err := revokeFile(dir, file)
-	if err != nil {
-		return "", 0, err
-	}
-	name = mtls.NodeName(cert)
-	revoked := map[string]bool{string(cert.Raw): true}
-	kept, err := os.ReadDir(filepath.Join(dir, issuedDir, name))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", 0, err
-	}
-	for _, f := range kept {
-		if cert, err := revokeFile(dir, filepath.Join(dir, issuedDir, name, f.Name())); err == nil {
-			revoked[string(cert.Raw)] = true
-		} else if !errors.Is(err, mtls.ErrNotIssued) { // ErrNotIssued: a retired CA issued it
-			return "", 0, err
-		}
-	}
-	return name, len(revoked), nil
-}
-
-func revokeFile(dir, file string) (*x509.Certificate, error) {
-	ca, err := loadCA(dir)
-	if err != nil {
-		return nil, err
-	}
-	trusted := filepath.Join(dir, caFile)
-	cert, err := ca.Revoke(trusted, file)
-	if errors.Is(err, mtls.ErrNotIssued) {
-		if old, none := mtls.LoadAuthority(trusted, filepath.Join(dir, oldKeyFile)); none == nil {
-			return old.Revoke(trusted, file)
-		}
-	}
-	return cert, err
-}
-
-// issuedDir has a directory of certificates for each node: a renewal leaves the earlier ones valid.
-const issuedDir = ".issued"
-
-// recordIssuedCert copies the certificate in a file, if there is one and the CA's directory can be written.
-func recordIssuedCert(caDir, file string) {
-	chain := readCertificates(file)
-	if len(chain) == 0 || !filepath.IsLocal(mtls.NodeName(chain[0])) {
-		return
-	}
-	cert := chain[0]
-	if dir := filepath.Join(caDir, issuedDir, mtls.NodeName(cert)); os.MkdirAll(dir, 0o700) == nil {
-		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}))
-	}
-}
 
 // rotateCA makes a new CA, and keeps trusting the old one.
 func (e *env) rotateCA(dir string, valid time.Duration) error {
@@ -212,6 +95,20 @@ func (e *env) retireCA(dir string) error {
 	return errors.Join(synced, err)
 }
 
+// certificatesInUse returns the files of the certificates that nodes may still depend on. One in
+// another place does not count once its node has a certificate of the new CA.
+func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
+	for _, n := range nodes {
+		isRenewed := slices.ContainsFunc(nodes, func(o nodeDir) bool {
+			return mtls.NodeName(o.cert) == mtls.NodeName(n.cert) && o.cert.CheckSignatureFrom(ca.Cert) == nil
+		})
+		if n.isInside || (n.isWritten && !isRenewed) {
+			files = append(files, filepath.Join(n.path, nodeFile))
+		}
+	}
+	return files
+}
+
 // revokeCertificates revokes those of the node whose certificate is in a file, and updates the nodes' directories.
 func (e *env) revokeCertificates(dir, file string) error {
 	nodes, err := findNodeDirs(dir)
@@ -236,4 +133,56 @@ func (e *env) revokeCertificates(dir, file string) error {
 	_, err = fmt.Fprintf(e.stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
 		ui.Count(count, "certificate", "certificates"), name, filepath.Join(dir, caFile))
 	return errors.Join(synced, err)
+}
+
+// revokeNode revokes the certificate in a file, and all others that were issued for its node.
+func revokeNode(dir, file string) (name string, count int, err error) {
+	cert, err := revokeFile(dir, file)
+	if err != nil {
+		return "", 0, err
+	}
+	name = mtls.NodeName(cert)
+	revoked := map[string]bool{string(cert.Raw): true}
+	kept, err := os.ReadDir(filepath.Join(dir, issuedDir, name))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", 0, err
+	}
+	for _, f := range kept {
+		if cert, err := revokeFile(dir, filepath.Join(dir, issuedDir, name, f.Name())); err == nil {
+			revoked[string(cert.Raw)] = true
+		} else if !errors.Is(err, mtls.ErrNotIssued) { // ErrNotIssued: a retired CA issued it
+			return "", 0, err
+		}
+	}
+	return name, len(revoked), nil
+}
+
+func revokeFile(dir, file string) (*x509.Certificate, error) {
+	ca, err := loadCA(dir)
+	if err != nil {
+		return nil, err
+	}
+	trusted := filepath.Join(dir, caFile)
+	cert, err := ca.Revoke(trusted, file)
+	if errors.Is(err, mtls.ErrNotIssued) {
+		if old, none := mtls.LoadAuthority(trusted, filepath.Join(dir, oldKeyFile)); none == nil {
+			return old.Revoke(trusted, file)
+		}
+	}
+	return cert, err
+}
+
+// issuedDir has a directory of certificates for each node: a renewal leaves the earlier ones valid.
+const issuedDir = ".issued"
+
+// recordIssuedCert copies the certificate in a file, if there is one and the CA's directory can be written.
+func recordIssuedCert(caDir, file string) {
+	chain := readCertificates(file)
+	if len(chain) == 0 || !filepath.IsLocal(mtls.NodeName(chain[0])) {
+		return
+	}
+	cert := chain[0]
+	if dir := filepath.Join(caDir, issuedDir, mtls.NodeName(cert)); os.MkdirAll(dir, 0o700) == nil {
+		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}))
+	}
 }

@@ -12,8 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -35,19 +33,20 @@ type nodeDir struct {
 	hasOwnCAs bool // its ca.pem has only what weir has put there
 }
 
-func newTLSSync(e *env) *cobra.Command {
-	dir := ""
-	c := &cobra.Command{
-		Use: "sync", Short: "Copy " + caFile + " and " + gossipFile + " to the nodes' directories here",
-		Long: "Copy " + caFile + " and " + gossipFile + " from --dir to the directories that weir tls cert create has written. " +
-			"The commands that change these files do this themselves. Run it after you have changed one by hand.",
-		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			return e.syncNodeDirs(dir)
-		},
+// syncNodeDirs copies the trusted CAs and the gossip key to the nodes' directories.
+func (e *env) syncNodeDirs(dir string) error {
+	if len(readCertificates(filepath.Join(dir, caFile))) == 0 {
+		return usageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, caFile)
 	}
-	addCADirFlag(c, &dir)
-	return c
+	nodes, err := findNodeDirs(dir)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(e.syncCAFiles(dir, nodes), e.syncGossipKeys(dir, nodes)); err != nil {
+		return err
+	}
+	e.printStatus("checked %d of the nodes' directories", len(nodes))
+	return nil
 }
 
 // recordOutDir notes that a node's files were written to a directory.
@@ -214,21 +213,5 @@ func (e *env) syncFile(from, to string, text []byte, isOwn bool) error {
 		return fmt.Errorf("update a copy of %s: %w; fix this and run `weir tls sync --dir %s`", from, err, filepath.Dir(from))
 	}
 	e.printStatus("updated %s", to)
-	return nil
-}
-
-// syncNodeDirs copies the trusted CAs and the gossip key to the nodes' directories.
-func (e *env) syncNodeDirs(dir string) error {
-	if len(readCertificates(filepath.Join(dir, caFile))) == 0 {
-		return usageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, caFile)
-	}
-	nodes, err := findNodeDirs(dir)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(e.syncCAFiles(dir, nodes), e.syncGossipKeys(dir, nodes)); err != nil {
-		return err
-	}
-	e.printStatus("checked %d of the nodes' directories", len(nodes))
 	return nil
 }

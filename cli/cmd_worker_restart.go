@@ -29,3 +29,10 @@ func thisProgram() (program, error) {
 	}
 	return program{path, os.Args, os.Environ()}, nil
 }
+
+// workerService is a Windows service that runs a worker.
+type workerService struct {
+	name   string
+	config string // the worker's configuration file
+	log    string // a file
+}

@@ -2,13 +2,6 @@ package cli
 
 import "github.com/spf13/cobra"
 
-// workerService is a Windows service that runs a worker.
-type workerService struct {
-	name   string
-	config string // the worker's configuration file
-	log    string // a file
-}
-
 func newWorkerService(e *env) *cobra.Command {
 	s := &workerService{}
 	install := &cobra.Command{

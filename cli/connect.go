@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/proto/mtls"
 )
 
 // capabilityEnv names the variable that holds the capability when --connect is not given.
@@ -112,19 +110,4 @@ func (e *env) withClientAt(addresses []string, f func(*client.Client) error) err
 	}
 	defer cl.Close()
 	return f(cl)
-}
-
-// clientAsNode connects with a node's certificate instead of a capability.
-func (e *env) clientAsNode(tlsDir string, nodes []string, retryFor time.Duration) (*client.Client, error) {
-	node, err := mtls.LoadNode(mtls.Files{
-		Cert: filepath.Join(tlsDir, nodeFile), Key: filepath.Join(tlsDir, nodeKeyFile), CA: filepath.Join(tlsDir, caFile),
-	}, nil)
-	if err != nil {
-		return nil, usageError("load the node certificate: %w", err)
-	}
-	o, err := e.completeOptions(client.Options{RetryFor: retryFor, Notice: e.printNotice})
-	if err != nil {
-		return nil, err
-	}
-	return client.NewWithCredentials(nodes, node.Dialing(), o)
 }

@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/client"
@@ -46,6 +51,7 @@ type codedError struct {
 }
 
 func (e *codedError) Error() string { return e.err.Error() }
+
 func (e *codedError) Unwrap() error { return e.err }
 
 type quietError struct{ error }
@@ -119,4 +125,47 @@ var (
 
 func refusedError(format string, args ...any) error {
 	return withExitCode(exitRefused, fmt.Errorf(format, args...))
+}
+
+func printError(w io.Writer, err error) {
+	var quiet *quietError
+	if errors.As(err, &quiet) {
+		return
+	}
+	fmt.Fprintf(w, "weir: %s\n", errorMessage(err))
+}
+
+// commandExit is an exit code that a local command would have had too.
+type commandExit struct {
+	code       int
+	err        error
+	interrupts interruptTarget
+}
+
+// interruptTarget says who gets SIGINT before weir exits. A shell goes on with its script or loop after Ctrl-C,
+// unless the command has died of that signal.
+type interruptTarget int
+
+const (
+	interruptSelf interruptTarget = iota + 1
+	interruptGroup
+)
+
+func (e *commandExit) Error() string { return e.err.Error() }
+
+func (e *commandExit) Unwrap() error { return e.err }
+
+// quietExit is a commandExit about which weir says nothing.
+func quietExit(code int) *commandExit {
+	return &commandExit{code: code, err: markReported(fmt.Errorf("exit code %d", code))}
+}
+
+// checkText refuses text that protobuf cannot carry.
+func checkText(m proto.Message) error {
+	return protorange.Range(m.ProtoReflect(), func(p protopath.Values) error {
+		if text, ok := p.Index(-1).Value.Interface().(string); ok && !utf8.ValidString(text) {
+			return usageError("%q is not UTF-8: all text of a job must be", text)
+		}
+		return nil
+	})
 }

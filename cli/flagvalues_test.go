@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"os"
 	"strings"
 	"testing"
 
@@ -64,15 +63,5 @@ func TestCommandLineValues(t *testing.T) {
 	}
 	if _, help, _ := run(t, "submit", "--help"); strings.Contains(help, "(default 0s)") || strings.Contains(help, "(default [])") {
 		t.Errorf("the help shows empty defaults:\n%s", help)
-	}
-}
-
-func TestWorkloadWithMoreTextIsRefused(t *testing.T) {
-	workload, err := os.ReadFile("../examples/sim/warm.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := readWholeWorkload(strings.NewReader(string(workload) + "---\n{}")); err == nil || !strings.Contains(err.Error(), "more text") {
-		t.Errorf("have %v, want a refusal", err)
 	}
 }

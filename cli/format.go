@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -86,4 +88,44 @@ func describeCallError(err error) string {
 		err = down.Nodes[0].Err
 	}
 	return ui.Clean(client.Brief(err))
+}
+
+// formatVersion formats a version with its commit and date.
+func formatVersion(version string, r *pb.Revision) string {
+	return fmt.Sprintf("%s (commit %s, date %s)", orUnknown(version), orUnknown(ui.Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), orUnknown(commitDay(r)))
+}
+
+// commitDay is the date of a commit.
+func commitDay(r *pb.Revision) string {
+	if r.GetCommittedMs() == 0 {
+		return ""
+	}
+	return time.UnixMilli(r.GetCommittedMs()).UTC().Format(time.DateOnly)
+}
+
+// listNames names the first files of a list, quoted where a shell would need that.
+func listNames(names []string) string {
+	const most = 10
+	text := ui.Clean(ui.CommandLine(names[:min(most, len(names))]))
+	if len(names) > most {
+		text += fmt.Sprintf(" and %d more", len(names)-most)
+	}
+	return text
+}
+
+// abbreviateNames lists the first few names.
+func abbreviateNames(names []string) string {
+	const most = 5
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+// displayName quotes a file's name if it is not plain text.
+func displayName(name string) string {
+	if !utf8.ValidString(name) || strings.HasPrefix(name, `"`) || strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(name)
+	}
+	return name
 }

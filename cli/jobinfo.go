@@ -70,3 +70,41 @@ func jobPageURL(ctx context.Context, cl *client.Client, job uint64) string {
 	}
 	return fmt.Sprintf("%s/job/%d", r.WebUrl, job)
 }
+
+// describeArtifacts summarizes the artifacts of a job that has some, or had.
+func describeArtifacts(j *pb.Job) string {
+	if j.Artifacts.Deleted {
+		return "deleted (they were " + ui.Size(j.Artifacts.Bytes) + ")"
+	}
+	if j.Artifacts.Bundle == "" {
+		return "expired (they were " + ui.Size(j.Artifacts.Bytes) + ")"
+	}
+	return fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
+}
+
+// findJobs fills a page with several requests, because a node returns an incomplete page
+// after searching many jobs. Pages start below an id, so that new jobs do not shift them.
+func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
+	return findJobsWhere(ctx, cl, req, func(*pb.Job) bool { return true })
+}
+
+// findJobsWhere is findJobs with a filter that nodes do not have.
+func findJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
+	found := &pb.ListJobsReply{}
+	for want := req.Limit; ; {
+		page, err := cl.Jobs().ListJobs(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		found.NextBefore, found.SharedClients = page.NextBefore, page.SharedClients
+		for _, j := range page.Jobs {
+			if isWanted(j) {
+				found.Jobs = append(found.Jobs, j)
+			}
+		}
+		if page.NextBefore == 0 || uint32(len(found.Jobs)) >= want {
+			return found, nil
+		}
+		req.Before, req.Limit = page.NextBefore, want-uint32(len(found.Jobs))
+	}
+}

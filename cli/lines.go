@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
+	"os"
 	"strings"
 	"unicode/utf8"
 
@@ -11,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/textfile"
 )
 
 // linePrinter prints messages as they come: as text with line, or as JSON with one object
@@ -44,4 +47,20 @@ func linePrinter[M proto.Message](e *env, line func(M) string) (func(M) error, e
 		return func(m M) error { return ui.Document{W: e.stdout, Line: true}.Print(m, nil) }, nil
 	}
 	return nil, e.unknownOutput()
+}
+
+// withInput opens a file, or the standard input.
+func (e *env) withInput(name string, f func(io.Reader) error) error {
+	if name == "-" {
+		return f(textfile.NewReader(e.stdin))
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return usageError("%w", err)
+	}
+	defer file.Close()
+	if err := f(textfile.NewReader(file)); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
 }

@@ -7,38 +7,13 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"github.com/weirbuild/weir/proto/capability"
 )
-
-// env holds a command's streams, clock and common flags. Tests replace the streams and the clock.
-type env struct {
-	stdin            io.Reader
-	stdout           io.Writer
-	stderr           io.Writer
-	now              func() time.Time
-	version          string // of this program
-	connect          string
-	httpProxy        string
-	output           string
-	stale            bool
-	nodeAddresses    []string // --node
-	started          bool     // the command line was valid
-	jsonOutputs      []jsonOutput
-	cachedCapability capability.Capability
-	capabilitySource string
-	progress         progressLine
-	isAttached       atomic.Bool // a remote process has the streams
-	ci               *ciLog      // nil: the output is not formatted for a CI system
-}
 
 // Main runs one command and returns its exit code.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
@@ -93,14 +68,6 @@ func (e *env) trackCommandStart(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		e.trackCommandStart(sub)
 	}
-}
-
-func printError(w io.Writer, err error) {
-	var quiet *quietError
-	if errors.As(err, &quiet) {
-		return
-	}
-	fmt.Fprintf(w, "weir: %s\n", errorMessage(err))
 }
 
 func newRoot(e *env) *cobra.Command {

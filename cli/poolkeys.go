@@ -2,11 +2,15 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 )
@@ -129,4 +133,44 @@ func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []st
 		}
 		return pinned, nil
 	}, nil
+}
+
+// pendingKey returns a new key for a pool, or the key of an earlier attempt to write the
+// same file. The key is on this disk before the cluster learns of it. Call forget with the
+// result of creating the pool: it removes that copy, unless it may be the only one of a key
+// that the cluster uses.
+func pendingKey(file string) (k seal.Key, forget func(made error) error, err error) {
+	none := func(error) error { return nil }
+	if file == "" {
+		k, err = seal.NewKey()
+		return k, none, err
+	}
+	if _, err := os.Lstat(file); err == nil {
+		return k, none, usageError("%s already exists: name a new file, or move that one away", file)
+	}
+	pending := file + ".pending-key"
+	text, err := mtls.ReadSecret(pending)
+	fresh := errors.Is(err, fs.ErrNotExist)
+	forget = func(made error) error {
+		if made == nil || (fresh && client.Refused(made)) {
+			return os.Remove(pending)
+		}
+		return nil
+	}
+	if fresh {
+		if k, err = seal.NewKey(); err != nil {
+			return k, none, err
+		}
+		if err = mtls.CreateSecret(pending, []byte(k.Reveal()+"\n")); err != nil {
+			return k, none, usageError("keep the pool's key: %w", err)
+		}
+		return k, forget, nil
+	}
+	if err == nil {
+		k, err = seal.ParseKey(strings.TrimSpace(string(text)))
+	}
+	if err != nil {
+		return k, none, usageError("read the key of an earlier attempt, %s: %w", pending, err)
+	}
+	return k, forget, nil
 }

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/pflag"
-
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -20,11 +18,6 @@ import (
 type secretOptions struct {
 	files []string
 	key   string
-}
-
-func (o *secretOptions) addFlags(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
-	f.StringVar(&o.key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }
 
 // sortedIDs returns the ids of the secrets, without reading them.

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"os/signal"
-	"strconv"
-	"strings"
 	"syscall"
-	"unicode/utf8"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -32,14 +29,6 @@ func runTransfer(ctx context.Context, interrupted string, f func(context.Context
 		return err
 	}
 	return withExitCode(exitCode(err), errors.New(ui.Clean(errorMessage(err))))
-}
-
-// displayName quotes a file's name if it is not plain text.
-func displayName(name string) string {
-	if !utf8.ValidString(name) || strings.HasPrefix(name, `"`) || strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		return strconv.Quote(name)
-	}
-	return name
 }
 
 // maxWarnings limits the lines about single files of a transfer.

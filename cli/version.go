@@ -2,7 +2,6 @@ package cli
 
 import (
 	_ "embed"
-	"fmt"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -10,7 +9,6 @@ import (
 
 	gomod "golang.org/x/mod/module"
 
-	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -100,17 +98,4 @@ func buildRevision() *pb.Revision {
 		r.CommittedMs = at.UnixMilli()
 	}
 	return r
-}
-
-// formatVersion formats a version with its commit and date.
-func formatVersion(version string, r *pb.Revision) string {
-	return fmt.Sprintf("%s (commit %s, date %s)", orUnknown(version), orUnknown(ui.Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), orUnknown(commitDay(r)))
-}
-
-// commitDay is the date of a commit.
-func commitDay(r *pb.Revision) string {
-	if r.GetCommittedMs() == 0 {
-		return ""
-	}
-	return time.UnixMilli(r.GetCommittedMs()).UTC().Format(time.DateOnly)
 }

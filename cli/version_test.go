@@ -1,13 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"runtime/debug"
-	"strings"
 	"testing"
-
-	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Every kind of build knows what it was made of, as far as Go recorded it.
@@ -49,29 +44,5 @@ func TestVersionOfASourceArchive(t *testing.T) {
 		if got := [3]string{version, commit, date}; got != want {
 			t.Errorf("%q: %q, want %q", archive, got, want)
 		}
-	}
-}
-
-// Each version stands once, with who runs it; nodes and workers of before tell no commit.
-func TestStatusListsVersions(t *testing.T) {
-	now := &pb.Revision{Commit: "42e8b8d0c1f2a3b4", CommittedMs: 1797875146000}
-	all := &pb.StatusOfNodes{
-		Nodes: []*pb.StatusOfNode{
-			{Status: &pb.NodeStatus{Name: "n1"}}, {Address: "away:1"},
-			{Status: &pb.NodeStatus{Name: "n2", Version: "1.2.0", Revision: now}}, {Status: &pb.NodeStatus{Name: "n3", Version: "1.2.0", Revision: now}},
-		},
-		Workers: []*pb.Worker{{Pool: "linux", Name: "w1", Version: "1.2.0", Revision: now}, {Pool: "linux", Name: "w2", Version: "1.1.0"}},
-	}
-	var out bytes.Buffer
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { listVersions(t, all) }); err != nil {
-		t.Fatal(err)
-	}
-	var rows []string
-	for line := range strings.Lines(out.String()) {
-		rows = append(rows, strings.Join(strings.Fields(line), " "))
-	}
-	want := []string{"", "VERSION COMMIT DATE NODES WORKERS", "1.2.0 42e8b8d 2026-12-21 n2 n3 1: linux/w1", "unknown - - n1 -", "1.1.0 - - - 1: linux/w2"}
-	if strings.Join(rows, "\n") != strings.Join(want, "\n") {
-		t.Errorf("got\n%s", out.String())
 	}
 }

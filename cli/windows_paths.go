@@ -8,39 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
-	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/pb"
 )
-
-// adaptWindowsPaths deals with the paths of a job that was typed on Windows, and may run anywhere.
-func adaptWindowsPaths(e *env, spec *pb.JobSpec) error {
-	toSlash := func(name *string) { *name = strings.ReplaceAll(*name, `\`, "/") }
-	switch kind := spec.Kind.(type) {
-	case *pb.JobSpec_Command:
-		toSlash(&kind.Command.Dir)
-	case *pb.JobSpec_Sandbox:
-		toSlash(&kind.Sandbox.Command.Dir)
-	case *pb.JobSpec_Docker:
-		toSlash(&kind.Docker.Dir)
-		if file, ok := kind.Docker.Dockerfile.(*pb.DockerJob_Path); ok {
-			toSlash(&file.Path)
-		}
-	}
-	for _, text := range spec.Artifacts {
-		if err := bundle.CheckWindowsPattern(text); err != nil {
-			return usageError("--artifact: %w", err)
-		}
-		if strings.Contains(text, `\`) {
-			e.printStatus("warning: --artifact %q: %s", text, bundle.SlashAdvice)
-		}
-	}
-	for _, name := range spec.Caches {
-		if err := bundle.CheckWindowsCache(name); err != nil {
-			return usageError("--cache %q %w", name, err)
-		}
-	}
-	return nil
-}
 
 const quotingAdvice = "in double quotes, a backslash begins an escape: put a Windows path in single quotes"
 

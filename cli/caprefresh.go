@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -28,31 +26,6 @@ type refreshOptions struct {
 	keepAddresses bool
 	balancer      balancerFlag
 	noBalancer    bool
-}
-
-func newCapRefresh(e *env) *cobra.Command {
-	var o refreshOptions
-	c := &cobra.Command{
-		Use: "refresh FILE...", Short: "Write the current addresses and CAs into capability files",
-		Long: "Write the addresses of the current nodes, and the CAs that they trust, into capability files. Each capability asks " +
-			"the cluster itself and keeps its rights. Each file keeps its owner and mode. A capability that was given a load balancer with --balancer keeps naming it.",
-		Example: "  weir cap refresh ci.cap worker.cap\n  weir cap refresh ci.cap --node n4.example.org:7000",
-		Args:    cobra.MinimumNArgs(1),
-		RunE: func(c *cobra.Command, files []string) error {
-			for _, file := range files {
-				if err := o.refreshFile(c.Context(), e, file); err != nil {
-					return err
-				}
-			}
-			return nil
-		},
-	}
-	c.Flags().StringSliceVar(&o.nodes, "node", nil, "ask the node at this `host:port`, if none of the capability's nodes still exists")
-	c.Flags().BoolVar(&o.keepAddresses, "keep-addresses", false, "change only the CAs")
-	o.balancer.addTo(c)
-	c.Flags().BoolVar(&o.noBalancer, "no-balancer", false, "name only the nodes, even if the capability names a load balancer")
-	c.MarkFlagsMutuallyExclusive("keep-addresses", "balancer", "no-balancer")
-	return c
 }
 
 func (o refreshOptions) refreshFile(ctx context.Context, e *env, file string) error {
@@ -202,4 +175,15 @@ func rewriteCapability(file string, c capability.Capability) error {
 		return fmt.Errorf("%w: the capability is in %s", err, spare)
 	}
 	return os.Remove(spare)
+}
+
+// balancerFlag holds the addresses given with --balancer.
+type balancerFlag []string
+
+// applyTo makes a capability name the load balancers, if there are any.
+func (b balancerFlag) applyTo(c capability.Capability) (capability.Capability, error) {
+	if len(b) == 0 {
+		return c, nil
+	}
+	return c.AtBalancer(b)
 }

@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+const setupUpgradeHelp = "Take a package, or else this program, to every machine of the cluster over ssh. Run it in or beside the " +
+	"directory that weir setup wrote. Running builds continue.\n\n" +
+	"The command checks all machines, renews certificates that end within 90 days, and saves a snapshot. It restarts one node " +
+	"at a time, once `weir raft may-stop --votes-only` says yes, and the leader last. With one or two voters that is an outage, so " +
+	"it asks first. Then it restarts the workers, each when its builds have ended: one first, then a few at a time.\n\n" +
+	"It stops at the first machine that does not come back healthy. After a failure or an interruption, run it again: it skips " +
+	"what is done. Until the last node has been upgraded, the old package takes the cluster back; the command asks before it installs an older release." + `
+
+Exit codes:
+  0  all nodes and workers run the new weir
+  2  a check has failed, or the answer was not yes; nothing has been changed
+  3  the cluster cannot be reached
+  7  the upgrade has stopped, or has left out the machines that it names`
+
+func newSetupUpgrade(e *env) *cobra.Command {
+	var o upgradeOptions
+	var shared maintenanceOptions
+	c := &cobra.Command{
+		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usageError("unexpected argument %q: the command upgrades all machines, and takes a package with --package", args[0])
+			}
+			return nil
+		},
+		Example: "  weir setup upgrade --package weir_1.3.0_amd64.deb --dry-run\n" +
+			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
+			"  weir setup upgrade --login admin@10.0.1.9",
+		RunE: func(c *cobra.Command, _ []string) error {
+			return e.upgradeMachines(c.Context(), o, shared)
+		},
+	}
+	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
+	c.Flags().BoolVar(&o.isDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
+	c.Flags().IntVar(&o.parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
+	shared.addFlags(e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")
+	return c
+}
+
+func newSetupRenew(e *env) *cobra.Command {
+	var o maintenanceOptions
+	c := &cobra.Command{
+		Use: "renew", Short: "Give the nodes new certificates over ssh",
+		Long: "Give each node a new key and a certificate for another year, with the host names of its present one, and check " +
+			"that the node uses it. No node restarts, and builds continue. This also works after the certificates have expired.\n\n" +
+			"Run it in or beside the directory that weir setup wrote. If a node cannot be reached or its certificate is revoked, the others are renewed, " +
+			"and the exit code is 7. After a failure, run the command again.",
+		Example: "  weir setup renew",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return e.renewCertificates(c.Context(), o)
+		},
+	}
+	o.addFlags(e, c, "longest `time` to wait until a node uses its new certificate")
+	return c
+}
+
+func (o *maintenanceOptions) addFlags(e *env, c *cobra.Command, waitHelp string) {
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
+	c.Flags().StringArrayVar(&o.logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
+	c.Flags().StringVar(&o.dirFlag, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, waitHelp)
+	e.addProxyFlag(c.Flags())
+}
+
+func newSetupRemove(e *env) *cobra.Command {
+	var o removeOptions
+	c := &cobra.Command{
+		Use: "remove HOST", Short: "Take a node or a worker out of the cluster, and stop its service",
+		Long: "Take a machine out of the cluster, and stop and disable its services over ssh. HOST is its name for ssh, or the name of " +
+			"its node or worker. A worker first finishes its builds. A node leaves only if the others keep a majority and have its " +
+			"build logs and stored files.\n\n" +
+			"A machine that neither ssh nor the cluster can reach is only taken off the lists. If it comes back, run the command again. " +
+			"After a failure or an interruption, run it again too.\n\n" +
+			"Exit codes:\n" +
+			"  0  the machine has left the cluster\n" +
+			"  2  there is no such machine, or it runs and ssh does not reach it\n" +
+			"  3  the cluster has no quorum, or cannot be reached\n" +
+			"  4  votes, logs or files depend on the node",
+		Example: "  weir setup remove w2\n" +
+			"  weir setup remove admin@n4 --delete-data",
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			return e.removeHost(c.Context(), args[0], o)
+		},
+	}
+	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().BoolVar(&o.deleteData, "delete-data", false, "also delete the data, caches and keys that weir has put on the machine")
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask if the cluster could then not survive the loss of another node")
+	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")
+	e.addProxyFlag(c.Flags())
+	return c
+}

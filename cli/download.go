@@ -1,0 +1,199 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+)
+
+func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint64, to destination, patterns []string) error {
+	var got *bundle.Unpacked
+	var bad *bundle.NameError
+	var backupDir string
+	err := runTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
+		reader, err := cl.OpenArtifacts(ctx, job)
+		if err != nil {
+			return err
+		}
+		defer e.endProgress()
+		root, err := to.open()
+		if err == nil {
+			defer root.Close()
+			options := to.options
+			options.Patterns, options.RefuseGit, options.Progress = patterns, true, e.transferReporter("downloading")
+			options.MakeBackupDir = func() (dir string, err error) {
+				backupDir, err = upload.MakeBackupDir(ctx, job, to.uploaded)
+				return backupDir, err
+			}
+			got, err = reader.Unpack(ctx, root, options)
+		}
+		if err != nil {
+			bad, _ = errors.AsType[*bundle.NameError](err)
+			return fmt.Errorf("download the artifacts of job %d to %s: %w", job, to, err)
+		}
+		return nil
+	})
+	if backupDir != "" {
+		defer e.printStatus("%s", describeBackups(backupDir))
+	}
+	if bad != nil {
+		command := slices.Concat([]string{"weir", "job", "download", formatJobID(job), to.String()}, patterns)
+		return withExitCode(exitCode(err), fmt.Errorf("%s; %w; %s", errorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
+	}
+	if err != nil {
+		return err
+	}
+	e.printSkipped(got.Skipped)
+	e.printWarnings(got.Notes)
+	unchanged := ""
+	if got.Unchanged > 0 {
+		unchanged = fmt.Sprintf("; %d had the same content already", got.Unchanged)
+	}
+	e.printStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), displayName(to.String()), unchanged)
+	return unmatchedError(job, got.Unmatched)
+}
+
+func describeBackups(dir string) string {
+	return "your versions stay for a day in " + ui.CommandLine([]string{dir})
+}
+
+// errBadNames marks a download that would fail again, unless it leaves some files out.
+var errBadNames = errors.New("nothing was downloaded")
+
+// adviseExclusion says how to make a download command leave out some names.
+func adviseExclusion(command, names []string) string {
+	const maxNames = 10
+	for _, name := range names[:min(len(names), maxNames)] {
+		command = append(command, "!"+strings.Map(func(r rune) rune {
+			if strings.ContainsRune(`*[]{}\"`, r) || r == utf8.RuneError || !strconv.IsPrint(r) {
+				return '?'
+			}
+			return r
+		}, name))
+	}
+	if len(names) > maxNames {
+		return fmt.Sprintf("leave out all %d such names with patterns, as in: %s", len(names), ui.CommandLine(command))
+	}
+	return "to get the rest, run: " + ui.CommandLine(command)
+}
+
+func unmatchedError(job uint64, patterns []string) error {
+	if len(patterns) == 0 {
+		return nil
+	}
+	list := strings.Trim(fmt.Sprintf("%q", patterns), "[]")
+	if strings.Contains(strings.Join(patterns, ""), `\`) {
+		list += ": " + bundle.SlashAdvice
+	}
+	return refusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, list)
+}
+
+// destination is the directory of a download.
+type destination struct {
+	dir string
+	// within is set if the user has not named dir. Then dir is relative to this working tree, and
+	// must be reached without a link or a .git, because the repository's author controls both.
+	within   string
+	options  bundle.UnpackOptions // how to treat the files that are there
+	uploaded string               // the directory that the job was built from, where no backup may go; or ""
+}
+
+func (d destination) String() string { return filepath.Join(d.within, d.dir) }
+
+// check finds most reasons why a download would fail, and leaves nothing behind.
+func (d destination) check() error {
+	if d.within != "" {
+		root, err := d.openInTree(false)
+		if err == nil {
+			return root.Close()
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return usageError("cannot download to %q: %w", d.dir, err)
+	}
+	switch info, err := os.Stat(d.dir); {
+	case d.dir == "":
+		return usageError("the directory to download to is empty: write . for the current one")
+	case err == nil && !info.IsDir():
+		return usageError("cannot download to %s: it is not a directory", d.dir)
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return usageError("cannot download to %s: %w", d.dir, err)
+	case err == nil:
+		probe, err := os.CreateTemp(d.dir, ".weir-*.tmp")
+		if err != nil {
+			return usageError("cannot download to %s: %w", d.dir, errors.Unwrap(err))
+		}
+		return errors.Join(probe.Close(), os.Remove(probe.Name()))
+	}
+	return nil
+}
+
+// open makes the directory if necessary.
+func (d destination) open() (*os.Root, error) {
+	if d.within != "" {
+		return d.openInTree(true)
+	}
+	if err := os.MkdirAll(d.dir, 0o777); err != nil {
+		return nil, err
+	}
+	return os.OpenRoot(d.dir)
+}
+
+func (d destination) openInTree(create bool) (*os.Root, error) {
+	if err := checkInTree(d.dir); err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(d.within)
+	for name := range strings.SplitSeq(filepath.Clean(d.dir), string(filepath.Separator)) {
+		if err != nil {
+			break
+		}
+		parent := root
+		root, err = openRealDir(parent, name, create)
+		_ = parent.Close() // nothing was written through it
+	}
+	return root, err
+}
+
+// checkInTree refuses a path that leaves a working tree by its spelling.
+func checkInTree(name string) error {
+	if !filepath.IsLocal(name) {
+		return errors.New("it is outside the working tree")
+	}
+	for part := range strings.SplitSeq(filepath.Clean(name), string(filepath.Separator)) {
+		if bundle.IsGitName(part) {
+			return errors.New("it is in .git")
+		}
+	}
+	return nil
+}
+
+// openRealDir opens a directory in parent, and refuses a link.
+func openRealDir(parent *os.Root, name string, create bool) (*os.Root, error) {
+	info, err := parent.Lstat(name)
+	switch {
+	case create && errors.Is(err, fs.ErrNotExist):
+		if err := parent.Mkdir(name, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
+			return nil, err
+		}
+		return openRealDir(parent, name, false)
+	case err != nil:
+		return nil, err
+	case info.Mode().Type() != fs.ModeDir:
+		return nil, fmt.Errorf("%q is a link or a file; name a directory with --download", name)
+	}
+	return parent.OpenRoot(name)
+}

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+// saveSnapshot writes a snapshot file of the cluster's state to w and checks it on the way.
+func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if !stale {
+		findNodeWithLeader(ctx, cl)
+	}
+	stream, err := cl.Backups().Save(ctx, &pb.SaveSnapshotRequest{Stale: stale})
+	if err != nil {
+		return nil, err
+	}
+	f, err := backup.Open(io.TeeReader(backup.Receive(stream), w))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	_, err = io.Copy(io.Discard, f)
+	return f.Header, err
+}
+
+// findNodeWithLeader moves a client on from a node that is cut off from the leader, which a stream does not do by itself.
+func findNodeWithLeader(ctx context.Context, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	_, _ = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}) // the stream's error has better advice
+}
+
+// writeSnapshotFile writes a private file that gets its name only when it is complete and on disk. A name
+// that cannot be used is the user's mistake.
+func writeSnapshotFile(file string, write func(*os.File) error) (size int64, err error) {
+	isCreated := false
+	err = fsutil.WriteWith(file, 0o600, fsutil.Durable, func(f *os.File) (err error) {
+		isCreated = true
+		if err = write(f); err == nil {
+			size, err = f.Seek(0, io.SeekEnd)
+		}
+		return err
+	})
+	if _, notRenamed := errors.AsType[*os.LinkError](err); notRenamed || !isCreated {
+		return 0, usageError("write %s: %w", file, err)
+	}
+	return size, err
+}

@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// awaitIdle waits until the workers run no jobs, and reports each change in their number. It
+// continues when the leader changes.
+func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, names []string, timeout time.Duration) error {
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("jobs are still running after %v; the workers stay paused (to stop the jobs, use weir worker evict)", timeout))
+		defer cancel()
+	}
+	wanted := map[string]bool{}
+	for _, name := range names {
+		wanted[name] = true
+	}
+	told := ""
+	defer e.endProgress()
+	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+		list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
+		if err != nil {
+			return false, err
+		}
+		var busy []string
+		jobs := 0
+		for _, w := range list.Workers {
+			if wanted[w.Name] && w.Running > 0 {
+				busy = append(busy, w.Name)
+				jobs += int(w.Running)
+			}
+		}
+		line := "no jobs are running on them"
+		if len(names) == 1 {
+			line = "no jobs are running on " + names[0]
+		}
+		if len(busy) > 0 {
+			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), abbreviateNames(busy))
+		}
+		if line != told {
+			e.printStatus("%s", line)
+			told = line
+		}
+		e.showProgress("waiting for %s", ui.Count(jobs, "job", "jobs"))
+		return len(busy) == 0, nil
+	})
+}
