@@ -38,7 +38,7 @@ func newCacheList(e *env) *cobra.Command {
 	}
 	c.Flags().StringVar(&req.Pool, "pool", "", "only caches of this `pool`")
 	c.Flags().StringVar(&req.Client, "client", "", "only caches of this `client`, or of its cache group")
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	e.addOutputFlag(c, &pb.ListCachesReply{})
 	return c
 }
@@ -108,7 +108,7 @@ func newCacheClear(e *env) *cobra.Command {
 	}
 	c.Flags().StringVar(&req.Pool, "pool", "", "`pool` whose caches to clear (default: $"+poolEnv+")")
 	c.Flags().StringVar(&req.Client, "client", "", "`client` whose caches to clear (default: that of the submit capability)")
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 

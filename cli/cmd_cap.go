@@ -78,7 +78,7 @@ func newCapCreate(e *env) *cobra.Command {
 	c.Flags().StringVar(&keysFrom, "keys-from", "", "`file` with a worker capability of the pool: copy the pool's keys from it (worker only)")
 	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (submit only; default: what the cluster says)")
 	balancer.addTo(c)
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 

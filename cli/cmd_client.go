@@ -61,7 +61,7 @@ func newClientAdd(e *env) *cobra.Command {
 	c.Flags().BoolVar(&noCap, "no-cap", false, "make no capability: operators may not, and an admin can make one later with weir cap create")
 	balancer.addTo(c)
 	c.MarkFlagsMutuallyExclusive("no-cap", "balancer")
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 
@@ -88,7 +88,7 @@ func newClientRate(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&pool, "pool", "", "only in this `pool`; rate 0 removes its separate rate")
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 
@@ -157,7 +157,7 @@ func newClientLimits(e *env) *cobra.Command {
 	c.Flags().Int64Var(&queued, "max-queued", 0, "maximum number of waiting `jobs`")
 	c.Flags().Int64Var(&running, "max-running", 0, "maximum number of running `jobs`")
 	c.Flags().Int64Var(&urgent, "max-urgent-per-hour", 0, "maximum number of urgent `jobs` in an hour")
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 

@@ -57,7 +57,7 @@ func newEvents(e *env) *cobra.Command {
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new events")
 	c.Flags().Uint32VarP(&o.limit, "limit", "n", 50, "`number` of events to show without -f and --from")
 	e.addNodeFlag(c)
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	_ = c.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(eventKinds, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }

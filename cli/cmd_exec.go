@@ -43,7 +43,7 @@ func newExec(e *env) *cobra.Command {
 	}
 	c.Flags().StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
 	_ = c.RegisterFlagCompletionFunc("job", func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
-		return e.completeJobs(c, nil, word)
+		return completeJobs(e)(c, nil, word)
 	})
 	c.Flags().BoolVar(&o.live.isAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
 	o.addExecFlags(c, e)
@@ -76,7 +76,7 @@ func (o *execOptions) addExecFlags(c *cobra.Command, e *env) {
 	c.Flag("name").Usage = "`name` that lists show in place of the command"
 	c.Flag("link").Usage = "`URL` of the pull request or other page behind the command"
 	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 }
 
 // unattachedFlags are those flags of weir run that make no sense for a command with the user's streams.

@@ -25,7 +25,7 @@ func newJob(e *env) *cobra.Command {
 func newJobShow(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show ID", Short: "Show a job and its attempts",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			j, err := cl.Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: id, Stale: e.stale})
 			if err != nil {
@@ -70,7 +70,7 @@ func (e *env) showWhyWaiting(ctx context.Context, cl *client.Client, t *ui.Table
 func newJobExplain(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "explain ID", Short: "Say why a job waits, or where it runs",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			r, err := cl.Jobs().Explain(c.Context(), &pb.ExplainRequest{Id: id})
 			if err != nil {
@@ -98,7 +98,7 @@ func newJobCancel(e *env) *cobra.Command {
 		Use: "cancel ID...", Short: "Cancel jobs",
 		Example: "  weir job cancel 17 18\n" +
 			"  weir job cancel 17 --reason \"the branch was deleted\"",
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeJobs,
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: e.onJobs(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			j, err := cl.Jobs().Cancel(c.Context(), &pb.CancelRequest{Id: id, Reason: reason})
 			if err != nil {

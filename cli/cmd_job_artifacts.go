@@ -23,7 +23,7 @@ import (
 func newJobArtifacts(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "artifacts ID", Short: "List a job's artifacts",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			entries, err := listArtifacts(c.Context(), cl, id)
 			if err != nil {

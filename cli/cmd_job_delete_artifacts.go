@@ -16,7 +16,7 @@ func newJobDeleteArtifacts(e *env) *cobra.Command {
 			"and the audit records who did it. Nobody can download them from then on, and the nodes delete their copies within minutes.\n\n" +
 			"This needs the capability of the job's client, or of an operator. It is refused while an unfinished job has them as an input.",
 		Example: "  weir job delete-artifacts 42",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			id, err := parseJobID(args[0])
 			if err != nil {

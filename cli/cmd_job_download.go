@@ -19,7 +19,7 @@ func newJobDownload(e *env) *cobra.Command {
 			"Files with the same names are replaced. Nothing is written outside the directory or into a .git, and links that " +
 			"lead outside are skipped. If a pattern matches nothing, the other files are downloaded and the exit code is 4.",
 		Example: "  weir job download 42 out\n  weir job download 42 . bin/app '**/junit.xml'",
-		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: e.completeJobs,
+		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			id, err := parseJobID(args[0])
 			if err != nil {

@@ -39,7 +39,7 @@ func newJobRerun(e *env) *cobra.Command {
 			"them once more, add --run with a new name. With --run, you can also repeat a run of named jobs.",
 		Example: "  weir job rerun 4711\n  weir job rerun --failed --since 1h --pool linux\n  weir job rerun --failed --since 1h --infrastructure --exit-code 137",
 		ValidArgsFunction: func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
-			return e.completeJobs(c, nil, word) // it takes any number
+			return completeJobs(e)(c, nil, word) // it takes any number
 		},
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args) },
 	}
@@ -53,7 +53,7 @@ func newJobRerun(e *env) *cobra.Command {
 	f.StringVar(&o.name, "run", "", "`name` of this run: repeating it within an hour submits no job twice")
 	o.about.addFlags(f, "that of the old job")
 	setFlagSections(c, "Which jobs", "failed since infrastructure exit-code pool client", "The new jobs", "run name ref link")
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 

@@ -19,7 +19,7 @@ func newJobWait(e *env) *cobra.Command {
 			"highest that `weir submit` would have had for one of them, or 4 for a job that the cluster does not have. " +
 			"Ctrl-C cancels no job.",
 		Example: "  weir job wait 42 43 44",
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeJobs,
+		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			ids, err := parseJobIDs(args)
 			if err != nil {

@@ -58,7 +58,7 @@ func newJobs(e *env) *cobra.Command {
 		"Which jobs", "search name ref state pool client worker cache-hint repo commit since",
 		"Output", "limit before output",
 	)
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	_ = c.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(jobStateNames, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }

@@ -35,7 +35,7 @@ func newLogs(e *env) *cobra.Command {
 			"The times of --timestamps are in UTC, by the worker's clock. They are exact after a pause and where a section " +
 			"begins. Other lines may show the time of a line shortly before them.",
 		Example: "  weir logs -f 42\n  weir logs --tail 50 42\n  weir logs --timestamps 42",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error { return runLogs(c, e, o, args[0]) },
 	}
 	e.addClientFlags(c)

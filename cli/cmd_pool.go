@@ -159,7 +159,7 @@ func newPoolSet(e *env) *cobra.Command {
 		Use: "set NAME", Short: "Change a pool's settings",
 		Long:    "Change a pool's settings. Settings that are not given stay as they are.",
 		Example: "  weir pool set linux --attempts 5 --reset max-queued,keep-for",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			lifted, err := settingsGivenAsZero(c.Flags())
 			if err != nil {
@@ -210,7 +210,7 @@ func findIgnoredSwitch(asked *pb.PoolConfig, got *pb.Pool) string {
 func newPoolDelete(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a pool that has no waiting or running job",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.withClient(func(cl *client.Client) error {
 				_, err := cl.Admin().DeletePool(c.Context(), &pb.DeletePoolRequest{Name: args[0]})

@@ -14,7 +14,7 @@ func newPoolPause(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "pause NAME", Short: "Stop starting jobs of a pool",
 		Long: "Stop starting jobs of a pool, until weir pool unpause. The pool still accepts jobs, and running jobs continue.",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error { return e.pausePool(c.Context(), args[0], false, reason) },
 	}
 	c.Flags().StringVar(&reason, "reason", "", "`text` to show to users whose jobs wait")
@@ -24,7 +24,7 @@ func newPoolPause(e *env) *cobra.Command {
 func newPoolUnpause(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use: "unpause NAME", Short: "Start jobs of a paused pool again",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error { return e.pausePool(c.Context(), args[0], true, "") },
 	}
 }

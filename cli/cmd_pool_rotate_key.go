@@ -35,7 +35,7 @@ func newPoolRotateKey(e *env) *cobra.Command {
 			"A worker without the new key cannot read secrets that are sent from now on. To exclude a worker, revoke its " +
 			"capability, rotate the key, and change the secrets that the worker has seen.",
 		Example: "  weir pool rotate-key linux --worker-cap linux-worker.cap",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.withClient(func(cl *client.Client) error { return e.rotateKey(c, cl, args[0], file) })
 		},

@@ -24,7 +24,7 @@ func newPoolShow(e *env) *cobra.Command {
 			"its clients. With a submit capability or --stale, only the settings and counts are shown.\n\n" +
 			"SHARE is the slots that a client's rate gives it among the clients whose jobs can run. HOLDS is the slots of its running jobs, and " +
 			"RECENTLY their average over the last minutes. With --shares ocluster, AHEAD says how far a client has run ahead of its rate.",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			out, err := e.outputPrinter()
 			if err != nil {

@@ -19,7 +19,7 @@ func newShell(e *env) *cobra.Command {
 			"For a job that another client shares with yours, weir always starts a new job of your own.\n\n" + escapeHelp + "\n\n" + attachedExitHelp,
 		Example:           "  weir shell\n  weir shell 42",
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: e.completeJobs,
+		ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			// A shell that got pipes in place of the user's terminal would show no prompt.
 			o.console.forceTerminal = o.console.chooseTerminal(e) != nil

@@ -1,5 +1,3 @@
-//go:build linux
-
 package cli
 
 import (
@@ -9,7 +7,7 @@ import (
 )
 
 func TestWorkloadWithMoreTextIsRefused(t *testing.T) {
-	workload, err := os.ReadFile("../examples/sim/warm.json")
+	workload, err := os.ReadFile("../../../examples/sim/warm.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -143,12 +143,13 @@ func checkPNG(t *testing.T, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if size := drawn.Bounds().Size(); size != image.Pt(chartWidth, chartHeight) {
+	size := drawn.Bounds().Size()
+	if size != image.Pt(chartWidth, chartHeight) {
 		t.Errorf("the chart has %v points", size)
 	}
 	colours := map[color.RGBA]int{}
-	for y := range chartHeight {
-		for x := range chartWidth {
+	for y := range size.Y {
+		for x := range size.X {
 			colours[color.RGBAModel.Convert(drawn.At(x, y)).(color.RGBA)]++
 		}
 	}
@@ -158,7 +159,7 @@ func checkPNG(t *testing.T, file string) {
 			vivid++
 		}
 	}
-	if white := colours[color.RGBA{R: 255, G: 255, B: 255, A: 255}]; white < chartWidth*chartHeight/2 || vivid < 2 {
+	if white := colours[color.RGBA{R: 255, G: 255, B: 255, A: 255}]; white < size.X*size.Y/2 || vivid < 2 {
 		t.Errorf("the chart has %d white points, and lines in %d colours", white, vivid)
 	}
 }

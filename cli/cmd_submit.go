@@ -105,7 +105,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 		"The cluster", "connect http-proxy client retry-for",
 	})...)
 	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(ciNames, cobra.ShellCompDirectiveNoFileComp))
 	c.Flags().SetInterspersed(false)
 }

@@ -38,6 +38,6 @@ func newTop(e *env) *cobra.Command {
 	e.addClientFlags(c)
 	c.Flags().StringVar(&o.Pool, "pool", "", "only this `pool`")
 	c.Flags().DurationVar(&o.Interval, "interval", 0, "`time` between updates (default: 1s in a terminal, otherwise a single update)")
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }

@@ -19,7 +19,7 @@ func newWorkerExec(e *env) *cobra.Command {
 			"stands for the worker's name. If the command fails for one worker, weir continues with the others and exits " +
 			"with 7.",
 		Example: "  weir worker exec linux -- ssh {} uname -r",
-		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: e.completePools,
+		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			var names []string
 			err := e.withClient(func(cl *client.Client) error {

@@ -25,7 +25,7 @@ func newWorkerList(e *env) *cobra.Command {
 	var pool string
 	var quiet bool
 	c := &cobra.Command{
-		Use: "list [POOL]", Short: "List workers", Args: cobra.MaximumNArgs(1), ValidArgsFunction: e.completePools,
+		Use: "list [POOL]", Short: "List workers", Args: cobra.MaximumNArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && pool != "" {
 				return usageError("two pools: give either %s or --pool", args[0])
@@ -55,7 +55,7 @@ func newWorkerList(e *env) *cobra.Command {
 	}
 	c.Flags().StringVar(&pool, "pool", "", "only workers of this `pool`")
 	addQuietFlag(c, &quiet)
-	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	e.addClientFlags(c)
 	e.addOutputFlag(c, &pb.ListWorkersReply{})
 	e.addStaleFlag(c)
@@ -103,7 +103,7 @@ func newWorkerForget(e *env) *cobra.Command {
 			"A worker that connects under the name later is a new worker.",
 		Example: "  weir worker forget linux w1 w2\n" +
 			"  weir worker forget linux --all",
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			pool, names := args[0], args[1:]
 			if all == (len(names) > 0) {

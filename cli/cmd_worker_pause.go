@@ -26,7 +26,7 @@ func newWorkerPause(e *env) *cobra.Command {
 		Long: "Stop giving new jobs to workers, until weir worker unpause. Running jobs continue, and jobs reserved for these " +
 			"workers go to others. Workers stay paused when they restart, even if another machine takes their name.",
 		Example: "  weir worker pause linux w1 w2 --reason \"new disks\" --wait",
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
+		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, false) },
 	}
 	o.addFlags(e, c)
@@ -41,7 +41,7 @@ func newWorkerDrain(e *env) *cobra.Command {
 		Long: "Pause workers, as weir worker pause does, and wait until their jobs have finished. The workers stay paused " +
 			"afterwards, even if you interrupt the command or --timeout expires (exit code 7).",
 		Example: "  weir worker drain linux w1 --reason \"new disks\" && ssh w1 poweroff",
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
+		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, false) },
 	}
 	o.addFlags(e, c)
@@ -53,7 +53,7 @@ func newWorkerUnpause(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "unpause POOL [NAME...]", Short: "Give new jobs to paused workers again",
 		Long: "Give new jobs to paused workers again. This also forgets their failures, so that a repaired worker is no longer held back.",
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, true) },
 	}
 	e.addClientFlags(c)

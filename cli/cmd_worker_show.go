@@ -22,7 +22,7 @@ import (
 func newWorkerShow(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show POOL NAME", Short: "Show a worker, with its running, reserved and past jobs",
-		Args: cobra.ExactArgs(2), ValidArgsFunction: e.completeWorkers,
+		Args: cobra.ExactArgs(2), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			out, err := e.outputPrinter()
 			if err != nil {
@@ -144,7 +144,7 @@ func newWorkerEvict(e *env) *cobra.Command {
 			"their processes. This does not count as a failed attempt. Pause the worker first, or it may get the same jobs " +
 			"again.",
 		Example: "  weir worker pause linux w1 && weir worker evict linux w1",
-		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: e.completeWorkers,
+		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			req := &pb.EvictJobsRequest{Pool: args[0], Worker: args[1], Reason: why}
 			for _, text := range args[2:] {

@@ -38,7 +38,7 @@ func newWorkerUpdate(e *env) *cobra.Command {
 			"The worker with the fewest jobs is updated first. Once it is back and takes jobs, the others follow, a few at a " +
 			"time. If an update fails or exceeds --timeout, no further worker is updated, and the exit code is 7.",
 		Example: "  weir worker update linux\n  weir worker update linux w3 w4 --timeout 1h",
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
+		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args[0], args[1:]) },
 	}
 	e.addClientFlags(c)

@@ -10,47 +10,53 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func (e *env) completePools(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return e.completeFromCluster(c, func(cl *client.Client) ([]string, error) {
-		list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: true})
-		var names []string
-		for _, p := range list.GetPools() {
-			names = append(names, p.Name)
-		}
-		return names, err
-	})
+func completePools(e *env) cobra.CompletionFunc {
+	return func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+		return completeFromCluster(e, func(cl *client.Client) ([]string, error) {
+			list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: true})
+			var names []string
+			for _, p := range list.GetPools() {
+				names = append(names, p.Name)
+			}
+			return names, err
+		})
+	}
 }
 
-func (e *env) completeJobs(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return e.completeFromCluster(c, func(cl *client.Client) ([]string, error) {
-		list, err := cl.Jobs().ListJobs(c.Context(), &pb.ListJobsRequest{Limit: 30, Stale: true})
-		var ids []string
-		for _, j := range list.GetJobs() {
-			ids = append(ids, fmt.Sprintf("%d\t%s: %s", j.Id, ui.State(j), ui.DescribeJob(j, 40)))
+func completeJobs(e *env) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return ids, err
-	})
+		return completeFromCluster(e, func(cl *client.Client) ([]string, error) {
+			list, err := cl.Jobs().ListJobs(c.Context(), &pb.ListJobsRequest{Limit: 30, Stale: true})
+			var ids []string
+			for _, j := range list.GetJobs() {
+				ids = append(ids, fmt.Sprintf("%d\t%s: %s", j.Id, ui.State(j), ui.DescribeJob(j, 40)))
+			}
+			return ids, err
+		})
+	}
 }
 
 // completeWorkers completes a pool, then the names of its workers.
-func (e *env) completeWorkers(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
-	if len(args) == 0 {
-		return e.completePools(c, args, word)
-	}
-	return e.completeFromCluster(c, func(cl *client.Client) (names []string, err error) {
-		list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: args[0], Stale: true})
-		for _, w := range list.GetWorkers() {
-			names = append(names, w.Name)
+func completeWorkers(e *env) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+		if len(args) == 0 {
+			return completePools(e)(c, args, word)
 		}
-		return names, err
-	})
+		return completeFromCluster(e, func(cl *client.Client) (names []string, err error) {
+			list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: args[0], Stale: true})
+			for _, w := range list.GetWorkers() {
+				names = append(names, w.Name)
+			}
+			return names, err
+		})
+	}
 }
 
 // completeFromCluster asks the cluster with a short timeout, because a shell waits for the answer.
-func (e *env) completeFromCluster(_ *cobra.Command, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
+func completeFromCluster(e *env, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	var words []string
 	err := e.withClient(func(cl *client.Client) error {
 		var err error
