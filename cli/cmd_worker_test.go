@@ -78,3 +78,12 @@ func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
 		t.Errorf("a worker keeps the umask %03o", mask)
 	}
 }
+
+func TestGitClientsMustBeNames(t *testing.T) {
+	if err := checkClientNames("git-credentials-for", []string{"ci", "teama teamb"}); err == nil || !strings.Contains(err.Error(), `"teama teamb"`) {
+		t.Errorf("with a blank: %v", err)
+	}
+	if err := checkClientNames("git-credentials-for", []string{"ci", "team-a.b"}); err != nil {
+		t.Error(err)
+	}
+}

@@ -143,15 +143,6 @@ func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
 	}
 }
 
-func TestGitClientsMustBeNames(t *testing.T) {
-	if err := checkClientNames("git-credentials-for", []string{"ci", "teama teamb"}); err == nil || !strings.Contains(err.Error(), `"teama teamb"`) {
-		t.Errorf("with a blank: %v", err)
-	}
-	if err := checkClientNames("git-credentials-for", []string{"ci", "team-a.b"}); err != nil {
-		t.Error(err)
-	}
-}
-
 func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	for name, c := range map[string]struct {
 		file    string
