@@ -10,31 +10,31 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// nameWrongArguments makes a command say which argument is missing or too many, instead of counting them.
-func nameWrongArguments(c *cobra.Command) {
+// NameWrongArguments makes a command say which argument is missing or too many, instead of counting them.
+func NameWrongArguments(c *cobra.Command) {
 	check := c.Args
 	if check == nil {
 		return // the command checks them itself
 	}
 	c.Args = func(c *cobra.Command, args []string) error {
 		err := check(c, args)
-		if _, isOwn := errors.AsType[*codedError](err); err == nil || isOwn {
+		if _, isOwn := errors.AsType[*CodedError](err); err == nil || isOwn {
 			return err
 		}
-		if required := requiredArguments(c); len(args) < len(required) {
+		if required := RequiredArguments(c); len(args) < len(required) {
 			return missingArgumentError(c, required, args)
 		}
 		for n := len(args) - 1; n >= 0; n-- {
 			if check(c, args[:n]) == nil {
-				return usageError("unexpected argument %q; %s", args[n], describeUsage(c))
+				return UsageError("unexpected argument %q; %s", args[n], describeUsage(c))
 			}
 		}
 		return err
 	}
 }
 
-// requiredArguments returns the names in a command's usage line, up to the first optional one or flag.
-func requiredArguments(c *cobra.Command) (names []string) {
+// RequiredArguments returns the names in a command's usage line, up to the first optional one or flag.
+func RequiredArguments(c *cobra.Command) (names []string) {
 	for _, word := range strings.Fields(c.Use)[1:] {
 		if word == "--" {
 			continue
@@ -60,26 +60,26 @@ func missingArgumentError(c *cobra.Command, names, args []string) error {
 	if last := len(args) - 1; last >= 0 {
 		text += fmt.Sprintf(" (%q was taken as %s)", args[last], names[last])
 	}
-	return usageError("%s; %s", text, describeUsage(c))
+	return UsageError("%s; %s", text, describeUsage(c))
 }
 
 func describeUsage(c *cobra.Command) string {
 	return fmt.Sprintf("see `%s --help`\nUsage: %s", c.CommandPath(), strings.TrimSuffix(c.UseLine(), " [flags]"))
 }
 
-// workerChoiceError is the error of a command that takes a pool and either workers or --all, and got
+// WorkerChoiceError is the error of a command that takes a pool and either workers or --all, and got
 // both or neither. Often the user has named a worker and left out its pool.
-func workerChoiceError(command string, args []string) error {
+func WorkerChoiceError(command string, args []string) error {
 	if len(args) > 1 {
-		return usageError("name the workers, or give --all, but not both")
+		return UsageError("name the workers, or give --all, but not both")
 	}
-	return usageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
+	return UsageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
 }
 
-// warnOfLongReason says that the cluster will cut off a --reason. That is no cause to leave a job
+// WarnOfLongReason says that the cluster will cut off a --reason. That is no cause to leave a job
 // running, or a worker unpaused.
-func (e *env) warnOfLongReason(c *cobra.Command) {
+func WarnOfLongReason(e *Env, c *cobra.Command) {
 	if f := c.Flags().Lookup("reason"); f != nil && len(f.Value.String()) > fsm.MaxReasonLen {
-		e.printStatus("warning: --reason is %d bytes long; only the first %d are kept", len(f.Value.String()), fsm.MaxReasonLen)
+		e.PrintStatus("warning: --reason is %d bytes long; only the first %d are kept", len(f.Value.String()), fsm.MaxReasonLen)
 	}
 }

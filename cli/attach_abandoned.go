@@ -35,9 +35,9 @@ type jobMarks struct {
 }
 
 // findJobMarks takes a workspace that may be nil. Only the capability that has submitted a job finds its mark.
-func (e *env) findJobMarks(workspace *pb.Workspace) jobMarks {
+func findJobMarks(e *Env, workspace *pb.Workspace) jobMarks {
 	cache, err := os.UserCacheDir()
-	capability, capabilityErr := e.loadCapability()
+	capability, capabilityErr := e.LoadCapability()
 	if err != nil || capabilityErr != nil || workspace == nil {
 		return jobMarks{}
 	}
@@ -67,7 +67,7 @@ func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(isSettle
 }
 
 // endAbandonedJobs cancels the jobs whose clients have gone, and waits until they have given back the workspace.
-func (m jobMarks) endAbandonedJobs(ctx context.Context, e *env, cl *client.Client) {
+func (m jobMarks) endAbandonedJobs(ctx context.Context, e *Env, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, abandonedJobTimeout)
 	defer cancel()
 	entries, _ := os.ReadDir(m.dir)
@@ -90,29 +90,29 @@ func (m jobMarks) endAbandonedJobs(ctx context.Context, e *env, cl *client.Clien
 }
 
 // endJob leaves the job alone unless it is that command of this workspace.
-func (m jobMarks) endJob(ctx context.Context, e *env, cl *client.Client, id uint64, command string) error {
+func (m jobMarks) endJob(ctx context.Context, e *Env, cl *client.Client, id uint64, command string) error {
 	job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if its := job.GetSpec().GetWorkspace(); err != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {
 		return err
 	}
 	if job.Outcome == nil {
-		if job, err = e.cancelAbandonedJob(ctx, cl, job); err != nil {
+		if job, err = cancelAbandonedJob(ctx, e, cl, job); err != nil {
 			return err
 		}
 	}
-	return e.offerStoredChanges(ctx, cl, job)
+	return offerStoredChanges(ctx, e, cl, job)
 }
 
 // cancelAbandonedJob returns the job once it has finished.
-func (e *env) cancelAbandonedJob(ctx context.Context, cl *client.Client, job *pb.Job) (*pb.Job, error) {
+func cancelAbandonedJob(ctx context.Context, e *Env, cl *client.Client, job *pb.Job) (*pb.Job, error) {
 	if !job.CancelRequested {
-		e.printStatus("ending job %d, whose weir exec has gone", job.Id)
+		e.PrintStatus("ending job %d, whose weir exec has gone", job.Id)
 		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: job.Id, Reason: "its client has gone"}); err != nil {
 			return nil, err
 		}
 	}
-	e.showProgress("job %d is being cancelled", job.Id)
-	defer e.endProgress()
+	e.ShowProgress("job %d is being cancelled", job.Id)
+	defer e.EndProgress()
 	err := cl.Watch(ctx, &pb.WatchRequest{Id: job.Id}, func(event *pb.JobEvent) error {
 		job = event.Job
 		return nil
@@ -121,7 +121,7 @@ func (e *env) cancelAbandonedJob(ctx context.Context, cl *client.Client, job *pb
 }
 
 // offerStoredChanges says how to get the files that a finished job has written, if it has stored any.
-func (e *env) offerStoredChanges(ctx context.Context, cl *client.Client, job *pb.Job) error {
+func offerStoredChanges(ctx context.Context, e *Env, cl *client.Client, job *pb.Job) error {
 	if job.Artifacts.GetBundle() == "" {
 		return nil
 	}
@@ -140,14 +140,14 @@ func (e *env) offerStoredChanges(ctx context.Context, cl *client.Client, job *pb
 		}
 	}
 	if len(names) > 0 {
-		e.printStatus("the changes of job %d to %s did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[3]s",
-			job.Id, listNames(names), layers.ChangedFiles)
+		e.PrintStatus("the changes of job %d to %s did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[3]s",
+			job.Id, ListNames(names), layers.ChangedFiles)
 	}
 	if slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.DeletedList }) {
-		e.printStatus("the deletions and renames of job %d did not come back;\n  weir job download %[1]d DIR lists them in DIR/%[2]s", job.Id, layers.DeletedList)
+		e.PrintStatus("the deletions and renames of job %d did not come back;\n  weir job download %[1]d DIR lists them in DIR/%[2]s", job.Id, layers.DeletedList)
 	}
 	if slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangedGit }) {
-		e.printStatus("the commits and stashes of job %d did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[2]s", job.Id, layers.ChangedGit)
+		e.PrintStatus("the commits and stashes of job %d did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[2]s", job.Id, layers.ChangedGit)
 	}
 	return err
 }

@@ -26,7 +26,7 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 	if a.terminal.MakeRaw() != nil {
 		return // Starting tries again, and says why
 	}
-	a.env.isAttached.Store(true)
+	a.env.IsAttached.Store(true)
 	var hasStarted atomic.Bool
 	keys, starting := local.Stdin, local.Starting
 	queue := &keyQueue{reads: make(chan []byte, maxEarlyReads)}
@@ -43,11 +43,11 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 			n, queue.err = keys.Read(buffer)
 			switch typed, isEarly := buffer[:n], !hasStarted.Load(); {
 			case isEarly && bytes.ContainsRune(typed, ctrlC):
-				exit := quietExit(128 + int(syscall.SIGINT))
-				exit.interrupts = interruptGroup // as the terminal would have, if it had not been raw
+				exit := QuietExit(128 + int(syscall.SIGINT))
+				exit.Interrupts = InterruptGroup // as the terminal would have, if it had not been raw
 				a.requestStop(&stopRequest{exit: exit, isUrgent: true})
 			case isEarly && bytes.ContainsRune(typed, ctrlBackslash):
-				a.requestStop(&stopRequest{exit: quietExit(128 + int(syscall.SIGQUIT)), isUrgent: true})
+				a.requestStop(&stopRequest{exit: QuietExit(128 + int(syscall.SIGQUIT)), isUrgent: true})
 			case isEarly && bytes.ContainsRune(typed, ctrlZ):
 				a.terminal.Suspend()
 			default:

@@ -60,7 +60,7 @@ func (a *attachment) warnOfMissingEdits(failure error, refused []bundle.Skipped)
 // describeMissingEdits returns one line for each reason. failure may be nil.
 func describeMissingEdits(failure error, refused []bundle.Skipped) (lines []string) {
 	if failure != nil {
-		lines = append(lines, "warning: your edits do not reach the command: "+errorMessage(failure))
+		lines = append(lines, "warning: your edits do not reach the command: "+ErrorMessage(failure))
 	}
 	var reasons []string
 	names := map[string][]string{}
@@ -71,7 +71,7 @@ func describeMissingEdits(failure error, refused []bundle.Skipped) (lines []stri
 		names[s.Reason] = append(names[s.Reason], s.Name)
 	}
 	for _, reason := range reasons {
-		lines = append(lines, fmt.Sprintf("warning: left %s alone on the worker: %s", listNames(names[reason]), reason))
+		lines = append(lines, fmt.Sprintf("warning: left %s alone on the worker: %s", ListNames(names[reason]), reason))
 	}
 	return lines
 }

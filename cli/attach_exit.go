@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// exitOwnFailure is the exit code for everything but the remote command's own result, as with ssh.
-const exitOwnFailure = 255
+// ExitOwnFailure is the exit code for everything but the remote command's own result, as with ssh.
+const ExitOwnFailure = 255
 
 // commandExitError returns the error for the outcome of an attached process.
 func commandExitError(o *pb.Outcome) error {
@@ -27,11 +27,11 @@ func commandExitError(o *pb.Outcome) error {
 	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || code == 0:
 		return errors.New("the command " + describeEnd(o))
 	case code&0xff == 0: // of a worker on Windows; other systems keep only the last byte
-		return &commandExit{code: exitOwnFailure, err: errors.New(ui.Clean(o.Message))}
+		return &CommandExit{Code: ExitOwnFailure, Err: errors.New(ui.Clean(o.Message))}
 	case plainExit.MatchString(o.Message):
-		return quietExit(code)
+		return QuietExit(code)
 	}
-	return &commandExit{code: code, err: errors.New(ui.Clean(o.Message))}
+	return &CommandExit{Code: code, Err: errors.New(ui.Clean(o.Message))}
 }
 
 func describeEnd(o *pb.Outcome) string {

@@ -17,7 +17,7 @@ type heldInput struct {
 }
 
 func (a *attachment) holdEndOfInput(input io.Reader) io.Reader {
-	if file, isFile := a.env.stdin.(*os.File); isFile {
+	if file, isFile := a.env.Stdin.(*os.File); isFile {
 		if info, err := file.Stat(); err == nil && !info.Mode().IsRegular() && !isNullDevice(info) {
 			return heldInput{input, a}
 		}
@@ -35,7 +35,7 @@ func (in heldInput) Read(p []byte) (int, error) {
 	if err != io.EOF {
 		return n, err
 	}
-	awaitPendingSignals()
+	AwaitPendingSignals()
 	if len(in.a.seenSignals) == 0 {
 		return n, err
 	}

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// dieOfInterrupt returns only if the signal is ignored.
-func dieOfInterrupt(target interruptTarget) {
+// DieOfInterrupt returns only if the signal is ignored.
+func DieOfInterrupt(target interruptTarget) {
 	pid := os.Getpid()
-	if target == interruptGroup {
+	if target == InterruptGroup {
 		pid = 0
 	}
 	signal.Reset(syscall.SIGINT)
@@ -21,9 +21,9 @@ func dieOfInterrupt(target interruptTarget) {
 	}
 }
 
-// awaitPendingSignals returns when the signals that this process has got so far are in their channels. It sends itself
+// AwaitPendingSignals returns when the signals that this process has got so far are in their channels. It sends itself
 // a harmless one with a higher number, which both the kernel and Go deliver after them.
-func awaitPendingSignals() {
+func AwaitPendingSignals() {
 	last := make(chan os.Signal, 1)
 	signal.Notify(last, syscall.SIGWINCH)
 	defer signal.Stop(last)

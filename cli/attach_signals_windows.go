@@ -2,8 +2,8 @@ package cli
 
 import "time"
 
-// dieOfInterrupt does nothing: the shells of Windows look only at the exit code.
-func dieOfInterrupt(interruptTarget) {}
+// DieOfInterrupt does nothing: the shells of Windows look only at the exit code.
+func DieOfInterrupt(interruptTarget) {}
 
-// awaitPendingSignals gives Windows the time to start the thread that reports a Ctrl-C.
-func awaitPendingSignals() { time.Sleep(50 * time.Millisecond) }
+// AwaitPendingSignals gives Windows the time to start the thread that reports a Ctrl-C.
+func AwaitPendingSignals() { time.Sleep(50 * time.Millisecond) }

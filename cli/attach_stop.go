@@ -37,20 +37,20 @@ type stopRequest struct {
 func stopForSignal(s os.Signal) *stopRequest {
 	number, _ := s.(syscall.Signal)
 	if number == syscall.SIGHUP {
-		return &stopRequest{why: "its client's terminal was closed", signal: number, exit: quietExit(128 + int(number)), isUrgent: true}
+		return &stopRequest{why: "its client's terminal was closed", signal: number, exit: QuietExit(128 + int(number)), isUrgent: true}
 	}
-	exit := quietExit(128 + int(number))
+	exit := QuietExit(128 + int(number))
 	if number == syscall.SIGINT {
-		exit.interrupts = interruptSelf
+		exit.Interrupts = InterruptSelf
 	}
-	return &stopRequest{why: cancelReason, signal: number, exit: exit}
+	return &stopRequest{why: CancelReason, signal: number, exit: exit}
 }
 
 func stopForOutput(err error) *stopRequest {
 	const windowsBrokenPipe, windowsNoData = syscall.Errno(109), syscall.Errno(232)
 	r := &stopRequest{why: "its client's output was closed", exit: fmt.Errorf("write the command's output: %w", err), isUrgent: true}
 	if errors.Is(err, syscall.EPIPE) || (runtime.GOOS == "windows" && (errors.Is(err, windowsBrokenPipe) || errors.Is(err, windowsNoData))) {
-		r.exit = quietExit(128 + int(syscall.SIGPIPE))
+		r.exit = QuietExit(128 + int(syscall.SIGPIPE))
 	}
 	return r
 }
@@ -77,8 +77,8 @@ func notifyStopSignals(to chan<- os.Signal) {
 
 // beginAttachment handles signals until the caller calls endAttachment. The context ends when weir no longer waits
 // for the process. stop is called once at most.
-func (e *env) beginAttachment(ctx context.Context, stop stopProcess) (context.Context, *attachment) {
-	a := &attachment{env: e, terminal: tty.New(e.stdin, e.stdout), stops: make(chan *stopRequest, 1),
+func beginAttachment(ctx context.Context, e *Env, stop stopProcess) (context.Context, *attachment) {
+	a := &attachment{env: e, terminal: tty.New(e.Stdin, e.Stdout), stops: make(chan *stopRequest, 1),
 		seenSignals: make(chan os.Signal, 1), signalled: make(chan struct{}), hurry: make(chan struct{})}
 	a.ctx, a.leave = context.WithCancelCause(ctx)
 	signals, brokenPipes := make(chan os.Signal, 2), make(chan os.Signal, 1)
@@ -96,7 +96,7 @@ func (e *env) beginAttachment(ctx context.Context, stop stopProcess) (context.Co
 		case <-a.ctx.Done():
 			return
 		}
-		a.stopAndWait(stop, &interrupts{signals: signals, last: time.Now()})
+		a.stopAndWait(stop, &Interrupts{Signals: signals, Last: time.Now()})
 	})
 	return a.ctx, a
 }
@@ -110,14 +110,14 @@ func (a *attachment) requestStop(r *stopRequest) {
 }
 
 // stopAndWait stops the process, and lets it finish unless there is another signal or the cluster does not answer.
-func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
+func (a *attachment) stopAndWait(stop stopProcess, again *Interrupts) {
 	a.helpers.Go(func() {
-		if again.awaitNext(a.ctx.Done()) {
+		if again.AwaitNext(a.ctx.Done()) {
 			close(a.hurry)
 			a.leaveSoon()
 		}
 	})
-	if !a.stopped.isUrgent && tty.File(a.env.stderr) != nil {
+	if !a.stopped.isUrgent && tty.File(a.env.Stderr) != nil {
 		a.helpers.Go(a.explainWait)
 	}
 	urgentOver := time.After(urgentStopTimeout)
@@ -138,7 +138,7 @@ func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
 			case <-a.ctx.Done():
 			}
 		}
-		a.leave(errInterrupted)
+		a.leave(ErrInterrupted)
 	}
 	<-a.ctx.Done()
 }
@@ -158,5 +158,5 @@ func (a *attachment) leaveSoon() {
 	case <-time.After(urgentStopTimeout):
 	case <-a.ctx.Done():
 	}
-	a.leave(errInterrupted)
+	a.leave(ErrInterrupted)
 }

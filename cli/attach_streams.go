@@ -24,7 +24,7 @@ const waitNoticeDelay = 10 * time.Second
 
 // attachment lends this process's streams, terminal and signals to a remote process.
 type attachment struct {
-	env      *env
+	env      *Env
 	terminal *tty.Terminal
 	ctx      context.Context // ends when weir no longer waits for the process
 	leave    context.CancelCauseFunc
@@ -49,7 +49,7 @@ type attachment struct {
 // newConsole returns this process's side of the console. localTop may be empty.
 func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrites bool) client.Console {
 	e := a.env
-	stdout, stderr := &outputStream{a: a, to: patientWriter{e.stdout}}, &outputStream{a: a, to: patientWriter{e.stderr}}
+	stdout, stderr := &outputStream{a: a, to: patientWriter{e.Stdout}}, &outputStream{a: a, to: patientWriter{e.Stderr}}
 	local := client.Console{
 		Stdin: a.chooseInput(hasTerminal), Stdout: stdout, Stderr: stderr,
 		Notice: a.printLine, Event: a.showWaiting, Detached: a.reportDetached,
@@ -62,7 +62,7 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 		a.helpers.Go(func() { a.terminal.WatchSize(a.ctx, sizes) })
 	}
 	local.Starting = func(checkout string) {
-		e.isAttached.Store(true)
+		e.IsAttached.Store(true)
 		a.showWaiting(nil)
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -72,12 +72,12 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 			}
 		}
 		paths := localpaths.Options{Remote: checkout, Local: filepath.ToSlash(localTop)}
-		if hasTerminal && tty.File(e.stdout) != nil {
-			a.screen = tty.NewScreen(e.stdout)
+		if hasTerminal && tty.File(e.Stdout) != nil {
+			a.screen = tty.NewScreen(e.Stdout)
 			stdout.to, paths.IsPaused = a.screen, a.screen.IsEditing
 			paths.SparesPrompts = true
 		}
-		for stream, own := range map[*outputStream]io.Writer{stdout: e.stdout, stderr: e.stderr} {
+		for stream, own := range map[*outputStream]io.Writer{stdout: e.Stdout, stderr: e.Stderr} {
 			paths.IsWatched = tty.File(own) != nil
 			knowsPaths := localTop != "" && checkout != ""
 			if knowsPaths && (paths.IsWatched || alwaysRewrites) {
@@ -110,17 +110,17 @@ func (a *attachment) flushRewriters() {
 }
 
 func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
-	switch keys := tty.File(a.env.stdin); {
-	case a.env.stdin == nil:
+	switch keys := tty.File(a.env.Stdin); {
+	case a.env.Stdin == nil:
 		return nil
 	case keys == nil:
-		return a.holdEndOfInput(optionalInput{a.env.stdin})
+		return a.holdEndOfInput(optionalInput{a.env.Stdin})
 	case hasTerminal:
 		return tty.WithEscape(keyWatcher{a.terminal.KeyReader(), &a.endsWithCtrlC}, func() {
 			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true, isEscape: true})
 		})
 	default:
-		return a.holdEndOfInput(tty.NewSharedReader(keys, isPipe(a.env.stdout) || isPipe(a.env.stderr)))
+		return a.holdEndOfInput(tty.NewSharedReader(keys, isPipe(a.env.Stdout) || isPipe(a.env.Stderr)))
 	}
 }
 
@@ -193,11 +193,11 @@ func (s *outputStream) Write(p []byte) (int, error) {
 
 // printLine prints a line of weir's own, also on a raw terminal.
 func (a *attachment) printLine(line string) {
-	if a.terminal.IsRaw() && tty.File(a.env.stderr) != nil {
-		fmt.Fprintf(a.env.stderr, "\r\nweir: %s\r\n", ui.Clean(line))
+	if a.terminal.IsRaw() && tty.File(a.env.Stderr) != nil {
+		fmt.Fprintf(a.env.Stderr, "\r\nweir: %s\r\n", ui.Clean(line))
 		return
 	}
-	a.env.printStatus("%s", ui.Clean(line))
+	a.env.PrintStatus("%s", ui.Clean(line))
 }
 
 // reportDetached tells a person why nothing happens. Programs get no line in the middle of the errors.
@@ -206,7 +206,7 @@ func (a *attachment) reportDetached() {
 	if a.terminal.IsRaw() {
 		wayOut = "Enter and ~. leaves"
 	}
-	if tty.File(a.env.stderr) != nil {
+	if tty.File(a.env.Stderr) != nil {
 		a.printLine("lost contact with the job; trying for two minutes (" + wayOut + ")")
 	}
 }
@@ -216,16 +216,16 @@ func (a *attachment) showWaiting(ev *pb.JobEvent) {
 	e := a.env
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if ev == nil || !isWaiting(ev.Job) || e.isAttached.Load() {
-		e.endProgress()
+	if ev == nil || !IsWaiting(ev.Job) || e.IsAttached.Load() {
+		e.EndProgress()
 		if a.waitNotice != nil {
 			a.waitNotice.Stop()
 		}
 		return
 	}
 	a.waitReason = fmt.Sprintf("job %d is waiting: %s", ev.Job.Id, ev.Why)
-	e.showProgress("%s", a.waitReason)
-	if a.waitNotice == nil && !e.wantsProgress() {
+	e.ShowProgress("%s", a.waitReason)
+	if a.waitNotice == nil && !e.WantsProgress() {
 		a.waitNotice = time.AfterFunc(waitNoticeDelay, func() {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -249,7 +249,7 @@ func (a *attachment) endAttachment(outcome *pb.Outcome, err error) error {
 	a.terminal.Release()
 	a.leave(nil)
 	a.helpers.Wait()
-	a.env.isAttached.Store(false)
+	a.env.IsAttached.Store(false)
 	return a.chooseExit(outcome, err)
 }
 
@@ -269,11 +269,11 @@ func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
 		if _, down := errors.AsType[*client.UnavailableError](err); down {
 			return err
 		}
-		return errors.New(ui.Clean(errorMessage(err))) // it may quote the worker
+		return errors.New(ui.Clean(ErrorMessage(err))) // it may quote the worker
 	}
 	err = commandExitError(outcome)
-	if exit, ok := errors.AsType[*commandExit](err); ok && exit.code == 128+int(syscall.SIGINT) && a.endsWithCtrlC.Load() {
-		exit.interrupts = interruptGroup // as the terminal would have, if it had not been raw
+	if exit, ok := errors.AsType[*CommandExit](err); ok && exit.Code == 128+int(syscall.SIGINT) && a.endsWithCtrlC.Load() {
+		exit.Interrupts = InterruptGroup // as the terminal would have, if it had not been raw
 	}
 	return err
 }

@@ -15,52 +15,52 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-const outdatedAdminAdvice = "A capability that missed a rotation of the CA cannot be refreshed. If every admin capability missed it, " +
+const OutdatedAdminAdvice = "A capability that missed a rotation of the CA cannot be refreshed. If every admin capability missed it, " +
 	"'weir admin init --again' makes a new one from a node's TLS files."
 
-// isUntrustedCA reports whether an error's text says that the capability does not trust a node's CA.
-func isUntrustedCA(text string) bool { return strings.Contains(text, "is not the pinned one") }
+// IsUntrustedCA reports whether an error's text says that the capability does not trust a node's CA.
+func IsUntrustedCA(text string) bool { return strings.Contains(text, "is not the pinned one") }
 
-type refreshOptions struct {
-	nodes         []string
-	keepAddresses bool
-	balancer      balancerFlag
-	noBalancer    bool
+type RefreshOptions struct {
+	Nodes         []string
+	KeepAddresses bool
+	Balancer      Balancers
+	NoBalancer    bool
 }
 
-func (o refreshOptions) refreshFile(ctx context.Context, e *env, file string) error {
+func (o RefreshOptions) RefreshFile(ctx context.Context, e *Env, file string) error {
 	old, err := capability.Load(file)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	fresh, err := o.renewCapability(ctx, e, old)
-	if err != nil && isUntrustedCA(errorMessage(err)) {
-		return withExitCode(exitCode(err), fmt.Errorf("refresh %s: %s\n%s", file, errorMessage(err), outdatedAdminAdvice))
+	if err != nil && IsUntrustedCA(ErrorMessage(err)) {
+		return WithExitCode(ExitCode(err), fmt.Errorf("refresh %s: %s\n%s", file, ErrorMessage(err), OutdatedAdminAdvice))
 	}
 	if err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
 	if fresh.Reveal() == old.Reveal() {
-		e.printStatus("%s is up to date", file)
+		e.PrintStatus("%s is up to date", file)
 		return nil
 	}
 	if err := rewriteCapability(file, fresh); err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
 	if gone := slices.DeleteFunc(old.Addrs(), func(a string) bool { return slices.Contains(fresh.Addrs(), a) }); len(gone) > 0 {
-		e.printStatus("%s no longer names %s", file, strings.Join(gone, ", "))
+		e.PrintStatus("%s no longer names %s", file, strings.Join(gone, ", "))
 	}
-	e.printStatus("%s now names %s and trusts %s", file, strings.Join(fresh.Addrs(), ", "), ui.Count(len(fresh.Pins()), "CA", "CAs"))
+	e.PrintStatus("%s now names %s and trusts %s", file, strings.Join(fresh.Addrs(), ", "), ui.Count(len(fresh.Pins()), "CA", "CAs"))
 	return nil
 }
 
 // renewCapability returns the capability with the cluster's current addresses and CAs.
-func (o refreshOptions) renewCapability(ctx context.Context, e *env, c capability.Capability) (capability.Capability, error) {
-	c, err := o.balancer.applyTo(c)
+func (o RefreshOptions) renewCapability(ctx context.Context, e *Env, c capability.Capability) (capability.Capability, error) {
+	c, err := o.Balancer.ApplyTo(c)
 	if err != nil {
 		return c, err
 	}
-	list, err := o.listMembers(ctx, e, c)
+	list, err := o.ListMembers(ctx, e, c)
 	if err != nil {
 		return c, err
 	}
@@ -68,7 +68,7 @@ func (o refreshOptions) renewCapability(ctx context.Context, e *env, c capabilit
 	if err != nil {
 		return c, err
 	}
-	if o.keepAddresses || (c.NamesBalancer() && !o.noBalancer) {
+	if o.KeepAddresses || (c.NamesBalancer() && !o.NoBalancer) {
 		return c.At(c.Addrs(), pins)
 	}
 	var addresses []string
@@ -77,10 +77,10 @@ func (o refreshOptions) renewCapability(ctx context.Context, e *env, c capabilit
 			addresses = append(addresses, m.Address)
 		}
 	}
-	if o.noBalancer {
+	if o.NoBalancer {
 		c, err = c.WithValues(capability.ParamVia)
 	} else {
-		addresses, err = e.addAliases(ctx, c, list.Members, addresses)
+		addresses, err = addAliases(ctx, e, c, list.Members, addresses)
 	}
 	if err != nil {
 		return c, err
@@ -90,12 +90,12 @@ func (o refreshOptions) renewCapability(ctx context.Context, e *env, c capabilit
 
 // addAliases adds the capability's other addresses at which a member answers, such as a load
 // balancer's that was written into it by hand.
-func (e *env) addAliases(ctx context.Context, c capability.Capability, members []*pb.Member, addresses []string) ([]string, error) {
+func addAliases(ctx context.Context, e *Env, c capability.Capability, members []*pb.Member, addresses []string) ([]string, error) {
 	others := slices.DeleteFunc(c.Addrs(), func(a string) bool { return slices.Contains(addresses, a) })
 	if len(others) == 0 {
 		return addresses, nil
 	}
-	cl, err := e.clientAt(c, others)
+	cl, err := ClientAt(e, c, others)
 	if err != nil {
 		return nil, err
 	}
@@ -103,39 +103,39 @@ func (e *env) addAliases(ctx context.Context, c capability.Capability, members [
 	for _, r := range cl.Survey(ctx) {
 		isMember := slices.ContainsFunc(members, func(m *pb.Member) bool { return r.Status != nil && m.NodeId == r.Status.NodeId })
 		if isMember && len(addresses) < capability.MaxAddresses {
-			e.printStatus("keeping %s, which no node advertises, because the cluster answers there: --balancer names only a load balancer, --no-balancer only the nodes", r.Address)
+			e.PrintStatus("keeping %s, which no node advertises, because the cluster answers there: --balancer names only a load balancer, --no-balancer only the nodes", r.Address)
 			addresses = append(addresses, r.Address)
 		}
 	}
 	return addresses, nil
 }
 
-// clientAt returns a client that uses only these addresses.
-func (e *env) clientAt(c capability.Capability, addresses []string) (*client.Client, error) {
+// ClientAt returns a client that uses only these addresses.
+func ClientAt(e *Env, c capability.Capability, addresses []string) (*client.Client, error) {
 	c, err := c.At(addresses, c.Pins())
 	if err != nil {
-		return nil, usageError("--node: %w", err)
+		return nil, UsageError("--node: %w", err)
 	}
-	options, err := e.completeOptions(client.Options{FixedAddresses: true})
+	options, err := e.CompleteOptions(client.Options{FixedAddresses: true})
 	if err != nil {
 		return nil, err
 	}
 	return client.New(c, options)
 }
 
-// listMembers returns the leader's view. The answer comes from a node that the capability trusts
+// ListMembers returns the leader's view. The answer comes from a node that the capability trusts
 // already. A new load balancer must deliver it, unless --node is given.
-func (o refreshOptions) listMembers(ctx context.Context, e *env, c capability.Capability) (*pb.ListMembersReply, error) {
-	options, err := e.completeOptions(client.Options{})
+func (o RefreshOptions) ListMembers(ctx context.Context, e *Env, c capability.Capability) (*pb.ListMembersReply, error) {
+	options, err := e.CompleteOptions(client.Options{})
 	var cl *client.Client
 	switch {
 	case err != nil:
-	case len(o.nodes) > 0:
-		cl, err = e.clientAt(c, o.nodes)
-	case len(o.balancer) > 0:
-		cl, err = e.clientAt(c, o.balancer)
+	case len(o.Nodes) > 0:
+		cl, err = ClientAt(e, c, o.Nodes)
+	case len(o.Balancer) > 0:
+		cl, err = ClientAt(e, c, o.Balancer)
 	default:
-		cl, err = client.New(c, withMemberCache(c, options))
+		cl, err = client.New(c, WithMemberCache(c, options))
 	}
 	if err != nil {
 		return nil, err
@@ -177,11 +177,11 @@ func rewriteCapability(file string, c capability.Capability) error {
 	return os.Remove(spare)
 }
 
-// balancerFlag holds the addresses given with --balancer.
-type balancerFlag []string
+// Balancers holds the addresses given with --balancer.
+type Balancers []string
 
-// applyTo makes a capability name the load balancers, if there are any.
-func (b balancerFlag) applyTo(c capability.Capability) (capability.Capability, error) {
+// ApplyTo makes a capability name the load balancers, if there are any.
+func (b Balancers) ApplyTo(c capability.Capability) (capability.Capability, error) {
 	if len(b) == 0 {
 		return c, nil
 	}

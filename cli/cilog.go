@@ -31,7 +31,7 @@ type ciLog struct {
 	upload     string // the directory of --upload, if any
 	mark       string // of the current section
 	logStarted bool   // the build's log has begun
-	cause      string // of the failure, in a line
+	Cause      string // of the failure, in a line
 	attempt    uint32
 	finder     failure.Finder // reads that attempt's log
 
@@ -42,7 +42,7 @@ type ciLog struct {
 
 // ciSystem is the syntax of a CI system. mark is a random word that no build can guess.
 type ciSystem struct {
-	variable string                                        // "true" in jobs of the system
+	Variable string                                        // "true" in jobs of the system
 	begin    func(c *ciLog, title, mark string, open bool) // a section of the log
 	end      func(c *ciLog, mark string, open bool)
 	fail     func(c *ciLog, title, text string, at failure.Excerpt)
@@ -50,26 +50,26 @@ type ciSystem struct {
 	outputs  string                      // the variable that names the file of the step's outputs
 }
 
-var ciSystems = map[string]ciSystem{
-	"github":    {variable: "GITHUB_ACTIONS", begin: beginGitHub, end: endGitHub, fail: failGitHub, warn: warnGitHub, outputs: "GITHUB_OUTPUT"},
-	"gitlab":    {variable: "GITLAB_CI", begin: beginGitLab, end: endGitLab},
-	"buildkite": {variable: "BUILDKITE", begin: beginBuildkite, fail: failBuildkite, warn: warnBuildkite},
+var CISystems = map[string]ciSystem{
+	"github":    {Variable: "GITHUB_ACTIONS", begin: beginGitHub, end: endGitHub, fail: failGitHub, warn: warnGitHub, outputs: "GITHUB_OUTPUT"},
+	"gitlab":    {Variable: "GITLAB_CI", begin: beginGitLab, end: endGitLab},
+	"buildkite": {Variable: "BUILDKITE", begin: beginBuildkite, fail: failBuildkite, warn: warnBuildkite},
 }
 
-var ciNames = []string{"auto", "github", "gitlab", "buildkite", "none"}
+var CINames = []string{"auto", "github", "gitlab", "buildkite", "none"}
 
-// useCI formats all further output for a CI system, if there is one. If the job is detached, the
+// UseCI formats all further output for a CI system, if there is one. If the job is detached, the
 // standard output is for its id alone.
-func (e *env) useCI(name string, detached bool) error {
-	if !detached && !slices.Contains(ciNames, name) {
-		return usageError("unknown CI system %q: use %s", name, strings.Join(ciNames, ", "))
+func (e *Env) UseCI(name string, detached bool) error {
+	if !detached && !slices.Contains(CINames, name) {
+		return UsageError("unknown CI system %q: use %s", name, strings.Join(CINames, ", "))
 	}
-	for each, system := range ciSystems {
-		if name == each || (name == "auto" && os.Getenv(system.variable) == "true") {
-			e.ci = &ciLog{system: system, now: e.now, to: e.stderr}
+	for each, system := range CISystems {
+		if name == each || (name == "auto" && os.Getenv(system.Variable) == "true") {
+			e.CI = &ciLog{system: system, now: e.Now, to: e.Stderr}
 			if !detached {
-				e.ci.to = e.stdout
-				e.stdout, e.stderr = e.ci, e.ci
+				e.CI.to = e.Stdout
+				e.Stdout, e.Stderr = e.CI, e.CI
 			}
 			return nil
 		}
@@ -77,28 +77,28 @@ func (e *env) useCI(name string, detached bool) error {
 	return nil
 }
 
-// warnOnRunPage shows a warning where people see it without opening the log, if the CI system has
-// such a place. Call it before beginJob.
-func (e *env) warnOnRunPage(text string) {
-	if e.ci == nil || e.ci.system.warn == nil {
-		e.printStatus("warning: %s", text)
+// WarnOnRunPage shows a warning where people see it without opening the log, if the CI system has
+// such a place. Call it before BeginJob.
+func (e *Env) WarnOnRunPage(text string) {
+	if e.CI == nil || e.CI.system.warn == nil {
+		e.PrintStatus("warning: %s", text)
 		return
 	}
-	e.ci.system.warn(e.ci, text)
+	e.CI.system.warn(e.CI, text)
 }
 
-// setJobOutput gives the step the output "job", if the CI system has outputs.
-func (e *env) setJobOutput(job uint64) {
-	if e.ci == nil || os.Getenv(e.ci.system.outputs) == "" {
+// SetJobOutput gives the step the output "job", if the CI system has outputs.
+func (e *Env) SetJobOutput(job uint64) {
+	if e.CI == nil || os.Getenv(e.CI.system.outputs) == "" {
 		return
 	}
-	file, err := os.OpenFile(os.Getenv(e.ci.system.outputs), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o666)
+	file, err := os.OpenFile(os.Getenv(e.CI.system.outputs), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o666)
 	if err == nil {
 		_, err = fmt.Fprintf(file, "job=%d\n", job)
 		err = errors.Join(err, file.Close())
 	}
 	if err != nil {
-		e.warnOnRunPage(fmt.Sprintf("The step does not get the output \"job\": %v", err))
+		e.WarnOnRunPage(fmt.Sprintf("The step does not get the output \"job\": %v", err))
 	}
 }
 
@@ -123,8 +123,8 @@ func (c *ciLog) writeCommand(format string, args ...any) {
 	fmt.Fprintf(c.to, format+"\n", args...)
 }
 
-// beginJob begins the section before the build's log.
-func (c *ciLog) beginJob(job uint64, spec *pb.JobSpec, upload string) {
+// BeginJob begins the section before the build's log.
+func (c *ciLog) BeginJob(job uint64, spec *pb.JobSpec, upload string) {
 	if c == nil {
 		return
 	}
@@ -143,8 +143,8 @@ func (c *ciLog) endSection() {
 	}
 }
 
-// recordLog must be called with each piece of the build's log before it is written.
-func (c *ciLog) recordLog(d *pb.LogData) {
+// RecordLog must be called with each piece of the build's log before it is written.
+func (c *ciLog) RecordLog(d *pb.LogData) {
 	if c == nil || len(d.Data) == 0 {
 		return
 	}
@@ -159,20 +159,20 @@ func (c *ciLog) recordLog(d *pb.LogData) {
 	_, _ = c.finder.Write(d.Data)
 }
 
-// finishJob ends the log. err is the command's error.
-func (c *ciLog) finishJob(err error) {
+// FinishJob ends the log. err is the command's error.
+func (c *ciLog) FinishJob(err error) {
 	if c == nil || c.job == "" {
 		return
 	}
 	c.endSection()
-	if err == nil || exitCode(err) == exitCancelled || c.system.fail == nil {
+	if err == nil || ExitCode(err) == ExitCancelled || c.system.fail == nil {
 		return
 	}
-	if c.cause == "" {
-		c.cause = errorMessage(err)
+	if c.Cause == "" {
+		c.Cause = ErrorMessage(err)
 	}
 	excerpt := c.finder.Excerpt()
-	c.system.fail(c, c.job, strings.Join(append([]string{c.cause}, excerpt.Texts()...), "\n"), excerpt)
+	c.system.fail(c, c.job, strings.Join(append([]string{c.Cause}, excerpt.Texts()...), "\n"), excerpt)
 }
 
 // GitHub reads commands from every line of a log, so it must stop doing so before the

@@ -15,25 +15,25 @@ import (
 // shownBy is what a CI system gets of a build that fails.
 func shownBy(t *testing.T, variable string) string {
 	t.Helper()
-	for _, s := range ciSystems {
-		t.Setenv(s.variable, "")
+	for _, s := range CISystems {
+		t.Setenv(s.Variable, "")
 	}
 	t.Setenv(variable, "true")
 	var out, errOut bytes.Buffer
-	e := &env{stdout: &out, stderr: &errOut, now: func() time.Time { return time.Unix(7, 0) }}
-	if err := e.useCI("auto", false); err != nil {
+	e := &Env{Stdout: &out, Stderr: &errOut, Now: func() time.Time { return time.Unix(7, 0) }}
+	if err := e.UseCI("auto", false); err != nil {
 		t.Fatal(err)
 	}
-	e.ci.beginJob(3, nil, "")
-	e.printStatus("job 3 waits")
+	e.CI.BeginJob(3, nil, "")
+	e.PrintStatus("job 3 waits")
 	for _, text := range []string{"one\n::error::100% mine\n", "no end"} {
-		e.ci.recordLog(&pb.LogData{Data: []byte(text)})
-		if _, err := e.stdout.Write([]byte(text)); err != nil {
+		e.CI.RecordLog(&pb.LogData{Data: []byte(text)})
+		if _, err := e.Stdout.Write([]byte(text)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	e.ci.cause = "job 3 failed"
-	e.ci.finishJob(withExitCode(exitBuildFailed, errors.New("x")))
+	e.CI.Cause = "job 3 failed"
+	e.CI.FinishJob(WithExitCode(ExitBuildFailed, errors.New("x")))
 	if errOut.Len() > 0 {
 		t.Errorf("a second stream has %q", errOut.String())
 	}
@@ -91,28 +91,28 @@ func TestBuildkiteGetsAnAnnotation(t *testing.T) {
 }
 
 func TestCILogIsPlainWithoutACISystem(t *testing.T) {
-	for _, s := range ciSystems {
-		t.Setenv(s.variable, "")
+	for _, s := range CISystems {
+		t.Setenv(s.Variable, "")
 	}
-	e := &env{}
-	if err := e.useCI("auto", false); err != nil || e.ci != nil {
-		t.Errorf("%v, %v", e.ci, err)
+	e := &Env{}
+	if err := e.UseCI("auto", false); err != nil || e.CI != nil {
+		t.Errorf("%v, %v", e.CI, err)
 	}
-	e.ci.beginJob(1, nil, "") // nothing happens
-	e.ci.recordLog(&pb.LogData{Data: []byte("x")})
-	e.ci.finishJob(nil)
-	if err := e.useCI("travis", false); err == nil {
+	e.CI.BeginJob(1, nil, "") // nothing happens
+	e.CI.RecordLog(&pb.LogData{Data: []byte("x")})
+	e.CI.FinishJob(nil)
+	if err := e.UseCI("travis", false); err == nil {
 		t.Error("an unknown system is accepted")
 	}
 }
 
 func TestGitHubAnnotationHasTheLastAttemptsFirstError(t *testing.T) {
 	var out bytes.Buffer
-	c := &ciLog{system: ciSystems["github"], to: &out, cause: "failed"}
-	c.beginJob(3, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Dir: "pkg"}}}, "")
-	c.recordLog(&pb.LogData{Attempt: 1, Data: []byte("--- FAIL: TestEarlier (0.00s)\nFAIL\n")})
-	c.recordLog(&pb.LogData{Attempt: 2, Data: []byte("10%\r100%\n./a,b.c:4:2: \x1b[1;31merror\x1b[0m: no\r\nmake: *** Error 1\n" + strings.Repeat("later\n", 50))})
-	c.finishJob(withExitCode(exitBuildFailed, errors.New("x")))
+	c := &ciLog{system: CISystems["github"], to: &out, Cause: "failed"}
+	c.BeginJob(3, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Dir: "pkg"}}}, "")
+	c.RecordLog(&pb.LogData{Attempt: 1, Data: []byte("--- FAIL: TestEarlier (0.00s)\nFAIL\n")})
+	c.RecordLog(&pb.LogData{Attempt: 2, Data: []byte("10%\r100%\n./a,b.c:4:2: \x1b[1;31merror\x1b[0m: no\r\nmake: *** Error 1\n" + strings.Repeat("later\n", 50))})
+	c.FinishJob(WithExitCode(ExitBuildFailed, errors.New("x")))
 	if want := "\n::error title=weir job 3,file=pkg/a%2Cb.c,line=4::failed%0A./a,b.c:4:2: error: no\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("have %q, want %q at the end", out.String(), want)
 	}

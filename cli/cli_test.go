@@ -35,7 +35,7 @@ func run(t *testing.T, args ...string) (code int, stdout, stderr string) {
 }
 
 func TestWrongCommandLines(t *testing.T) {
-	t.Setenv(capabilityEnv, "")
+	t.Setenv(CapabilityEnv, "")
 	for _, c := range []struct{ args, says string }{
 		{"jobs --nonsense", "see `weir jobs --help`"},
 		{"jobs", "no capability: give --connect FILE"},
@@ -60,8 +60,8 @@ func TestWrongCommandLines(t *testing.T) {
 		{"jobs --http-proxy socks5://p:1080 --connect x", "--http-proxy: a proxy with socks5:// is not supported"},
 	} {
 		code, _, said := run(t, strings.Fields(c.args)...)
-		if code != exitUsage || !strings.Contains(said, c.says) {
-			t.Errorf("weir %s: exit code %d, said %q; want %d and %q", c.args, code, said, exitUsage, c.says)
+		if code != ExitUsage || !strings.Contains(said, c.says) {
+			t.Errorf("weir %s: exit code %d, said %q; want %d and %q", c.args, code, said, ExitUsage, c.says)
 		}
 	}
 }
@@ -96,23 +96,23 @@ func TestHelpOfEveryCommand(t *testing.T) {
 }
 
 func TestExitCodes(t *testing.T) {
-	outcome := func(k pb.OutcomeKind) error { return outcomeError(&pb.Outcome{Kind: k}) }
+	outcome := func(k pb.OutcomeKind) error { return OutcomeError(&pb.Outcome{Kind: k}) }
 	for _, c := range []struct {
 		err  error
 		want int
 	}{
-		{nil, exitOK},
-		{outcome(pb.OutcomeKind_OUTCOME_SUCCEEDED), exitOK},
-		{outcome(pb.OutcomeKind_OUTCOME_FAILED), exitBuildFailed},
-		{outcome(pb.OutcomeKind_OUTCOME_TIMED_OUT), exitBuildFailed},
-		{outcome(pb.OutcomeKind_OUTCOME_CANCELLED), exitCancelled},
-		{outcome(pb.OutcomeKind_OUTCOME_LOST), exitLost},
-		{outcome(pb.OutcomeKind_OUTCOME_WORKER_ERROR), exitLost},
-		{usageError("no"), exitUsage},
-		{fmt.Errorf("list: %w", &client.UnavailableError{Cause: errors.New("x")}), exitUnreachable},
-		{errors.New("disk"), exitInternal},
+		{nil, ExitOK},
+		{outcome(pb.OutcomeKind_OUTCOME_SUCCEEDED), ExitOK},
+		{outcome(pb.OutcomeKind_OUTCOME_FAILED), ExitBuildFailed},
+		{outcome(pb.OutcomeKind_OUTCOME_TIMED_OUT), ExitBuildFailed},
+		{outcome(pb.OutcomeKind_OUTCOME_CANCELLED), ExitCancelled},
+		{outcome(pb.OutcomeKind_OUTCOME_LOST), ExitLost},
+		{outcome(pb.OutcomeKind_OUTCOME_WORKER_ERROR), ExitLost},
+		{UsageError("no"), ExitUsage},
+		{fmt.Errorf("list: %w", &client.UnavailableError{Cause: errors.New("x")}), ExitUnreachable},
+		{errors.New("disk"), ExitInternal},
 	} {
-		if got := exitCode(c.err); got != c.want {
+		if got := ExitCode(c.err); got != c.want {
 			t.Errorf("%v: exit code %d, want %d", c.err, got, c.want)
 		}
 	}
@@ -120,21 +120,21 @@ func TestExitCodes(t *testing.T) {
 
 func TestTLSCommands(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tls")
-	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != exitOK {
+	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != ExitOK {
 		t.Fatalf("tls ca create: %d, %s", code, said)
 	}
-	if code, _, said := run(t, "tls", "cert", "create", "--dir", dir, "--name", "n1", "--host", "127.0.0.1"); code != exitOK {
+	if code, _, said := run(t, "tls", "cert", "create", "--dir", dir, "--name", "n1", "--host", "127.0.0.1"); code != ExitOK {
 		t.Fatalf("tls cert create: %d, %s", code, said)
 	}
 	for file, mode := range map[string]os.FileMode{
-		caKeyFile: 0o600, gossipFile: 0o600, filepath.Join("n1", nodeKeyFile): 0o600, filepath.Join("n1", nodeFile): 0o644, filepath.Join("n1", caFile): 0o644,
+		CAKeyFile: 0o600, GossipFile: 0o600, filepath.Join("n1", NodeKeyFile): 0o600, filepath.Join("n1", NodeFile): 0o644, filepath.Join("n1", CAFile): 0o644,
 	} {
 		info, err := os.Stat(filepath.Join(dir, file))
 		if err != nil || info.Mode().Perm() != mode {
 			t.Errorf("%s: %v, %v; want mode %o", file, info, err, mode)
 		}
 	}
-	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != exitUsage || !strings.Contains(said, "choose another directory") {
+	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != ExitUsage || !strings.Contains(said, "choose another directory") {
 		t.Errorf("a second CA beside the first: %d, %s", code, said)
 	}
 }
@@ -145,7 +145,7 @@ func TestHelpHasFlagsInTheirOrder(t *testing.T) {
 	at := -1
 	for _, flag := range []string{"--data-dir", "--tls-dir", "--listen", "--bootstrap-expect", "--join", "--log-level"} {
 		next := strings.Index(help, "\n      "+flag+" ")
-		if code != exitOK || next <= at {
+		if code != ExitOK || next <= at {
 			t.Errorf("%s is not after the flag before it:\n%s", flag, help)
 		}
 		at = next

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-func newAdmin(e *env) *cobra.Command {
+func newAdmin(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "admin", Short: "Create the first admin capability, and set up the cluster", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	c.AddCommand(newAdminInit(e), newAdminSet(e))
@@ -24,10 +24,10 @@ type adminInitOptions struct {
 	file     string
 	wait     time.Duration
 	again    bool
-	balancer balancerFlag
+	balancer Balancers
 }
 
-func newAdminInit(e *env) *cobra.Command {
+func newAdminInit(e *Env) *cobra.Command {
 	var o adminInitOptions
 	c := &cobra.Command{
 		Use: "init", Short: "Create the first admin capability, or replace a lost one",
@@ -40,29 +40,29 @@ func newAdminInit(e *env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminInit(c, e, o) },
 	}
-	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile)
+	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+NodeFile+", "+NodeKeyFile+" and "+CAFile)
 	c.Flags().StringArrayVar(&o.nodes, "node", nil, "`address` of a node; may be repeated, in case a node is down")
 	c.Flags().StringVar(&o.file, "file", "admin.cap", "write the capability to this new `file`, mode 0600; empty: print it")
 	c.Flags().DurationVar(&o.wait, "wait", client.DefaultRetryFor, "longest `time` to wait for a cluster that is still starting")
 	c.Flags().BoolVar(&o.again, "again", false, "make another admin capability after the first one was lost")
-	o.balancer.addTo(c)
-	e.addProxyFlag(c.Flags())
+	addBalancerFlag(&o.balancer, c)
+	e.AddProxyFlag(c.Flags())
 	_ = c.MarkFlagRequired("tls-dir")
 	_ = c.MarkFlagRequired("node")
 	return c
 }
 
-func runAdminInit(c *cobra.Command, e *env, o adminInitOptions) error {
-	cl, err := e.clientAsNode(o.tlsDir, o.nodes, o.wait)
+func runAdminInit(c *cobra.Command, e *Env, o adminInitOptions) error {
+	cl, err := ClientAsNode(e, o.tlsDir, o.nodes, o.wait)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	return e.mintCapability(o.file, func(hash []byte) (*pb.NewCapability, error) {
+	return Mint(e, o.file, func(hash []byte) (*pb.NewCapability, error) {
 		made, err := cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash, Again: o.again})
 		if client.Reason(err) == reason.Refused && !o.again {
 			err = fmt.Errorf("%w; if that capability is lost, --again makes another", err)
 		}
 		return made, err
-	}, o.balancer.applyTo)
+	}, o.balancer.ApplyTo)
 }

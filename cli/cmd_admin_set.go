@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newAdminSet(e *env) *cobra.Command {
+func newAdminSet(e *Env) *cobra.Command {
 	var url string
 	c := &cobra.Command{
 		Use: "set", Short: "Show or change settings of the whole cluster",
@@ -20,22 +20,22 @@ func newAdminSet(e *env) *cobra.Command {
 		Example: "  weir admin set --web-url https://ci.example.org",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				req := &pb.ChangeSettingsRequest{}
 				if c.Flags().Changed("web-url") {
 					req.WebUrl = new(strings.TrimRight(url, "/"))
 				}
 				r, err := clusterSettings(c.Context(), cl, req)
-				return printReply(out, r, err, func(t *ui.Table) { t.Row("web-url", orDash(r.WebUrl)) })
+				return PrintReply(out, r, err, func(t *ui.Table) { t.Row("web-url", OrDash(r.WebUrl)) })
 			})
 		},
 	}
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.ClusterSettings{})
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.ClusterSettings{})
 	c.Flags().StringVar(&url, "web-url", "", "`URL` of the web pages; empty: none")
 	return c
 }

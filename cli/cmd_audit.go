@@ -24,7 +24,7 @@ const (
 	auditPollInterval = time.Second
 )
 
-func newAudit(e *env) *cobra.Command {
+func newAudit(e *Env) *cobra.Command {
 	var o auditOptions
 	c := &cobra.Command{
 		Use: "audit", Short: "Show who changed what, when and from where",
@@ -35,34 +35,34 @@ func newAudit(e *env) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return o.run(c.Context(), e) },
 	}
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.Change{})
-	e.addStaleFlag(c)
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.Change{})
+	e.AddStaleFlag(c)
 	c.Flags().DurationVar(&o.since, "since", 0, "show all changes of this `time`, e.g. 24h (default: the newest --limit)")
 	c.Flags().Uint32VarP(&o.limit, "limit", "n", 50, "`number` of changes to show without --since, at most 1000")
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new changes")
 	return c
 }
 
-func (o *auditOptions) run(ctx context.Context, e *env) error {
+func (o *auditOptions) run(ctx context.Context, e *Env) error {
 	if o.since < 0 || o.limit == 0 || o.limit > 1000 {
-		return usageError("give --since a time above 0, and --limit a number from 1 to 1000")
+		return UsageError("give --since a time above 0, and --limit a number from 1 to 1000")
 	}
-	print, err := linePrinter(e, changeLine)
+	print, err := LinePrinter(e, changeLine)
 	if err != nil {
 		return err
 	}
-	return e.withNotifyingClient(func(cl *client.Client) error {
-		req := &pb.ListChangesRequest{Last: true, Limit: o.limit, Stale: e.stale}
+	return e.WithNotifyingClient(func(cl *client.Client) error {
+		req := &pb.ListChangesRequest{Last: true, Limit: o.limit, Stale: e.Stale}
 		if o.since > 0 {
-			req = &pb.ListChangesRequest{SinceMs: e.now().Add(-o.since).UnixMilli(), Limit: auditPageSize, Stale: e.stale}
+			req = &pb.ListChangesRequest{SinceMs: e.Now().Add(-o.since).UnixMilli(), Limit: auditPageSize, Stale: e.Stale}
 		}
 		after, err := o.printChanges(ctx, e, cl, req, print)
 		if err != nil || !o.follow {
 			return err
 		}
-		cl = cl.RetryFor(outageTimeout)
-		return pollUntil(ctx, auditPollInterval, func() (bool, error) {
+		cl = cl.RetryFor(OutageTimeout)
+		return PollUntil(ctx, auditPollInterval, func() (bool, error) {
 			after, err = o.printChanges(ctx, e, cl, &pb.ListChangesRequest{After: after, Limit: auditPageSize}, print)
 			return false, err
 		})
@@ -70,7 +70,7 @@ func (o *auditOptions) run(ctx context.Context, e *env) error {
 }
 
 // printChanges prints all pages of changes and returns the number of the last change.
-func (o *auditOptions) printChanges(ctx context.Context, e *env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
+func (o *auditOptions) printChanges(ctx context.Context, e *Env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
 	last = req.After
 	for {
 		r, err := cl.Admin().ListChanges(ctx, req)
@@ -78,7 +78,7 @@ func (o *auditOptions) printChanges(ctx context.Context, e *env, cl *client.Clie
 			return last, err
 		}
 		if req.After > 0 && r.Forgotten > req.After {
-			e.printStatus("changes %d to %d are no longer kept", req.After+1, r.Forgotten)
+			e.PrintStatus("changes %d to %d are no longer kept", req.After+1, r.Forgotten)
 		}
 		for _, c := range r.Changes {
 			if err := print(c); err != nil {
@@ -102,7 +102,7 @@ func changeLine(c *pb.Change) string {
 	if c.Pool != "" && c.Pool != c.Target {
 		what += " " + c.Pool
 	}
-	line := []string{formatDateTime(c.AtMs), who, c.From, strings.TrimSpace(what + " " + c.Target)}
+	line := []string{FormatDateTime(c.AtMs), who, c.From, strings.TrimSpace(what + " " + c.Target)}
 	if c.Detail != "" {
 		line = append(line, "- "+ui.AuditDetail(c.Detail))
 	}

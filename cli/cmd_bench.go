@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-func newBench(e *env) *cobra.Command {
+func newBench(e *Env) *cobra.Command {
 	var o bench.Options
 	names, help := bench.Sections()
 	c := &cobra.Command{
@@ -32,10 +32,10 @@ func newBench(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err := e.outputPrinter(); err != nil {
+			if _, err := e.OutputPrinter(); err != nil {
 				return err
 			}
-			o.Binary, o.Out, o.Err, o.JSON = self, e.stdout, e.stderr, strings.HasPrefix(e.output, "json")
+			o.Binary, o.Out, o.Err, o.JSON = self, e.Stdout, e.Stderr, strings.HasPrefix(e.Output, "json")
 			return bench.Run(ctx, o)
 		}),
 	}
@@ -51,7 +51,7 @@ func newBench(e *env) *cobra.Command {
 	c.Flags().BoolVar(&o.Smoke, "smoke", false, "only check that the sections work")
 	_ = c.Flags().MarkHidden("smoke") // the flag exists
 	c.Flags().StringVar(&o.Dir, "dir", "", "`directory` for all data, which is then kept (default: a temporary one)")
-	e.addOutputFlag(c)
+	e.AddOutputFlag(c)
 	_ = c.RegisterFlagCompletionFunc("only", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 	for _, part := range []*cobra.Command{newBenchWorkers(), newBenchClients(), newBenchNode(e)} {
 		part.Hidden, part.Args = true, cobra.NoArgs
@@ -97,11 +97,11 @@ func newBenchClients() *cobra.Command {
 	return c
 }
 
-func newBenchNode(e *env) *cobra.Command {
+func newBenchNode(e *Env) *cobra.Command {
 	var o bench.NodeConfig
 	c := &cobra.Command{Use: "raw-node", Short: "A Raft member without weir's service",
 		RunE: runUntilSignal(func(ctx context.Context) error {
-			return bench.RunNode(ctx, o, hclog.New(&hclog.LoggerOptions{Name: "raw", Output: e.stderr, Level: hclog.Info}))
+			return bench.RunNode(ctx, o, hclog.New(&hclog.LoggerOptions{Name: "raw", Output: e.Stderr, Level: hclog.Info}))
 		})}
 	f := c.Flags()
 	f.StringVar(&o.Name, "name", "", "name")

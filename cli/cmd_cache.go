@@ -11,35 +11,35 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newCache(e *env) *cobra.Command {
+func newCache(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "cache", Short: "List and clear build caches", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.AddCommand(newCacheList(e), newCacheClear(e))
 	return c
 }
 
-func newCacheList(e *env) *cobra.Command {
+func newCacheList(e *Env) *cobra.Command {
 	var req pb.ListCachesRequest
 	c := &cobra.Command{
 		Use: "list", Short: "List the caches that workers have saved in the cluster", Args: cobra.NoArgs,
 		Long: "List the caches that workers have saved in the cluster, so that other workers start warm. A cache appears " +
 			"shortly after a successful build has changed it. Caches that are only on a worker are not listed.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				list, err := listCaches(c.Context(), cl, &req)
-				return printReply(out, list, err, func(t *ui.Table) { showCaches(t, list.Caches) })
+				return PrintReply(out, list, err, func(t *ui.Table) { showCaches(t, list.Caches) })
 			})
 		},
 	}
 	c.Flags().StringVar(&req.Pool, "pool", "", "only caches of this `pool`")
 	c.Flags().StringVar(&req.Client, "client", "", "only caches of this `client`, or of its cache group")
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
-	e.addOutputFlag(c, &pb.ListCachesReply{})
+	e.AddOutputFlag(c, &pb.ListCachesReply{})
 	return c
 }
 
@@ -65,14 +65,14 @@ func listCaches(ctx context.Context, cl *client.Client, req *pb.ListCachesReques
 func showCaches(t *ui.Table, caches []*pb.SavedCache) {
 	var rows [][]string
 	for _, k := range caches {
-		rows = append(rows, []string{k.Pool, k.Scope, ui.Size(k.Bytes), formatJobID(k.Job), t.Ago(k.SavedMs) + " ago", displayName(k.Name)})
+		rows = append(rows, []string{k.Pool, k.Scope, ui.Size(k.Bytes), FormatID(k.Job), t.Ago(k.SavedMs) + " ago", DisplayName(k.Name)})
 	}
 	t.Columns([]ui.Column{
 		{Title: "POOL", Room: 12}, {Title: "OWNER", Room: 16}, {Title: "SIZE"}, {Title: "JOB"}, {Title: "SAVED"}, {Title: "NAME", Room: 30, KeepEnd: true},
 	}, rows)
 }
 
-func newCacheClear(e *env) *cobra.Command {
+func newCacheClear(e *Env) *cobra.Command {
 	var req pb.ClearCachesRequest
 	c := &cobra.Command{
 		Use: "clear [PATH]", Short: "Clear a client's caches in a pool, or one of them", Args: cobra.MaximumNArgs(1),
@@ -89,11 +89,11 @@ func newCacheClear(e *env) *cobra.Command {
 			if len(args) > 0 {
 				req.Name = args[0]
 				if req.Name == "" {
-					return usageError("the PATH is empty: leave it out to clear all caches")
+					return UsageError("the PATH is empty: leave it out to clear all caches")
 				}
-				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+displayName(req.Name) // both came with one level
+				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+DisplayName(req.Name) // both came with one level
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				if err := checkSupported(c.Context(), cl, feature, what); err != nil {
 					return err
 				}
@@ -101,7 +101,7 @@ func newCacheClear(e *env) *cobra.Command {
 				if req.Name != "" && r.GetCaches() == 0 {
 					effect += ", if a worker has it; `weir cache list` shows the names"
 				}
-				return e.reportSuccess(err, "removed %s of pool %s (%s); %s",
+				return e.ReportSuccess(err, "removed %s of pool %s (%s); %s",
 					ui.Count(int(r.GetCaches()), "saved cache", "saved caches"), req.Pool, ui.Size(r.GetBytes()), effect)
 			})
 		},
@@ -118,5 +118,5 @@ func checkSupported(ctx context.Context, cl *client.Client, feature jobkind.Feat
 	if err != nil || lacking == 0 {
 		return err
 	}
-	return refusedError("the cluster does not support %s: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", what, lacking.Level())
+	return RefusedError("the cluster does not support %s: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", what, lacking.Level())
 }

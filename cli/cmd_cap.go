@@ -14,10 +14,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newCap(e *env) *cobra.Command {
+func newCap(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "cap", Short: "Create, refresh, list and revoke capabilities", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.AddCommand(newCapCreate(e), newCapDerive(e), newCapRefresh(e), newCapOCluster(e), newCapList(e), newCapRevoke(e))
 	return c
 }
@@ -31,11 +31,11 @@ var capKinds = map[string]pb.CapabilityKind{
 	"backup":   pb.CapabilityKind_CAPABILITY_BACKUP,
 }
 
-func newCapCreate(e *env) *cobra.Command {
+func newCapCreate(e *Env) *cobra.Command {
 	var req pb.CreateCapabilityRequest
 	var file, keysFrom string
 	var poolKeys []string
-	var balancer balancerFlag
+	var balancer Balancers
 	c := &cobra.Command{
 		Use:   "create admin|operator|worker|submit|read|backup",
 		Short: "Create a capability",
@@ -47,25 +47,25 @@ func newCapCreate(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			kind, ok := capKinds[args[0]]
 			if !ok {
-				return usageError("unknown kind %q: use admin, operator, worker, submit, read or backup", args[0])
+				return UsageError("unknown kind %q: use admin, operator, worker, submit, read or backup", args[0])
 			}
 			req.Kind = kind
-			return e.withClient(func(cl *client.Client) error {
-				finish, err := e.finishCap(c.Context(), cl, &req, keysFrom, poolKeys)
+			return e.WithClient(func(cl *client.Client) error {
+				finish, err := finishCap(c.Context(), e, cl, &req, keysFrom, poolKeys)
 				if err != nil {
 					return err
 				}
 				var made capability.Capability
-				finish = append(finish, balancer.applyTo, func(c capability.Capability) (capability.Capability, error) {
+				finish = append(finish, balancer.ApplyTo, func(c capability.Capability) (capability.Capability, error) {
 					made = c
 					return c, nil
 				})
-				err = e.mintCapability(file, func(hash []byte) (*pb.NewCapability, error) {
+				err = Mint(e, file, func(hash []byte) (*pb.NewCapability, error) {
 					req.TokenSha256 = hash
 					return cl.Admin().CreateCapability(c.Context(), &req)
 				}, finish...)
 				if err == nil && len(balancer) > 0 {
-					e.probeBalancers(c.Context(), made, balancer)
+					probeBalancers(c.Context(), e, made, balancer)
 				}
 				return err
 			})
@@ -77,17 +77,17 @@ func newCapCreate(e *env) *cobra.Command {
 	c.Flags().StringVar(&file, "file", "", "write it to this new `file`, mode 0600, instead of printing it")
 	c.Flags().StringVar(&keysFrom, "keys-from", "", "`file` with a worker capability of the pool: copy the pool's keys from it (worker only)")
 	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (submit only; default: what the cluster says)")
-	balancer.addTo(c)
+	addBalancerFlag(&balancer, c)
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 
 // probeBalancers warns of each address at which a new capability reaches no node. That is not an
 // error: the load balancer may be set up later, or serve another network.
-func (e *env) probeBalancers(ctx context.Context, c capability.Capability, addresses []string) {
-	cl, err := e.clientAt(c, addresses)
+func probeBalancers(ctx context.Context, e *Env, c capability.Capability, addresses []string) {
+	cl, err := ClientAt(e, c, addresses)
 	if err != nil {
-		e.printStatus("warning: could not check --balancer: %s", errorMessage(err))
+		e.PrintStatus("warning: could not check --balancer: %s", ErrorMessage(err))
 		return
 	}
 	defer cl.Close()
@@ -95,43 +95,43 @@ func (e *env) probeBalancers(ctx context.Context, c capability.Capability, addre
 	defer cancel()
 	for _, r := range cl.Survey(ctx) {
 		if r.Err != nil && client.Reason(r.Err) == "" { // only a node gives a reason
-			e.printStatus("warning: the capability was created, but from here it reaches no node at --balancer %s: %s", r.Address, ui.Clean(client.Brief(r.Err)))
+			e.PrintStatus("warning: the capability was created, but from here it reaches no node at --balancer %s: %s", r.Address, ui.Clean(client.Brief(r.Err)))
 		}
 	}
 }
 
 // finishCap adds the keys and key ids that the cluster must not choose.
-func (e *env) finishCap(ctx context.Context, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]finisher, error) {
+func finishCap(ctx context.Context, e *Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]Finisher, error) {
 	switch {
 	case keysFrom != "" && req.Kind != pb.CapabilityKind_CAPABILITY_WORKER:
-		return nil, usageError("--keys-from is only for worker capabilities")
+		return nil, UsageError("--keys-from is only for worker capabilities")
 	case len(poolKeys) > 0 && req.Kind != pb.CapabilityKind_CAPABILITY_SUBMIT:
-		return nil, usageError("--pool-key is only for submit capabilities")
+		return nil, UsageError("--pool-key is only for submit capabilities")
 	case keysFrom != "":
 		pool := ""
 		if len(req.Pools) == 1 {
 			pool = req.Pools[0]
 		}
-		_, keys, err := loadWorkerCapability("--keys-from", keysFrom, pool)
-		return []finisher{withKeys(keys...)}, err
+		_, keys, err := LoadWorkerCapability("--keys-from", keysFrom, pool)
+		return []Finisher{WithKeys(keys...)}, err
 	case req.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT:
-		pins, err := e.pinPools(ctx, cl, req.Pools, poolKeys)
-		return []finisher{pins}, err
+		pins, err := PinPools(ctx, e, cl, req.Pools, poolKeys)
+		return []Finisher{pins}, err
 	}
 	return nil, nil
 }
 
-func newCapList(e *env) *cobra.Command {
+func newCapList(e *Env) *cobra.Command {
 	var req pb.ListCapabilitiesRequest
 	c := &cobra.Command{
 		Use: "list", Short: "List capabilities, without their secrets", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				req.Stale = e.stale
+			return e.WithClient(func(cl *client.Client) error {
+				req.Stale = e.Stale
 				list, err := cl.Admin().ListCapabilities(c.Context(), &req)
 				if err != nil {
 					return err
@@ -139,15 +139,15 @@ func newCapList(e *env) *cobra.Command {
 				return out.Print(list, func(t *ui.Table) {
 					t.Row("ID", "KIND", "CLIENT", "POOLS", "AGE", "STATE", "NOTE")
 					for _, k := range list.Capabilities {
-						t.Row(k.Id, ui.CapabilityKind(k.Kind), orDash(t.Clip(k.Client, 14)), orDash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
+						t.Row(k.Id, ui.CapabilityKind(k.Kind), OrDash(t.Clip(k.Client, 14)), OrDash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
 					}
 				})
 			})
 		},
 	}
 	c.Flags().BoolVar(&req.Revoked, "revoked", false, "include revoked capabilities")
-	e.addOutputFlag(c, &pb.ListCapabilitiesReply{})
-	e.addStaleFlag(c)
+	e.AddOutputFlag(c, &pb.ListCapabilitiesReply{})
+	e.AddStaleFlag(c)
 	return c
 }
 
@@ -158,21 +158,21 @@ func capState(k *pb.Capability) string {
 	return "valid"
 }
 
-func newCapRevoke(e *env) *cobra.Command {
+func newCapRevoke(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a capability; its connections end within a second",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				_, err := cl.Admin().RevokeCapability(c.Context(), &pb.RevokeCapabilityRequest{Id: args[0]})
-				return e.reportSuccess(err, "revoked capability %s", args[0])
+				return e.ReportSuccess(err, "revoked capability %s", args[0])
 			})
 		},
 	}
 }
 
-func newCapRefresh(e *env) *cobra.Command {
-	var o refreshOptions
+func newCapRefresh(e *Env) *cobra.Command {
+	var o RefreshOptions
 	c := &cobra.Command{
 		Use: "refresh FILE...", Short: "Write the current addresses and CAs into capability files",
 		Long: "Write the addresses of the current nodes, and the CAs that they trust, into capability files. Each capability asks " +
@@ -181,28 +181,28 @@ func newCapRefresh(e *env) *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, files []string) error {
 			for _, file := range files {
-				if err := o.refreshFile(c.Context(), e, file); err != nil {
+				if err := o.RefreshFile(c.Context(), e, file); err != nil {
 					return err
 				}
 			}
 			return nil
 		},
 	}
-	c.Flags().StringSliceVar(&o.nodes, "node", nil, "ask the node at this `host:port`, if none of the capability's nodes still exists")
-	c.Flags().BoolVar(&o.keepAddresses, "keep-addresses", false, "change only the CAs")
-	o.balancer.addTo(c)
-	c.Flags().BoolVar(&o.noBalancer, "no-balancer", false, "name only the nodes, even if the capability names a load balancer")
+	c.Flags().StringSliceVar(&o.Nodes, "node", nil, "ask the node at this `host:port`, if none of the capability's nodes still exists")
+	c.Flags().BoolVar(&o.KeepAddresses, "keep-addresses", false, "change only the CAs")
+	addBalancerFlag(&o.Balancer, c)
+	c.Flags().BoolVar(&o.NoBalancer, "no-balancer", false, "name only the nodes, even if the capability names a load balancer")
 	c.MarkFlagsMutuallyExclusive("keep-addresses", "balancer", "no-balancer")
 	return c
 }
 
-// addTo adds the flag to a command and validates its value before the command runs.
-func (b *balancerFlag) addTo(c *cobra.Command) {
+// addBalancerFlag adds the flag to a command and validates its value before the command runs.
+func addBalancerFlag(b *Balancers, c *cobra.Command) {
 	c.Flags().StringSliceVar((*[]string)(b), "balancer", nil, "name the load balancer at this `host:port` in the capability, instead of the nodes; every node's certificate needs its host; may be repeated")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if _, err := capability.New(capability.NewToken(), *b, []mtls.Pin{{}}); err != nil && len(*b) > 0 {
-			return usageError("--balancer %s: %w", strings.Join(*b, ","), err)
+			return UsageError("--balancer %s: %w", strings.Join(*b, ","), err)
 		}
 		return run(c, args)
 	}

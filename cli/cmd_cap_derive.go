@@ -15,10 +15,10 @@ type deriveOptions struct {
 	keysFrom string
 	newest   bool
 	poolKeys []string
-	balancer balancerFlag
+	balancer Balancers
 }
 
-func newCapDerive(e *env) *cobra.Command {
+func newCapDerive(e *Env) *cobra.Command {
 	var o deriveOptions
 	c := &cobra.Command{
 		Use: "derive FROM --file NEW", Short: "Make a changed copy of a capability, without the cluster",
@@ -29,22 +29,22 @@ func newCapDerive(e *env) *cobra.Command {
 			"  weir cap derive w7.cap --keys-from worker.cap --file w7-keys.cap\n" +
 			"  weir cap derive ci.cap --pool-key linux=3f2c... --file ci-new.cap",
 		Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error { return e.deriveCapability(args[0], o) },
+		RunE: func(_ *cobra.Command, args []string) error { return deriveCapability(e, args[0], o) },
 	}
 	f := c.Flags()
 	f.StringVar(&o.file, "file", "", "write the capability to this new `file`, mode 0600")
 	f.StringVar(&o.keysFrom, "keys-from", "", "copy the pool's keys from the worker capability in this `file` (worker only)")
 	f.BoolVar(&o.newest, "newest-key", false, "keep only the newest of the pool's keys (worker only)")
 	f.StringArrayVar(&o.poolKeys, "pool-key", nil, "replace the id of the key for a pool's secrets, as `POOL=ID` (submit only)")
-	o.balancer.addTo(c)
+	addBalancerFlag(&o.balancer, c)
 	_ = c.MarkFlagRequired("file")
 	return c
 }
 
-func (e *env) deriveCapability(from string, o deriveOptions) error {
+func deriveCapability(e *Env, from string, o deriveOptions) error {
 	c, err := capability.Load(from)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	if o.keysFrom != "" || o.newest {
 		if c, err = deriveKeys(c, from, o); err != nil {
@@ -52,42 +52,42 @@ func (e *env) deriveCapability(from string, o deriveOptions) error {
 		}
 	}
 	if len(o.poolKeys) > 0 {
-		pins, err := parsePoolKeys(o.poolKeys)
+		pins, err := ParsePoolKeys(o.poolKeys)
 		if err != nil {
 			return err
 		}
-		if c, err = withPins(pins)(c); err != nil {
+		if c, err = WithPins(pins)(c); err != nil {
 			return err
 		}
 	}
-	if c, err = o.balancer.applyTo(c); err != nil {
-		return usageError("%w", err)
+	if c, err = o.balancer.ApplyTo(c); err != nil {
+		return UsageError("%w", err)
 	}
 	if _, err := os.Lstat(o.file); err == nil {
-		return usageError("%s already exists: name a new file, or move that one away", o.file)
+		return UsageError("%s already exists: name a new file, or move that one away", o.file)
 	}
 	if err := mtls.CreateSecret(o.file, []byte(c.Reveal()+"\n")); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
-	e.printStatus("wrote %s (mode 0600)", o.file)
+	e.PrintStatus("wrote %s (mode 0600)", o.file)
 	return nil
 }
 
 func deriveKeys(c capability.Capability, from string, o deriveOptions) (capability.Capability, error) {
-	_, keys, err := loadWorkerCapability("FROM", from, "")
+	_, keys, err := LoadWorkerCapability("FROM", from, "")
 	if err != nil {
 		return c, err
 	}
 	if o.keysFrom != "" {
-		if _, keys, err = loadWorkerCapability("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
+		if _, keys, err = LoadWorkerCapability("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
 			return c, err
 		}
 	}
 	if len(keys) == 0 {
-		return c, usageError("%s has no key of the pool: make one with weir pool rotate-key", strings.TrimSpace(from+" "+o.keysFrom))
+		return c, UsageError("%s has no key of the pool: make one with weir pool rotate-key", strings.TrimSpace(from+" "+o.keysFrom))
 	}
 	if o.newest {
 		keys = keys[:1]
 	}
-	return withKeys(keys...)(c)
+	return WithKeys(keys...)(c)
 }

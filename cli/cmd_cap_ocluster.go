@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-func newCapOCluster(e *env) *cobra.Command {
+func newCapOCluster(e *Env) *cobra.Command {
 	var to, digest, file string
 	c := &cobra.Command{
 		Use: "ocluster FROM --gateway HOST:PORT --file NEW", Short: "Make a capability file for OCluster's programs",
@@ -25,24 +25,24 @@ func newCapOCluster(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			from, err := capability.Load(args[0])
 			if err != nil {
-				return usageError("%w", err)
+				return UsageError("%w", err)
 			}
 			if _, _, err := net.SplitHostPort(to); err != nil {
-				return usageError("--gateway: %w", err)
+				return UsageError("--gateway: %w", err)
 			}
 			asked := digest == ""
 			if asked {
 				if digest, err = identity.FetchDigest(c.Context(), to); err != nil {
-					return withExitCode(exitUnreachable, errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest")))
+					return WithExitCode(ExitUnreachable, errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest")))
 				}
 			}
 			uri := identity.URI{Digest: digest, Address: to, ID: gateway.ObjectID(from)}
 			if err := uri.Save(file); err != nil {
-				return usageError("%w", err)
+				return UsageError("%w", err)
 			}
-			e.printStatus("wrote %s (mode 0600)", file)
+			e.PrintStatus("wrote %s (mode 0600)", file)
 			if asked {
-				e.printStatus("the gateway at %s has the key with digest %s", to, digest)
+				e.PrintStatus("the gateway at %s has the key with digest %s", to, digest)
 			}
 			return nil
 		},

@@ -12,30 +12,30 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newClient(e *env) *cobra.Command {
+func newClient(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "client", Short: "Add, list and remove build clients, and set their rates and limits", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientCacheReader(e), newClientShare(e), newClientRemove(e))
 	return c
 }
 
-func newClientAdd(e *env) *cobra.Command {
+func newClientAdd(e *Env) *cobra.Command {
 	var req pb.AddClientRequest
 	var file string
 	var noCap bool
 	var rate float64
 	var poolKeys []string
-	var balancer balancerFlag
+	var balancer Balancers
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a client and make its submit capability",
 		Example: "  weir client add ci --rate 20 --pool linux --file ci.cap",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) (err error) {
+			return e.WithClient(func(cl *client.Client) (err error) {
 				defer func() {
 					if err == nil {
-						e.warnOfSharedPools(c.Context(), cl, req.Pools)
+						WarnOfSharedPools(c.Context(), e, cl, req.Pools)
 					}
 				}()
 				add := func(hash []byte) (*pb.NewCapability, error) {
@@ -44,13 +44,13 @@ func newClientAdd(e *env) *cobra.Command {
 				}
 				if noCap {
 					_, err := add(nil)
-					return e.reportSuccess(err, "added client %s", args[0])
+					return e.ReportSuccess(err, "added client %s", args[0])
 				}
-				pins, err := e.pinPools(c.Context(), cl, req.Pools, poolKeys)
+				pins, err := PinPools(c.Context(), e, cl, req.Pools, poolKeys)
 				if err != nil {
 					return err
 				}
-				return e.mintCapability(file, add, pins, balancer.applyTo)
+				return Mint(e, file, add, pins, balancer.ApplyTo)
 			})
 		},
 	}
@@ -59,13 +59,13 @@ func newClientAdd(e *env) *cobra.Command {
 	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (default: what the cluster says)")
 	c.Flags().StringVar(&file, "file", "", "write the capability to this new `file`, mode 0600, instead of printing it")
 	c.Flags().BoolVar(&noCap, "no-cap", false, "make no capability: operators may not, and an admin can make one later with weir cap create")
-	balancer.addTo(c)
+	addBalancerFlag(&balancer, c)
 	c.MarkFlagsMutuallyExclusive("no-cap", "balancer")
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	return c
 }
 
-func newClientRate(e *env) *cobra.Command {
+func newClientRate(e *Env) *cobra.Command {
 	var pool string
 	c := &cobra.Command{
 		Use: "set-rate NAME RATE", Short: "Change a client's rate, its weight in fair sharing",
@@ -75,15 +75,15 @@ func newClientRate(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			rate, err := strconv.ParseFloat(args[1], 64)
 			if err != nil || rate < 0 || (rate == 0 && pool == "") {
-				return usageError("rate %q is not a number above 0", args[1])
+				return UsageError("rate %q is not a number above 0", args[1])
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				if pool != "" {
 					_, err := cl.Admin().SetAllowance(c.Context(), &pb.SetAllowanceRequest{Client: args[0], Pool: pool, Rate: &rate})
-					return e.reportSuccess(err, "client %s has rate %s in pool %s", args[0], rateOrInherited(args[1], rate == 0), pool)
+					return e.ReportSuccess(err, "client %s has rate %s in pool %s", args[0], rateOrInherited(args[1], rate == 0), pool)
 				}
 				_, err := cl.Admin().SetClientRate(c.Context(), &pb.SetClientRateRequest{Name: args[0], Rate: rate})
-				return e.reportSuccess(err, "client %s has rate %s", args[0], args[1])
+				return e.ReportSuccess(err, "client %s has rate %s", args[0], args[1])
 			})
 		},
 	}
@@ -99,7 +99,7 @@ func rateOrInherited(value string, same bool) string {
 	return value
 }
 
-func newClientLimit(e *env) *cobra.Command {
+func newClientLimit(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-max-running NAME N", Short: "Limit how many of a client's jobs run at a time in each pool",
 		Long:    "Limit how many of a client's jobs run at a time in each pool. 0 restores the pool's own limit.",
@@ -108,17 +108,17 @@ func newClientLimit(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			n, err := strconv.ParseUint(args[1], 10, 31)
 			if err != nil {
-				return usageError("limit %q is not a number of jobs", args[1])
+				return UsageError("limit %q is not a number of jobs", args[1])
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				_, err := cl.Admin().SetClientLimit(c.Context(), &pb.SetClientLimitRequest{Name: args[0], MaxRunning: int64(n)})
-				return e.reportSuccess(err, "client %s runs at most %s in each pool", args[0], formatJobLimit(int64(n), "as many jobs as the pool allows"))
+				return e.ReportSuccess(err, "client %s runs at most %s in each pool", args[0], formatJobLimit(int64(n), "as many jobs as the pool allows"))
 			})
 		},
 	}
 }
 
-func newClientLimits(e *env) *cobra.Command {
+func newClientLimits(e *Env) *cobra.Command {
 	var pool string
 	var queued, running, urgent int64
 	c := &cobra.Command{
@@ -142,14 +142,14 @@ func newClientLimits(e *env) *cobra.Command {
 				}
 			}
 			if req.MaxQueued == nil && req.MaxRunning == nil && req.MaxUrgentPerHour == nil {
-				return usageError("say what to limit: --max-queued, --max-running or --max-urgent-per-hour")
+				return UsageError("say what to limit: --max-queued, --max-running or --max-urgent-per-hour")
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				k, err := cl.Admin().SetAllowance(c.Context(), req)
 				if err != nil {
 					return err
 				}
-				return e.textPrinter().Print(k, func(t *ui.Table) { showClients(t, []*pb.Client{k}) })
+				return e.TextPrinter().Print(k, func(t *ui.Table) { showClients(t, []*pb.Client{k}) })
 			})
 		},
 	}
@@ -161,7 +161,7 @@ func newClientLimits(e *env) *cobra.Command {
 	return c
 }
 
-func newClientCacheGroup(e *env) *cobra.Command {
+func newClientCacheGroup(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-cache-group NAME [GROUP]", Short: "Let clients that trust each other share build caches",
 		Long: "Let the clients of a group share build caches. By default, each client has its own caches, because a build can " +
@@ -175,18 +175,18 @@ func newClientCacheGroup(e *env) *cobra.Command {
 			if len(args) > 1 {
 				group = args[1]
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				_, err := cl.Admin().SetCacheGroup(c.Context(), &pb.SetCacheGroupRequest{Client: args[0], Group: group})
 				if group == "" {
-					return e.reportSuccess(err, "client %s has its own caches", args[0])
+					return e.ReportSuccess(err, "client %s has its own caches", args[0])
 				}
-				return e.reportSuccess(err, "client %s shares caches with the clients of group %s", args[0], group)
+				return e.ReportSuccess(err, "client %s shares caches with the clients of group %s", args[0], group)
 			})
 		},
 	}
 }
 
-func newClientCacheReader(e *env) *cobra.Command {
+func newClientCacheReader(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-cache-reader NAME [OTHER]", Short: "Let a client start from another's caches without changing them",
 		Long: "Let the builds of client NAME start from the caches of client OTHER, or of its cache group. What they write " +
@@ -199,15 +199,15 @@ func newClientCacheReader(e *env) *cobra.Command {
 			if len(args) > 1 {
 				req.Reads = args[1]
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				if err := checkSupported(c.Context(), cl, jobkind.Caches, "reading another client's caches"); err != nil {
 					return err
 				}
 				_, err := cl.Admin().SetCacheReader(c.Context(), req)
 				if req.Reads == "" {
-					return e.reportSuccess(err, "client %s reads only its own caches", req.Client)
+					return e.ReportSuccess(err, "client %s reads only its own caches", req.Client)
 				}
-				return e.reportSuccess(err, "client %s may read the caches of client %s", req.Client, req.Reads)
+				return e.ReportSuccess(err, "client %s may read the caches of client %s", req.Client, req.Reads)
 			})
 		},
 	}
@@ -221,16 +221,16 @@ func formatJobLimit(n int64, none string) string {
 	return ui.Count(int(n), "job", "jobs")
 }
 
-func newClientList(e *env) *cobra.Command {
+func newClientList(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List clients", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				list, err := cl.Admin().ListClients(c.Context(), &pb.ListClientsRequest{Stale: e.stale})
+			return e.WithClient(func(cl *client.Client) error {
+				list, err := cl.Admin().ListClients(c.Context(), &pb.ListClientsRequest{Stale: e.Stale})
 				if err != nil {
 					return err
 				}
@@ -238,8 +238,8 @@ func newClientList(e *env) *cobra.Command {
 			})
 		},
 	}
-	e.addOutputFlag(c, &pb.ListClientsReply{})
-	e.addStaleFlag(c)
+	e.AddOutputFlag(c, &pb.ListClientsReply{})
+	e.AddStaleFlag(c)
 	return c
 }
 
@@ -248,13 +248,13 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 	most := func(n int64) string { return formatJobLimit(n, "-") }
 	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")
 	for _, k := range clients {
-		caches := orDash(t.Clip(k.CacheGroup, 12))
+		caches := OrDash(t.Clip(k.CacheGroup, 12))
 		if k.ReadsCachesOf != "" {
 			caches += " (reads " + t.Clip(k.ReadsCachesOf, 12) + ")"
 		}
 		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
 		for _, p := range k.Pools {
-			t.Row("  in "+p.Pool, rateOrInherited(formatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
+			t.Row("  in "+p.Pool, rateOrInherited(FormatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
 		}
 	}
 	for _, k := range clients {
@@ -268,18 +268,18 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 	}
 }
 
-func newClientRemove(e *env) *cobra.Command {
+func newClientRemove(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a client and revoke its capabilities",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				r, err := cl.Admin().RemoveClient(c.Context(), &pb.RemoveClientRequest{Name: args[0]})
 				if err != nil {
 					return err
 				}
-				return e.textPrinter().Print(r, func(t *ui.Table) {
-					t.Line("removed client %s; revoked capabilities: %s", args[0], orDash(strings.Join(r.Revoked, ", ")))
+				return e.TextPrinter().Print(r, func(t *ui.Table) {
+					t.Line("removed client %s; revoked capabilities: %s", args[0], OrDash(strings.Join(r.Revoked, ", ")))
 				})
 			})
 		},

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newClientShare(e *env) *cobra.Command {
+func newClientShare(e *Env) *cobra.Command {
 	var with, without []string
 	var sharesKept bool
 	c := &cobra.Command{
@@ -33,15 +33,15 @@ func newClientShare(e *env) *cobra.Command {
 			req := &pb.ShareJobsRequest{Client: args[0], Viewers: with, Access: pb.JobAccess_JOB_ACCESS_JOBS}
 			switch {
 			case (len(with) == 0) == (len(without) == 0):
-				return usageError("name the other clients with either --with or --without")
+				return UsageError("name the other clients with either --with or --without")
 			case len(without) > 0 && sharesKept:
-				return usageError("--without takes both rights away: to take only kept directories, use --with and leave out --kept-directories")
+				return UsageError("--without takes both rights away: to take only kept directories, use --with and leave out --kept-directories")
 			case len(without) > 0:
 				req.Viewers, req.Access = without, pb.JobAccess_JOB_ACCESS_UNSPECIFIED
 			case sharesKept:
 				req.Access = pb.JobAccess_JOB_ACCESS_KEPT_DIRECTORIES
 			}
-			return e.withClient(func(cl *client.Client) error { return e.shareJobs(c.Context(), cl, req) })
+			return e.WithClient(func(cl *client.Client) error { return shareJobs(c.Context(), e, cl, req) })
 		},
 	}
 	c.Flags().StringSliceVar(&with, "with", nil, "`clients` that may see the jobs")
@@ -50,15 +50,15 @@ func newClientShare(e *env) *cobra.Command {
 	return c
 }
 
-func (e *env) shareJobs(ctx context.Context, cl *client.Client, req *pb.ShareJobsRequest) error {
+func shareJobs(ctx context.Context, e *Env, cl *client.Client, req *pb.ShareJobsRequest) error {
 	reply, err := cl.Admin().ShareJobs(ctx, req)
 	if status.Code(err) == codes.Unimplemented {
-		return refusedError("the cluster does not support sharing jobs: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", fsm.SharedJobsLevel)
+		return RefusedError("the cluster does not support sharing jobs: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", fsm.SharedJobsLevel)
 	}
 	if err != nil {
 		return err
 	}
-	return e.textPrinter().Print(reply, func(t *ui.Table) {
+	return e.TextPrinter().Print(reply, func(t *ui.Table) {
 		for _, sentence := range describeSharing(req) {
 			t.Line("%s", strings.Join(ui.Wrap(sentence, 80), "\n"))
 		}

@@ -29,7 +29,7 @@ const (
 	maxDebugChanges   = 200 // audit entries
 )
 
-func newDebug(e *env) *cobra.Command {
+func newDebug(e *Env) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "debug", Short: "Collect logs, metrics and state of all nodes in one archive",
@@ -42,18 +42,18 @@ func newDebug(e *env) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return writeDebugArchive(c.Context(), e, file) },
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.Flags().StringVar(&file, "file", "", "write the archive to this `file`; -: standard output (default: weir-debug-TIME.tar.gz)")
 	return c
 }
 
-func writeDebugArchive(ctx context.Context, e *env, file string) error {
-	name := "weir-debug-" + e.now().UTC().Format("20060102-150405")
+func writeDebugArchive(ctx context.Context, e *Env, file string) error {
+	name := "weir-debug-" + e.Now().UTC().Format("20060102-150405")
 	if file == "" {
 		file = name + ".tar.gz"
 	}
-	a := &debugArchive{name: name, now: e.now()}
-	err := e.withClient(func(cl *client.Client) error {
+	a := &debugArchive{name: name, now: e.Now()}
+	err := e.WithClient(func(cl *client.Client) error {
 		ctx, cancel := context.WithTimeout(ctx, debugTimeout)
 		defer cancel()
 		return a.collectAll(ctx, e, cl)
@@ -66,15 +66,15 @@ func writeDebugArchive(ctx context.Context, e *env, file string) error {
 		return fmt.Errorf("make the archive: %w", err)
 	}
 	if file == "-" {
-		_, err := e.stdout.Write(packed.Bytes())
+		_, err := e.Stdout.Write(packed.Bytes())
 		return err
 	}
 	if err := os.WriteFile(file, packed.Bytes(), 0o600); err != nil {
 		return fmt.Errorf("write the archive: %w", err)
 	}
-	e.printStatus("wrote %s, %s", file, ui.Size(int64(packed.Len())))
+	e.PrintStatus("wrote %s, %s", file, ui.Size(int64(packed.Len())))
 	for _, m := range a.missing {
-		e.printStatus("not in it: %s", m)
+		e.PrintStatus("not in it: %s", m)
 	}
 	return nil
 }
@@ -108,28 +108,28 @@ func (a *debugArchive) appendFile(file string, data []byte) {
 func (a *debugArchive) recordMissing(what string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, describeCallError(err)))
+	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, DescribeCallError(err)))
 }
 
-func (a *debugArchive) collectAll(ctx context.Context, e *env, cl *client.Client) error {
-	all, err := e.statusOfNodes(ctx, cl)
+func (a *debugArchive) collectAll(ctx context.Context, e *Env, cl *client.Client) error {
+	all, err := StatusOfNodes(ctx, e, cl)
 	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }) {
 		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
 	}
-	_ = addStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
-	a.addMessage("status", all, func(t *ui.Table) { listNodes(t, all, math.MaxInt) })
+	_ = AddStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
+	a.addMessage("status", all, func(t *ui.Table) { ListNodes(t, all, math.MaxInt) })
 	var asking sync.WaitGroup
 	for _, n := range all.Nodes {
 		if n.Status == nil {
-			a.recordMissing("node "+nodeName(n), errors.New(n.Error))
+			a.recordMissing("node "+NodeName(n), errors.New(n.Error))
 			continue
 		}
 		asking.Go(func() {
 			if err := a.collectNode(ctx, e, n); err != nil {
-				a.recordMissing("some files of node "+nodeName(n), err)
+				a.recordMissing("some files of node "+NodeName(n), err)
 			}
 		})
 	}
@@ -140,13 +140,13 @@ func (a *debugArchive) collectAll(ctx context.Context, e *env, cl *client.Client
 }
 
 // collectNode adds the files of one node.
-func (a *debugArchive) collectNode(ctx context.Context, e *env, n *pb.StatusOfNode) error {
-	return e.withClientAt([]string{n.Address}, func(cl *client.Client) error {
+func (a *debugArchive) collectNode(ctx context.Context, e *Env, n *pb.StatusOfNode) error {
+	return e.WithClientAt([]string{n.Address}, func(cl *client.Client) error {
 		s, err := cl.Members().Diagnose(ctx, &pb.DiagnoseRequest{})
 		for err == nil {
 			var d *pb.DiagnosticData
 			if d, err = s.Recv(); err == nil {
-				a.appendFile("nodes/"+sanitizeFileName(nodeName(n))+"/"+sanitizeFileName(d.File), d.Data)
+				a.appendFile("nodes/"+sanitizeFileName(NodeName(n))+"/"+sanitizeFileName(d.File), d.Data)
 			}
 		}
 		if errors.Is(err, io.EOF) {
@@ -208,7 +208,7 @@ func (a *debugArchive) addMessage(name string, m proto.Message, text func(*ui.Ta
 
 // writeTarball packs all files, without secrets.
 func (a *debugArchive) writeTarball(w io.Writer) error {
-	summary := fmt.Sprintf("Made by weir %s at %s.\n", formatVersion(Version, buildRevision()), a.now.UTC().Format(time.RFC3339))
+	summary := fmt.Sprintf("Made by weir %s at %s.\n", FormatVersion(Version, buildRevision()), a.now.UTC().Format(time.RFC3339))
 	slices.Sort(a.missing)
 	for _, m := range a.missing {
 		summary += "Missing: " + m + "\n"

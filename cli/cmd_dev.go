@@ -15,7 +15,7 @@ import (
 
 const startHere = "To try it, run `weir dev`: it starts three nodes and two workers on this machine and runs a build."
 
-func newDev(e *env) *cobra.Command {
+func newDev(e *Env) *cobra.Command {
 	var o dev.Options
 	c := &cobra.Command{
 		Use: "dev", Short: "Run a cluster and a build on this machine, and kill the leader",
@@ -32,7 +32,7 @@ func newDev(e *env) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("find this program: %w: is /proc mounted?", err)
 			}
-			o.Binary, o.Out, o.Err = self, e.stdout, e.stderr
+			o.Binary, o.Out, o.Err = self, e.Stdout, e.Stderr
 			return dev.Run(ctx, o)
 		},
 	}

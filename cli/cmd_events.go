@@ -34,7 +34,7 @@ var eventKinds = []string{
 	"worker-disconnected", "worker-forgotten", "worker-paused", "worker-pruned", "worker-registered",
 }
 
-func newEvents(e *env) *cobra.Command {
+func newEvents(e *Env) *cobra.Command {
 	var o eventsOptions
 	c := &cobra.Command{
 		Use: "events", Short: "Show events of jobs, workers, pools and leaders",
@@ -48,15 +48,15 @@ func newEvents(e *env) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return o.run(c.Context(), e) },
 	}
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.Event{})
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.Event{})
 	c.Flags().Uint64Var(&o.from, "from", 0, "start at this `index` of the log (default with -f: now)")
 	c.Flags().Uint32Var(&o.skip, "skip", 0, "with --from: skip this `number` of events at that index")
 	c.Flags().StringVar(&o.pool, "pool", "", "only events of this `pool`")
 	c.Flags().StringSliceVar(&o.kinds, "kind", nil, "only events of these `kinds`; separate them with commas or repeat the flag")
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new events")
 	c.Flags().Uint32VarP(&o.limit, "limit", "n", 50, "`number` of events to show without -f and --from")
-	e.addNodeFlag(c)
+	e.AddNodeFlag(c)
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	_ = c.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(eventKinds, cobra.ShellCompDirectiveNoFileComp))
 	return c
@@ -65,15 +65,15 @@ func newEvents(e *env) *cobra.Command {
 // errEndOfEvents ends a stream of events that is not followed.
 var errEndOfEvents = errors.New("that was all")
 
-func (o *eventsOptions) run(ctx context.Context, e *env) error {
+func (o *eventsOptions) run(ctx context.Context, e *Env) error {
 	switch {
 	case o.limit == 0:
-		return usageError("--limit 0: want at least 1")
+		return UsageError("--limit 0: want at least 1")
 	case o.skip > 0 && o.from == 0:
-		return usageError("--skip needs --from")
+		return UsageError("--skip needs --from")
 	}
 	var jobs map[uint64]*pb.Job // a stream has no time to look them up
-	print, err := linePrinter(e, func(ev *pb.Event) string {
+	print, err := LinePrinter(e, func(ev *pb.Event) string {
 		if what := ui.DescribeJob(jobs[ev.Job], 40); what != "" {
 			return eventLine(ev) + ": " + what
 		}
@@ -82,8 +82,8 @@ func (o *eventsOptions) run(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
-	e.stale = len(e.nodeAddresses) > 0 // any node can answer; the user chose this one and should know if it lags
-	return e.withNotifyingClient(func(cl *client.Client) error {
+	e.Stale = len(e.NodeAddresses) > 0 // any node can answer; the user chose this one and should know if it lags
+	return e.WithNotifyingClient(func(cl *client.Client) error {
 		if o.follow {
 			return o.readEvents(ctx, cl, o.from, math.MaxUint64, print)
 		}
@@ -95,7 +95,7 @@ func (o *eventsOptions) run(ctx context.Context, e *env) error {
 			return o.readEvents(ctx, cl, o.from, end, print)
 		}
 		latest, err := o.findLatest(ctx, cl, end)
-		if err == nil && e.output == "text" {
+		if err == nil && e.Output == "text" {
 			jobs = joblookup.ByID(ctx, cl.Jobs(), jobsOfEvents(latest))
 		}
 		for i := 0; i < len(latest) && err == nil; i++ {
@@ -108,7 +108,7 @@ func (o *eventsOptions) run(ctx context.Context, e *env) error {
 // readEvents calls each with the events from one index of the log up to another.
 func (o *eventsOptions) readEvents(ctx context.Context, cl *client.Client, from, end uint64, each func(*pb.Event) error) error {
 	req := &pb.WatchEventsRequest{From: from, Skip: o.skip, Pool: o.pool, Kinds: o.kinds}
-	err := cl.RetryFor(outageTimeout).Events(ctx, req, func(batch *pb.Events) error {
+	err := cl.RetryFor(OutageTimeout).Events(ctx, req, func(batch *pb.Events) error {
 		for _, event := range batch.Events {
 			if event.Index >= end {
 				return errEndOfEvents
@@ -169,7 +169,7 @@ func endOfLog(ctx context.Context, cl *client.Client) (end uint64, err error) {
 }
 
 func eventLine(ev *pb.Event) string {
-	parts := []string{fmt.Sprintf("%d/%d", ev.Index, ev.Position), formatTimeOfDay(ev.AtMs), ev.Kind}
+	parts := []string{fmt.Sprintf("%d/%d", ev.Index, ev.Position), FormatTimeOfDay(ev.AtMs), ev.Kind}
 	if ev.Job != 0 {
 		parts = append(parts, fmt.Sprintf("job %d", ev.Job))
 	}

@@ -17,15 +17,15 @@ import (
 
 type execOptions struct {
 	submitOptions
-	console   consoleOptions
-	workspace workspaceOptions
-	live      liveOptions
+	console   Options
+	workspace WorkspaceOptions
+	live      LiveOptions
 	job       string
 
 	onlyForwards bool // into a running job, without a command
 }
 
-func newExec(e *env) *cobra.Command {
+func newExec(e *Env) *cobra.Command {
 	var o execOptions
 	c := &cobra.Command{
 		Use:   "exec [flags] -- COMMAND [ARG...]",
@@ -33,7 +33,7 @@ func newExec(e *env) *cobra.Command {
 		Long: "Run a command on a worker, in a copy of your working tree that the worker keeps for the next command. Only what " +
 			"you have changed is sent, and what the command changes comes back, except for files that git ignores (see " +
 			"docs/exec.md).\n\nThe command gets your standard input, output and error, or your terminal. It is never repeated " +
-			"once it has started. Defaults come from $" + poolEnv + " and " + projectFile + ", as for `weir run`.\n\n" +
+			"once it has started. Defaults come from $" + poolEnv + " and " + ProjectFile + ", as for `weir run`.\n\n" +
 			escapeHelp + "\n\n" + attachedExitHelp,
 		Example: "  weir exec -- make test\n" +
 			"  weir exec --image python:3.14 -- python3 <script.py >result.json\n" +
@@ -45,20 +45,20 @@ func newExec(e *env) *cobra.Command {
 	_ = c.RegisterFlagCompletionFunc("job", func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 		return completeJobs(e)(c, nil, word)
 	})
-	c.Flags().BoolVar(&o.live.isAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
+	c.Flags().BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
 	o.addExecFlags(c, e)
 	c.Flags().SetInterspersed(false)
 	return c
 }
 
 // addExecFlags adds what weir exec and weir shell share.
-func (o *execOptions) addExecFlags(c *cobra.Command, e *env) {
-	e.addClientFlags(c)
+func (o *execOptions) addExecFlags(c *cobra.Command, e *Env) {
+	e.AddClientFlags(c)
 	o.gitLogin.addFlags(c.Flags())
 	c.Flag("git-credentials").Usage = "`file` with the git credentials for a finished job's repository, as for weir submit"
 	o.addCommandFlags(c)
-	o.console.addFlags(c)
-	o.workspace.addFlags(c.Flags())
+	addConsoleFlags(&o.console, c)
+	addWorkspaceFlags(&o.workspace, c.Flags())
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c,
 		everydayTitle, keepKnownFlags(c, "pool image env include artifact live fresh job"),
@@ -75,7 +75,7 @@ func (o *execOptions) addExecFlags(c *cobra.Command, e *env) {
 	c.Flag("ref").Usage = "`branch` or tag that lists show (default: the current branch)"
 	c.Flag("name").Usage = "`name` that lists show in place of the command"
 	c.Flag("link").Usage = "`URL` of the pull request or other page behind the command"
-	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
+	_ = c.Flags().SetAnnotation("memory", CheckedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 }
 
@@ -101,44 +101,44 @@ func keepKnownFlags(c *cobra.Command, names string) string {
 	return strings.Join(slices.DeleteFunc(strings.Fields(names), func(name string) bool { return c.Flag(name) == nil }), " ")
 }
 
-func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
-	o.onlyForwards = len(argv) == 0 && len(o.console.forwards) > 0 && c.Flags().Changed("job")
+func runExec(c *cobra.Command, e *Env, o *execOptions, argv []string) error {
+	o.onlyForwards = len(argv) == 0 && len(o.console.Forwards) > 0 && c.Flags().Changed("job")
 	if len(argv) == 0 && !o.onlyForwards {
-		return usageError("nothing to run: give a command after --")
+		return UsageError("nothing to run: give a command after --")
 	}
 	if c.Flags().Changed("job") {
 		return o.runInJob(c, e, o.job, argv)
 	}
 	if c.Flags().Changed("git-credentials") || c.Flags().Changed("git-credentials-env") {
-		return usageError("git credentials are only for a finished job: your working tree is uploaded")
+		return UsageError("git credentials are only for a finished job: your working tree is uploaded")
 	}
 	run, err := o.describeJob(c, e, argv)
 	if err != nil {
 		return err
 	}
-	cl, err := e.newAttachingClient(o.retryFor)
+	cl, err := NewClient(e, o.retryFor)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	if err := o.completeRequest(c.Context(), e, cl, run.request); err != nil {
+	if err := o.completeRequest(c.Context(), e, cl, run.Request); err != nil {
 		return err
 	}
-	o.workspace.addToSpec(c.Context(), e, run.request.Spec, &o.files)
-	o.live.addToJob(e, run, &o.files)
-	job, err := e.runAttached(c.Context(), cl, run)
-	o.live.reportUnseenEdits(c.Context(), e, run, job, &o.files)
-	e.adviseShell(run.request.Spec, job)
-	return o.workspace.collectResults(c.Context(), e, cl, &o.files, run, job, err)
+	o.workspace.AddToSpec(c.Context(), e, run.Request.Spec, &o.files)
+	o.live.AddToJob(e, run, &o.files)
+	job, err := Run(c.Context(), e, cl, run)
+	o.live.ReportUnseenEdits(c.Context(), e, run, job, &o.files)
+	AdviseShell(e, run.Request.Spec, job)
+	return o.workspace.CollectResults(c.Context(), e, cl, &o.files, run, job, err)
 }
 
 // describeJob turns the command line into a job, which still lacks its source.
-func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*attachedJob, error) {
+func (o *execOptions) describeJob(c *cobra.Command, e *Env, argv []string) (*Job, error) {
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
 	}
-	o.files.quiet, o.files.forWorkspace = true, true
-	if err := o.files.checkFlags(c.Flags(), false); err != nil {
+	o.files.Quiet, o.files.ForWorkspace = true, true
+	if err := o.files.CheckFlags(c.Flags(), false); err != nil {
 		return nil, err
 	}
 	req, err := o.buildRequest(e, argv)
@@ -146,26 +146,26 @@ func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*att
 		return nil, err
 	}
 	req.ExplicitPriority = c.Flags().Changed("priority")
-	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.tree)
-	if err := o.files.chooseDestination(false); err != nil {
+	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.Tree)
+	if err := o.files.ChooseDestination(false); err != nil {
 		return nil, err
 	}
-	secrets, err := o.secrets.readSecrets(e)
+	secrets, err := o.secrets.Read(e)
 	if err != nil {
 		return nil, err
 	}
-	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console, localTop: o.files.tree.top}
-	if err := run.chooseStreams(e); err != nil {
+	run := &Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: o.files.Tree.Top}
+	if err := run.ChooseStreams(e); err != nil {
 		return nil, err
 	}
 	o.translatePaths(e, req.Spec)
-	return run, o.live.checkSecrets(run)
+	return run, o.live.CheckSecrets(run)
 }
 
 // translatePaths lets the command find the arguments that are absolute paths into the working tree, if the user gets such
 // paths in the output too. Otherwise it says that they will not work.
-func (o *execOptions) translatePaths(e *env, spec *pb.JobSpec) {
-	command, top := jobspec.CommandOf(spec), o.files.tree.top
+func (o *execOptions) translatePaths(e *Env, spec *pb.JobSpec) {
+	command, top := jobspec.CommandOf(spec), o.files.Tree.Top
 	var firstPath string
 	hasOtherMention := false
 	for _, argument := range command.GetArgv() {
@@ -174,13 +174,13 @@ func (o *execOptions) translatePaths(e *env, spec *pb.JobSpec) {
 		}
 		hasOtherMention = hasOtherMention || localpaths.LeavesMention(argument, top)
 	}
-	isOnTerminal := spec.Terminal != nil || tty.File(e.stdout) != nil
+	isOnTerminal := spec.Terminal != nil || tty.File(e.Stdout) != nil
 	mayLackShell := runtime.GOOS == "windows" && spec.GetSandbox() == nil // the worker may well run Windows too
-	translates := o.console.localPaths || (isOnTerminal && !mayLackShell)
+	translates := o.console.LocalPaths || (isOnTerminal && !mayLackShell)
 	switch {
 	case firstPath == "":
 	case !translates:
-		e.printStatus("%s is a path on this machine; --local-paths translates it for the command", displayName(firstPath))
+		e.PrintStatus("%s is a path on this machine; --local-paths translates it for the command", DisplayName(firstPath))
 		return
 	case spec.GetSandbox() != nil:
 		command.Argv = localpaths.TranslateForContainer(command.Argv, top)
@@ -188,13 +188,13 @@ func (o *execOptions) translatePaths(e *env, spec *pb.JobSpec) {
 		command.Argv = localpaths.TranslateForHost(command.Argv, top)
 	}
 	if hasOtherMention {
-		e.printStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", displayName(top))
+		e.PrintStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", DisplayName(top))
 	}
 }
 
 const workspaceFlags = "fresh no-write-back"
 
-func (o *workspaceOptions) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&o.fresh, "fresh", false, "start again with an empty workspace")
-	f.BoolVar(&o.noWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
+func addWorkspaceFlags(o *WorkspaceOptions, f *pflag.FlagSet) {
+	f.BoolVar(&o.Fresh, "fresh", false, "start again with an empty workspace")
+	f.BoolVar(&o.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
 }

@@ -10,27 +10,27 @@ const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even
 
 const consoleFlags = "tty no-tty local-paths forward"
 
-// addFlags also gives the command the exit codes of attachedExitHelp.
-func (o *consoleOptions) addFlags(c *cobra.Command) {
+// addSecretFlags also gives the command the exit codes of attachedExitHelp.
+func addConsoleFlags(o *Options, c *cobra.Command) {
 	f := c.Flags()
-	f.BoolVarP(&o.forceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
-	f.BoolVarP(&o.noTerminal, "no-tty", "T", false, "never give the command a terminal")
-	f.BoolVar(&o.localPaths, "local-paths", false, "translate between the worker's paths and your own also if output goes to a pipe or file")
-	f.StringArrayVar(&o.forwards, "forward", nil, "let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
+	f.BoolVarP(&o.ForceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
+	f.BoolVarP(&o.NoTerminal, "no-tty", "T", false, "never give the command a terminal")
+	f.BoolVar(&o.LocalPaths, "local-paths", false, "translate between the worker's paths and your own also if output goes to a pipe or file")
+	f.StringArrayVar(&o.Forwards, "forward", nil, "let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
 	c.MarkFlagsMutuallyExclusive("tty", "no-tty")
 	passExitCode(c)
 }
 
 // findLocalTop returns the directory that --local-paths shows in place of another job's checkout; empty: there is none.
-func (o *consoleOptions) findLocalTop() string {
-	if !o.localPaths {
+func findLocalTop(o *Options) string {
+	if !o.LocalPaths {
 		return ""
 	}
-	tree, err := findWorkingTree()
+	tree, err := FindWorkingTree()
 	if err != nil {
 		return ""
 	}
-	return tree.top
+	return tree.Top
 }
 
 const attachedExitHelp = `Exit codes:
@@ -49,11 +49,11 @@ func passExitCode(c *cobra.Command) {
 
 // exitCodeOf returns the exit code of a command of the command line.
 func exitCodeOf(c *cobra.Command, err error) int {
-	if own, ok := errors.AsType[*commandExit](err); ok {
-		return own.code
+	if own, ok := errors.AsType[*CommandExit](err); ok {
+		return own.Code
 	}
-	if code := exitCode(err); code == exitOK || code == exitInterrupted || c.Annotations[passesExitCodeKey] == "" {
+	if code := ExitCode(err); code == ExitOK || code == ExitInterrupted || c.Annotations[passesExitCodeKey] == "" {
 		return code
 	}
-	return exitOwnFailure
+	return ExitOwnFailure
 }

@@ -26,15 +26,15 @@ const (
 )
 
 // runInJob runs a command beside a running job's, or in a new job like a finished one. An empty argv is a shell.
-func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []string) error {
-	id, err := parseJobID(idText)
+func (o *execOptions) runInJob(c *cobra.Command, e *Env, idText string, argv []string) error {
+	id, err := ParseID(idText)
 	if err != nil {
 		return err
 	}
 	if name := findGivenFlagExcept(c.Flags(), finishedJobFlags); name != "" {
-		return usageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
+		return UsageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
 	}
-	cl, err := e.newAttachingClient(o.retryFor)
+	cl, err := NewClient(e, o.retryFor)
 	if err != nil {
 		return err
 	}
@@ -44,24 +44,24 @@ func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []s
 	case err != nil:
 		return err
 	case jobspec.CommandOf(job.Spec) == nil:
-		return refusedError("job %d is not a command: only jobs on the host and with --image have a shell", id)
+		return RefusedError("job %d is not a command: only jobs on the host and with --image have a shell", id)
 	case o.onlyForwards && (job.State == pb.JobState_JOB_STATE_SETTLED || jobspec.IsShared(job)):
-		return refusedError("job %d has finished or is another client's: give a command after --, which runs in a new job like it", id)
+		return RefusedError("job %d has finished or is another client's: give a command after --, which runs in a new job like it", id)
 	case job.State == pb.JobState_JOB_STATE_SETTLED, jobspec.IsShared(job):
 		return o.reopenJob(c, e, cl, job, argv)
 	case job.State != pb.JobState_JOB_STATE_RUNNING:
-		return refusedError("job %d is %s: try again when it runs or has finished (see `weir job explain %[1]d`)", id, ui.State(job))
+		return RefusedError("job %d is %s: try again when it runs or has finished (see `weir job explain %[1]d`)", id, ui.State(job))
 	}
 	if name := findGivenFlagExcept(c.Flags(), runningJobFlags); name != "" {
-		return usageError("--%s does not work in job %d, which is still running: leave it out", name, id)
+		return UsageError("--%s does not work in job %d, which is still running: leave it out", name, id)
 	}
 	if o.onlyForwards {
-		return e.forwardWithoutCommand(c.Context(), cl, job, o.console)
+		return ForwardWithoutCommand(c.Context(), e, cl, job, o.console)
 	}
 	if len(argv) == 0 && job.Spec.Workspace != nil && !job.Spec.Workspace.FollowsEdits {
-		e.printStatus("job %d has your tree as it was at its start: later edits do not reach it", id)
+		e.PrintStatus("job %d has your tree as it was at its start: later edits do not reach it", id)
 	}
-	return e.attachGuest(c.Context(), cl, job, argv, o.console, o.console.findLocalTop())
+	return JoinAsGuest(c.Context(), e, cl, job, argv, o.console, findLocalTop(&o.console))
 }
 
 // findGivenFlagExcept returns a flag on the command line that is not among the space-separated names, or "".
@@ -75,15 +75,15 @@ func findGivenFlagExcept(flags *pflag.FlagSet, names string) (found string) {
 }
 
 // reopenJob runs a command in a new job that is like a finished one, or like one of another client.
-func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old *pb.Job, argv []string) error {
+func (o *execOptions) reopenJob(c *cobra.Command, e *Env, cl *client.Client, old *pb.Job, argv []string) error {
 	isShell := len(argv) == 0
 	if isShell {
 		argv = shellcmd.Unix()
 	}
-	spec := describeReopening(old, argv, e.now())
-	unpinned := pinImages(spec, func() []byte { return readLogStart(c.Context(), cl, old) })
+	spec := describeReopening(old, argv, e.Now())
+	unpinned := PinImages(spec, func() []byte { return ReadLogStart(c.Context(), cl, old) })
 	spec.AllowShell, spec.TimeLimitMs = o.allowShell, cmp.Or(o.timeout.Milliseconds(), spec.TimeLimitMs)
-	secrets, err := o.secrets.readSecrets(e)
+	secrets, err := o.secrets.Read(e)
 	if err == nil {
 		err = o.gitLogin.addToJob(e, c.Flags(), spec, secrets)
 	}
@@ -91,27 +91,27 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old
 		return err
 	}
 	if len(secrets) > 0 && !o.allowShell { // a node could have changed the old job's spec, or its kept directory
-		return usageError("secrets for a job that the cluster describes need --allow-shell, which trusts the nodes with them")
+		return UsageError("secrets for a job that the cluster describes need --allow-shell, which trusts the nodes with them")
 	}
-	req := &pb.SubmitRequest{Pool: old.Pool, Spec: spec, Key: client.NewRequestKey(e.now()), UploadDetails: old.UploadDetails,
+	req := &pb.SubmitRequest{Pool: old.Pool, Spec: spec, Key: client.NewRequestKey(e.Now()), UploadDetails: old.UploadDetails,
 		About: &pb.JobAbout{Name: fmt.Sprintf("a look into job %d", old.Id), Ref: old.About.GetRef()}}
-	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console, localTop: o.console.findLocalTop()}
-	if err := cmp.Or(run.chooseStreams(e), checkText(req)); err != nil {
+	run := &Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: findLocalTop(&o.console)}
+	if err := cmp.Or(run.ChooseStreams(e), CheckText(req)); err != nil {
 		return err
 	}
 	if isShell {
-		e.introduceShell(old, spec, secrets)
+		introduceShell(e, old, spec, secrets)
 	}
 	for _, image := range unpinned {
-		e.printStatus("the log of job %d has no digest for %s, so this may be another image", old.Id, ui.Clean(image))
+		e.PrintStatus("the log of job %d has no digest for %s, so this may be another image", old.Id, ui.Clean(image))
 	}
 	if old.Spec.Concurrency != nil && spec.Concurrency == nil {
-		e.printStatus("jobs with the concurrency key %s may run beside yours", ui.Clean(old.Spec.Concurrency.Key))
+		e.PrintStatus("jobs with the concurrency key %s may run beside yours", ui.Clean(old.Spec.Concurrency.Key))
 	}
 	if spec.KeptOn == "" {
-		e.printStatus("%s", explainFreshStart(old))
+		e.PrintStatus("%s", explainFreshStart(old))
 	}
-	_, err = e.runAttached(c.Context(), cl, run)
+	_, err = Run(c.Context(), e, cl, run)
 	return err
 }
 
@@ -126,7 +126,7 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	}
 	spec.Reopens, spec.KeptOn, spec.KeepFailedMs = old.Id, "", 0
 	if jobspec.KeptUntil(old).After(now) {
-		spec.KeptOn = lastAttempt(old).GetWorker()
+		spec.KeptOn = LastAttempt(old).GetWorker()
 	}
 	spec.Sealed = nil
 	if spec.Git != nil {
@@ -141,12 +141,12 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 }
 
 // introduceShell says what the finished job ran, and what its shell lacks.
-func (e *env) introduceShell(old *pb.Job, spec *pb.JobSpec, secrets map[string][]byte) {
+func introduceShell(e *Env, old *pb.Job, spec *pb.JobSpec, secrets map[string][]byte) {
 	command := ui.Clean(ui.CommandLine(jobspec.CommandOf(old.Spec).Argv))
 	if old.Outcome == nil {
-		e.printStatus("job %d is %s; its command is:\n  %s", old.Id, ui.State(old), command)
+		e.PrintStatus("job %d is %s; its command is:\n  %s", old.Id, ui.State(old), command)
 	} else {
-		e.printStatus("job %d %s%s; its command was:\n  %s", old.Id, ui.Outcome(old.Outcome), ui.Why(old.Outcome), command)
+		e.PrintStatus("job %d %s%s; its command was:\n  %s", old.Id, ui.Outcome(old.Outcome), ui.Why(old.Outcome), command)
 	}
 	var flags []string
 	for _, id := range old.Spec.Sealed.GetIds() {
@@ -159,15 +159,15 @@ func (e *env) introduceShell(old *pb.Job, spec *pb.JobSpec, secrets map[string][
 		}
 	}
 	if len(flags) > 0 && jobspec.IsShared(old) {
-		e.printStatus("its secrets are not shared; pass your own with --allow-shell %s", strings.Join(flags, " "))
+		e.PrintStatus("its secrets are not shared; pass your own with --allow-shell %s", strings.Join(flags, " "))
 	} else if len(flags) > 0 {
-		e.printStatus("its secrets are not here; pass them again with --allow-shell %s", strings.Join(flags, " "))
+		e.PrintStatus("its secrets are not here; pass them again with --allow-shell %s", strings.Join(flags, " "))
 	}
 	if spec.KeptOn == "" {
-		e.printStatus("what you change in this shell is dropped at its end")
+		e.PrintStatus("what you change in this shell is dropped at its end")
 	}
 	if limit := time.Duration(spec.TimeLimitMs) * time.Millisecond; limit > 0 {
-		e.printStatus("the shell ends after %s; --timeout changes that", ui.Short(limit))
+		e.PrintStatus("the shell ends after %s; --timeout changes that", ui.Short(limit))
 	}
 }
 
@@ -187,8 +187,8 @@ func explainFreshStart(old *pb.Job) string {
 }
 
 // showShellOffer names the command that gets into a job, if that would work.
-func (e *env) showShellOffer(ctx context.Context, cl *client.Client, t *ui.Table, j *pb.Job) {
-	offer := jobspec.OfferShell(j, e.now(), func() (*pb.Pool, error) {
+func showShellOffer(ctx context.Context, e *Env, cl *client.Client, t *ui.Table, j *pb.Job) {
+	offer := jobspec.OfferShell(j, e.Now(), func() (*pb.Pool, error) {
 		return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: true})
 	})
 	if offer != nil && jobspec.IsShared(j) {

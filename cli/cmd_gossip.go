@@ -15,41 +15,41 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newGossip(e *env) *cobra.Command {
+func newGossip(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "gossip", Short: "Rotate the key that encrypts gossip", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	keys := &cobra.Command{Use: "keys", Short: "List and change the gossip keys of all nodes", Args: cobra.NoArgs,
 		Long: "To rotate the gossip key, add a new one, use it, and remove the old one. Every node must answer. " +
-			"A command that failed can be repeated. The commands also update " + gossipFile + " in --dir and its copies. " +
+			"A command that failed can be repeated. The commands also update " + GossipFile + " in --dir and its copies. " +
 			"For a cluster without gossip, add makes the first key.",
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	keys.AddCommand(newGossipList(e))
-	files := &gossipFiles{env: e}
+	files := &GossipFiles{Env: e}
 	for _, change := range []struct {
 		use, short string
-		run        func(context.Context, gossipNodes, string) error
+		run        func(context.Context, *GossipFiles, gossipNodes, string) error
 	}{
-		{"add FILE", "Accept the key in a file too; a missing file gets a new key", files.addGossipKey},
-		{"use ID", "Encrypt with a key that all nodes accept", files.useGossipKey},
-		{"remove ID", "Stop accepting a key that no node uses", files.removeGossipKey},
+		{"add FILE", "Accept the key in a file too; a missing file gets a new key", addGossipKey},
+		{"use ID", "Encrypt with a key that all nodes accept", useGossipKey},
+		{"remove ID", "Stop accepting a key that no node uses", removeGossipKey},
 	} {
 		command := &cobra.Command{Use: change.use, Short: change.short, Args: cobra.ExactArgs(1),
 			RunE: func(c *cobra.Command, args []string) error {
-				nodes, err := e.fetchGossipKeys(c.Context())
+				nodes, err := fetchGossipKeys(c.Context(), e)
 				if err != nil {
 					return err
 				}
 				nodes = slices.DeleteFunc(nodes, func(n gossipNode) bool { return len(n.Ids) == 0 })
 				switch {
 				case len(nodes) > 0:
-					return change.run(c.Context(), nodes, args[0])
+					return change.run(c.Context(), files, nodes, args[0])
 				case c.Name() == "add":
-					return files.addFirstKey(args[0])
+					return files.AddFirstKey(args[0])
 				}
-				return withExitCode(exitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", gossipFile))
+				return WithExitCode(ExitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", GossipFile))
 			}}
-		addCADirFlag(command, &files.dir)
+		addCADirFlag(command, &files.Dir)
 		keys.AddCommand(command)
 	}
 	c.AddCommand(keys)
@@ -65,16 +65,16 @@ type gossipNode struct {
 type gossipNodes []gossipNode
 
 // fetchGossipKeys asks every member for its keys.
-func (e *env) fetchGossipKeys(ctx context.Context) (nodes gossipNodes, err error) {
+func fetchGossipKeys(ctx context.Context, e *Env) (nodes gossipNodes, err error) {
 	var list *pb.ListMembersReply
-	if err := e.withClient(func(cl *client.Client) (err error) {
+	if err := e.WithClient(func(cl *client.Client) (err error) {
 		list, err = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 		return err
 	}); err != nil {
 		return nil, err
 	}
 	for _, m := range list.Members {
-		err := e.withClientAt([]string{m.Address}, func(cl *client.Client) error {
+		err := e.WithClientAt([]string{m.Address}, func(cl *client.Client) error {
 			keys, err := cl.Members().ListGossipKeys(ctx, &pb.ListGossipKeysRequest{})
 			if err == nil && keys.Node != m.Name {
 				return fmt.Errorf("node %s answers at its address %s: start %s, or remove it", keys.Node, m.Address, m.Name)
@@ -90,9 +90,9 @@ func (e *env) fetchGossipKeys(ctx context.Context) (nodes gossipNodes, err error
 	return nodes, nil
 }
 
-func (e *env) changeGossipKeys(ctx context.Context, nodes gossipNodes, req *pb.ChangeGossipKeysRequest) error {
+func changeGossipKeys(ctx context.Context, e *Env, nodes gossipNodes, req *pb.ChangeGossipKeysRequest) error {
 	for _, n := range nodes {
-		err := e.withClientAt([]string{n.address}, func(cl *client.Client) error {
+		err := e.WithClientAt([]string{n.address}, func(cl *client.Client) error {
 			_, err := cl.Members().ChangeGossipKeys(ctx, req)
 			return err
 		})
@@ -103,77 +103,77 @@ func (e *env) changeGossipKeys(ctx context.Context, nodes gossipNodes, req *pb.C
 	return nil
 }
 
-func newGossipList(e *env) *cobra.Command {
+func newGossipList(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the ids of each node's keys", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			nodes, err := e.fetchGossipKeys(c.Context())
+			nodes, err := fetchGossipKeys(c.Context(), e)
 			all := &pb.GossipKeysOfNodes{}
 			for _, n := range nodes {
 				all.Nodes = append(all.Nodes, n.GossipKeys)
 			}
-			return printReply(out, all, err, func(t *ui.Table) {
+			return PrintReply(out, all, err, func(t *ui.Table) {
 				t.Row("NODE", "USES", "ALSO ACCEPTS", "SEES")
 				for _, n := range nodes {
 					if len(n.Ids) == 0 {
 						t.Row(n.Node, "no gossip", "-", "-")
 					} else {
-						t.Row(n.Node, n.Ids[0], orDash(strings.Join(n.Ids[1:], " ")), orDash(strings.Join(n.Sees, " ")))
+						t.Row(n.Node, n.Ids[0], OrDash(strings.Join(n.Ids[1:], " ")), OrDash(strings.Join(n.Sees, " ")))
 					}
 				}
 			})
 		},
 	}
-	e.addOutputFlag(c, &pb.GossipKeysOfNodes{})
+	e.AddOutputFlag(c, &pb.GossipKeysOfNodes{})
 	return c
 }
 
-func (g *gossipFiles) addGossipKey(ctx context.Context, nodes gossipNodes, file string) error {
-	text, key, err := g.readOrCreateKey(file)
+func addGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, file string) error {
+	text, key, err := g.ReadOrCreateKey(file)
 	if err != nil {
 		return err
 	}
-	err = g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Add{Add: key}})
+	err = changeGossipKeys(ctx, g.Env, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Add{Add: key}})
 	if err == nil {
-		err = g.keepSpareKey(text, gossipkey.ID(key))
+		err = g.KeepSpareKey(text, gossipkey.ID(key))
 	}
-	return g.reportSuccess(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
+	return g.ReportSuccess(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
 }
 
-func (g *gossipFiles) useGossipKey(ctx context.Context, nodes gossipNodes, id string) error {
+func useGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id string) error {
 	for _, n := range nodes {
 		if !slices.Contains(n.Ids, id) {
-			return withExitCode(exitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node))
+			return WithExitCode(ExitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node))
 		}
 	}
-	err := g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
+	err := changeGossipKeys(ctx, g.Env, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
 	if err == nil {
-		err = g.installKey(id)
+		err = g.InstallKey(id)
 	}
 	for _, old := range nodes[0].Ids {
 		if old != id {
-			return g.reportSuccess(err, "the nodes use key %s; next: weir gossip keys remove %s", id, old)
+			return g.ReportSuccess(err, "the nodes use key %s; next: weir gossip keys remove %s", id, old)
 		}
 	}
-	return g.reportSuccess(err, "the nodes use key %s", id)
+	return g.ReportSuccess(err, "the nodes use key %s", id)
 }
 
-func (g *gossipFiles) removeGossipKey(ctx context.Context, nodes gossipNodes, id string) error {
+func removeGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id string) error {
 	if !slices.ContainsFunc(nodes, func(n gossipNode) bool { return slices.Contains(n.Ids, id) }) {
-		return withExitCode(exitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids"))
+		return WithExitCode(ExitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids"))
 	}
 	for _, n := range nodes {
 		if n.Ids[0] == id {
-			return withExitCode(exitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id))
+			return WithExitCode(ExitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id))
 		}
 	}
-	err := g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})
+	err := changeGossipKeys(ctx, g.Env, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})
 	if err == nil {
-		err = errors.Join(g.installKey(nodes[0].Ids[0]), g.removeSpareKey(id))
+		err = errors.Join(g.InstallKey(nodes[0].Ids[0]), g.RemoveSpareKey(id))
 	}
-	return g.reportSuccess(err, "removed key %s; next: copy the new %s to every node", id, gossipFile)
+	return g.ReportSuccess(err, "removed key %s; next: copy the new %s to every node", id, GossipFile)
 }

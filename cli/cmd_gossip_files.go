@@ -17,26 +17,26 @@ import (
 // but do not use.
 const spareGossipFile = "spare-gossip.key"
 
-// gossipFiles keeps the gossip keys in the CA's directory in sync with the nodes' keys.
-type gossipFiles struct {
-	*env
-	dir string
+// GossipFiles keeps the gossip keys in the CA's directory in sync with the nodes' keys.
+type GossipFiles struct {
+	*Env
+	Dir string
 }
 
 // isOfCluster reports whether the directory has a CA of the capability's cluster.
-func (g *gossipFiles) isOfCluster() bool {
-	c, err := g.loadCapability()
-	if _, missing := os.Stat(filepath.Join(g.dir, caKeyFile)); err != nil || missing != nil {
+func (g *GossipFiles) isOfCluster() bool {
+	c, err := g.LoadCapability()
+	if _, missing := os.Stat(filepath.Join(g.Dir, CAKeyFile)); err != nil || missing != nil {
 		return false
 	}
-	return slices.ContainsFunc(readCertificates(filepath.Join(g.dir, caFile)), func(ca *x509.Certificate) bool {
+	return slices.ContainsFunc(readCertificates(filepath.Join(g.Dir, CAFile)), func(ca *x509.Certificate) bool {
 		return slices.Contains(c.Pins(), mtls.Fingerprint(ca))
 	})
 }
 
 // readKey returns the content of a file in the directory and the id of its key, or "" if it has none.
-func (g *gossipFiles) readKey(name string) (text []byte, id string) {
-	text, key, err := readGossipKey(filepath.Join(g.dir, name))
+func (g *GossipFiles) readKey(name string) (text []byte, id string) {
+	text, key, err := readGossipKey(filepath.Join(g.Dir, name))
 	if err != nil {
 		return nil, ""
 	}
@@ -50,90 +50,90 @@ func readGossipKey(file string) (text, key []byte, err error) {
 	return text, key, err
 }
 
-// keepSpareKey keeps a key that the nodes have accepted, until they use it.
-func (g *gossipFiles) keepSpareKey(text []byte, id string) error {
-	if _, present := g.readKey(gossipFile); present == id || !g.isOfCluster() {
+// KeepSpareKey keeps a key that the nodes have accepted, until they use it.
+func (g *GossipFiles) KeepSpareKey(text []byte, id string) error {
+	if _, present := g.readKey(GossipFile); present == id || !g.isOfCluster() {
 		return nil
 	}
-	file := filepath.Join(g.dir, spareGossipFile)
+	file := filepath.Join(g.Dir, spareGossipFile)
 	if err := mtls.WriteSecret(file, text); err != nil {
 		return fmt.Errorf("the nodes have the key, but it could not be kept: %w", err)
 	}
-	g.printStatus("kept a copy in %s", file)
+	g.PrintStatus("kept a copy in %s", file)
 	return nil
 }
 
-// installKey puts the key that the nodes use into gossip.key and its copies. The previous key
+// InstallKey puts the key that the nodes use into gossip.key and its copies. The previous key
 // becomes the spare one.
-func (g *gossipFiles) installKey(id string) error {
-	file := filepath.Join(g.dir, gossipFile)
-	previous, present := g.readKey(gossipFile)
+func (g *GossipFiles) InstallKey(id string) error {
+	file := filepath.Join(g.Dir, GossipFile)
+	previous, present := g.readKey(GossipFile)
 	text, spare := g.readKey(spareGossipFile)
 	if !g.isOfCluster() || (present != id && spare != id) {
-		g.printStatus("warning: no file was changed, because %s is not this cluster's CA directory or lacks key %s. "+
-			"Copy that key's file to %s in the CA's directory, and run `weir tls sync` there", g.dir, id, gossipFile)
+		g.PrintStatus("warning: no file was changed, because %s is not this cluster's CA directory or lacks key %s. "+
+			"Copy that key's file to %s in the CA's directory, and run `weir tls sync` there", g.Dir, id, GossipFile)
 		return nil
 	}
 	if present != id {
-		if err := g.syncFile(filepath.Join(g.dir, spareGossipFile), file, text, true); err != nil {
+		if err := syncFile(g.Env, filepath.Join(g.Dir, spareGossipFile), file, text, true); err != nil {
 			return err
 		}
 		if previous != nil {
-			if err := mtls.WriteSecret(filepath.Join(g.dir, spareGossipFile), previous); err != nil {
+			if err := mtls.WriteSecret(filepath.Join(g.Dir, spareGossipFile), previous); err != nil {
 				return err
 			}
 		}
 	}
-	_, present = g.readKey(gossipFile)
+	_, present = g.readKey(GossipFile)
 	if present != id { // it is a link, as syncFile has said
-		return mtls.WriteSecret(filepath.Join(g.dir, spareGossipFile), text)
+		return mtls.WriteSecret(filepath.Join(g.Dir, spareGossipFile), text)
 	}
-	nodes, err := findNodeDirs(g.dir)
+	nodes, err := findNodeDirs(g.Dir)
 	if err != nil {
 		return err
 	}
-	return g.syncGossipKeys(g.dir, nodes)
+	return syncGossipKeys(g.Env, g.Dir, nodes)
 }
 
-// removeSpareKey removes the spare key once the nodes no longer accept it.
-func (g *gossipFiles) removeSpareKey(id string) error {
+// RemoveSpareKey removes the spare key once the nodes no longer accept it.
+func (g *GossipFiles) RemoveSpareKey(id string) error {
 	if _, spare := g.readKey(spareGossipFile); spare != id || !g.isOfCluster() {
 		return nil
 	}
-	return os.Remove(filepath.Join(g.dir, spareGossipFile))
+	return os.Remove(filepath.Join(g.Dir, spareGossipFile))
 }
 
-// addFirstKey prepares gossip for a cluster that has none. Nodes read their first key when they
+// AddFirstKey prepares gossip for a cluster that has none. Nodes read their first key when they
 // start.
-func (g *gossipFiles) addFirstKey(file string) error {
+func (g *GossipFiles) AddFirstKey(file string) error {
 	const next = "no node gossips yet; next: copy %s to %s in each node's --tls-dir, and restart the nodes one by one"
-	own := filepath.Join(g.dir, gossipFile)
+	own := filepath.Join(g.Dir, GossipFile)
 	_, err := os.Lstat(own)
 	isMissing, isOfCluster := errors.Is(err, fs.ErrNotExist), g.isOfCluster()
 	if isOfCluster && !isMissing && realPath(file) != realPath(own) {
-		return withExitCode(exitRefused, fmt.Errorf("a key already exists, but "+next, own, gossipFile))
+		return WithExitCode(ExitRefused, fmt.Errorf("a key already exists, but "+next, own, GossipFile))
 	}
-	text, key, err := g.readOrCreateKey(file)
+	text, key, err := g.ReadOrCreateKey(file)
 	if err != nil {
 		return err
 	}
 	if isOfCluster {
-		if err := g.syncFile(file, own, text, true); err != nil {
+		if err := syncFile(g.Env, file, own, text, true); err != nil {
 			return err
 		}
 	}
-	return g.reportSuccess(g.installKey(gossipkey.ID(key)), next, file, gossipFile)
+	return g.ReportSuccess(g.InstallKey(gossipkey.ID(key)), next, file, GossipFile)
 }
 
-func (g *gossipFiles) readOrCreateKey(file string) (text, key []byte, err error) {
+func (g *GossipFiles) ReadOrCreateKey(file string) (text, key []byte, err error) {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		if err := gossipkey.Create(file); err != nil {
-			return nil, nil, usageError("%w", err)
+			return nil, nil, UsageError("%w", err)
 		}
-		g.printStatus("wrote a new key to %s (mode 0600)", file)
+		g.PrintStatus("wrote a new key to %s (mode 0600)", file)
 	}
 	if text, key, err = readGossipKey(file); err != nil {
-		return nil, nil, usageError("%w", err)
+		return nil, nil, UsageError("%w", err)
 	}
 	return text, key, nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-func newHealth(e *env) *cobra.Command {
+func newHealth(e *Env) *cobra.Command {
 	var live, container bool
 	c := &cobra.Command{
 		Use:   "health [ADDRESS]",
@@ -32,22 +32,22 @@ func newHealth(e *env) *cobra.Command {
 			"  weir health --live 127.0.0.1:7002",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			targets := []healthTarget{{address: scheduler.Default().HTTPListen}, {address: workerd.DefaultMetricsListen}}
+			targets := []Page{{Address: scheduler.Default().HTTPListen}, {Address: workerd.DefaultMetricsListen}}
 			if len(args) > 0 {
-				own, err := loopbackAddress(args[0])
+				own, err := LoopbackAddress(args[0])
 				if err != nil {
-					return usageError("%w", err)
+					return UsageError("%w", err)
 				}
-				targets = []healthTarget{{address: own}}
+				targets = []Page{{Address: own}}
 			} else if container {
 				main, _ := os.ReadFile("/proc/1/cmdline") // without it, the default addresses are tried
 				targets = containerTargets(c.Root(), strings.Split(strings.TrimSuffix(string(main), "\x00"), "\x00"))
 			}
-			says, err := checkHealth(c.Context(), targets, live)
+			says, err := CheckPage(c.Context(), targets, live)
 			if err != nil {
-				return withExitCode(exitBuildFailed, err)
+				return WithExitCode(ExitBuildFailed, err)
 			}
-			_, err = fmt.Fprintln(e.stdout, says)
+			_, err = fmt.Fprintln(e.Stdout, says)
 			return err
 		},
 	}
@@ -69,7 +69,7 @@ var healthServers = []struct {
 
 // containerTargets derives the health endpoint of a container's main process from its arguments. It returns
 // nil if the process serves none, and the default addresses of all commands if the arguments are inconclusive.
-func containerTargets(root *cobra.Command, argv []string) (targets []healthTarget) {
+func containerTargets(root *cobra.Command, argv []string) (targets []Page) {
 	running := root
 	// An init program may precede weir in the arguments.
 	if at := slices.IndexFunc(argv, func(arg string) bool { return path.Base(arg) == "weir" }); at >= 0 {
@@ -82,17 +82,17 @@ func containerTargets(root *cobra.Command, argv []string) (targets []healthTarge
 		}
 		address := c.Flags().Lookup(s.flag).DefValue
 		if c != running {
-			targets = append(targets, healthTarget{address: address, liveOnly: s.liveOnly})
+			targets = append(targets, Page{Address: address, LiveOnly: s.liveOnly})
 			continue
 		}
 		address = flagValue(argv, s.flag, address)
 		if address == "" {
 			return nil
 		}
-		if own, err := loopbackAddress(address); err == nil {
+		if own, err := LoopbackAddress(address); err == nil {
 			address = own
 		}
-		return []healthTarget{{address: address, liveOnly: s.liveOnly}}
+		return []Page{{Address: address, LiveOnly: s.liveOnly}}
 	}
 	if running.CommandPath() == "weir ocluster serve" {
 		return nil

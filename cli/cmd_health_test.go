@@ -26,7 +26,7 @@ func TestHealth(t *testing.T) {
 	for _, s := range []*httptest.Server{node, worker} {
 		address := s.Listener.Addr().String()
 		ready = true
-		if code, out, said := run(t, "health", address); code != exitOK || out != "ok\n" {
+		if code, out, said := run(t, "health", address); code != ExitOK || out != "ok\n" {
 			t.Errorf("%s, ready: exit code %d, %q, %q", s.URL, code, out, said)
 		}
 		ready = false
@@ -34,7 +34,7 @@ func TestHealth(t *testing.T) {
 		if code != 1 || out != "" || !strings.Contains(said, "not ready: copying logs\nnot ready:  [2Jlate\n") {
 			t.Errorf("%s, not ready: exit code %d, %q, %q", s.URL, code, out, said)
 		}
-		if code, _, said := run(t, "health", "--live", address); code != exitOK {
+		if code, _, said := run(t, "health", "--live", address); code != ExitOK {
 			t.Errorf("%s, live: exit code %d, %q", s.URL, code, said)
 		}
 		s.Close()
@@ -49,7 +49,7 @@ func TestHealthAsksThisMachineAlone(t *testing.T) {
 		":7001": "localhost:7001", "[::]:7001": "localhost:7001", "0.0.0.0:1": "localhost:1", "127.0.0.1:2": "127.0.0.1:2", "[::1]:3": "[::1]:3",
 		"n1.example.org:7001": "", "192.0.2.1:7001": "", "7001": "", "127.0.0.1": "", "https://127.0.0.1:7001": "",
 	} {
-		if own, err := loopbackAddress(listen); own != want || (err == nil) != (want != "") {
+		if own, err := LoopbackAddress(listen); own != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v; want %q", listen, own, err, want)
 		}
 	}
@@ -67,13 +67,13 @@ func TestHealthOfContainer(t *testing.T) {
 		"weir ocluster serve":                                      "[]",
 		"/bin/sh /start":                                           "[{127.0.0.1:7001 false} {127.0.0.1:7002 false} {127.0.0.1:7003 false} {127.0.0.1:7080 true}]",
 	} {
-		if got := fmt.Sprint(containerTargets(newRoot(&env{}), strings.Fields(line))); got != want {
+		if got := fmt.Sprint(containerTargets(newRoot(&Env{}), strings.Fields(line))); got != want {
 			t.Errorf("%s: it asks %s, want %s", line, got, want)
 		}
 	}
 	web := httptest.NewTLSServer(http.StripPrefix("/healthz", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer web.Close()
-	if _, err := checkHealth(t.Context(), []healthTarget{{web.Listener.Addr().String(), true}}, false); err != nil {
+	if _, err := CheckPage(t.Context(), []Page{{web.Listener.Addr().String(), true}}, false); err != nil {
 		t.Errorf("a process without /readyz: %v", err)
 	}
 }

@@ -14,64 +14,64 @@ import (
 	"github.com/weirbuild/weir/proto/phasetext"
 )
 
-func newJob(e *env) *cobra.Command {
+func newJob(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "job", Short: "Show, wait for, cancel and rerun jobs, and get their artifacts", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.AddCommand(newJobShow(e), newJobExplain(e), newJobWait(e), newJobArtifacts(e), newJobDownload(e), newJobDeleteArtifacts(e), newJobCancel(e), newJobRerun(e))
 	return c
 }
 
-func newJobShow(e *env) *cobra.Command {
+func newJobShow(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show ID", Short: "Show a job and its attempts",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
-		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
-			j, err := cl.Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: id, Stale: e.stale})
+		RunE: onJob(e, func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
+			j, err := cl.Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: id, Stale: e.Stale})
 			if err != nil {
 				return err
 			}
-			e.fillOutput(c.Context(), cl, j)
-			if e.output != "text" {
-				e.fillFirstError(c.Context(), cl, j)
+			FillOutput(c.Context(), e, cl, j)
+			if e.Output != "text" {
+				FillFirstError(c.Context(), e, cl, j)
 			}
 			return out.Print(j, func(t *ui.Table) {
 				showJob(t, j)
-				e.showWhyWaiting(c.Context(), cl, t, j)
-				e.showFailure(c.Context(), cl, t, j)
-				e.showShellOffer(c.Context(), cl, t, j)
-				if page := jobPageURL(c.Context(), cl, id); page != "" {
+				showWhyWaiting(c.Context(), e, cl, t, j)
+				ShowFailure(c.Context(), e, cl, t, j)
+				showShellOffer(c.Context(), e, cl, t, j)
+				if page := PageURL(c.Context(), cl, id); page != "" {
 					t.Line("\nlog and more: %s", page)
 				}
 			})
 		}),
 	}
-	e.addOutputFlag(c, &pb.Job{})
-	e.addStaleFlag(c)
+	e.AddOutputFlag(c, &pb.Job{})
+	e.AddStaleFlag(c)
 	return c
 }
 
 // showWhyWaiting adds why a job waits, if the leader says so soon.
-func (e *env) showWhyWaiting(ctx context.Context, cl *client.Client, t *ui.Table, j *pb.Job) {
-	if !isWaiting(j) {
+func showWhyWaiting(ctx context.Context, e *Env, cl *client.Client, t *ui.Table, j *pb.Job) {
+	if !IsWaiting(j) {
 		return
 	}
 	t.Line("")
-	if !e.stale {
+	if !e.Stale {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: j.Id}); err == nil && isWaiting(r.Job) {
+		if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: j.Id}); err == nil && IsWaiting(r.Job) {
 			t.Line("%s", strings.Join(ui.Wrap("waiting: "+r.Why, 80), "\n"))
 		}
 	}
 	t.Line("`weir job explain %d` says in detail why it waits", j.Id)
 }
 
-func newJobExplain(e *env) *cobra.Command {
+func newJobExplain(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "explain ID", Short: "Say why a job waits, or where it runs",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
-		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
+		RunE: onJob(e, func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			r, err := cl.Jobs().Explain(c.Context(), &pb.ExplainRequest{Id: id})
 			if err != nil {
 				return err
@@ -88,18 +88,18 @@ func newJobExplain(e *env) *cobra.Command {
 			})
 		}),
 	}
-	e.addOutputFlag(c, &pb.ExplainReply{})
+	e.AddOutputFlag(c, &pb.ExplainReply{})
 	return c
 }
 
-func newJobCancel(e *env) *cobra.Command {
+func newJobCancel(e *Env) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
 		Use: "cancel ID...", Short: "Cancel jobs",
 		Example: "  weir job cancel 17 18\n" +
 			"  weir job cancel 17 --reason \"the branch was deleted\"",
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: completeJobs(e),
-		RunE: e.onJobs(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
+		RunE: onJobs(e, func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			j, err := cl.Jobs().Cancel(c.Context(), &pb.CancelRequest{Id: id, Reason: reason})
 			if err != nil {
 				return err
@@ -108,7 +108,7 @@ func newJobCancel(e *env) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&reason, "reason", "", "`text` to keep in the job's history")
-	e.addOutputFlag(c, &pb.Job{})
+	e.AddOutputFlag(c, &pb.Job{})
 	return c
 }
 
@@ -121,24 +121,24 @@ func cancelState(j *pb.Job) string {
 }
 
 // onJob is the common part of the commands that take one job.
-func (e *env) onJob(f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
-	return e.onJobs(f)
+func onJob(e *Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
+	return onJobs(e, f)
 }
 
 // onJobs is the common part of the commands that take several jobs. It checks all ids
 // first. If the cluster refuses one job, the others still follow; any other error ends the
 // command, because it would affect them too.
-func (e *env) onJobs(f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
+func onJobs(e *Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
-		ids, err := parseJobIDs(args)
+		ids, err := ParseIDs(args)
 		if err != nil {
 			return err
 		}
-		out, err := e.outputPrinter()
+		out, err := e.OutputPrinter()
 		if err != nil {
 			return err
 		}
-		return e.withClient(func(cl *client.Client) error {
+		return e.WithClient(func(cl *client.Client) error {
 			var errs []error
 			for _, id := range ids {
 				err := f(c, cl, out, id)
@@ -158,29 +158,29 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Row("pool", j.Pool)
 	t.Row("client", j.Client)
 	t.Row("state", ui.State(j))
-	t.Row("submitted", formatDateTime(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
+	t.Row("submitted", FormatDateTime(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
 	if j.SettledMs != 0 {
-		t.Row("settled", formatDateTime(j.SettledMs))
+		t.Row("settled", FormatDateTime(j.SettledMs))
 	}
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))
 	}
-	if phases := lastAttempt(j).GetOutcome().GetPhases(); len(phases) > 0 {
+	if phases := LastAttempt(j).GetOutcome().GetPhases(); len(phases) > 0 {
 		t.Row("time", phasetext.Format(phases))
 	}
-	if used := phasetext.FormatUsage(lastAttempt(j).GetOutcome().GetUsage()); used != "" {
+	if used := phasetext.FormatUsage(LastAttempt(j).GetOutcome().GetUsage()); used != "" {
 		t.Row("used", used)
 	}
-	for _, out := range outputLines(j) {
+	for _, out := range OutputLines(j) {
 		t.Row("output", out)
 	}
 	if j.Artifacts != nil {
-		t.Row("artifacts", describeArtifacts(j))
+		t.Row("artifacts", DescribeArtifacts(j))
 	} else if j.Outcome != nil && len(j.Spec.GetArtifacts()) > 0 {
 		t.Row("artifacts", "none")
 	}
 	showSpec(t, j.Spec)
-	if r := lastAttempt(j).GetReservation(); r != nil {
+	if r := LastAttempt(j).GetReservation(); r != nil {
 		t.Row("reserved", ui.Size(r.MemoryBytes)+" of memory, in "+ui.Count(int(r.Slots), "slot", "slots"))
 	}
 	if len(j.Attempts) == 0 {
@@ -189,7 +189,7 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Line("")
 	t.Row("ATTEMPT", "WORKER", "STARTED", "TOOK", "OUTCOME", "LOG")
 	for _, a := range j.Attempts {
-		t.Row(a.Number, t.Clip(a.Worker, 16), formatTimeOfDay(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
+		t.Row(a.Number, t.Clip(a.Worker, 16), FormatTimeOfDay(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
 	}
 	for _, a := range j.Attempts {
 		said := strings.Contains(j.GetOutcome().GetMessage(), a.GetOutcome().GetMessage())

@@ -20,11 +20,11 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-func newJobArtifacts(e *env) *cobra.Command {
+func newJobArtifacts(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "artifacts ID", Short: "List a job's artifacts",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
-		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
+		RunE: onJob(e, func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			entries, err := listArtifacts(c.Context(), cl, id)
 			if err != nil {
 				return err
@@ -35,7 +35,7 @@ func newJobArtifacts(e *env) *cobra.Command {
 			return out.Print(newArtifactList(id, entries), nil)
 		}),
 	}
-	e.addOutputFlag(c, newArtifactList(0, nil))
+	e.AddOutputFlag(c, newArtifactList(0, nil))
 	return c
 }
 
@@ -60,11 +60,11 @@ func listArtifacts(ctx context.Context, cl *client.Client, job uint64) (listed [
 func showArtifacts(t *ui.Table, entries []bundle.Entry) {
 	t.Row("MODE", "SIZE", "NAME")
 	for _, entry := range entries {
-		switch name, mode := displayName(entry.Name), entry.Mode.Perm(); entry.Type {
+		switch name, mode := DisplayName(entry.Name), entry.Mode.Perm(); entry.Type {
 		case bundle.Dir:
 			t.Row(mode|fs.ModeDir, "-", name+"/")
 		case bundle.Symlink:
-			t.Row("l"+mode.String()[1:], "-", name+" -> "+displayName(entry.Link))
+			t.Row("l"+mode.String()[1:], "-", name+" -> "+DisplayName(entry.Link))
 		default:
 			t.Row(mode, ui.Size(entry.Size), name)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newJobDeleteArtifacts(e *env) *cobra.Command {
+func newJobDeleteArtifacts(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete-artifacts ID", Short: "Delete a job's artifacts",
 		Long: "Delete the artifacts of a finished job, to make room or because they contain a secret. The job and its log stay, " +
@@ -18,19 +18,19 @@ func newJobDeleteArtifacts(e *env) *cobra.Command {
 		Example: "  weir job delete-artifacts 42",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			id, err := parseJobID(args[0])
+			id, err := ParseID(args[0])
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				if err := checkSupported(c.Context(), cl, jobkind.RequireArtifacts, "deleting artifacts"); err != nil { // of the same level
 					return err
 				}
 				r, err := cl.Files().DeleteArtifacts(c.Context(), &pb.DeleteArtifactsRequest{Job: id})
 				if r.GetStoredBytes() == 0 {
-					return e.reportSuccess(err, "the artifacts of job %d are already gone", id)
+					return e.ReportSuccess(err, "the artifacts of job %d are already gone", id)
 				}
-				return e.reportSuccess(err, "deleted the artifacts of job %d (%s stored)", id, ui.Size(r.StoredBytes))
+				return e.ReportSuccess(err, "deleted the artifacts of job %d (%s stored)", id, ui.Size(r.StoredBytes))
 			})
 		},
 	}

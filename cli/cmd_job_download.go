@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-func newJobDownload(e *env) *cobra.Command {
+func newJobDownload(e *Env) *cobra.Command {
 	var retryFor time.Duration
 	c := &cobra.Command{
 		Use: "download ID DIR [PATTERN...]", Short: "Download a job's artifacts",
@@ -21,7 +21,7 @@ func newJobDownload(e *env) *cobra.Command {
 		Example: "  weir job download 42 out\n  weir job download 42 . bin/app '**/junit.xml'",
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			id, err := parseJobID(args[0])
+			id, err := ParseID(args[0])
 			if err != nil {
 				return err
 			}
@@ -29,16 +29,16 @@ func newJobDownload(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			to := destination{dir: args[1]}
-			if err := to.check(); err != nil {
+			to := Destination{Dir: args[1]}
+			if err := to.Check(); err != nil {
 				return err
 			}
-			return e.withClientOptions(client.Options{RetryFor: retryFor, Notice: e.printNotice}, func(cl *client.Client) error {
-				return e.downloadArtifacts(c.Context(), cl, id, to, patterns)
+			return e.WithClientOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice}, func(cl *client.Client) error {
+				return DownloadArtifacts(c.Context(), e, cl, id, to, patterns)
 			})
 		},
 	}
-	c.Flags().DurationVar(&retryFor, "retry-for", outageTimeout, "longest `time` to wait for a cluster that does not answer")
+	c.Flags().DurationVar(&retryFor, "retry-for", OutageTimeout, "longest `time` to wait for a cluster that does not answer")
 	return c
 }
 
@@ -47,10 +47,10 @@ func parsePatterns(args []string) (patterns []string, err error) {
 	for _, text := range args {
 		text = kinds.RelativePattern(text)
 		if err := bundle.CheckPattern(text); err != nil {
-			return nil, usageError("%w", err)
+			return nil, UsageError("%w", err)
 		}
 		if err := bundle.CheckWindowsPattern(text); err != nil && runtime.GOOS == "windows" {
-			return nil, usageError("%w", err)
+			return nil, UsageError("%w", err)
 		}
 		patterns = append(patterns, text)
 	}

@@ -28,7 +28,7 @@ type rerunOptions struct {
 	changes        *pb.JobAbout // from about
 }
 
-func newJobRerun(e *env) *cobra.Command {
+func newJobRerun(e *Env) *cobra.Command {
 	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}}
 	c := &cobra.Command{
 		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit finished jobs again",
@@ -57,21 +57,21 @@ func newJobRerun(e *env) *cobra.Command {
 	return c
 }
 
-func (o *rerunOptions) run(ctx context.Context, e *env, args []string) error {
+func (o *rerunOptions) run(ctx context.Context, e *Env, args []string) error {
 	switch {
 	case o.failed == (len(args) > 0):
-		return usageError("name jobs, or give --failed --since TIME")
+		return UsageError("name jobs, or give --failed --since TIME")
 	case o.failed && o.since <= 0:
-		return usageError("--failed needs --since, such as --since 1h")
+		return UsageError("--failed needs --since, such as --since 1h")
 	}
-	ids, err := parseJobIDs(args)
+	ids, err := ParseIDs(args)
 	if err != nil {
 		return err
 	}
 	if o.changes, err = o.about.explicitAbout(); err != nil {
 		return err
 	}
-	return e.withClient(func(cl *client.Client) error {
+	return e.WithClient(func(cl *client.Client) error {
 		if o.failed {
 			var err error
 			if ids, err = o.findFailedJobs(ctx, e, cl); err != nil {
@@ -84,12 +84,12 @@ func (o *rerunOptions) run(ctx context.Context, e *env, args []string) error {
 
 // findFailedJobs lists the failed jobs that match the flags, oldest first. A job may have failed long
 // after it was submitted, so all pages are searched.
-func (o *rerunOptions) findFailedJobs(ctx context.Context, e *env, cl *client.Client) (ids []uint64, err error) {
+func (o *rerunOptions) findFailedJobs(ctx context.Context, e *Env, cl *client.Client) (ids []uint64, err error) {
 	req, err := o.filter.buildRequest(e)
 	if err != nil {
 		return nil, err
 	}
-	from := e.now().Add(-o.since).UnixMilli()
+	from := e.Now().Add(-o.since).UnixMilli()
 	for {
 		list, err := cl.Jobs().ListJobs(ctx, req)
 		if err != nil {
@@ -119,59 +119,59 @@ func (o *rerunOptions) matchesOutcome(out *pb.Outcome) bool {
 }
 
 // requestKey is the request key for submitting a job in this run; nil if each run makes a new job.
-func (o *rerunOptions) requestKey(e *env, j *pb.Job) *pb.RequestKey {
+func (o *rerunOptions) requestKey(e *Env, j *pb.Job) *pb.RequestKey {
 	if !o.failed && o.name == "" {
 		return nil
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %s", j.Id, j.SettledMs, o.name))
-	return &pb.RequestKey{Id: fmt.Sprintf("rerun-%d-%x", j.Id, sum[:8]), CreatedMs: e.now().UnixMilli()}
+	return &pb.RequestKey{Id: fmt.Sprintf("rerun-%d-%x", j.Id, sum[:8]), CreatedMs: e.Now().UnixMilli()}
 }
 
 // rerunJobs submits each job again and reports the result. If the cluster refuses one job, the
 // others still follow.
-func (o *rerunOptions) rerunJobs(ctx context.Context, e *env, cl *client.Client, ids []uint64) error {
+func (o *rerunOptions) rerunJobs(ctx context.Context, e *Env, cl *client.Client, ids []uint64) error {
 	again, before, skipped, refused := 0, 0, 0, 0
 	for _, id := range ids {
 		r, whySkipped, err := o.resubmitJob(ctx, e, cl, id)
 		switch {
 		case err != nil && len(ids) == 1:
 			return err
-		case err != nil && exitCode(err) != exitRefused:
+		case err != nil && ExitCode(err) != ExitRefused:
 			return fmt.Errorf("%w (%s before it)", err, ui.Count(again, "job was submitted again", "jobs were submitted again"))
 		case err != nil:
 			refused++
-			fmt.Fprintf(e.stdout, "%d skipped: %s\n", id, errorMessage(err))
+			fmt.Fprintf(e.Stdout, "%d skipped: %s\n", id, ErrorMessage(err))
 		case whySkipped != nil:
 			skipped++
-			fmt.Fprintf(e.stdout, "%d skipped: %v\n", id, whySkipped)
+			fmt.Fprintf(e.Stdout, "%d skipped: %v\n", id, whySkipped)
 		case r.Repeat:
 			before++
-			fmt.Fprintf(e.stdout, "%d was already submitted again as %d\n", id, r.Job)
+			fmt.Fprintf(e.Stdout, "%d was already submitted again as %d\n", id, r.Job)
 		default:
 			again++
-			fmt.Fprintf(e.stdout, "%d runs again as %d\n", id, r.Job)
+			fmt.Fprintf(e.Stdout, "%d runs again as %d\n", id, r.Job)
 		}
 	}
 	if len(ids) != 1 {
-		e.printStatus("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
+		e.PrintStatus("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
 	}
 	if refused > 0 {
-		return withExitCode(exitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids)))
+		return WithExitCode(ExitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids)))
 	}
 	return nil
 }
 
 // resubmitJob submits a job again, unless it had secrets or input.
-func (o *rerunOptions) resubmitJob(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
+func (o *rerunOptions) resubmitJob(ctx context.Context, e *Env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
 	r, err = rerun.SubmitAs(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) }, o.changes)
 	if errors.Is(err, rerun.ErrSecrets) || errors.Is(err, rerun.ErrStreams) {
 		return nil, err, nil
 	}
 	if running, ok := errors.AsType[*rerun.RunningError](err); ok {
-		return nil, nil, withExitCode(exitRefused, running)
+		return nil, nil, WithExitCode(ExitRefused, running)
 	}
 	if shared, ok := errors.AsType[*rerun.SharedError](err); ok {
-		return nil, nil, withExitCode(exitRefused, shared)
+		return nil, nil, WithExitCode(ExitRefused, shared)
 	}
 	return r, nil, err
 }

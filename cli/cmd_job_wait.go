@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newJobWait(e *env) *cobra.Command {
+func newJobWait(e *Env) *cobra.Command {
 	var retryFor time.Duration
 	c := &cobra.Command{
 		Use: "wait ID...", Short: "Wait until jobs have finished",
@@ -21,51 +21,51 @@ func newJobWait(e *env) *cobra.Command {
 		Example: "  weir job wait 42 43 44",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			ids, err := parseJobIDs(args)
+			ids, err := ParseIDs(args)
 			if err != nil {
 				return err
 			}
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClientOptions(client.Options{RetryFor: retryFor, Notice: e.printNotice}, func(cl *client.Client) error {
-				return runInterruptibly(c.Context(), "interrupted; no job was cancelled", func(ctx context.Context) error { return e.waitForJobs(ctx, cl, out, ids) })
+			return e.WithClientOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice}, func(cl *client.Client) error {
+				return RunInterruptibly(c.Context(), "interrupted; no job was cancelled", func(ctx context.Context) error { return waitForJobs(ctx, e, cl, out, ids) })
 			})
 		},
 	}
-	c.Flags().DurationVar(&retryFor, "retry-for", defaultRetryFor, "longest `time` to wait for a cluster that does not answer")
-	e.addOutputFlag(c, &pb.Job{})
+	c.Flags().DurationVar(&retryFor, "retry-for", DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
+	e.AddOutputFlag(c, &pb.Job{})
 	return c
 }
 
-func (e *env) waitForJobs(ctx context.Context, cl *client.Client, out ui.Printer, ids []uint64) (worst error) {
+func waitForJobs(ctx context.Context, e *Env, cl *client.Client, out ui.Printer, ids []uint64) (worst error) {
 	for _, id := range ids {
 		var job *pb.Job
 		result := cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
 			job = event.Job
-			if isWaiting(job) {
-				e.showProgress("%s", describeWaiting(event))
+			if IsWaiting(job) {
+				e.ShowProgress("%s", DescribeWaiting(event))
 			} else {
-				e.showProgress("job %d is %s on %s", id, ui.State(job), lastAttempt(job).GetWorker())
+				e.ShowProgress("job %d is %s on %s", id, ui.State(job), LastAttempt(job).GetWorker())
 			}
 			return nil
 		})
-		e.endProgress()
+		e.EndProgress()
 		switch {
 		case client.Refused(result):
-			printError(e.stderr, result)
-			result = withExitCode(exitRefused, markReported(result))
+			PrintError(e.Stderr, result)
+			result = WithExitCode(ExitRefused, MarkReported(result))
 		case result != nil:
 			return result
 		default:
-			e.fillOutput(ctx, cl, job)
-			if err := out.Print(job, func(t *ui.Table) { t.Line("%s", describeResult(job)) }); err != nil {
+			FillOutput(ctx, e, cl, job)
+			if err := out.Print(job, func(t *ui.Table) { t.Line("%s", DescribeResult(job)) }); err != nil {
 				return err
 			}
-			result = outcomeError(job.Outcome)
+			result = OutcomeError(job.Outcome)
 		}
-		if exitCode(result) > exitCode(worst) {
+		if ExitCode(result) > ExitCode(worst) {
 			worst = result
 		}
 	}

@@ -25,7 +25,7 @@ type jobsOptions struct {
 	before       uint64
 }
 
-func newJobs(e *env) *cobra.Command {
+func newJobs(e *Env) *cobra.Command {
 	var o jobsOptions
 	c := &cobra.Command{
 		Use:   "jobs",
@@ -37,9 +37,9 @@ func newJobs(e *env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return runJobs(c, e, o) },
 	}
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.ListJobsReply{})
-	e.addStaleFlag(c)
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.ListJobsReply{})
+	e.AddStaleFlag(c)
 	c.Flags().StringVar(&o.pool, "pool", "", "only jobs of this `pool`")
 	c.Flags().StringVar(&o.client, "client", "", "only jobs of this `client`, which may be one that shares its jobs with yours")
 	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: "+strings.Join(jobStateNames, ", ")+
@@ -63,40 +63,40 @@ func newJobs(e *env) *cobra.Command {
 	return c
 }
 
-func (o *jobsOptions) buildRequest(e *env) (*pb.ListJobsRequest, error) {
+func (o *jobsOptions) buildRequest(e *Env) (*pb.ListJobsRequest, error) {
 	req := &pb.ListJobsRequest{
 		Pool: o.pool, Client: o.client, CacheHint: o.hint, Repository: o.repo, Commit: o.commit, MaxAgeMs: o.since.Milliseconds(),
-		Limit: o.limit, Before: o.before, Stale: e.stale, Search: o.search, Name: o.name, Ref: o.ref, Worker: o.worker,
+		Limit: o.limit, Before: o.before, Stale: e.Stale, Search: o.search, Name: o.name, Ref: o.ref, Worker: o.worker,
 	}
 	switch {
 	case o.limit == 0:
-		return nil, usageError("--limit 0: want at least 1")
+		return nil, UsageError("--limit 0: want at least 1")
 	case o.since < 0:
-		return nil, usageError("--since %v: want a time above 0, e.g. 2h", o.since)
+		return nil, UsageError("--since %v: want a time above 0, e.g. 2h", o.since)
 	}
 	return req, selectState(req, o.state)
 }
 
-func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
+func runJobs(c *cobra.Command, e *Env, o jobsOptions) error {
 	req, err := o.buildRequest(e)
 	if err != nil {
 		return err
 	}
-	out, err := e.outputPrinter()
+	out, err := e.OutputPrinter()
 	if err != nil {
 		return err
 	}
-	return e.withClient(func(cl *client.Client) error {
+	return e.WithClient(func(cl *client.Client) error {
 		onlyCancelling := normalizeState(o.state) == "cancelling"
-		list, err := findJobsWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
+		list, err := FindWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
 		if err != nil {
 			return err
 		}
-		if len(list.SharedClients) > 0 && o.client == "" && terminalWidth(e.stderr) > 0 {
-			defer e.printStatus("for the jobs that are shared with you, add --client %s", strings.Join(list.SharedClients, " or "))
+		if len(list.SharedClients) > 0 && o.client == "" && TerminalWidth(e.Stderr) > 0 {
+			defer e.PrintStatus("for the jobs that are shared with you, add --client %s", strings.Join(list.SharedClients, " or "))
 		}
-		if len(list.Jobs) == 0 && terminalWidth(e.stderr) > 0 {
-			defer e.printStatus("%s", o.describeEmptyList()) // below the heading
+		if len(list.Jobs) == 0 && TerminalWidth(e.Stderr) > 0 {
+			defer e.PrintStatus("%s", o.describeEmptyList()) // below the heading
 		}
 		return out.Print(list, func(t *ui.Table) {
 			listJobs(t, list.Jobs)
@@ -121,7 +121,7 @@ func listJobs(t *ui.Table, jobs []*pb.Job) {
 	var rows [][]string
 	for _, j := range jobs {
 		rows = append(rows, append([]string{
-			formatJobID(j.Id), j.Pool, j.Client, ui.State(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), lastAttempt(j).GetWorker(),
+			FormatID(j.Id), j.Pool, j.Client, ui.State(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), LastAttempt(j).GetWorker(),
 		}, ui.JobCells(j)...))
 	}
 	t.Columns(slices.Concat([]ui.Column{
@@ -131,6 +131,6 @@ func listJobs(t *ui.Table, jobs []*pb.Job) {
 }
 
 func formatRunTime(t *ui.Table, j *pb.Job) string {
-	a := lastAttempt(j)
+	a := LastAttempt(j)
 	return t.Between(a.GetStartedMs(), a.GetEndedMs())
 }

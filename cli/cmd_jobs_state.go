@@ -64,8 +64,8 @@ func selectState(req *pb.ListJobsRequest, text string) error {
 func unknownStateError(text string) error {
 	const width = 80 - len("weir: ")
 	lines := ui.Wrap(fmt.Sprintf("unknown state %q: use one of %s", text, strings.Join(jobStateNames, ", ")), width)
-	if meant := findSimilar(text, jobStateNames); len(meant) > 0 {
-		lines = append(lines, "Did you mean "+strings.Join(meant[:min(len(meant), maxSuggestions)], " or ")+"?")
+	if meant := FindSimilar(text, jobStateNames); len(meant) > 0 {
+		lines = append(lines, "Did you mean "+strings.Join(meant[:min(len(meant), MaxSuggestions)], " or ")+"?")
 	}
-	return usageError("%s", strings.Join(lines, "\n"))
+	return UsageError("%s", strings.Join(lines, "\n"))
 }

@@ -24,7 +24,7 @@ type logsOptions struct {
 	retryFor time.Duration
 }
 
-func newLogs(e *env) *cobra.Command {
+func newLogs(e *Env) *cobra.Command {
 	var o logsOptions
 	c := &cobra.Command{
 		Use:   "logs ID",
@@ -38,28 +38,28 @@ func newLogs(e *env) *cobra.Command {
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error { return runLogs(c, e, o, args[0]) },
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for more output until the job finishes, or with --attempt until that log is complete")
 	c.Flags().IntVarP(&o.tail, "tail", "n", 0, "start this many `lines` before the end (default: print all)")
 	c.Flags().BoolVarP(&o.times, "timestamps", "t", false, "begin each line with the time at which it was written")
 	c.Flags().Int64Var(&o.from, "from", 0, "start at this `byte`; a negative number counts from the end")
-	c.Flags().DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
+	c.Flags().DurationVar(&o.retryFor, "retry-for", DefaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
 	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "`number` of the attempt (default: the latest with a log)")
-	e.addStaleFlag(c)
+	e.AddStaleFlag(c)
 	return c
 }
 
-func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
-	id, err := parseJobID(arg)
+func runLogs(c *cobra.Command, e *Env, o logsOptions, arg string) error {
+	id, err := ParseID(arg)
 	if err != nil {
 		return err
 	}
 	hasTail := c.Flags().Changed("tail")
 	if o.tail < 0 {
-		return usageError("--tail %d: give a number of lines, or leave the flag out for the whole log", o.tail)
+		return UsageError("--tail %d: give a number of lines, or leave the flag out for the whole log", o.tail)
 	}
 	if hasTail && c.Flags().Changed("from") {
-		return usageError("--tail and --from both say where to start: give one of them")
+		return UsageError("--tail and --from both say where to start: give one of them")
 	}
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -67,65 +67,65 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 	if o.follow {
 		retryFor = o.retryFor
 	}
-	cl, err := e.newClient(client.Options{RetryFor: retryFor, Notice: e.printNotice})
+	cl, err := e.NewClient(client.Options{RetryFor: retryFor, Notice: e.PrintNotice})
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow, Stale: e.stale, Times: o.times}
+	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow, Stale: e.Stale, Times: o.times}
 	if hasTail {
 		// With --follow, the log may be that of an attempt to come.
-		err := seekLastLines(ctx, cl.Tail, req, o.tail)
+		err := SeekLastLines(ctx, cl.Tail, req, o.tail)
 		if err != nil && ctx.Err() == nil && (!o.follow || client.Reason(err) != reason.NotFound) {
 			return err
 		}
 	}
-	write := e.logWriter(o.times)
+	write := logWriter(e, o.times)
 	for {
-		attempt, why, err := e.printLog(ctx, cl, req, write)
+		attempt, why, err := printLog(ctx, e, cl, req, write)
 		if err == nil && o.follow && o.attempt == 0 && attempt > 0 {
-			req.Attempt, err = e.nextAttempt(ctx, cl, id, attempt)
+			req.Attempt, err = nextAttempt(ctx, e, cl, id, attempt)
 		}
 		switch {
 		case ctx.Err() != nil:
-			return withExitCode(exitInterrupted, markReported(ctx.Err()))
+			return WithExitCode(ExitInterrupted, MarkReported(ctx.Err()))
 		case err != nil:
 			return err
 		case req.Attempt > attempt: // the attempt ended without finishing the job
 			req.Offset = 0
 		case why != "" && attempt == 0:
-			return withExitCode(exitIncomplete, errors.New(why))
+			return WithExitCode(ExitIncomplete, errors.New(why))
 		case why != "":
-			return withExitCode(exitIncomplete, fmt.Errorf("the log is incomplete: %s", why))
+			return WithExitCode(ExitIncomplete, fmt.Errorf("the log is incomplete: %s", why))
 		default:
 			return nil
 		}
 		if why != "" {
-			e.printStatus("the log of attempt %d is incomplete: %s", attempt, why)
+			e.PrintStatus("the log of attempt %d is incomplete: %s", attempt, why)
 		}
 	}
 }
 
 // logWriter returns a function that prints the data of a log, with or without times.
-func (e *env) logWriter(times bool) func(*pb.LogData) error {
+func logWriter(e *Env, times bool) func(*pb.LogData) error {
 	if times {
 		warn := func() {
-			e.printStatus("no times are known for some or all lines: an older weir ran the job, or its worker is away")
+			e.PrintStatus("no times are known for some or all lines: an older weir ran the job, or its worker is away")
 		}
-		return (&timestamper{to: e.stdout, warn: warn}).writeData
+		return (&Timestamper{To: e.Stdout, Warn: warn}).WriteData
 	}
 	return func(d *pb.LogData) error {
-		_, err := e.stdout.Write(d.Data)
+		_, err := e.Stdout.Write(d.Data)
 		return err
 	}
 }
 
 // printLog prints the log of one attempt. It returns the attempt's number and, for an incomplete log, the reason.
-func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error) (attempt uint32, why string, err error) {
+func printLog(ctx context.Context, e *Env, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error) (attempt uint32, why string, err error) {
 	err = cl.Tail(ctx, req, func(d *pb.LogData) error {
 		attempt, why = d.Attempt, d.IncompleteWhy
 		if d.Note != "" {
-			e.printStatus("%s", d.Note)
+			e.PrintStatus("%s", d.Note)
 		}
 		return write(d)
 	})
@@ -133,17 +133,17 @@ func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRe
 }
 
 // nextAttempt waits until a job has an attempt after the given one. It returns 0 if the job finishes instead.
-func (e *env) nextAttempt(ctx context.Context, cl *client.Client, id uint64, last uint32) (next uint32, err error) {
+func nextAttempt(ctx context.Context, e *Env, cl *client.Client, id uint64, last uint32) (next uint32, err error) {
 	// A finished job never changes, so a stale read is enough and works without a leader.
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: true})
-	finished := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && lastAttempt(j).GetNumber() <= last
+	finished := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && LastAttempt(j).GetNumber() <= last
 	if finished || client.Reason(err) == reason.Expired {
 		return 0, nil
 	}
-	shown := &progressPrinter{env: e, reported: map[string]bool{}, attempt: last - 1}
+	shown := &ProgressPrinter{Env: e, Reported: map[string]bool{}, Attempt: last - 1}
 	found := errors.New("found")
 	err = cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(ev *pb.JobEvent) error {
-		if a := lastAttempt(ev.Job); a.GetNumber() > last || (a.GetOutcome() != nil && ev.Job.State != pb.JobState_JOB_STATE_SETTLED) {
+		if a := LastAttempt(ev.Job); a.GetNumber() > last || (a.GetOutcome() != nil && ev.Job.State != pb.JobState_JOB_STATE_SETTLED) {
 			if err := shown.Event(ev); err != nil {
 				return err
 			}

@@ -27,7 +27,7 @@ type monitorOptions struct {
 	follow bool
 }
 
-func newMonitor(e *env) *cobra.Command {
+func newMonitor(e *Env) *cobra.Command {
 	var o monitorOptions
 	c := &cobra.Command{
 		Use: "monitor [NODE...]", Short: "Show the logs of the nodes themselves",
@@ -38,24 +38,24 @@ func newMonitor(e *env) *cobra.Command {
 		Example: "  weir monitor -f\n  weir monitor n2 --level warn\n  weir monitor -f n1 n3 --level debug",
 		RunE:    func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args) },
 	}
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.NodeLogLine{})
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.NodeLogLine{})
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new lines")
 	c.Flags().StringVar(&o.level, "level", "", "lowest `level` to show: "+strings.Join(logLevels[:len(logLevels)-1], ", ")+" or error (default: what the node logs)")
 	_ = c.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(logLevels, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-func (o *monitorOptions) run(ctx context.Context, e *env, names []string) error {
+func (o *monitorOptions) run(ctx context.Context, e *Env, names []string) error {
 	if o.level != "" && !slices.Contains(logLevels, o.level) {
-		return usageError("--level %q is unknown: use one of %s", o.level, strings.Join(logLevels, ", "))
+		return UsageError("--level %q is unknown: use one of %s", o.level, strings.Join(logLevels, ", "))
 	}
-	print, err := linePrinter(e, nodeLogLine)
+	print, err := LinePrinter(e, nodeLogLine)
 	if err != nil {
 		return err
 	}
-	return e.withClient(func(cl *client.Client) error {
-		all, err := e.statusOfNodes(ctx, cl)
+	return e.WithClient(func(cl *client.Client) error {
+		all, err := StatusOfNodes(ctx, e, cl)
 		if err != nil {
 			return err
 		}
@@ -74,13 +74,13 @@ func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfN
 	}
 	var known []string
 	for _, n := range all {
-		known = append(known, nodeName(n))
+		known = append(known, NodeName(n))
 	}
 	slices.Sort(known)
 	for _, name := range names {
-		i := slices.IndexFunc(all, func(n *pb.StatusOfNode) bool { return nodeName(n) == name || n.Address == name })
+		i := slices.IndexFunc(all, func(n *pb.StatusOfNode) bool { return NodeName(n) == name || n.Address == name })
 		if i < 0 {
-			return nil, withExitCode(exitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", ")))
+			return nil, WithExitCode(ExitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", ")))
 		}
 		chosen = append(chosen, all[i])
 	}
@@ -95,7 +95,7 @@ type nodeLogEvent struct {
 }
 
 // printLogs prints the recent lines of all nodes by time, then new ones as they come.
-func (o *monitorOptions) printLogs(ctx context.Context, e *env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
+func (o *monitorOptions) printLogs(ctx context.Context, e *Env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	all, reading := make(chan nodeLogEvent), sync.WaitGroup{}
 	for _, n := range nodes {
@@ -113,11 +113,11 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *env, nodes []*pb.Stat
 		h, open := <-all
 		switch {
 		case !open && len(failed) == len(nodes):
-			return withExitCode(exitCode(failed[0]), markReported(failed[0]))
+			return WithExitCode(ExitCode(failed[0]), MarkReported(failed[0]))
 		case !open:
 			return nil
 		case h.note != "":
-			e.printStatus("%s", h.note)
+			e.PrintStatus("%s", h.note)
 		case h.err != nil:
 			failed = append(failed, h.err)
 		case h.line != nil && missing > 0:
@@ -143,15 +143,15 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *env, nodes []*pb.Stat
 const monitorRetryInterval = time.Second
 
 // tailNode sends a node's recent log lines and, with --follow, new ones until ctx ends.
-func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
+func (o *monitorOptions) tailNode(ctx context.Context, e *Env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
 	note := func(format string, args ...any) {
-		to <- nodeLogEvent{note: "node " + nodeName(n) + ": " + fmt.Sprintf(format, args...)}
+		to <- nodeLogEvent{note: "node " + NodeName(n) + ": " + fmt.Sprintf(format, args...)}
 	}
 	begun := sync.OnceFunc(func() { to <- nodeLogEvent{} })
 	defer begun()
 	if n.Status == nil && !o.follow {
 		note("it does not answer: %s", ui.Clean(n.Error))
-		to <- nodeLogEvent{err: withExitCode(exitUnreachable, errors.New(n.Error))}
+		to <- nodeLogEvent{err: WithExitCode(ExitUnreachable, errors.New(n.Error))}
 		return
 	}
 	last, told := int64(0), false
@@ -164,7 +164,7 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNod
 			}
 			for _, line := range l.Lines {
 				if !recent || line.AtMs > last { // else it came before the connection broke
-					line.Node, last = nodeName(n), line.AtMs
+					line.Node, last = NodeName(n), line.AtMs
 					to <- nodeLogEvent{line: line}
 				}
 			}
@@ -177,12 +177,12 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNod
 			return
 		}
 		if !o.follow || client.Refused(err) {
-			note("%s", describeCallError(err))
+			note("%s", DescribeCallError(err))
 			to <- nodeLogEvent{err: err}
 			return
 		}
 		if !told {
-			note("%s; trying again every second", describeCallError(err))
+			note("%s; trying again every second", DescribeCallError(err))
 		}
 		told = true
 		begun()
@@ -195,8 +195,8 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNod
 }
 
 // readNodeLog reads the log of the node at an address.
-func (o *monitorOptions) readNodeLog(ctx context.Context, e *env, address string, each func(*pb.NodeLog)) error {
-	return e.withClientAt([]string{address}, func(cl *client.Client) error {
+func (o *monitorOptions) readNodeLog(ctx context.Context, e *Env, address string, each func(*pb.NodeLog)) error {
+	return e.WithClientAt([]string{address}, func(cl *client.Client) error {
 		s, err := cl.Members().ReadNodeLog(ctx, &pb.ReadNodeLogRequest{Level: o.level, Follow: o.follow})
 		for err == nil {
 			var l *pb.NodeLog

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-func newOBuilder(e *env) *cobra.Command {
+func newOBuilder(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "obuilder",
 		Short: "Check, format, translate and build OBuilder specs locally",
@@ -24,7 +24,7 @@ func newOBuilder(e *env) *cobra.Command {
 	return c
 }
 
-func newOBuilderCheck(e *env) *cobra.Command {
+func newOBuilderCheck(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check FILE...",
 		Short: "Check specs",
@@ -33,18 +33,18 @@ func newOBuilderCheck(e *env) *cobra.Command {
 		RunE: func(_ *cobra.Command, files []string) error {
 			var all error
 			for _, file := range files {
-				_, _, err := e.readSpec(file)
+				_, _, err := readSpec(e, file)
 				all = errors.Join(all, err)
 			}
 			if all != nil {
-				return withExitCode(exitUsage, all)
+				return WithExitCode(ExitUsage, all)
 			}
 			return nil
 		},
 	}
 }
 
-func newOBuilderFmt(e *env) *cobra.Command {
+func newOBuilderFmt(e *Env) *cobra.Command {
 	var write bool
 	c := &cobra.Command{
 		Use:   "fmt FILE",
@@ -52,7 +52,7 @@ func newOBuilderFmt(e *env) *cobra.Command {
 		Long:  "Print a spec in its canonical form, with its comments (- reads standard input).",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			text, _, err := e.readSpec(args[0])
+			text, _, err := readSpec(e, args[0])
 			if err != nil {
 				return err
 			}
@@ -61,11 +61,11 @@ func newOBuilderFmt(e *env) *cobra.Command {
 				return err
 			}
 			if !write {
-				_, err = io.WriteString(e.stdout, formatted)
+				_, err = io.WriteString(e.Stdout, formatted)
 				return err
 			}
 			if args[0] == "-" {
-				return usageError("--write needs a file, not standard input")
+				return UsageError("--write needs a file, not standard input")
 			}
 			if formatted == text {
 				return nil
@@ -77,7 +77,7 @@ func newOBuilderFmt(e *env) *cobra.Command {
 	return c
 }
 
-func newOBuilderDockerfile(e *env) *cobra.Command {
+func newOBuilderDockerfile(e *Env) *cobra.Command {
 	var buildKit bool
 	c := &cobra.Command{
 		Use:   "dockerfile FILE",
@@ -91,15 +91,15 @@ func newOBuilderDockerfile(e *env) *cobra.Command {
 			"    image's shell.",
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			_, s, err := e.readSpec(args[0])
+			_, s, err := readSpec(e, args[0])
 			if err != nil {
 				return err
 			}
 			text, err := s.Dockerfile(buildKit)
 			if err != nil {
-				return usageError("%w", kinds.SpecError(args[0], err))
+				return UsageError("%w", kinds.SpecError(args[0], err))
 			}
-			_, err = io.WriteString(e.stdout, text)
+			_, err = io.WriteString(e.Stdout, text)
 			return err
 		},
 	}
@@ -108,10 +108,10 @@ func newOBuilderDockerfile(e *env) *cobra.Command {
 }
 
 // readSpec reads and checks a spec. Its errors begin with FILE:LINE:COLUMN.
-func (e *env) readSpec(file string) (string, *spec.Spec, error) {
-	text, s, err := kinds.ReadSpec(file, e.stdin)
+func readSpec(e *Env, file string) (string, *spec.Spec, error) {
+	text, s, err := kinds.ReadSpec(file, e.Stdin)
 	if err != nil {
-		err = usageError("%w", err)
+		err = UsageError("%w", err)
 	}
 	return text, s, err
 }

@@ -27,7 +27,7 @@ type obuilderBuildOptions struct {
 	pull     bool
 }
 
-func newOBuilderBuild(e *env) *cobra.Command {
+func newOBuilderBuild(e *Env) *cobra.Command {
 	var o obuilderBuildOptions
 	c := &cobra.Command{
 		Use:   "build FILE [CONTEXT]",
@@ -59,8 +59,8 @@ func newOBuilderBuild(e *env) *cobra.Command {
 	return c
 }
 
-func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args []string) (err error) {
-	_, s, err := e.readSpec(args[0])
+func runOBuilderBuild(ctx context.Context, e *Env, o obuilderBuildOptions, args []string) (err error) {
+	_, s, err := readSpec(e, args[0])
 	if err != nil {
 		return err
 	}
@@ -71,29 +71,29 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	var warning error
 	r.Passed, warning = engines.LookUpPassed(o.passEnv)
 	if warning != nil {
-		e.printStatus("warning: %s", warning)
+		e.PrintStatus("warning: %s", warning)
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	engine, err := engines.OpenLocal(ctx, o.engine)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
 	if engine.FallbackReason != nil {
-		e.printStatus("builds are slow, because each step copies its base: %s", engine.FallbackReason)
+		e.PrintStatus("builds are slow, because each step copies its base: %s", engine.FallbackReason)
 	}
-	id, err := engine.Build(ctx, r, e.stdout)
+	id, err := engine.Build(ctx, r, e.Stdout)
 	var failure *engines.BuildFailure
 	switch {
 	case errors.As(err, &failure):
-		return withExitCode(exitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err))
+		return WithExitCode(ExitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err))
 	case err != nil && ctx.Err() != nil:
-		return withExitCode(exitCancelled, errors.New("build cancelled"))
+		return WithExitCode(ExitCancelled, errors.New("build cancelled"))
 	case err != nil:
-		return withExitCode(exitInternal, err)
+		return WithExitCode(ExitInternal, err)
 	}
-	e.printStatus("built %s", id)
+	e.PrintStatus("built %s", id)
 	return nil
 }
 
@@ -101,18 +101,18 @@ func (o *obuilderBuildOptions) buildRequest(s *spec.Spec, context []string) (eng
 	r := engines.BuildRequest{Spec: s, Secrets: map[string][]byte{}, Options: engines.BuildOptions{Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}}
 	for _, dir := range context {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			return r, usageError("the context %s is not a directory", dir)
+			return r, UsageError("the context %s is not a directory", dir)
 		}
 		r.Context = dir
 	}
 	for _, text := range o.secrets {
 		id, file, ok := strings.Cut(text, ":")
 		if !ok {
-			return r, usageError("--secret %q: want ID:FILE", text)
+			return r, UsageError("--secret %q: want ID:FILE", text)
 		}
 		value, err := os.ReadFile(file)
 		if err != nil {
-			return r, usageError("read the secret %s: %w", id, err)
+			return r, UsageError("read the secret %s: %w", id, err)
 		}
 		r.Secrets[id] = value
 	}

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newOCluster(e *env) *cobra.Command {
+func newOCluster(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "ocluster", Short: "Let OCluster's programs use this cluster", Args: cobra.NoArgs,
 		Long: "Let OCluster's own programs (ocluster-client, ocluster-admin, ocluster-worker, and CI services with its OCurrent " +
 			"plugin) use this cluster. See docs/from-ocluster.md for how to move from OCluster.",

@@ -30,7 +30,7 @@ func (o *takeoverOptions) addFlags(c *cobra.Command) {
 	_ = c.MarkFlagRequired("database")
 }
 
-func newOClusterCheck(e *env) *cobra.Command {
+func newOClusterCheck(e *Env) *cobra.Command {
 	var o takeoverOptions
 	c := &cobra.Command{
 		Use: "check --database FILE", Short: "Check whether weir can take over an OCluster scheduler",
@@ -42,7 +42,7 @@ func newOClusterCheck(e *env) *cobra.Command {
 			if _, err := o.readSetup(e); err != nil {
 				return err
 			}
-			e.printStatus("all of this fits")
+			e.PrintStatus("all of this fits")
 			return nil
 		},
 	}
@@ -50,7 +50,7 @@ func newOClusterCheck(e *env) *cobra.Command {
 	return c
 }
 
-func newOClusterImport(e *env) *cobra.Command {
+func newOClusterImport(e *Env) *cobra.Command {
 	var o takeoverOptions
 	c := &cobra.Command{
 		Use: "import --database FILE --scheduler-key FILE --ids NEW", Short: "Take over the clients and capabilities of an OCluster scheduler",
@@ -66,7 +66,7 @@ func newOClusterImport(e *env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return o.run(c, e) },
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	o.addFlags(c)
 	c.Flags().StringVar(&o.ids, "ids", "", "write a weir capability for each of OCluster's to this `file`, mode 0600, for the gateway")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would be done")
@@ -76,22 +76,22 @@ func newOClusterImport(e *env) *cobra.Command {
 }
 
 // readSetup reads and summarizes the scheduler's database. It fails if anything cannot be imported.
-func (o *takeoverOptions) readSetup(e *env) (*takeover.Setup, error) {
+func (o *takeoverOptions) readSetup(e *Env) (*takeover.Setup, error) {
 	s, err := takeover.Read(o.database, o.pools)
 	if err != nil {
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
-	e.printStatus("pools: %s", orDash(strings.Join(s.Pools, ", ")))
+	e.PrintStatus("pools: %s", OrDash(strings.Join(s.Pools, ", ")))
 	for _, c := range s.Clients {
 		rates := ""
 		if n := len(c.Rates); n > 0 {
 			rates = ", with its own rate in " + ui.Count(n, "pool", "pools")
 		}
-		e.printStatus("client %s%s", ui.Clean(c.Name), rates)
+		e.PrintStatus("client %s%s", ui.Clean(c.Name), rates)
 	}
 	for _, pool := range s.Pools {
 		if names := s.Paused[pool]; len(names) > 0 {
-			e.printStatus("paused in pool %s: %s", ui.Clean(pool), ui.Clean(strings.Join(names, ", ")))
+			e.PrintStatus("paused in pool %s: %s", ui.Clean(pool), ui.Clean(strings.Join(names, ", ")))
 		}
 	}
 	problems := s.Problems()
@@ -101,38 +101,38 @@ func (o *takeoverOptions) readSetup(e *env) (*takeover.Setup, error) {
 		}
 	}
 	if len(problems) > 0 {
-		return nil, usageError("%s not fit; nothing was changed:\n%w\n"+
+		return nil, UsageError("%s not fit; nothing was changed:\n%w\n"+
 			"Change them in OCluster first; ocluster-admin forget and remove-client remove old names",
 			ui.Count(len(problems), "thing does", "things do"), errors.Join(problems...))
 	}
 	return s, nil
 }
 
-func (o *takeoverOptions) run(c *cobra.Command, e *env) error {
+func (o *takeoverOptions) run(c *cobra.Command, e *Env) error {
 	s, err := o.readSetup(e)
 	if err != nil {
 		return err
 	}
 	if o.dryRun {
-		e.printStatus("all of this fits; nothing was changed")
+		e.PrintStatus("all of this fits; nothing was changed")
 		return nil
 	}
-	m := takeover.Import{Setup: s, Logf: e.printStatus}
+	m := takeover.Import{Setup: s, Logf: e.PrintStatus}
 	if m.Key, err = identity.Read(o.key); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	if m.IDs, err = takeover.LoadIDs(o.ids); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
-	if m.Home, err = e.loadCapability(); err != nil {
+	if m.Home, err = e.LoadCapability(); err != nil {
 		return err
 	}
-	return e.withNotifyingClient(func(cl *client.Client) error {
+	return e.WithNotifyingClient(func(cl *client.Client) error {
 		m.Cluster = cl
 		if err := m.Run(c.Context()); err != nil {
 			return fmt.Errorf("%w\nRun the same command again to continue", err)
 		}
-		e.printStatus("imported %s and %s; next, start weir ocluster serve with --key %s and --ids %s",
+		e.PrintStatus("imported %s and %s; next, start weir ocluster serve with --key %s and --ids %s",
 			ui.Count(len(s.Pools), "pool", "pools"), ui.Count(len(s.Clients), "client", "clients"), o.key, o.ids)
 		return nil
 	})

@@ -40,7 +40,7 @@ type oclusterOptions struct {
 	logJSON   bool
 }
 
-func newOClusterServe(e *env) *cobra.Command {
+func newOClusterServe(e *Env) *cobra.Command {
 	var o oclusterOptions
 	c := &cobra.Command{
 		Use: "serve --connect CAP --key FILE", Short: "Run the gateway that OCluster's programs connect to",
@@ -53,13 +53,13 @@ func newOClusterServe(e *env) *cobra.Command {
 			"    --listen :9000 --advertise ci.example.org:9000",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
-				return usageError("%w", err)
+			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+				return UsageError("%w", err)
 			}
 			return o.serve(c, e)
 		},
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	f := c.Flags()
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9000", "`host:port` to listen on")
 	f.StringVar(&o.advertise, "advertise", "", "`host:port` that clients dial, for the capabilities that ocluster-admin add-client makes (default: --listen)")
@@ -71,7 +71,7 @@ func newOClusterServe(e *env) *cobra.Command {
 	f.BoolVar(&o.failLost, "fail-lost-builds", false, "fail a build that loses its worker after it has sent output, as OCluster does; otherwise it runs again, and its log has both attempts")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest `level` to log: trace, debug, info, warn or error")
 	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
-	addConfigFlag(f)
+	AddConfigFlag(f)
 	setFlagSections(c,
 		"The gateway", "connect http-proxy key ids listen advertise config",
 		"Builds", "time-limit fail-lost-builds",
@@ -81,23 +81,23 @@ func newOClusterServe(e *env) *cobra.Command {
 	return c
 }
 
-func (o *oclusterOptions) gatewayConfig(e *env) (c gateway.Config, err error) {
+func (o *oclusterOptions) gatewayConfig(e *Env) (c gateway.Config, err error) {
 	if o.key == "" {
-		return c, usageError("--key is missing: name a file for the gateway's private key")
+		return c, UsageError("--key is missing: name a file for the gateway's private key")
 	}
 	if hclog.LevelFromString(o.logLevel) == hclog.NoLevel {
-		return c, usageError("--log-level %q is unknown: use trace, debug, info, warn or error", o.logLevel)
+		return c, UsageError("--log-level %q is unknown: use trace, debug, info, warn or error", o.logLevel)
 	}
 	if o.timeLimit < time.Second || o.timeLimit > scheduler.MaxTimeLimit {
-		return c, usageError("--time-limit %v: want 1s to %v", o.timeLimit, scheduler.MaxTimeLimit)
+		return c, UsageError("--time-limit %v: want 1s to %v", o.timeLimit, scheduler.MaxTimeLimit)
 	}
 	if err := o.loadIdentity(&c); err != nil {
-		return c, usageError("%w", err)
+		return c, UsageError("%w", err)
 	}
-	if c.Home, err = e.loadCapability(); err != nil {
+	if c.Home, err = e.LoadCapability(); err != nil {
 		return c, err
 	}
-	if c.HTTPProxy, err = e.proxyURL(); err != nil {
+	if c.HTTPProxy, err = e.ProxyURL(); err != nil {
 		return c, err
 	}
 	c.Advertise = o.advertise
@@ -105,7 +105,7 @@ func (o *oclusterOptions) gatewayConfig(e *env) (c gateway.Config, err error) {
 		c.Advertise = o.listen
 	}
 	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" || net.ParseIP(host).IsUnspecified() {
-		return c, usageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
+		return c, UsageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
 	}
 	c.TimeLimit, c.Agent = o.timeLimit, "weir-ocluster/"+Version
 	host, err := os.Hostname()
@@ -114,10 +114,10 @@ func (o *oclusterOptions) gatewayConfig(e *env) (c gateway.Config, err error) {
 	}
 	c.Instance, c.FailLostBuilds = host+" "+o.listen, o.failLost
 	c.Show = func(w io.Writer, v *pb.PoolView) error {
-		return ui.Text{W: w, Now: e.now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, formatJobID) })
+		return ui.Text{W: w, Now: e.Now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, FormatID) })
 	}
 	c.Logger = hclog.New(&hclog.LoggerOptions{
-		Name: "ocluster", Level: hclog.LevelFromString(o.logLevel), JSONFormat: o.logJSON, Output: e.stderr,
+		Name: "ocluster", Level: hclog.LevelFromString(o.logLevel), JSONFormat: o.logJSON, Output: e.Stderr,
 		TimeFormat: "2006-01-02T15:04:05.000Z07:00",
 	})
 	return c, nil
@@ -148,14 +148,14 @@ func (o *oclusterOptions) loadIdentity(c *gateway.Config) (err error) {
 	return nil
 }
 
-func (o *oclusterOptions) serve(c *cobra.Command, e *env) error {
+func (o *oclusterOptions) serve(c *cobra.Command, e *Env) error {
 	config, err := o.gatewayConfig(e)
 	if err != nil {
 		return err
 	}
 	if o.stateDir != "" {
 		if err := jobkind.Check(o.kinds); err != nil {
-			return usageError("--worker-kinds: %w", err)
+			return UsageError("--worker-kinds: %w", err)
 		}
 		for _, kind := range o.kinds {
 			if err := bridge.CheckKind(kind); err != nil {
@@ -168,7 +168,7 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *env) error {
 	}
 	l, err := vat.Listen(o.listen)
 	if err != nil {
-		return usageError("--listen: %w", err)
+		return UsageError("--listen: %w", err)
 	}
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()

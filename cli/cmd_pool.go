@@ -14,10 +14,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newPool(e *env) *cobra.Command {
+func newPool(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "pool", Short: "Create, list, show, change, pause and delete pools", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.AddCommand(newPoolCreate(e), newPoolList(e), newPoolShow(e), newPoolSet(e), newPoolRotateKey(e),
 		newPoolPause(e), newPoolUnpause(e), newPoolDelete(e))
 	return c
@@ -37,7 +37,7 @@ func (s *onOff) String() string {
 }
 func (s *onOff) Type() string { return "on|off" }
 func (s *onOff) Set(text string) error {
-	on, err := parseSwitch(text)
+	on, err := ParseSwitch(text)
 	*s = onOff(pb.Switch_SWITCH_OFF)
 	if on {
 		*s = onOff(pb.Switch_SWITCH_ON)
@@ -64,11 +64,11 @@ func (m *millis) Set(s string) error {
 	return err
 }
 
-func newPoolCreate(e *env) *cobra.Command {
+func newPoolCreate(e *Env) *cobra.Command {
 	var config pb.PoolConfig
 	var capFile string
 	var noCap bool
-	var balancer balancerFlag
+	var balancer Balancers
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create a pool and a capability for its workers",
 		Long: "Create a pool and a capability for its workers. The capability contains the pool's key, which decrypts the " +
@@ -80,29 +80,29 @@ func newPoolCreate(e *env) *cobra.Command {
 			if _, err := settingsGivenAsZero(c.Flags()); err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				create := func(hash []byte) (*pb.NewCapability, error) {
 					r, err := cl.Admin().CreatePool(c.Context(), &pb.CreatePoolRequest{Name: args[0], Config: &config, WorkerTokenSha256: hash})
 					if err == nil && isShareRuleIgnored(&config, r.Pool) {
-						e.printStatus("pool %s has OCluster's rule: upgrade all nodes, then run weir pool set %[1]s --shares load", args[0])
+						e.PrintStatus("pool %s has OCluster's rule: upgrade all nodes, then run weir pool set %[1]s --shares load", args[0])
 					}
 					if flag := findIgnoredSwitch(&config, r.GetPool()); err == nil && flag != "" {
-						e.printStatus("pool %s ignores --%s: upgrade all nodes, then run weir pool set %[1]s --%[2]s=on", args[0], flag)
+						e.PrintStatus("pool %s ignores --%s: upgrade all nodes, then run weir pool set %[1]s --%[2]s=on", args[0], flag)
 					}
 					return r.GetWorker(), err
 				}
 				if noCap {
 					_, err := create(nil)
-					return e.reportSuccess(err, "created pool %s", args[0])
+					return e.ReportSuccess(err, "created pool %s", args[0])
 				}
-				key, forget, err := pendingKey(capFile)
+				key, forget, err := PendingKey(capFile)
 				if err != nil {
 					return err
 				}
 				config.Recipient = key.Recipient()
-				err = e.mintCapability(capFile, create, withKeys(key), balancer.applyTo)
+				err = Mint(e, capFile, create, WithKeys(key), balancer.ApplyTo)
 				if err == nil {
-					e.printStatus("secrets of jobs in pool %s are encrypted to key %s", args[0], key.ID())
+					e.PrintStatus("secrets of jobs in pool %s are encrypted to key %s", args[0], key.ID())
 				}
 				return errors.Join(err, forget(err))
 			})
@@ -112,47 +112,47 @@ func newPoolCreate(e *env) *cobra.Command {
 	setFlagSections(c, append([]string{"Worker capability", "worker-cap balancer no-cap"}, poolSections()...)...)
 	c.Flags().StringVar(&capFile, "worker-cap", "", "write the worker capability to this new `file` instead of printing it")
 	c.Flags().BoolVar(&noCap, "no-cap", false, "make no worker capability: operators may not, and an admin can make one later with weir cap create")
-	balancer.addTo(c)
+	addBalancerFlag(&balancer, c)
 	c.MarkFlagsMutuallyExclusive("no-cap", "balancer")
 	return c
 }
 
-func newPoolList(e *env) *cobra.Command {
+func newPoolList(e *Env) *cobra.Command {
 	var quiet bool
 	c := &cobra.Command{
 		Use: "list", Short: "List pools", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: e.stale})
+			return e.WithClient(func(cl *client.Client) error {
+				list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: e.Stale})
 				if err != nil {
 					return err
 				}
 				return out.Print(list, func(t *ui.Table) {
 					if quiet {
-						printNames(t, list.Pools)
+						PrintNames(t, list.Pools)
 						return
 					}
 					t.Row("POOL", "QUEUED", "RUNNING", "FINISHED", "WORKERS", "FREE SLOTS")
 					for _, p := range list.Pools {
-						t.Row(p.Name, p.Queued, p.Running, p.Settled, formatWorkerCount(p), fmt.Sprintf("%d of %d", p.FreeSlots, p.Slots))
+						t.Row(p.Name, p.Queued, p.Running, p.Settled, FormatWorkerCount(p), fmt.Sprintf("%d of %d", p.FreeSlots, p.Slots))
 					}
 				})
 			})
 		},
 	}
-	addQuietFlag(c, &quiet)
-	e.addOutputFlag(c, &pb.ListPoolsReply{})
-	e.addStaleFlag(c)
+	AddQuietFlag(c, &quiet)
+	e.AddOutputFlag(c, &pb.ListPoolsReply{})
+	e.AddStaleFlag(c)
 	return c
 }
 
 func onOffWord(s pb.Switch) string { return (*onOff)(&s).String() }
 
-func newPoolSet(e *env) *cobra.Command {
+func newPoolSet(e *Env) *cobra.Command {
 	var config pb.PoolConfig
 	var reset []string
 	c := &cobra.Command{
@@ -170,17 +170,17 @@ func newPoolSet(e *env) *cobra.Command {
 				return err
 			}
 			if len(fields) == 0 && proto.Size(&config) == 0 {
-				return usageError("nothing to change; see `weir pool set --help`")
+				return UsageError("nothing to change; see `weir pool set --help`")
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				p, err := cl.Admin().UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: args[0], Config: &config, ToDefault: fields})
 				if err == nil && isShareRuleIgnored(&config, p) {
-					return refusedError("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
+					return RefusedError("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
 				}
 				if flag := findIgnoredSwitch(&config, p); err == nil && flag != "" {
-					return refusedError("pool %s ignores --%s, which needs all nodes to be upgraded first", args[0], flag)
+					return RefusedError("pool %s ignores --%s, which needs all nodes to be upgraded first", args[0], flag)
 				}
-				return e.reportSuccess(err, "changed pool %s", args[0])
+				return e.ReportSuccess(err, "changed pool %s", args[0])
 			})
 		},
 	}
@@ -207,14 +207,14 @@ func findIgnoredSwitch(asked *pb.PoolConfig, got *pb.Pool) string {
 	return ""
 }
 
-func newPoolDelete(e *env) *cobra.Command {
+func newPoolDelete(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a pool that has no waiting or running job",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				_, err := cl.Admin().DeletePool(c.Context(), &pb.DeletePoolRequest{Name: args[0]})
-				return e.reportSuccess(err, "deleted pool %s", args[0])
+				return e.ReportSuccess(err, "deleted pool %s", args[0])
 			})
 		},
 	}

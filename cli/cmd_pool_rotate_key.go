@@ -16,7 +16,7 @@ import (
 // jobs that were submitted before a rotation.
 const maxKeys = 8
 
-func newPoolRotateKey(e *env) *cobra.Command {
+func newPoolRotateKey(e *Env) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "rotate-key NAME --worker-cap FILE", Short: "Make a new key for the secrets of a pool's jobs",
@@ -37,7 +37,7 @@ func newPoolRotateKey(e *env) *cobra.Command {
 		Example: "  weir pool rotate-key linux --worker-cap linux-worker.cap",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) error { return e.rotateKey(c, cl, args[0], file) })
+			return e.WithClient(func(cl *client.Client) error { return rotateKey(e, c, cl, args[0], file) })
 		},
 	}
 	c.Flags().StringVar(&file, "worker-cap", "", "`file` with a worker capability of the pool, from weir pool create; the new key is added to it")
@@ -45,8 +45,8 @@ func newPoolRotateKey(e *env) *cobra.Command {
 	return c
 }
 
-func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) error {
-	card, keys, err := loadWorkerCapability("--worker-cap", file, pool)
+func rotateKey(e *Env, c *cobra.Command, cl *client.Client, pool, file string) error {
+	card, keys, err := LoadWorkerCapability("--worker-cap", file, pool)
 	if err != nil {
 		return err
 	}
@@ -60,17 +60,17 @@ func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) 
 		return err
 	}
 	if now != "" && !slices.ContainsFunc(keys, func(k seal.Key) bool { return k.Recipient() == now }) {
-		e.printStatus("%s does not contain the pool's current key %s: jobs with secrets for that key need workers that have it", file, seal.KeyID(now))
+		e.PrintStatus("%s does not contain the pool's current key %s: jobs with secrets for that key need workers that have it", file, seal.KeyID(now))
 	}
 	keys = slices.DeleteFunc(keys, func(k seal.Key) bool { return k.ID() == fresh.ID() })
 	keys = append([]seal.Key{fresh}, keys...)
 	keys = keys[:min(len(keys), maxKeys)]
-	if card, err = withKeys(keys...)(card); err != nil {
+	if card, err = WithKeys(keys...)(card); err != nil {
 		return err
 	}
 	target, err := fsutil.FindTarget(file)
 	if err != nil {
-		return usageError("--worker-cap: %w", err)
+		return UsageError("--worker-cap: %w", err)
 	}
 	if err := card.Save(target); err != nil {
 		return err
@@ -79,8 +79,8 @@ func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) 
 	if _, err := cl.Admin().UpdatePool(c.Context(), update); err != nil {
 		return fmt.Errorf("%w\nThe new key is in %s; run the same command again to continue with it", err, file)
 	}
-	e.printStatus("secrets of jobs in pool %s are now encrypted to key %s, which is in %s", pool, fresh.ID(), file)
-	e.printStatus("next: copy %s to the workers and send them SIGHUP; then run weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for each submit capability", file, pool, fresh.ID())
+	e.PrintStatus("secrets of jobs in pool %s are now encrypted to key %s, which is in %s", pool, fresh.ID(), file)
+	e.PrintStatus("next: copy %s to the workers and send them SIGHUP; then run weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for each submit capability", file, pool, fresh.ID())
 	return nil
 }
 

@@ -187,7 +187,7 @@ func settingsGivenAsZero(fs *pflag.FlagSet) (lifted []string, err error) {
 		case s.defaultsToUnlimited():
 			lifted = append(lifted, f.Name)
 		default:
-			return nil, usageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`", f.Name, f.Name)
+			return nil, UsageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`", f.Name, f.Name)
 		}
 	}
 	return lifted, nil
@@ -207,7 +207,7 @@ func poolFields(flags []string) (fields []string, err error) {
 	for _, flag := range flags {
 		i := slices.Index(names, flag)
 		if i < 0 {
-			return nil, usageError("--reset %s: there is no such setting; use any of %s", flag, strings.Join(names, ", "))
+			return nil, UsageError("--reset %s: there is no such setting; use any of %s", flag, strings.Join(names, ", "))
 		}
 		fields = append(fields, string(all[i].Field))
 	}

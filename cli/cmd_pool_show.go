@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-func newPoolShow(e *env) *cobra.Command {
+func newPoolShow(e *Env) *cobra.Command {
 	var limit uint32
 	c := &cobra.Command{
 		Use: "show NAME", Short: "Show a pool's settings, queue, workers and clients",
@@ -26,34 +26,34 @@ func newPoolShow(e *env) *cobra.Command {
 			"RECENTLY their average over the last minutes. With --shares ocluster, AHEAD says how far a client has run ahead of its rate.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				if !e.stale {
+			return e.WithClient(func(cl *client.Client) error {
+				if !e.Stale {
 					view, err := cl.Admin().ShowPool(c.Context(), &pb.ShowPoolRequest{Name: args[0], Limit: limit})
 					if client.Reason(err) != reason.Denied {
-						return printReply(out, view, err, func(t *ui.Table) {
+						return PrintReply(out, view, err, func(t *ui.Table) {
 							ids := joblookup.IDs(view.Queue, runningJobs(view, int(limit)))
-							showPoolWithJobs(t, view, formatJobID, joblookup.ByID(c.Context(), cl.Jobs(), ids))
+							showPoolWithJobs(t, view, FormatID, joblookup.ByID(c.Context(), cl.Jobs(), ids))
 						})
 					}
 				}
-				p, err := cl.Admin().GetPool(c.Context(), &pb.GetPoolRequest{Name: args[0], Stale: e.stale})
-				return printReply(out, p, err, func(t *ui.Table) { showPool(t, p) })
+				p, err := cl.Admin().GetPool(c.Context(), &pb.GetPoolRequest{Name: args[0], Stale: e.Stale})
+				return PrintReply(out, p, err, func(t *ui.Table) { showPool(t, p) })
 			})
 		},
 	}
 	c.Flags().Uint32Var(&limit, "limit", 20, "largest `number` of jobs to list from the queue and from each worker, at most 200")
-	e.addOutputFlag(c, &pb.PoolView{}, &pb.Pool{})
-	e.addStaleFlag(c)
+	e.AddOutputFlag(c, &pb.PoolView{}, &pb.Pool{})
+	e.AddStaleFlag(c)
 	return c
 }
 
 func showPool(t *ui.Table, p *pb.Pool) {
 	t.Row("pool", p.Name)
-	showPause(t, p.Pause)
+	ShowPause(t, p.Pause)
 	t.Row("jobs", fmt.Sprintf("%d queued, %d running, %d finished", p.Queued, p.Running, p.Settled))
 	switch {
 	case p.Unrunnable > 0 && p.WorkersKnown == 0:
@@ -61,7 +61,7 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	case p.Unrunnable > 0:
 		t.Row("problem", "no worker can run "+ui.Count(int(p.Unrunnable), "queued job", "queued jobs"))
 	}
-	t.Row("workers", formatWorkerCount(p))
+	t.Row("workers", FormatWorkerCount(p))
 	t.Row("slots", fmt.Sprintf("%d on connected workers, %d free", p.Slots, p.FreeSlots))
 	secrets := "not possible yet: make a key with weir pool rotate-key"
 	if r := p.Effective.GetRecipient(); r != "" {
@@ -69,8 +69,8 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	}
 	t.Row("secrets", secrets)
 	set, defaults := settingsText(p)
-	showWrapped(t, "settings", set)
-	showWrapped(t, "defaults", defaults)
+	ShowWrapped(t, "settings", set)
+	ShowWrapped(t, "defaults", defaults)
 }
 
 // showPoolView shows a whole pool within 80 columns. name returns a job's name.
@@ -107,7 +107,7 @@ func showShares(t *ui.Table, shares []*pb.ShareView) {
 	}
 	t.Row(titles...)
 	for _, h := range shares {
-		row := []any{t.Clip(h.Client, clientWidth), formatRate(h.Rate), h.Waiting, h.Running}
+		row := []any{t.Clip(h.Client, clientWidth), FormatRate(h.Rate), h.Waiting, h.Running}
 		for _, cell := range ui.ShareCells(h) {
 			row = append(row, cell)
 		}
@@ -131,7 +131,7 @@ func showRunningJobs(t *ui.Table, v *pb.PoolView, jobs map[uint64]*pb.Job) {
 	for _, w := range v.Workers {
 		for _, r := range w.Running {
 			if j := jobs[r.Job]; j != nil {
-				rows = append(rows, append([]string{formatJobID(r.Job), r.Client, w.Worker.Name, t.Ago(r.StartedMs)}, ui.JobCells(j)...))
+				rows = append(rows, append([]string{FormatID(r.Job), r.Client, w.Worker.Name, t.Ago(r.StartedMs)}, ui.JobCells(j)...))
 			}
 		}
 	}
@@ -144,7 +144,7 @@ func showRunningJobs(t *ui.Table, v *pb.PoolView, jobs map[uint64]*pb.Job) {
 func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[uint64]*pb.Job) {
 	t.Row("QUEUED", "CLIENT", "AGE", "SLOTS", "JOB, AND WHY IT WAITS")
 	for _, q := range v.Queue {
-		text := orDash(q.Why)
+		text := OrDash(q.Why)
 		if q.Urgent {
 			text = "urgent; " + text
 		}
@@ -185,7 +185,7 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 		if lines[0] == "" && len(lines) > 1 {
 			lines = lines[1:]
 		}
-		t.Row(t.Clip(w.Name, 16), t.Clip(workerState(w), 20), ui.WorkerLoad(w), v.ReservedJobs, lines[0])
+		t.Row(t.Clip(w.Name, 16), t.Clip(DescribeWorkerState(w), 20), ui.WorkerLoad(w), v.ReservedJobs, lines[0])
 		for _, line := range lines[1:] {
 			t.Row("", "", "", "", line)
 		}

@@ -11,35 +11,35 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newRaft(e *env) *cobra.Command {
+func newRaft(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "raft", Short: "List and change the cluster's nodes", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.AddCommand(newRaftList(e), newRaftMayStop(e), newRaftAdd(e), newRaftRemove(e), newRaftPromote(e), newRaftDemote(e), newRaftTransfer(e),
 		newAutopilot(e), newRaftSetTime(e))
 	return c
 }
 
-func newRaftList(e *env) *cobra.Command {
+func newRaftList(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the nodes, their roles and their health", Args: cobra.NoArgs,
 		Long: "List the nodes, their roles and their health. The column MAY STOP has the answers of weir raft may-stop, which also says why.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				list, err := cl.Members().ListMembers(c.Context(), &pb.ListMembersRequest{Stale: e.stale, CheckStop: true})
+			return e.WithClient(func(cl *client.Client) error {
+				list, err := cl.Members().ListMembers(c.Context(), &pb.ListMembersRequest{Stale: e.Stale, CheckStop: true})
 				if err != nil {
 					return err
 				}
-				if !e.stale && len(list.StopChecks) == 0 { // an older leader
-					all, err := e.statusOfNodes(c.Context(), cl)
+				if !e.Stale && len(list.StopChecks) == 0 { // an older leader
+					all, err := StatusOfNodes(c.Context(), e, cl)
 					if err != nil {
 						return err
 					}
-					facts := stopFactsOf(all, false)
+					facts := StopFactsOf(all, false)
 					facts.Members, facts.Quorum = list.Members, true
 					list.StopChecks = facts.CheckStops()
 				}
@@ -50,8 +50,8 @@ func newRaftList(e *env) *cobra.Command {
 			})
 		},
 	}
-	e.addOutputFlag(c, &pb.ListMembersReply{})
-	e.addStaleFlag(c)
+	e.AddOutputFlag(c, &pb.ListMembersReply{})
+	e.AddStaleFlag(c)
 	return c
 }
 
@@ -78,7 +78,7 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 		if !led && health == "ok" { // gossip takes a while to declare a node dead
 			health = ""
 		}
-		row := []any{m.Name, m.Address, role, orDash(health), heard, t.Clip(m.NodeId, 13), vote}
+		row := []any{m.Name, m.Address, role, OrDash(health), heard, t.Clip(m.NodeId, 13), vote}
 		if i := slices.IndexFunc(list.StopChecks, func(c *pb.StopCheck) bool { return c.NodeId == m.NodeId }); i >= 0 {
 			row = append(row, list.StopChecks[i].Answer)
 		}
@@ -86,7 +86,7 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 	}
 }
 
-func newRaftAdd(e *env) *cobra.Command {
+func newRaftAdd(e *Env) *cobra.Command {
 	var req pb.AddMemberRequest
 	c := &cobra.Command{
 		Use: "add NODE-ID ADDRESS --name NAME", Short: "Add a node by hand",
@@ -95,13 +95,13 @@ func newRaftAdd(e *env) *cobra.Command {
 			"node's id. The node gets a vote once it has caught up.",
 		Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				req.NodeId, req.Address = args[0], args[1]
 				r, err := cl.Members().AddMember(c.Context(), &req)
 				if err != nil {
 					return err
 				}
-				return e.textPrinter().Print(r, func(t *ui.Table) {
+				return e.TextPrinter().Print(r, func(t *ui.Table) {
 					t.Line("node %s at %s is a %s", r.Member.NodeId, r.Member.Address, r.Member.Suffrage)
 				})
 			})
@@ -115,16 +115,16 @@ func newRaftAdd(e *env) *cobra.Command {
 	return c
 }
 
-func newRaftRemove(e *env) *cobra.Command {
+func newRaftRemove(e *Env) *cobra.Command {
 	var req pb.RemoveMemberRequest
 	c := &cobra.Command{
 		Use: "remove NAME|NODE-ID", Short: "Remove a node, unless that would break the quorum or lose build logs or artifacts",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				req.Member = args[0]
 				_, err := cl.Members().RemoveMember(c.Context(), &req)
-				return e.reportSuccess(err, "removed %s; to bring it back, empty its data directory and start it with --join", args[0])
+				return e.ReportSuccess(err, "removed %s; to bring it back, empty its data directory and start it with --join", args[0])
 			})
 		},
 	}
@@ -132,7 +132,7 @@ func newRaftRemove(e *env) *cobra.Command {
 	return c
 }
 
-func newRaftTransfer(e *env) *cobra.Command {
+func newRaftTransfer(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "transfer [NAME|NODE-ID]", Short: "Hand leadership over to another node",
 		Long: "Hand leadership over to the named node, or to the node that is the most up to date.",
@@ -142,12 +142,12 @@ func newRaftTransfer(e *env) *cobra.Command {
 			if len(args) == 1 {
 				req.To = args[0]
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				r, err := cl.Members().TransferLeadership(c.Context(), req)
 				if err != nil {
 					return err
 				}
-				return e.textPrinter().Print(r, func(t *ui.Table) { t.Line("%s is the leader", r.Leader) })
+				return e.TextPrinter().Print(r, func(t *ui.Table) { t.Line("%s is the leader", r.Leader) })
 			})
 		},
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newAutopilot(e *env) *cobra.Command {
+func newAutopilot(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "autopilot", Short: "Show and change how the cluster manages its nodes", Args: cobra.NoArgs,
 		Long: "The leader's autopilot gives new nodes a vote once they are stable, keeps one working voter in each zone, " +
 			"and removes dead nodes.",
@@ -27,7 +27,7 @@ func newAutopilot(e *env) *cobra.Command {
 			return report.GetSettings(), err
 		})
 	health := autopilotCommand(e, "health", "Show the nodes' health, and how many more may fail",
-		func(t *ui.Table, s *pb.AutopilotStatus) { listHealth(t, s, remarkWidth(e.stdout)) },
+		func(t *ui.Table, s *pb.AutopilotStatus) { listHealth(t, s, RemarkWidth(e.Stdout)) },
 		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotStatus, error) {
 			return m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		})
@@ -36,31 +36,31 @@ func newAutopilot(e *env) *cobra.Command {
 }
 
 // autopilotCommand makes one call and prints its answer.
-func autopilotCommand[M proto.Message](e *env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error)) *cobra.Command {
+func autopilotCommand[M proto.Message](e *Env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error)) *cobra.Command {
 	c := &cobra.Command{
 		Use: name, Short: short, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				answer, err := call(c.Context(), cl.Members())
-				return printReply(out, answer, err, func(t *ui.Table) { text(t, answer) })
+				return PrintReply(out, answer, err, func(t *ui.Table) { text(t, answer) })
 			})
 		},
 	}
 	var answer M
-	e.addOutputFlag(c, answer)
+	e.AddOutputFlag(c, answer)
 	return c
 }
 
-func newAutopilotSet(e *env) *cobra.Command {
+func newAutopilotSet(e *Env) *cobra.Command {
 	var req pb.AutopilotSettings
 	c := autopilotCommand(e, "set", "Change settings", listAutopilot,
 		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotSettings, error) {
 			if proto.Size(&req) == 0 {
-				return nil, usageError("nothing to change: `weir raft autopilot set --help` lists the settings")
+				return nil, UsageError("nothing to change: `weir raft autopilot set --help` lists the settings")
 			}
 			settings, err := m.SetAutopilot(ctx, &req)
 			switch {
@@ -68,7 +68,7 @@ func newAutopilotSet(e *env) *cobra.Command {
 			case len(settings.LeaderZones) < len(req.LeaderZones):
 				err = status.Error(codes.FailedPrecondition, "leader-zone was not changed, because the leader's release takes only one zone: upgrade all nodes, or name one")
 			case req.GetLeaderZone() != "" || len(req.LeaderZones) > 0:
-				e.warnOfEmptyZones(ctx, m, leaderZonesOf(&req))
+				warnOfEmptyZones(ctx, e, m, leaderZonesOf(&req))
 			}
 			return settings, err
 		})
@@ -107,14 +107,14 @@ func leaderZonesOf(s *pb.AutopilotSettings) []string {
 }
 
 // warnOfEmptyZones only warns, because a zone's nodes may be added later.
-func (e *env) warnOfEmptyZones(ctx context.Context, m pb.MembershipClient, zones []string) {
+func warnOfEmptyZones(ctx context.Context, e *Env, m pb.MembershipClient, zones []string) {
 	report, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 	if err != nil {
 		return
 	}
 	for _, zone := range zones {
 		if !slices.ContainsFunc(report.Members, func(n *pb.MemberHealth) bool { return n.Role.GetZone() == zone }) {
-			e.printStatus("warning: no node is in zone %q, so this has no effect yet; `weir raft autopilot health` shows the zones", zone)
+			e.PrintStatus("warning: no node is in zone %q, so this has no effect yet; `weir raft autopilot health` shows the zones", zone)
 		}
 	}
 }
@@ -127,20 +127,20 @@ func listAutopilot(t *ui.Table, s *pb.AutopilotSettings) {
 	t.Row("stable-after", time.Duration(s.GetStableAfterMs())*time.Millisecond)
 	t.Row("remove-dead-after", dead)
 	t.Row("min-voters", s.GetMinVoters())
-	t.Row("leader-zone", orDash(strings.Join(leaderZonesOf(s), ",")))
+	t.Row("leader-zone", OrDash(strings.Join(leaderZonesOf(s), ",")))
 }
 
 func listHealth(t *ui.Table, s *pb.AutopilotStatus, width int) {
 	t.Row("NAME", "ZONE", "ROLE", "HEALTH", "FOR")
 	for _, m := range s.Members {
-		t.Row(m.Name, orDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
+		t.Row(m.Name, OrDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
 	}
 	if spare := int(s.GetFailureTolerance()); spare > 0 {
 		t.Line("\nThe cluster survives the loss of %s.", ui.Count(spare, "voter", "voters"))
 	} else {
 		t.Line("\nThe cluster stops if a working voter fails: start or add nodes.")
 	}
-	printRemarks(t, describeZoneTolerance(s.ZoneTolerance), width)
+	PrintRemarks(t, DescribeZoneTolerance(s.ZoneTolerance), width)
 }
 
 func roleOf(m *pb.MemberHealth) string {
@@ -157,41 +157,41 @@ func roleOf(m *pb.MemberHealth) string {
 	return "no vote"
 }
 
-func newRaftPromote(e *env) *cobra.Command {
+func newRaftPromote(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "promote NAME|NODE-ID", Short: "Give a node a vote", Args: cobra.ExactArgs(1),
 		Long: "Give a node a vote. For a node with a zone, this undoes weir raft demote: autopilot decides which node of a zone votes.",
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.setVote(c.Context(), &pb.SetVoteRequest{Member: args[0], Voter: true})
+			return setVote(c.Context(), e, &pb.SetVoteRequest{Member: args[0], Voter: true})
 		},
 	}
 }
 
-func newRaftDemote(e *env) *cobra.Command {
+func newRaftDemote(e *Env) *cobra.Command {
 	force := false
 	c := &cobra.Command{
 		Use: "demote NAME|NODE-ID", Short: "Take a node's vote, unless that would break the quorum", Args: cobra.ExactArgs(1),
 		Long: "Take a node's vote until weir raft promote. The node keeps its copy of the state, and serves clients and workers.",
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.setVote(c.Context(), &pb.SetVoteRequest{Member: args[0], Force: force})
+			return setVote(c.Context(), e, &pb.SetVoteRequest{Member: args[0], Force: force})
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "demote it even if the cluster then has no spare voter")
 	return c
 }
 
-func (e *env) setVote(ctx context.Context, req *pb.SetVoteRequest) error {
-	return e.withClient(func(cl *client.Client) error {
+func setVote(ctx context.Context, e *Env, req *pb.SetVoteRequest) error {
+	return e.WithClient(func(cl *client.Client) error {
 		m, err := cl.Members().SetVote(ctx, req)
 		switch {
 		case err != nil:
 			return err
 		case m.Voter:
-			e.printStatus("%s votes", m.Name)
+			e.PrintStatus("%s votes", m.Name)
 		case req.Voter:
-			e.printStatus("%s may vote: autopilot promotes it when zone %s needs it", m.Name, m.Role.GetZone())
+			e.PrintStatus("%s may vote: autopilot promotes it when zone %s needs it", m.Name, m.Role.GetZone())
 		default:
-			e.printStatus("%s has no vote until `weir raft promote %[1]s`", m.Name)
+			e.PrintStatus("%s has no vote until `weir raft promote %[1]s`", m.Name)
 		}
 		return nil
 	})

@@ -20,24 +20,24 @@ Exit codes:
   4  no: votes, logs or files depend on the node, or it refuses its TLS files
   7  unknown: the leader's release cannot count logs; see --votes-only`
 
-func newRaftMayStop(e *env) *cobra.Command {
-	var o mayStopOptions
+func newRaftMayStop(e *Env) *cobra.Command {
+	var o MayStopOptions
 	c := &cobra.Command{
 		Use: "may-stop NAME|NODE-ID", Short: "Say whether a node may be taken down now", Long: mayStopHelp, Args: cobra.ExactArgs(1),
 		Example: "  weir raft may-stop n2 --wait 10m",
 		RunE: func(c *cobra.Command, args []string) error {
-			if o.wait < 0 {
-				return usageError("--wait %v is negative", o.wait)
+			if o.Wait < 0 {
+				return UsageError("--wait %v is negative", o.Wait)
 			}
-			if o.json {
-				e.output = "json=v2"
+			if o.JSON {
+				e.Output = "json=v2"
 			}
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				check, verdict := o.awaitYes(c.Context(), e, cl, args[0])
+			return e.WithClient(func(cl *client.Client) error {
+				check, verdict := o.AwaitYes(c.Context(), e, cl, args[0])
 				if check == nil {
 					return verdict
 				}
@@ -48,10 +48,10 @@ func newRaftMayStop(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().DurationVar(&o.wait, "wait", 0, "wait up to this `time` for the answer to become yes")
-	c.Flags().BoolVar(&o.votesOnly, "votes-only", false, "ignore build logs and stored files: enough for a restart, after which the node has them again")
-	c.Flags().BoolVar(&o.json, "json", false, "the same as -o json=v2")
-	e.addOutputFlag(c, &pb.StopCheck{})
+	c.Flags().DurationVar(&o.Wait, "wait", 0, "wait up to this `time` for the answer to become yes")
+	c.Flags().BoolVar(&o.VotesOnly, "votes-only", false, "ignore build logs and stored files: enough for a restart, after which the node has them again")
+	c.Flags().BoolVar(&o.JSON, "json", false, "the same as -o json=v2")
+	e.AddOutputFlag(c, &pb.StopCheck{})
 	c.MarkFlagsMutuallyExclusive("json", "output")
 	return c
 }

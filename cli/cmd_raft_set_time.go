@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newRaftSetTime(e *env) *cobra.Command {
+func newRaftSetTime(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-time", Short: "Set the cluster's time back if it is ahead of the nodes' clocks",
 		Long: "Set the cluster's time back to the time that most nodes' clocks show. weir status warns when the cluster's time " +
@@ -19,12 +19,12 @@ func newRaftSetTime(e *env) *cobra.Command {
 			"get the new time. The command fails if the time is right, or if the nodes' clocks differ: correct the clocks first.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				r, err := cl.Admin().SetTime(c.Context(), &pb.SetTimeRequest{})
 				if err != nil {
 					return err
 				}
-				return e.textPrinter().Print(r, func(t *ui.Table) {
+				return e.TextPrinter().Print(r, func(t *ui.Table) {
 					t.Line("the cluster's time is %s, %v earlier than before", time.UnixMilli(r.NowMs).UTC().Format(time.RFC3339),
 						(time.Duration(r.BackMs) * time.Millisecond).Round(time.Second))
 				})

@@ -11,14 +11,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func newRun(e *env) *cobra.Command {
+func newRun(e *Env) *cobra.Command {
 	var o submitOptions
 	c := &cobra.Command{
 		Use:   "run [flags] [-- COMMAND [ARG...]]",
 		Short: "Run a build on your working tree, with uncommitted changes",
 		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. A " +
 			"command gets a short .git, unless you give --include-git=false. The artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
-			"Defaults come from $" + poolEnv + " and from the repository's " + projectFile + ", which may set pool, image, " +
+			"Defaults come from $" + poolEnv + " and from the repository's " + ProjectFile + ", which may set pool, image, " +
 			"user, network, env, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
 			"An empty --image, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
@@ -28,7 +28,7 @@ func newRun(e *env) *cobra.Command {
 			if err := o.useWorkingTree(e, c.Flags()); err != nil {
 				return err
 			}
-			o.files.prefersGit = o.kindOptions.RunsCommand() && !c.Flags().Changed("include-git")
+			o.files.PrefersGit = o.kindOptions.RunsCommand() && !c.Flags().Changed("include-git")
 			return runSubmit(c, e, o, args)
 		},
 	}
@@ -38,25 +38,25 @@ func newRun(e *env) *cobra.Command {
 }
 
 // useWorkingTree turns the options into those of a submit that uploads the working tree.
-func (o *submitOptions) useWorkingTree(e *env, f *pflag.FlagSet) error {
-	tree, err := findWorkingTree()
+func (o *submitOptions) useWorkingTree(e *Env, f *pflag.FlagSet) error {
+	tree, err := FindWorkingTree()
 	if err != nil {
 		return err
 	}
-	o.files.tree, o.files.upload = tree, tree.top
-	project, err := tree.readProject(e)
+	o.files.Tree, o.files.Upload = tree, tree.Top
+	project, err := readProject(tree, e)
 	if err != nil {
 		return err
 	}
 	o.pool = cmp.Or(o.pool, os.Getenv(poolEnv), project.pool)
 	if o.pool == "" {
-		return usageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.top, projectFile))
+		return UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.Top, ProjectFile))
 	}
 	if !f.Changed("timeout") {
 		o.timeout = project.timeout
 	}
 	if !f.Changed("download") && project.download != "" {
-		o.files.download = destination{dir: project.download, within: tree.top}
+		o.files.Download = Destination{Dir: project.download, Within: tree.Top}
 	}
 	if err := project.applyToJob(f, o.kindOptions.TakesLimits()); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (o *submitOptions) useWorkingTree(e *env, f *pflag.FlagSet) error {
 		}
 	}
 	isEmpty := func(text string) bool { return text == "" }
-	o.files.artifacts, o.files.caches = slices.DeleteFunc(o.files.artifacts, isEmpty), slices.DeleteFunc(o.files.caches, isEmpty)
+	o.files.Artifacts, o.files.Caches = slices.DeleteFunc(o.files.Artifacts, isEmpty), slices.DeleteFunc(o.files.Caches, isEmpty)
 	o.labels = slices.DeleteFunc(o.labels, isEmpty)
 	return nil
 }

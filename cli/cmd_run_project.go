@@ -21,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 )
 
-// project is the content of a projectFile. Its author may be anybody, so it has no setting that
+// project is the content of a ProjectFile. Its author may be anybody, so it has no setting that
 // names a cluster or reads something of the user's, and nothing in its values is expanded.
 type project struct {
 	pool, image, network   string
@@ -60,21 +60,21 @@ func (p *project) newFlags() *pflag.FlagSet {
 	return f
 }
 
-// readProject reads the nearest projectFile between the current directory and the top, if there is one.
-func (t *workingTree) readProject(e *env) (*project, error) {
-	for dir := t.current; ; dir = path.Dir(dir) {
-		file := filepath.Join(t.top, dir, projectFile)
+// readProject reads the nearest ProjectFile between the current directory and the top, if there is one.
+func readProject(t *WorkingTree, e *Env) (*project, error) {
+	for dir := t.Current; ; dir = path.Dir(dir) {
+		file := filepath.Join(t.Top, dir, ProjectFile)
 		misnamed := strings.TrimSuffix(file, ".yaml") + ".yml"
 		_, misnamedErr := os.Lstat(misnamed)
 		switch info, err := os.Lstat(file); {
 		case errors.Is(err, fs.ErrNotExist) && misnamedErr == nil:
-			return nil, usageError("weir does not read %s: rename it to %s", displayName(misnamed), projectFile)
+			return nil, UsageError("weir does not read %s: rename it to %s", DisplayName(misnamed), ProjectFile)
 		case errors.Is(err, fs.ErrNotExist) && dir == ".":
 			return &project{}, nil
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err == nil && !info.Mode().IsRegular():
-			return nil, usageError("%s is a link or a directory: weir reads it only if it is a file", displayName(file))
+			return nil, UsageError("%s is a link or a directory: weir reads it only if it is a file", DisplayName(file))
 		}
 		p, err := parseProject(e, file, filepath.FromSlash(dir))
 		if err != nil {
@@ -82,19 +82,19 @@ func (t *workingTree) readProject(e *env) (*project, error) {
 			for i := range lines {
 				lines[i] = ui.Clean(lines[i])
 			}
-			return nil, usageError("%s", strings.Join(lines, "\n"))
+			return nil, UsageError("%s", strings.Join(lines, "\n"))
 		}
 		return p, nil
 	}
 }
 
 // parseProject reads the file in the tree's directory dir.
-func parseProject(e *env, file, dir string) (*project, error) {
+func parseProject(e *Env, file, dir string) (*project, error) {
 	data, err := smallfile.Read(file)
 	if err != nil {
 		return nil, err
 	}
-	pairs, err := readPairs(textfile.String(data))
+	pairs, err := ReadPairs(textfile.String(data))
 	if err != nil && (strings.Contains(string(data), "\n\t") || strings.Contains(err.Error(), "tab character")) {
 		return nil, fmt.Errorf("%s: %w (indent with spaces, not tabs)", file, err)
 	} else if err != nil {
@@ -112,8 +112,8 @@ func parseProject(e *env, file, dir string) (*project, error) {
 	}
 	p := &project{}
 	keys := p.newFlags()
-	checkValues(keys, e.stderr)
-	if err := setFromPairs(keys, file, pairs); err != nil {
+	CheckValues(keys, e.Stderr)
+	if err := SetFromPairs(keys, file, pairs); err != nil {
 		return nil, err
 	}
 	for name, value := range map[string]*string{"memory": &p.memory, "cpu": &p.cpu, "include-git": &p.includeGit} {
@@ -148,7 +148,7 @@ func flattenVariables(n *yaml.Node) error {
 	list := yaml.Node{Kind: yaml.SequenceNode}
 	for pair := range slices.Chunk(n.Content, 2) {
 		name, value := pair[0], cmp.Or(pair[1].Alias, pair[1])
-		if value.Kind != yaml.ScalarNode || isNull(value) {
+		if value.Kind != yaml.ScalarNode || IsNull(value) {
 			return fmt.Errorf("%d: variable %q needs one value, which may be \"\"; the file cannot pass on your own variables", name.Line, name.Value)
 		}
 		list.Content = append(list.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: name.Value + "=" + value.Value})
@@ -172,7 +172,7 @@ func (p *project) checkAndResolve(dir string) error {
 		return nil
 	}
 	inTree := filepath.Join(dir, filepath.FromSlash(p.download))
-	err := checkInTree(inTree)
+	err := CheckInTree(inTree)
 	if filepath.IsAbs(p.download) || strings.ContainsAny(p.download[:1], `/\~`) {
 		err = errors.New("it is not a relative path")
 	}
@@ -229,11 +229,11 @@ func (p *project) applyToCommand(f *pflag.FlagSet) error {
 		}
 	}
 	setDefault("cache", p.caches...)
-	if caches := unwrapValue(f.Lookup("cache").Value).(pflag.SliceValue).GetSlice(); strings.Join(caches, "") != "" {
+	if caches := UnwrapValue(f.Lookup("cache").Value).(pflag.SliceValue).GetSlice(); strings.Join(caches, "") != "" {
 		setDefault("cache-key", p.cacheKey)
 	}
 	setDefault("artifact", p.artifacts...)
-	given := unwrapValue(f.Lookup("env").Value).(pflag.SliceValue).GetSlice()
+	given := UnwrapValue(f.Lookup("env").Value).(pflag.SliceValue).GetSlice()
 	for _, variable := range p.env {
 		name, _, _ := strings.Cut(variable, "=")
 		if !slices.ContainsFunc(given, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {

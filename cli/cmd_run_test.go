@@ -23,7 +23,7 @@ import (
 // enterTree makes a working tree with a directory sub, and a link to its .git and one to its parent.
 func enterTree(t *testing.T) (top string) {
 	t.Helper()
-	t.Setenv(capabilityEnv, "")
+	t.Setenv(CapabilityEnv, "")
 	t.Setenv(poolEnv, "p")
 	t.Setenv("HOME", "/home/me")
 	top = t.TempDir()
@@ -69,14 +69,14 @@ func TestWrongFileFlags(t *testing.T) {
 		"submit --artifact x --download /proc -- true":                                "cannot download",
 		"job wait 1 x": "is not a job id",
 	} {
-		if code, _, said := run(t, strings.Fields(args)...); code != exitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, strings.Fields(args)...); code != ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
 		}
 	}
 	t.Setenv(poolEnv, "")
 	t.Chdir(".git")
 	for args, says := range map[string]string{"submit -- true": "no pool", "cache clear": "no pool", "run -- true": "it is in .git"} {
-		if code, _, said := run(t, strings.Fields(args)...); code != exitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, strings.Fields(args)...); code != ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
 		}
 	}
@@ -85,7 +85,7 @@ func TestWrongFileFlags(t *testing.T) {
 func TestProjectFileStaysInItsTree(t *testing.T) {
 	top := enterTree(t)
 	t.Chdir("sub")
-	file := filepath.Join(top, projectFile)
+	file := filepath.Join(top, ProjectFile)
 	for text, says := range map[string]string{
 		"": isValid,
 		"\ufeffpool: p\r\nimage: i\r\nnetwork: host\r\ntimeout: 1d\r\ncache: [/go]\r\nenv: {A: 1}\r\ndownload: new/out/\r\n": isValid,
@@ -119,7 +119,7 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if code, _, said := run(t, "run", "--artifact", "x", "--", "true"); code != exitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, "run", "--artifact", "x", "--", "true"); code != ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("%q: exit code %d, said %q; want %q", text, code, said, says)
 		}
 	}
@@ -129,7 +129,7 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "rename it") {
 		t.Errorf("a file with the other suffix: %s", said)
 	}
-	if err := os.Symlink(file, projectFile); err != nil {
+	if err := os.Symlink(file, ProjectFile); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "only if it is a file") {
@@ -139,7 +139,7 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 
 func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 	enterTree(t)
-	if err := os.WriteFile(projectFile, []byte("label: [a=1, b=2]\nmemory: 2GiB\ncpu: 1.5\ninclude-git: true"), 0o644); err != nil {
+	if err := os.WriteFile(ProjectFile, []byte("label: [a=1, b=2]\nmemory: 2GiB\ncpu: 1.5\ninclude-git: true"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{
@@ -149,9 +149,9 @@ func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 		"--dockerfile Dockerfile": "2 0 0 true",
 	} {
 		var o submitOptions
-		c, e := &cobra.Command{}, &env{now: time.Now}
+		c, e := &cobra.Command{}, &Env{Now: time.Now}
 		o.addFlags(c)
-		checkValues(c.Flags(), io.Discard)
+		CheckValues(c.Flags(), io.Discard)
 		if err := cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())); err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +159,7 @@ func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(len(req.Spec.Labels), req.Spec.Limits.GetMemoryBytes(), req.Spec.Limits.GetCpuMillis(), o.files.includeGit); got != want {
+		if got := fmt.Sprint(len(req.Spec.Labels), req.Spec.Limits.GetMemoryBytes(), req.Spec.Limits.GetCpuMillis(), o.files.IncludeGit); got != want {
 			t.Errorf("weir run %s: labels, memory, processors and git are %s, want %s", args, got, want)
 		}
 	}
@@ -183,7 +183,7 @@ func TestArtifactNamesStayText(t *testing.T) {
 }
 
 func TestRunHelpNamesEveryProjectKey(t *testing.T) {
-	_, keys, _ := strings.Cut(newRun(&env{}).Long, "which may set")
+	_, keys, _ := strings.Cut(newRun(&Env{}).Long, "which may set")
 	keys, _, _ = strings.Cut(keys, "(")
 	new(project).newFlags().VisitAll(func(key *pflag.Flag) {
 		if !slices.Contains(strings.Fields(strings.ReplaceAll(keys, ",", "")), key.Name) {

@@ -27,16 +27,16 @@ const schemaHelp = `Print the JSON Schema for the -o json=v2 output of a command
 
 Later versions may add fields and words, but will not change existing ones. -o json prints an older form, which stays as it is.`
 
-func newSchema(e *env) *cobra.Command {
+func newSchema(e *Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "schema [COMMAND]", Short: "Print the JSON Schema for -o json=v2", Long: schemaHelp,
 		Example: "  weir schema job show\n  weir jobs -o json=v2 | jq '.jobs[] | select(.state == \"running\") | .id'",
 		RunE: func(_ *cobra.Command, args []string) error {
-			s, err := e.buildSchema(strings.Join(args, " "))
+			s, err := buildSchema(e, strings.Join(args, " "))
 			if err != nil {
 				return err
 			}
-			enc := json.NewEncoder(e.stdout)
+			enc := json.NewEncoder(e.Stdout)
 			enc.SetIndent("", "  ")
 			enc.SetEscapeHTML(false)
 			return enc.Encode(s)
@@ -45,16 +45,16 @@ func newSchema(e *env) *cobra.Command {
 }
 
 // buildSchema describes the JSON of a command, or of all commands if name is "".
-func (e *env) buildSchema(name string) (*jsonschema.Schema, error) {
+func buildSchema(e *Env, name string) (*jsonschema.Schema, error) {
 	s := &jsonschema.Schema{Schema: "https://json-schema.org/draft/2020-12/schema", Defs: map[string]*jsonschema.Schema{}}
 	var names []string
-	for _, a := range e.jsonOutputs {
-		path := strings.TrimPrefix(a.command.CommandPath(), "weir ")
+	for _, a := range e.JSONOutputs {
+		path := strings.TrimPrefix(a.Command.CommandPath(), "weir ")
 		names = append(names, path)
 		if name != "" && name != path {
 			continue
 		}
-		if len(a.messages) == 0 {
+		if len(a.Messages) == 0 {
 			figures, err := figuresSchema()
 			if err != nil {
 				return nil, err
@@ -62,14 +62,14 @@ func (e *env) buildSchema(name string) (*jsonschema.Schema, error) {
 			figures.Title, figures.Types, figures.Type = "weir "+path, nil, "array"
 			s.AnyOf = append(s.AnyOf, figures)
 		}
-		for _, m := range a.messages {
+		for _, m := range a.Messages {
 			of := ui.Schema(m, s.Defs)
 			of.Title = "weir " + path
 			s.AnyOf = append(s.AnyOf, of)
 		}
 	}
 	if len(s.AnyOf) == 0 {
-		return nil, usageError("no command %q prints JSON; use one of: %s", name, strings.Join(names, ", "))
+		return nil, UsageError("no command %q prints JSON; use one of: %s", name, strings.Join(names, ", "))
 	}
 	return s, nil
 }

@@ -91,11 +91,11 @@ func TestJSONStaysAsReleased(t *testing.T) {
 	if err := json.Unmarshal(text, &released); err != nil {
 		t.Fatal(err)
 	}
-	e := &env{}
+	e := &Env{}
 	newRoot(e)
 	now := map[string][]proto.Message{}
-	for _, a := range e.jsonOutputs {
-		now[a.command.CommandPath()] = a.messages
+	for _, a := range e.JSONOutputs {
+		now[a.Command.CommandPath()] = a.Messages
 	}
 	for command, messages := range released {
 		for i, want := range messages {
@@ -145,11 +145,11 @@ func checkJSONSubset(t *testing.T, at string, want, got any) {
 
 // What weir schema prints is true of what commands print, and names every field.
 func TestSchemaIsTrue(t *testing.T) {
-	e := &env{}
+	e := &Env{}
 	newRoot(e)
-	for _, a := range e.jsonOutputs {
-		path := a.command.CommandPath()
-		s, err := e.buildSchema(strings.TrimPrefix(path, "weir "))
+	for _, a := range e.JSONOutputs {
+		path := a.Command.CommandPath()
+		s, err := buildSchema(e, strings.TrimPrefix(path, "weir "))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -161,7 +161,7 @@ func TestSchemaIsTrue(t *testing.T) {
 			t.Fatalf("%s: %v", path, err)
 		}
 		var printed []string
-		for _, of := range a.messages {
+		for _, of := range a.Messages {
 			for _, m := range sampleMessages(of) {
 				var out bytes.Buffer
 				if err := (ui.Document{W: &out, Line: true}).Print(m, nil); err != nil {
@@ -170,7 +170,7 @@ func TestSchemaIsTrue(t *testing.T) {
 				printed = append(printed, out.String())
 			}
 		}
-		if len(a.messages) == 0 {
+		if len(a.Messages) == 0 {
 			text, err := json.Marshal([]bench.Figure{{Name: "x"}, {Limit: 1, Ratio: 1, Want: "x", Detail: "x"}})
 			if err != nil {
 				t.Fatal(err)

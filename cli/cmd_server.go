@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-func newServer(e *env) *cobra.Command {
+func newServer(e *Env) *cobra.Command {
 	cfg := scheduler.Default()
 	cfg.Version, cfg.Revision = Version, buildRevision()
 	var check bool
@@ -30,38 +30,38 @@ func newServer(e *env) *cobra.Command {
 			"    --join n2.example.org:7000,n3.example.org:7000",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
-				return usageError("%w", err)
+			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+				return UsageError("%w", err)
 			}
 			if check {
 				if err := cfg.Check(); err != nil {
-					return usageError("%w", err)
+					return UsageError("%w", err)
 				}
-				e.printStatus("the configuration is valid")
+				e.PrintStatus("the configuration is valid")
 				return nil
 			}
 			if err := cfg.Validate(); err != nil {
-				return usageError("%w", err)
+				return UsageError("%w", err)
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			log := cfg.NewLogger(e.stderr)
-			defer ignoreSIGHUP(func() {
+			log := cfg.NewLogger(e.Stderr)
+			defer IgnoreSIGHUP(func() {
 				log.Info("ignored SIGHUP: the node reads renewed certificates without it, and other settings need a restart")
 			})()
 			cfg.Unreadable = func(err error) { // at once: the state would differ from the other nodes'
-				printError(e.stderr, err)
-				os.Exit(exitUsage)
+				PrintError(e.Stderr, err)
+				os.Exit(ExitUsage)
 			}
 			err := scheduler.Run(ctx, cfg, log)
 			if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
-				err = withExitCode(exitUsage, err)
+				err = WithExitCode(ExitUsage, err)
 			}
 			return adviseOnlyNode(cfg, err)
 		},
 	}
 	cfg.AddFlags(c.Flags())
-	addConfigFlag(c.Flags())
+	AddConfigFlag(c.Flags())
 	c.Flags().BoolVar(&check, "check", false, "check the configuration and exit")
 	setFlagSections(c,
 		"The node", "data-dir tls-dir name listen advertise http-listen zone standby",

@@ -26,7 +26,7 @@ type recoverOptions struct {
 	force   bool
 }
 
-func newServerRecover(e *env) *cobra.Command {
+func newServerRecover(e *Env) *cobra.Command {
 	var o recoverOptions
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover a cluster that has permanently lost most of its nodes",
@@ -41,14 +41,14 @@ func newServerRecover(e *env) *cobra.Command {
 	}
 	cfg, load := addOfflineFlags(c, "log-store", "join")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		out, err := e.outputPrinter()
+		out, err := e.OutputPrinter()
 		if err != nil {
 			return err
 		}
 		if err := load(); err != nil {
 			return err
 		}
-		log := hclog.New(&hclog.LoggerOptions{Name: "weir", Level: hclog.Warn, Output: e.stderr})
+		log := hclog.New(&hclog.LoggerOptions{Name: "weir", Level: hclog.Warn, Output: e.Stderr})
 		s, err := scheduler.OpenSurvivor(c.Context(), *cfg, log)
 		if err != nil {
 			return adviseOnlyNode(*cfg, offlineError(err))
@@ -59,17 +59,17 @@ func newServerRecover(e *env) *cobra.Command {
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would happen")
 	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&o.force, "force", false, "recover the first node even if another way is better")
-	e.addOutputFlag(c, &pb.Survivor{})
+	e.AddOutputFlag(c, &pb.Survivor{})
 	return c
 }
 
-func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
+func runRecover(ctx context.Context, e *Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	if len(o.members) > 0 && !slices.Contains(o.members, s.Name) {
-		return usageError("this is node %s, which --member does not list: add it, or run the command on %s", s.Name, o.members[0])
+		return UsageError("this is node %s, which --member does not list: add it, or run the command on %s", s.Name, o.members[0])
 	}
 	for _, name := range o.members {
 		if name != s.Name && s.Member(name) == nil {
-			return usageError("--member: %s knows no member %q: run the command without --member to see the members", s.Name, name)
+			return UsageError("--member: %s knows no member %q: run the command without --member to see the members", s.Name, name)
 		}
 	}
 	if len(o.members) > 0 && o.members[0] != s.Name {
@@ -83,10 +83,10 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 		})
 	}
 	if better != nil && !o.force {
-		return withExitCode(exitRefused, fmt.Errorf("%w (to recover %s anyway, use --force)", better, s.Name))
+		return WithExitCode(ExitRefused, fmt.Errorf("%w (to recover %s anyway, use --force)", better, s.Name))
 	}
 	if !o.yes {
-		report := ui.Text{W: e.stderr, Now: e.now()}
+		report := ui.Text{W: e.Stderr, Now: e.Now()}
 		if err := report.Print(nil, func(t *ui.Table) {
 			listSurvivor(t, s.Survivor)
 			printParagraph(t, describeRecoveryLoss(s.Survivor, o.members))
@@ -94,7 +94,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 			return err
 		}
 	}
-	if err := e.askConfirmation(o.yes, fmt.Sprintf("Continue with the state of %s?", s.Name)); err != nil {
+	if err := e.AskConfirmation(o.yes, fmt.Sprintf("Continue with the state of %s?", s.Name)); err != nil {
 		return err
 	}
 	if err := s.Recover(ctx, o.members[1:]); err != nil {
@@ -111,7 +111,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 }
 
 // followSurvivor prepares a survivor to join the first one.
-func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
+func followSurvivor(ctx context.Context, e *Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	first := s.Member(o.members[0])
 	refusal := s.MayFollow(first)
 	plan := fmt.Sprintf("%s copies the state from %s. Its build logs are kept if --member listed it there. Its artifacts and other stored files are kept.", s.Name, first.Name)
@@ -125,12 +125,12 @@ func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Su
 		})
 	}
 	if refusal != nil {
-		return withExitCode(exitRefused, refusal)
+		return WithExitCode(ExitRefused, refusal)
 	}
-	if err := e.askConfirmation(o.yes, plan+" Continue?"); err != nil {
+	if err := e.AskConfirmation(o.yes, plan+" Continue?"); err != nil {
 		return err
 	}
-	if err := s.Follow(ctx, first, e.now()); err != nil {
+	if err := s.Follow(ctx, first, e.Now()); err != nil {
 		return err
 	}
 	return out.Print(s.Survivor, func(t *ui.Table) {

@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-func newServerReset(e *env) *cobra.Command {
+func newServerReset(e *Env) *cobra.Command {
 	var yes, force, remove bool
 	c := &cobra.Command{
 		Use: "reset", Short: "Empty a stopped node, so that it copies its data from the others",
@@ -44,43 +44,43 @@ func newServerReset(e *env) *cobra.Command {
 		}
 		warning, refusal := scheduler.MayReset(c.Context(), *cfg)
 		if refusal != nil && !force {
-			return withExitCode(exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal))
+			return WithExitCode(ExitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal))
 		} else if refusal != nil {
-			e.printStatus("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
+			e.PrintStatus("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
 		}
 		if warning != "" {
-			e.printStatus("%s", warning)
+			e.PrintStatus("%s", warning)
 		}
 		risk := describeOnlyCopies(scheduler.CountOnlyCopies(c.Context(), *cfg))
 		if risk != "" && remove && !force {
-			return withExitCode(exitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
+			return WithExitCode(ExitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
 				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk))
 
 		} else if risk != "" {
-			e.printStatus("%s", risk)
+			e.PrintStatus("%s", risk)
 		}
 		if remove && (risk != "" || refusal != nil) {
-			e.printStatus("--delete keeps no copy: data that only this node has will be lost permanently")
+			e.PrintStatus("--delete keeps no copy: data that only this node has will be lost permanently")
 		}
-		if err := e.askConfirmation(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
+		if err := e.AskConfirmation(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
 			return err
 		}
 		next := "start it, and it copies its data from the other nodes"
 		if isOnlyNode(*cfg) {
 			next = "start it, and " + restoreAdvice
 		}
-		kept, err := scheduler.Reset(*cfg, e.now())
+		kept, err := scheduler.Reset(*cfg, e.Now())
 		if err != nil {
 			return offlineError(err)
 		}
 		if files := filepath.Join(cfg.DataDir, scheduler.FilesDir); hasEntries(files) {
-			e.printStatus("artifacts, uploaded directories and caches stay in %s: delete them only if the node leaves this cluster", files)
+			e.PrintStatus("artifacts, uploaded directories and caches stay in %s: delete them only if the node leaves this cluster", files)
 		}
 		if remove {
 			if err := owndir.RemoveAll(kept); err != nil {
 				return errors.Join(errors.New("the node is reset, but its old data is still there"), err)
 			}
-			e.printStatus("the node is reset: %s", next)
+			e.PrintStatus("the node is reset: %s", next)
 			return nil
 		}
 		advice := ": delete it once the node is ready."
@@ -89,7 +89,7 @@ func newServerReset(e *env) *cobra.Command {
 		} else if refusal != nil {
 			advice = ". Do not delete it before you have seen that the cluster has all its jobs."
 		}
-		e.printStatus("the node is reset: %s\nThe old data is in %s%s", next, kept, advice)
+		e.PrintStatus("the node is reset: %s\nThe old data is in %s%s", next, kept, advice)
 		return nil
 	}
 	c.Flags().BoolVar(&remove, "delete", false, "delete the old data instead of keeping it")
@@ -151,5 +151,5 @@ func adviseOnlyNode(cfg scheduler.Config, err error) error {
 	if !found {
 		return err
 	}
-	return withExitCode(exitCode(err), errors.New(problem+"run 'weir server reset --force', start the node, and "+restoreAdvice))
+	return WithExitCode(ExitCode(err), errors.New(problem+"run 'weir server reset --force', start the node, and "+restoreAdvice))
 }

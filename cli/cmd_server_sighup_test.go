@@ -19,7 +19,7 @@ import (
 func TestServerSurvivesSIGHUP(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range []string{"ca create", "cert create --host 127.0.0.1 --name n1"} {
-		if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != exitOK {
+		if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != ExitOK {
 			t.Fatal(said)
 		}
 	}
@@ -50,7 +50,7 @@ func TestServerSurvivesSIGHUP(t *testing.T) {
 			stop()
 		}
 	}
-	if code := <-ended; code != exitOK || !ignored {
+	if code := <-ended; code != ExitOK || !ignored {
 		t.Errorf("exit code %d; SIGHUP was ignored: %v", code, ignored)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
 
-func newSetup(e *env) *cobra.Command {
+func newSetup(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "setup", Short: "Set up, extend and upgrade a cluster",
 		Long: "Set up a cluster on machines with systemd: in one command over ssh, or in three steps with weir's package. " +
@@ -28,8 +28,8 @@ func newSetup(e *env) *cobra.Command {
 	return c
 }
 
-func newSetupPlan(e *env) *cobra.Command {
-	var o planOptions
+func newSetupPlan(e *Env) *cobra.Command {
+	var o PlanOptions
 	c := &cobra.Command{
 		Use: "plan HOST...", Short: "Write the files for the machines of a new cluster",
 		Long: "Write the files for the machines of a new cluster: one for each node, and one for all workers. Name 1, 3 or 5 " +
@@ -39,12 +39,12 @@ func newSetupPlan(e *env) *cobra.Command {
 		Example: "  weir setup plan n1.example.org n2.example.org n3.example.org\n" +
 			"  weir setup plan paris=10.0.1.5 dublin=10.0.2.5 warsaw=10.0.3.5 --pool arm",
 		RunE: func(c *cobra.Command, hosts []string) error {
-			return e.planCluster(c.Context(), hosts, o)
+			return PlanCluster(c.Context(), e, hosts, o)
 		},
 	}
-	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "new `directory` for the cluster's keys and files")
-	addPlanFlags(c, &o.pool, &o.profile)
-	c.Flags().BoolVar(&o.finish, "finish", false, "then wait up to an hour for the machines, and do what weir setup finish does")
+	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "new `directory` for the cluster's keys and files")
+	addPlanFlags(c, &o.Pool, &o.Profile)
+	c.Flags().BoolVar(&o.Finish, "finish", false, "then wait up to an hour for the machines, and do what weir setup finish does")
 	return c
 }
 
@@ -53,8 +53,8 @@ func addPlanFlags(c *cobra.Command, pool, profile *string) {
 	c.Flags().StringVar(profile, "profile", "wan", "`network` between the nodes: wan suits any; with round trips of up to 10 ms, default and local fail over sooner")
 }
 
-func newSetupFinish(e *env) *cobra.Command {
-	var o finishOptions
+func newSetupFinish(e *Env) *cobra.Command {
+	var o FinishOptions
 	c := &cobra.Command{
 		Use: "finish", Short: "Create the pool and a client, and run a test build",
 		Long: "Wait for the nodes of `weir setup plan`, create the admin capability, the pool and a client, and run a test " +
@@ -62,17 +62,17 @@ func newSetupFinish(e *env) *cobra.Command {
 			"run the command again: it skips what is done.",
 		Example: "  weir setup finish",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return e.finishSetup(c.Context(), o) },
+		RunE:    func(c *cobra.Command, _ []string) error { return Finish(c.Context(), e, o) },
 	}
-	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` that weir setup plan wrote")
-	c.Flags().StringVar(&o.client, "client", defaultSetupClient, "`name` of the client; its capability is written to NAME.cap")
-	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the nodes, and then for a worker")
-	e.addProxyFlag(c.Flags())
+	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` that weir setup plan wrote")
+	c.Flags().StringVar(&o.Client, "client", DefaultClient, "`name` of the client; its capability is written to NAME.cap")
+	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the nodes, and then for a worker")
+	e.AddProxyFlag(c.Flags())
 	return c
 }
 
-func newSetupSSH(e *env) *cobra.Command {
-	var o sshOptions
+func newSetupSSH(e *Env) *cobra.Command {
+	var o InstallOptions
 	c := &cobra.Command{
 		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",
 		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
@@ -91,17 +91,17 @@ func newSetupSSH(e *env) *cobra.Command {
 			"  weir setup ssh --worker w3\n" +
 			"  weir setup ssh --worker w4 --pool arm",
 		RunE: func(c *cobra.Command, nodes []string) error {
-			return e.installOverSSH(c.Context(), nodes, o, c.Flags().Changed)
+			return InstallOverSSH(c.Context(), e, nodes, o, c.Flags().Changed)
 		},
 	}
-	c.Flags().StringArrayVar(&o.workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
-	c.Flags().StringArrayVar(&o.zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
-	c.Flags().BoolVar(&o.teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
-	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
-	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` for the cluster's keys and files")
-	addPlanFlags(c, &o.pool, &o.profile)
-	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
-	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")
-	e.addProxyFlag(c.Flags())
+	c.Flags().StringArrayVar(&o.Workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
+	c.Flags().StringArrayVar(&o.Zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
+	c.Flags().BoolVar(&o.Teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
+	c.Flags().StringArrayVar(&o.Packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
+	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` for the cluster's keys and files")
+	addPlanFlags(c, &o.Pool, &o.Profile)
+	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
+	c.Flags().DurationVar(&o.Wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")
+	e.AddProxyFlag(c.Flags())
 	return c
 }

@@ -24,20 +24,20 @@ import (
 	"github.com/weirbuild/weir/workerd/machine"
 )
 
-type applyOptions struct {
-	worker         setup.Worker
-	behindNAT      bool
-	wait           time.Duration
-	hasWorkerFlags bool
+type ApplyOptions struct {
+	Worker         setup.Worker
+	BehindNAT      bool
+	Wait           time.Duration
+	HasWorkerFlags bool
 }
 
-// adviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
-func (e *env) adviseOnAppliedFile(name string) {
+// AdviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
+func AdviseOnAppliedFile(e *Env, name string) {
 	dir := clusterDir(filepath.Dir(name))
-	if _, err := os.Stat(dir.joinPath("tls", caKeyFile)); err == nil {
-		e.printStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
+	if _, err := os.Stat(dir.joinPath("tls", CAKeyFile)); err == nil {
+		e.PrintStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
 	} else if file, err := os.Stat(name); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
-		fmt.Fprintf(e.stdout, "%s contains secrets and is no longer needed here: delete it.\n", name)
+		fmt.Fprintf(e.Stdout, "%s contains secrets and is no longer needed here: delete it.\n", name)
 	}
 }
 
@@ -46,97 +46,97 @@ func isSameFile(file os.FileInfo, path string) bool {
 	return err == nil && os.SameFile(file, other)
 }
 
-func (e *env) applySetupFile(ctx context.Context, file string, o applyOptions) error {
+func ApplyFile(ctx context.Context, e *Env, file string, o ApplyOptions) error {
 	if strings.Contains(file, "://") {
-		return usageError("give the name of a file, not a capability itself, which other users can see in ps")
+		return UsageError("give the name of a file, not a capability itself, which other users can see in ps")
 	}
 	data, err := mtls.ReadSecret(file)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	text := strings.TrimSpace(textfile.String(data))
 	if strings.HasPrefix(text, "weir://") {
-		if o.worker.Capability, err = capability.Parse(text); err != nil {
-			return usageError("%s: %w", file, err)
+		if o.Worker.Capability, err = capability.Parse(text); err != nil {
+			return UsageError("%s: %w", file, err)
 		}
-		if kind := o.worker.Capability.Param(capability.ParamKind); kind != "worker" {
-			return usageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
+		if kind := o.Worker.Capability.Param(capability.ParamKind); kind != "worker" {
+			return UsageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
 		}
-		return e.applyWorker(ctx, o)
+		return applyWorker(ctx, e, o)
 	}
 	f, err := setup.ParseNodeFile([]byte(text))
 	if err != nil {
-		return usageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
+		return UsageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
 	}
-	if o.hasWorkerFlags {
-		return usageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
+	if o.HasWorkerFlags {
+		return UsageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
-	e.warnOfGossip(ctx, setup.Machine{Root: "/"}, f)
-	return e.applyNode(ctx, f, o)
+	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
+	return applyNode(ctx, e, f, o)
 }
 
-func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) error {
+func applyNode(ctx context.Context, e *Env, f setup.NodeFile, o ApplyOptions) error {
 	service := setup.NodeService
 	m, err := service.OpenMachine(ctx)
 	if err == nil {
-		err = e.checkNodeMachine(ctx, m, f, o.behindNAT)
+		err = checkNodeMachine(ctx, e, m, f, o.BehindNAT)
 	}
-	m.Notify = e.printStatus
+	m.Notify = e.PrintStatus
 	if err == nil {
 		err = m.InstallNode(f)
 	}
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
-	if err := startService(ctx, service, nodeHealthPage.findAddress(m), o.wait); err != nil {
+	if err := startService(ctx, service, nodeHealthPage.findAddress(m), o.Wait); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.stdout, "Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n", f.Name, service.Unit, f.Node().Address())
+	fmt.Fprintf(e.Stdout, "Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n", f.Name, service.Unit, f.Node().Address())
 	return nil
 }
 
-func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
-	service, w := setup.WorkerService, o.worker
+func applyWorker(ctx context.Context, e *Env, o ApplyOptions) error {
+	service, w := setup.WorkerService, o.Worker
 	m, err := service.OpenMachine(ctx)
-	m.Notify = e.printStatus
+	m.Notify = e.PrintStatus
 	if err == nil {
 		err = errors.Join(checkNewWorker(w), checkWorkerCanRun(ctx, m))
 	}
 	wasRunning := service.IsRunning(ctx)
 	if err == nil {
-		err = e.installWorker(ctx, m, w)
+		err = installWorker(ctx, e, m, w)
 	}
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	address := workerHealthPage.findAddress(m)
 	began := time.Now()
-	if err := startService(ctx, service, address, o.wait); err != nil {
+	if err := startService(ctx, service, address, o.Wait); err != nil {
 		return err
 	}
-	pool, unreached := w.Capability.Param(capability.ParamPool), e.reachAnyNode(ctx, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(proxyEnv)))
+	pool, unreached := w.Capability.Param(capability.ParamPool), reachAnyNode(ctx, e, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(ProxyEnv)))
 	switch isPending := w.Capability.Param(capability.ParamPending) != ""; {
 	case isPending:
 		if unreached != nil {
-			e.printStatus("warning: %v", unreached)
+			e.PrintStatus("warning: %v", unreached)
 		}
-		fmt.Fprintf(e.stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n", service.Unit, pool)
+		fmt.Fprintf(e.Stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n", service.Unit, pool)
 		return nil
 	case unreached != nil && !wasRunning:
-		return withExitCode(exitUnreachable, unreached)
+		return WithExitCode(ExitUnreachable, unreached)
 	}
-	if err := service.Await(ctx, began, o.wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
+	if err := service.Await(ctx, began, o.Wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
 		return errors.Join(err, unreached)
 	}
 	if err := checkJobPrograms(ctx, m); err != nil { // now with the service's own mounts
 		return err
 	}
-	fmt.Fprintf(e.stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
+	fmt.Fprintf(e.Stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
 	return nil
 }
 
 // installWorker configures a worker for all that the machine can isolate.
-func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker) error {
+func installWorker(ctx context.Context, e *Env, m setup.Machine, w setup.Worker) error {
 	if _, err := m.CheckWorker(w); err != nil { // before anything is tried on another cluster's machine
 		return err
 	}
@@ -151,14 +151,14 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 	}
 	whyNoContainers := explainNoContainers(report)
 	w.Containers = whyNoContainers == ""
-	if w.Settings, err = e.installProxy(ctx, m, w); err != nil {
+	if w.Settings, err = installProxy(ctx, e, m, w); err != nil {
 		return err
 	}
 	needsRestart, err := m.CheckWorker(w)
 	// The operator may have added teams.
 	needsRestart = needsRestart || (w.Teams && setup.WorkerService.PredatesFile(ctx, setup.WorkerConfigPath))
 	if err == nil && needsRestart { // stopping comes first, so that an interrupted run leaves no worker with old settings
-		e.printStatus("the worker restarts with its new settings when its running builds have ended")
+		e.PrintStatus("the worker restarts with its new settings when its running builds have ended")
 		err = setup.WorkerService.Stop(ctx)
 	}
 	if err == nil {
@@ -168,15 +168,15 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 		return err
 	}
 	if allowed, _ := m.Setting(setup.WorkerConfig, "allow-sandbox"); allowed != "true" && !w.Containers {
-		e.printStatus("warning: the worker takes no --image or OBuilder jobs: %s. Fix that and run this command again, or set allow-sandbox and allow-obuilder yourself", whyNoContainers)
+		e.PrintStatus("warning: the worker takes no --image or OBuilder jobs: %s. Fix that and run this command again, or set allow-sandbox and allow-obuilder yourself", whyNoContainers)
 	}
 	if why := report.Missing[jobkind.PrivateNetwork]; why != "" {
-		e.printStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
+		e.PrintStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
 	} else if program, err := exec.LookPath("slirp4netns"); err == nil && setup.WorkerService.PredatesFile(ctx, program) {
-		e.printStatus("slirp4netns is newer than the running worker: if it takes no jobs with --network private or --service, restart weir-worker")
+		e.PrintStatus("slirp4netns is newer than the running worker: if it takes no jobs with --network private or --service, restart weir-worker")
 	}
 	if err := setup.WorkerService.CheckStopIsHarmless(ctx); err != nil {
-		e.printStatus("warning: weir-worker: %v", err)
+		e.PrintStatus("warning: weir-worker: %v", err)
 	}
 	return nil
 }
@@ -237,11 +237,11 @@ func checkNewWorker(w setup.Worker) error {
 // checkServiceHealth asks the node or worker that listens at an address. One that serves no health
 // page on loopback passes.
 func checkServiceHealth(ctx context.Context, listen string, live bool) error {
-	var targets []healthTarget
-	if address, err := loopbackAddress(listen); err == nil {
-		targets = []healthTarget{{address: address}}
+	var targets []Page
+	if address, err := LoopbackAddress(listen); err == nil {
+		targets = []Page{{Address: address}}
 	}
-	_, err := checkHealth(ctx, targets, live)
+	_, err := CheckPage(ctx, targets, live)
 	if err != nil && strings.HasSuffix(err.Error(), ": draining") { // as with --one-job, once it has a job
 		return nil
 	}
@@ -249,8 +249,8 @@ func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 }
 
 // reachAnyNode says why no node of a worker's capability answers. It needs no valid token.
-func (e *env) reachAnyNode(ctx context.Context, c capability.Capability, proxy string) error {
-	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + e.version, Proxy: proxy})
+func reachAnyNode(ctx context.Context, e *Env, c capability.Capability, proxy string) error {
+	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + e.Version, Proxy: proxy})
 	if err != nil {
 		return err
 	}

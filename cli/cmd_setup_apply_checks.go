@@ -44,17 +44,17 @@ func (p healthPage) checkPort(m setup.Machine) error {
 }
 
 // checkNodeMachine refuses a machine on which a node could not work.
-func (e *env) checkNodeMachine(ctx context.Context, m setup.Machine, f setup.NodeFile, isBehindNAT bool) error {
-	err := errors.Join(f.CheckHosts(ctx, isBehindNAT), f.CheckClock(e.now()))
+func checkNodeMachine(ctx context.Context, e *Env, m setup.Machine, f setup.NodeFile, isBehindNAT bool) error {
+	err := errors.Join(f.CheckHosts(ctx, isBehindNAT), f.CheckClock(e.Now()))
 	if err == nil && !setup.NodeService.IsRunning(ctx) {
 		err = errors.Join(f.Node().CheckPort(), nodeHealthPage.checkPort(m))
 	}
 	return err
 }
 
-func (e *env) warnOfGossip(ctx context.Context, m setup.Machine, f setup.NodeFile) {
+func warnOfGossip(ctx context.Context, e *Env, m setup.Machine, f setup.NodeFile) {
 	if err := m.CheckGossip(ctx, f.Node(), setup.NodeService.IsRunning(ctx)); err != nil {
-		e.printStatus("warning: %v. The node works without gossip", err)
+		e.PrintStatus("warning: %v. The node works without gossip", err)
 	}
 }
 
@@ -85,29 +85,29 @@ func checkJobPrograms(ctx context.Context, m setup.Machine) error {
 }
 
 // installProxy gives a new worker the machine's proxy, or says how to. It returns the worker's further settings.
-func (e *env) installProxy(ctx context.Context, m setup.Machine, w setup.Worker) (settings string, err error) {
+func installProxy(ctx context.Context, e *Env, m setup.Machine, w setup.Worker) (settings string, err error) {
 	proxy := m.FindProxy()
 	if proxy.URL == "" || (setup.WorkerService.HasOwnVariables(ctx) && (m.IsWorker() || !m.HasProxyFile())) {
 		return w.Settings, nil
 	}
 	if m.IsWorker() || len(proxy.Variables) == 0 {
-		e.printStatus("warning: %s names a proxy, which git, registries and jobs do not use. If they need it, add `Environment=https_proxy=URL` with "+
+		e.PrintStatus("warning: %s names a proxy, which git, registries and jobs do not use. If they need it, add `Environment=https_proxy=URL` with "+
 			"`systemctl edit weir-worker`, set `pass-env: [https_proxy]` in %s, and restart weir-worker", proxy.Source, setup.WorkerConfigPath)
 	}
 	if m.IsWorker() {
 		return w.Settings, nil
 	}
-	isForCluster := e.reachAnyNode(ctx, w.Capability, "") != nil && e.reachAnyNode(ctx, w.Capability, proxy.URL) == nil
+	isForCluster := reachAnyNode(ctx, e, w.Capability, "") != nil && reachAnyNode(ctx, e, w.Capability, proxy.URL) == nil
 	if isForCluster {
-		e.printStatus("the worker reaches the nodes through the proxy in %s", proxy.Source)
+		e.PrintStatus("the worker reaches the nodes through the proxy in %s", proxy.Source)
 	}
 	switch {
 	case len(proxy.Variables) == 0 && !isForCluster:
 		return w.Settings, nil
 	case proxy.HasPassword():
-		e.printStatus("the worker uses the proxy in %s for git and registries. Jobs do not get it, because it has a password: see pass-env", proxy.Source)
+		e.PrintStatus("the worker uses the proxy in %s for git and registries. Jobs do not get it, because it has a password: see pass-env", proxy.Source)
 	case len(proxy.Variables) > 0:
-		e.printStatus("the worker and its jobs use the proxy in %s", proxy.Source)
+		e.PrintStatus("the worker and its jobs use the proxy in %s", proxy.Source)
 	}
 	return proxy.PassToJobs(w.Settings), m.InstallProxy(ctx, proxy, isForCluster)
 }

@@ -19,24 +19,24 @@ const copyProofTime = 3 * time.Second
 
 // checkRunsMember refuses a machine that has only a copy of a node's files, as after a move or in a cloned virtual
 // machine. Such a machine's service is down although the member answers, or not ready although the member is.
-func (e *env) checkRunsMember(ctx context.Context, admin *client.Client, remote *setup.Remote, member *pb.Member) error {
+func checkRunsMember(ctx context.Context, e *Env, admin *client.Client, remote *setup.Remote, member *pb.Member) error {
 	isActive, err := remote.IsServiceActive(setup.NodeService)
 	if err != nil {
 		return err
 	}
 	if !isActive {
-		n, err := e.findAnsweringNode(ctx, admin, member)
+		n, err := findAnsweringNode(ctx, e, admin, member)
 		if n != nil {
 			err = fmt.Errorf("%s does not run there, but node %s answers at %s: it has moved, or was started in another way", setup.NodeService.Unit, member.Name, n.Address)
 		}
 		return err
 	}
 	var deadline time.Time // from the first disagreement, since a node may become ready during one slow survey
-	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
+	return PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		if isUnready, err := remote.IsNodeUnready(); err != nil || !isUnready {
 			return true, err
 		}
-		n, err := e.findAnsweringNode(ctx, admin, member)
+		n, err := findAnsweringNode(ctx, e, admin, member)
 		if err != nil || !n.GetStatus().GetReady() {
 			return true, err
 		}
@@ -52,8 +52,8 @@ func (e *env) checkRunsMember(ctx context.Context, admin *client.Client, remote 
 }
 
 // findAnsweringNode returns nil if the member does not answer.
-func (e *env) findAnsweringNode(ctx context.Context, admin *client.Client, member *pb.Member) (*pb.StatusOfNode, error) {
-	all, err := e.statusOfNodes(ctx, admin)
+func findAnsweringNode(ctx context.Context, e *Env, admin *client.Client, member *pb.Member) (*pb.StatusOfNode, error) {
+	all, err := StatusOfNodes(ctx, e, admin)
 	for _, n := range all.GetNodes() {
 		if n.Status != nil && n.Status.NodeId == member.NodeId {
 			return n, nil

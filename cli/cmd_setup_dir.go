@@ -22,13 +22,13 @@ import (
 // clusterDir is the directory of weir setup on the operator's machine.
 type clusterDir string
 
-const defaultClusterDir = "weir-cluster"
+const DefaultClusterDir = "weir-cluster"
 
 // findClusterDir returns the directory that the value of --dir stands for. Inside a cluster's directory,
 // the default is that directory.
 func findClusterDir(flag string) clusterDir {
 	const here = clusterDir(".")
-	if flag == defaultClusterDir && hasFile(here.planFile()) && hasFile(here.joinPath("tls", caFile)) {
+	if flag == DefaultClusterDir && hasFile(here.planFile()) && hasFile(here.joinPath("tls", CAFile)) {
 		return here
 	}
 	return clusterDir(flag)
@@ -123,13 +123,13 @@ type openedCluster struct {
 
 // openCluster finds and locks the directory of a finished cluster, and reads its plan. Calls to the cluster are
 // repeated for retryFor. The caller must call Close.
-func (e *env) openCluster(ctx context.Context, dirFlag string, retryFor time.Duration) (_ *openedCluster, err error) {
+func openCluster(ctx context.Context, e *Env, dirFlag string, retryFor time.Duration) (_ *openedCluster, err error) {
 	c := &openedCluster{dir: findClusterDir(dirFlag)}
 	if _, err := os.Stat(c.dir.planFile()); errors.Is(err, fs.ErrNotExist) {
-		return nil, usageError("there is no cluster in %s: run this command in or beside the directory that weir setup wrote, or name it with --dir", c.dir)
+		return nil, UsageError("there is no cluster in %s: run this command in or beside the directory that weir setup wrote, or name it with --dir", c.dir)
 	}
 	if c.unlock, err = c.dir.lockDir(ctx); err != nil {
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
 	defer func() {
 		if err != nil {
@@ -137,15 +137,15 @@ func (e *env) openCluster(ctx context.Context, dirFlag string, retryFor time.Dur
 		}
 	}()
 	if c.plan, err = c.dir.readPlan(); err != nil {
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
 	admin, err := capability.Load(c.dir.adminFile())
 	if err != nil {
-		return nil, usageError("%w; copy the admin capability there, or finish setting up the cluster", err)
+		return nil, UsageError("%w; copy the admin capability there, or finish setting up the cluster", err)
 	}
 	c.pins = admin.Pins()
-	e.connect = c.dir.adminFile() // statusOfNodes needs it for members that the capability lacks
-	c.admin, err = setupFinisher{env: e, wait: retryFor}.connectWith(c.dir.adminFile())
+	e.Connect = c.dir.adminFile() // StatusOfNodes needs it for members that the capability lacks
+	c.admin, err = setupFinisher{Env: e, wait: retryFor}.connectWith(c.dir.adminFile())
 	return c, err
 }
 

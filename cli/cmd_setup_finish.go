@@ -23,16 +23,16 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-const defaultSetupClient = "ci"
+const DefaultClient = "ci"
 
-type finishOptions struct {
-	dir, client string
-	wait        time.Duration
+type FinishOptions struct {
+	Dir, Client string
+	Wait        time.Duration
 }
 
 // setupFinisher takes the steps of weir setup finish.
 type setupFinisher struct {
-	*env
+	*Env
 	dir       clusterDir
 	plan      setup.Plan
 	pool      string // of the workers and the test build
@@ -44,16 +44,16 @@ type setupFinisher struct {
 	isRepeat  bool          // an earlier run has made the admin capability
 }
 
-func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
-	f := setupFinisher{env: e, dir: findClusterDir(o.dir), client: o.client, wait: o.wait, buildWait: max(o.wait, time.Minute)}
+func Finish(ctx context.Context, e *Env, o FinishOptions) (err error) {
+	f := setupFinisher{Env: e, dir: findClusterDir(o.Dir), client: o.Client, wait: o.Wait, buildWait: max(o.Wait, time.Minute)}
 	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
-		return usageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.dir)
+		return UsageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.Dir)
 	}
-	if err = cmp.Or(err, fsm.ValidateName("client", o.client)); err != nil {
-		return usageError("%w", err)
+	if err = cmp.Or(err, fsm.ValidateName("client", o.Client)); err != nil {
+		return UsageError("%w", err)
 	}
-	if name := strings.ToLower(o.client); name == "admin" || name == "worker" {
-		return usageError("--client %s: %s.cap is another capability's file; choose another name", o.client, name)
+	if name := strings.ToLower(o.Client); name == "admin" || name == "worker" {
+		return UsageError("--client %s: %s.cap is another capability's file; choose another name", o.Client, name)
 	}
 	f.nodes, f.again = f.plan.AllNodes(), "`"+f.dir.finishCommand()+"`"
 	f.pool, f.isRepeat = f.plan.Pool, hasFile(f.adminFile())
@@ -71,12 +71,12 @@ func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
 		}
 	}
 	f.printFirstCommands()
-	fmt.Fprintf(e.stdout, "\nTo add a worker, apply %s on it.\n", f.dir.workerFile())
+	fmt.Fprintf(e.Stdout, "\nTo add a worker, apply %s on it.\n", f.dir.workerFile())
 	return nil
 }
 
 func (f setupFinisher) printFirstCommands() {
-	fmt.Fprintf(f.stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n",
+	fmt.Fprintf(f.Stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n",
 		f.adminFile(), f.clientFile(), f.pool)
 }
 
@@ -87,9 +87,9 @@ func (f setupFinisher) clientFile() string { return f.dir.joinPath(f.client + ".
 func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 	c, err := capability.Load(file)
 	if err != nil {
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
-	o, err := f.completeOptions(client.Options{RetryFor: f.wait, Notice: f.printNotice})
+	o, err := f.CompleteOptions(client.Options{RetryFor: f.wait, Notice: f.PrintNotice})
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 func (f setupFinisher) createAdmin(ctx context.Context) error {
 	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
 	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
-	cl, err := f.clientAsNode(tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
+	cl, err := ClientAsNode(f.Env, tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
 	if err != nil {
 		return err
 	}
@@ -112,11 +112,11 @@ func (f setupFinisher) createAdmin(ctx context.Context) error {
 	if err := f.awaitStep(ctx, "the nodes", func() []string { return listNodeProblems(slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)) }); err != nil {
 		return err
 	}
-	f.printStatus("the nodes are ready")
+	f.PrintStatus("the nodes are ready")
 	if _, err := os.Stat(f.adminFile()); err == nil {
 		return nil
 	}
-	return f.mintCapability(f.adminFile(), func(hash []byte) (*pb.NewCapability, error) {
+	return Mint(f.Env, f.adminFile(), func(hash []byte) (*pb.NewCapability, error) {
 		made, err := cl.Admin().AdminInit(ctx, &pb.AdminInitRequest{TokenSha256: hash})
 		if client.Reason(err) == reason.Refused {
 			err = fmt.Errorf("%w; copy it to %s, or make another with `weir admin init --again --tls-dir %s --node %s --file %[2]s`",
@@ -128,7 +128,7 @@ func (f setupFinisher) createAdmin(ctx context.Context) error {
 
 // awaitStep waits until problems lists nothing. Meanwhile it says what is missing, when that changes.
 func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func() []string) error {
-	began := f.now()
+	began := f.Now()
 	told, toldAt := "", began.Add(-7*time.Second) // a cluster that is just starting needs no comment
 	for {
 		list := problems()
@@ -136,12 +136,12 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 			return nil
 		}
 		text := "\n  " + strings.Join(list, "\n  ")
-		if f.now().Sub(began) >= f.wait {
-			return withExitCode(exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
+		if f.Now().Sub(began) >= f.wait {
+			return WithExitCode(ExitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
 		}
-		if text != told && f.now().Sub(toldAt) > 10*time.Second {
-			f.printStatus("waiting for %s:%s", what, text)
-			told, toldAt = text, f.now()
+		if text != told && f.Now().Sub(toldAt) > 10*time.Second {
+			f.PrintStatus("waiting for %s:%s", what, text)
+			told, toldAt = text, f.Now()
 		}
 		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
 			return err
@@ -243,14 +243,14 @@ func explainUnreachable(r client.NodeReport) string {
 func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) error {
 	file := f.dir.findPoolFile(f.plan, f.pool)
 	if !hasFile(file) {
-		return usageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
+		return UsageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
 	}
-	c, keys, err := loadWorkerCapability("the workers' file", file, f.pool)
+	c, keys, err := LoadWorkerCapability("the workers' file", file, f.pool)
 	if err != nil || c.Param(capability.ParamPending) == "" {
 		return err
 	}
 	if len(keys) == 0 {
-		return usageError("%s has lost the pool's key: copy it back from a worker", file)
+		return UsageError("%s has lost the pool's key: copy it back from a worker", file)
 	}
 	made, err := admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{
 		Name: f.pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}, WorkerTokenSha256: client.TokenHash(c.Token()),
@@ -258,21 +258,21 @@ func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) err
 	if err != nil {
 		return fmt.Errorf("create pool %s: %w", f.pool, err)
 	}
-	if c, err = assembleCapability(made.Worker, c.Token(), []finisher{withKeys(keys...)}); err != nil {
+	if c, err = Assemble(made.Worker, c.Token(), []Finisher{WithKeys(keys...)}); err != nil {
 		return err
 	}
-	return f.reportSuccess(c.Save(file), "created pool %s", f.pool)
+	return f.ReportSuccess(c.Save(file), "created pool %s", f.pool)
 }
 
 func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) error {
 	if _, err := os.Stat(f.clientFile()); err == nil {
 		return nil
 	}
-	pins, err := f.pinPools(ctx, admin, nil, nil)
+	pins, err := PinPools(ctx, f.Env, admin, nil, nil)
 	if err != nil {
 		return err
 	}
-	err = f.mintCapability(f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
+	err = Mint(f.Env, f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
 		made, err := admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: f.client, TokenSha256: hash})
 		if client.Reason(err) == reason.Conflict {
 			err = fmt.Errorf("%w; copy its capability to %s, or name another client with --client", err, f.clientFile())
@@ -280,7 +280,7 @@ func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) e
 		return made, err
 	}, pins)
 	if err == nil && f.isRepeat {
-		f.printStatus("created client %s, because %s was missing. If you had removed that client, remove it again and keep the file", f.client, f.clientFile())
+		f.PrintStatus("created client %s, because %s was missing. If you had removed that client, remove it again and keep the file", f.client, f.clientFile())
 	}
 	return err
 }
@@ -331,9 +331,9 @@ func (f setupFinisher) submitTestBuild(ctx context.Context, waitLimit time.Durat
 		where = " on worker " + job.Attempts[len(job.Attempts)-1].Worker
 	}
 	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return job, withExitCode(exitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String()))
+		return job, WithExitCode(ExitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String()))
 	}
-	f.printStatus("the test build, job %d, succeeded%s", job.Id, where)
+	f.PrintStatus("the test build, job %d, succeeded%s", job.Id, where)
 	return job, nil
 }
 

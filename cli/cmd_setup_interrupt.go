@@ -28,8 +28,8 @@ func (n *interruptNote) describeInterruption() string {
 
 // explainInterrupts has Ctrl-C and SIGTERM print a note before they end the process, until stop is called. It does not
 // unwind the command: that may be waiting for a password, and it leaves nothing to undo.
-func (e *env) explainInterrupts(note *interruptNote) (stop func()) {
-	if e.stdin != os.Stdin { // weir is not the whole process
+func explainInterrupts(e *Env, note *interruptNote) (stop func()) {
+	if e.Stdin != os.Stdin { // weir is not the whole process
 		return func() {}
 	}
 	signals := make(chan os.Signal, 1)
@@ -44,18 +44,18 @@ func (e *env) explainInterrupts(note *interruptNote) (stop func()) {
 		if !ok {
 			return
 		}
-		e.endProgress()
-		if terminalWidth(e.stderr) > 0 { // after ^C
-			fmt.Fprintln(e.stderr)
+		e.EndProgress()
+		if TerminalWidth(e.Stderr) > 0 { // after ^C
+			fmt.Fprintln(e.Stderr)
 		}
-		e.printStatus("%s", note.describeInterruption())
+		e.PrintStatus("%s", note.describeInterruption())
 		if s == syscall.SIGINT {
-			dieOfInterrupt(interruptSelf)
+			DieOfInterrupt(InterruptSelf)
 		}
-		os.Exit(exitInterrupted)
+		os.Exit(ExitInterrupted)
 	})
 	return func() {
-		awaitPendingSignals() // Ctrl-C also ends ssh, and the command may have noticed that first
+		AwaitPendingSignals() // Ctrl-C also ends ssh, and the command may have noticed that first
 		signal.Stop(signals)
 		close(signals)
 		watching.Wait()

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/setup"
 )
 
-func newSetupApply(e *env) *cobra.Command {
-	var o applyOptions
+func newSetupApply(e *Env) *cobra.Command {
+	var o ApplyOptions
 	c := &cobra.Command{
 		Use: "apply FILE", Short: "Make this machine a node or a worker, and start it",
 		Long: "Make this machine a node or a worker: write its keys and configuration to /etc/weir, and start its service, " +
@@ -26,37 +26,37 @@ func newSetupApply(e *env) *cobra.Command {
 			"  weir setup apply worker.cap --slots 4 --teams",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			o.hasWorkerFlags = c.Flags().Changed("name") || c.Flags().Changed("slots") || o.worker.Teams
-			if err := e.applySetupFile(c.Context(), args[0], o); err != nil {
+			o.HasWorkerFlags = c.Flags().Changed("name") || c.Flags().Changed("slots") || o.Worker.Teams
+			if err := ApplyFile(c.Context(), e, args[0], o); err != nil {
 				return err
 			}
-			e.adviseOnAppliedFile(args[0])
+			AdviseOnAppliedFile(e, args[0])
 			return nil
 		},
 	}
-	c.Flags().StringVar(&o.worker.Name, "name", "", "a worker's `name` (default: the host's name)")
-	c.Flags().IntVar(&o.worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors, and an extra one for weir exec)")
-	c.Flags().BoolVar(&o.worker.Teams, "teams", false, setupTeamsHelp)
-	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
-	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the service")
+	c.Flags().StringVar(&o.Worker.Name, "name", "", "a worker's `name` (default: the host's name)")
+	c.Flags().IntVar(&o.Worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors, and an extra one for weir exec)")
+	c.Flags().BoolVar(&o.Worker.Teams, "teams", false, setupTeamsHelp)
+	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
+	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the service")
 	return c
 }
 
 // newSetupRemote is the part of weir setup ssh that runs on the other machine.
-func newSetupRemote(e *env) *cobra.Command {
+func newSetupRemote(e *Env) *cobra.Command {
 	var showProtocol bool
 	c := &cobra.Command{
 		Use: "remote", Short: "Take a step of weir setup ssh on this machine", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if showProtocol {
-				_, err := fmt.Fprintln(e.stdout, setup.RemoteProtocol)
+				_, err := fmt.Fprintln(e.Stdout, setup.RemoteProtocol)
 				return err
 			}
 			var req setup.Request
-			if json.NewDecoder(io.LimitReader(e.stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
-				return usageError("this command is only for weir setup ssh")
+			if json.NewDecoder(io.LimitReader(e.Stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
+				return UsageError("this command is only for weir setup ssh")
 			}
-			return e.takeSetupStep(c.Context(), req)
+			return TakeStep(c.Context(), e, req)
 		},
 	}
 	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")

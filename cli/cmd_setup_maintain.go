@@ -20,14 +20,14 @@ Exit codes:
   3  the cluster cannot be reached
   7  the upgrade has stopped, or has left out the machines that it names`
 
-func newSetupUpgrade(e *env) *cobra.Command {
-	var o upgradeOptions
-	var shared maintenanceOptions
+func newSetupUpgrade(e *Env) *cobra.Command {
+	var o UpgradeOptions
+	var shared MaintenanceOptions
 	c := &cobra.Command{
 		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usageError("unexpected argument %q: the command upgrades all machines, and takes a package with --package", args[0])
+				return UsageError("unexpected argument %q: the command upgrades all machines, and takes a package with --package", args[0])
 			}
 			return nil
 		},
@@ -35,18 +35,18 @@ func newSetupUpgrade(e *env) *cobra.Command {
 			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
 			"  weir setup upgrade --login admin@10.0.1.9",
 		RunE: func(c *cobra.Command, _ []string) error {
-			return e.upgradeMachines(c.Context(), o, shared)
+			return Upgrade(c.Context(), e, o, shared)
 		},
 	}
-	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
-	c.Flags().BoolVar(&o.isDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
-	c.Flags().IntVar(&o.parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
-	shared.addFlags(e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")
+	c.Flags().StringArrayVar(&o.Packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
+	c.Flags().BoolVar(&o.IsDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
+	c.Flags().IntVar(&o.Parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
+	addMaintenanceFlags(&shared, e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")
 	return c
 }
 
-func newSetupRenew(e *env) *cobra.Command {
-	var o maintenanceOptions
+func newSetupRenew(e *Env) *cobra.Command {
+	var o MaintenanceOptions
 	c := &cobra.Command{
 		Use: "renew", Short: "Give the nodes new certificates over ssh",
 		Long: "Give each node a new key and a certificate for another year, with the host names of its present one, and check " +
@@ -56,23 +56,23 @@ func newSetupRenew(e *env) *cobra.Command {
 		Example: "  weir setup renew",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return e.renewCertificates(c.Context(), o)
+			return RenewCertificates(c.Context(), e, o)
 		},
 	}
-	o.addFlags(e, c, "longest `time` to wait until a node uses its new certificate")
+	addMaintenanceFlags(&o, e, c, "longest `time` to wait until a node uses its new certificate")
 	return c
 }
 
-func (o *maintenanceOptions) addFlags(e *env, c *cobra.Command, waitHelp string) {
-	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
-	c.Flags().StringArrayVar(&o.logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
-	c.Flags().StringVar(&o.dirFlag, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
-	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, waitHelp)
-	e.addProxyFlag(c.Flags())
+func addMaintenanceFlags(o *MaintenanceOptions, e *Env, c *cobra.Command, waitHelp string) {
+	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask")
+	c.Flags().StringArrayVar(&o.Logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
+	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().DurationVar(&o.Wait, "wait", 2*time.Minute, waitHelp)
+	e.AddProxyFlag(c.Flags())
 }
 
-func newSetupRemove(e *env) *cobra.Command {
-	var o removeOptions
+func newSetupRemove(e *Env) *cobra.Command {
+	var o RemoveOptions
 	c := &cobra.Command{
 		Use: "remove HOST", Short: "Take a node or a worker out of the cluster, and stop its service",
 		Long: "Take a machine out of the cluster, and stop and disable its services over ssh. HOST is its name for ssh, or the name of " +
@@ -89,13 +89,13 @@ func newSetupRemove(e *env) *cobra.Command {
 			"  weir setup remove admin@n4 --delete-data",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.removeHost(c.Context(), args[0], o)
+			return RemoveHost(c.Context(), e, args[0], o)
 		},
 	}
-	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
-	c.Flags().BoolVar(&o.deleteData, "delete-data", false, "also delete the data, caches and keys that weir has put on the machine")
-	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask if the cluster could then not survive the loss of another node")
-	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")
-	e.addProxyFlag(c.Flags())
+	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().BoolVar(&o.DeleteData, "delete-data", false, "also delete the data, caches and keys that weir has put on the machine")
+	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask if the cluster could then not survive the loss of another node")
+	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")
+	e.AddProxyFlag(c.Flags())
 	return c
 }

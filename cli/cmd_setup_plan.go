@@ -19,30 +19,30 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-type planOptions struct {
-	dir, pool, profile string
-	finish             bool
+type PlanOptions struct {
+	Dir, Pool, Profile string
+	Finish             bool
 }
 
-// planCluster writes the files for the machines of a new cluster.
-func (e *env) planCluster(ctx context.Context, hosts []string, o planOptions) error {
-	plan, err := setup.NewPlan(hosts, o.pool, o.profile)
+// PlanCluster writes the files for the machines of a new cluster.
+func PlanCluster(ctx context.Context, e *Env, hosts []string, o PlanOptions) error {
+	plan, err := setup.NewPlan(hosts, o.Pool, o.Profile)
 	if err != nil {
-		return usageError("%w; see `weir setup plan --help`", err)
+		return UsageError("%w; see `weir setup plan --help`", err)
 	}
-	d := findClusterDir(o.dir)
+	d := findClusterDir(o.Dir)
 	if err := d.writePlan(plan); err != nil {
 		return err
 	}
-	if err := e.restoreWorkerFile(d, plan); err != nil {
+	if err := restoreWorkerFile(e, d, plan); err != nil {
 		return err
 	}
-	e.warnOfUnknownHosts(ctx, plan)
-	e.printNextSteps(d, plan, o.finish)
-	if !o.finish {
+	warnOfUnknownHosts(ctx, e, plan)
+	printNextSteps(e, d, plan, o.Finish)
+	if !o.Finish {
 		return nil
 	}
-	return e.finishSetup(ctx, finishOptions{dir: o.dir, client: defaultSetupClient, wait: time.Hour})
+	return Finish(ctx, e, FinishOptions{Dir: o.Dir, Client: DefaultClient, Wait: time.Hour})
 }
 
 // writePlan fills a new directory, or writes the nodes' files again in one with the same plan.
@@ -57,9 +57,9 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 			return err
 		}
 	case err != nil:
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	case !old.Equal(plan):
-		return usageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
+		return UsageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
 			d, strings.Join(old.Addresses(), ", "), old.Pool, old.Profile)
 	default:
 		plan = old // with the nodes that were added since
@@ -83,7 +83,7 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 	for _, name := range setup.TLSFiles {
 		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
 		if err != nil {
-			return f, usageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.joinPath("tls"), n.Name, n.Host)
+			return f, UsageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.joinPath("tls"), n.Name, n.Host)
 		}
 		f.TLS[name] = string(text)
 	}
@@ -94,7 +94,7 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 func (d clusterDir) checkIsEmpty() error {
 	entries, _ := os.ReadDir(string(d)) // it need not exist
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != clusterLockFile }) {
-		return usageError("%s is not empty, and has no plan: name a new directory with --dir", d)
+		return UsageError("%s is not empty, and has no plan: name a new directory with --dir", d)
 	}
 	return nil
 }
@@ -111,22 +111,22 @@ func (d clusterDir) lostWorkerFileAdvice(pool string) string {
 }
 
 // restoreWorkerFile replaces a lost worker.cap, as long as no cluster can know the old one.
-func (e *env) restoreWorkerFile(d clusterDir, plan setup.Plan) error {
+func restoreWorkerFile(e *Env, d clusterDir, plan setup.Plan) error {
 	switch {
 	case hasFile(d.workerFile()):
 		return nil
 	case hasFile(d.adminFile()):
-		e.printStatus("warning: %s", d.lostWorkerFileAdvice(plan.Pool))
+		e.PrintStatus("warning: %s", d.lostWorkerFileAdvice(plan.Pool))
 		return nil
 	}
-	return e.reportSuccess(d.createWorkerFile(plan),
+	return e.ReportSuccess(d.createWorkerFile(plan),
 		"warning: %s was missing, and is now a new capability. If a worker has the old one, copy its /etc/weir/worker.cap over the new one", d.workerFile())
 }
 
 // createKeys makes the CA, the nodes' certificates and the workers' capability. The plan comes last:
 // a directory that has one is complete.
 func (d clusterDir) createKeys(plan setup.Plan) error {
-	if err := createCA(d.joinPath("tls"), "weir", 10*365*day); err != nil {
+	if err := CreateCA(d.joinPath("tls"), "weir", 10*365*Day); err != nil {
 		return err
 	}
 	for _, n := range plan.Nodes {
@@ -145,15 +145,15 @@ func (d clusterDir) savePlan(plan setup.Plan) error {
 }
 
 func nodeRequest(n setup.Node) mtls.Request {
-	return mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * day}
+	return mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * Day}
 }
 
 func (d clusterDir) createNodeKeys(n setup.Node) error {
-	return createCert(d.joinPath("tls"), d.tlsDir(n), nodeRequest(n))
+	return CreateCert(d.joinPath("tls"), d.tlsDir(n), nodeRequest(n))
 }
 
 func (d clusterDir) createWorkerFile(plan setup.Plan) error {
-	ca, err := loadCA(d.joinPath("tls"))
+	ca, err := LoadCA(d.joinPath("tls"))
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capabili
 }
 
 // warnOfUnknownHosts points out typing errors while they are cheap. The machines may not exist yet.
-func (e *env) warnOfUnknownHosts(ctx context.Context, plan setup.Plan) {
+func warnOfUnknownHosts(ctx context.Context, e *Env, plan setup.Plan) {
 	errs := make([]error, len(plan.Nodes))
 	var lookups sync.WaitGroup
 	for i, n := range plan.Nodes {
@@ -192,26 +192,26 @@ func (e *env) warnOfUnknownHosts(ctx context.Context, plan setup.Plan) {
 	lookups.Wait()
 	for _, err := range errs {
 		if err != nil {
-			e.printStatus("warning: %v", err)
+			e.PrintStatus("warning: %v", err)
 		}
 	}
 }
 
-func (e *env) printNextSteps(d clusterDir, plan setup.Plan, isFinishing bool) {
-	fmt.Fprintf(e.stdout, "Wrote %s. Keep it, and keep it private: it has the cluster's keys.\n\n", d)
-	fmt.Fprintf(e.stdout, "Install weir's package on each machine, copy its file there, and run as root:\n\n")
+func printNextSteps(e *Env, d clusterDir, plan setup.Plan, isFinishing bool) {
+	fmt.Fprintf(e.Stdout, "Wrote %s. Keep it, and keep it private: it has the cluster's keys.\n\n", d)
+	fmt.Fprintf(e.Stdout, "Install weir's package on each machine, copy its file there, and run as root:\n\n")
 	for _, n := range plan.Nodes {
-		fmt.Fprintf(e.stdout, "  on %s, with %s:\n    weir setup apply %s\n", n.Host, d.nodeFile(n), filepath.Base(d.nodeFile(n)))
+		fmt.Fprintf(e.Stdout, "  on %s, with %s:\n    weir setup apply %s\n", n.Host, d.nodeFile(n), filepath.Base(d.nodeFile(n)))
 	}
-	fmt.Fprintf(e.stdout, "  on each worker, with %s:\n    weir setup apply worker.cap\n\n", d.workerFile())
+	fmt.Fprintf(e.Stdout, "  on each worker, with %s:\n    weir setup apply worker.cap\n\n", d.workerFile())
 	if !isFinishing {
-		fmt.Fprintf(e.stdout, "Then run here:\n\n    %s\n", d.finishCommand())
+		fmt.Fprintf(e.Stdout, "Then run here:\n\n    %s\n", d.finishCommand())
 	}
 }
 
 // finishCommand returns the command line that finishes this directory's plan.
 func (d clusterDir) finishCommand() string {
-	if d == findClusterDir(defaultClusterDir) {
+	if d == findClusterDir(DefaultClusterDir) {
 		return "weir setup finish"
 	}
 	return "weir setup finish --dir " + string(d)

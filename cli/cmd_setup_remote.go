@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) {
+func TakeStep(ctx context.Context, e *Env, req setup.Request) (err error) {
 	m := setup.Machine{Root: "/"}
-	o := applyOptions{worker: setup.Worker{Teams: req.Teams, Settings: req.Settings}, behindNAT: req.BehindNAT, wait: req.Wait}
+	o := ApplyOptions{Worker: setup.Worker{Teams: req.Teams, Settings: req.Settings}, BehindNAT: req.BehindNAT, Wait: req.Wait}
 	switch {
 	case req.Step == setup.StepInstallProgram:
 		return setup.InstallProgram(ctx)
@@ -29,30 +29,30 @@ func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) 
 		case err != nil:
 			return err
 		case req.Step == setup.StepApply:
-			return e.applyNode(ctx, f, o)
+			return applyNode(ctx, e, f, o)
 		case req.Step == setup.StepMeasure:
-			return json.NewEncoder(e.stdout).Encode(f.MeasureRoundTrips(ctx))
+			return json.NewEncoder(e.Stdout).Encode(f.MeasureRoundTrips(ctx))
 		case req.Step == setup.StepUpdateJoin:
-			m.Notify = e.printStatus
+			m.Notify = e.PrintStatus
 			return m.UpdateJoin(f)
 		}
-		e.warnOfGossip(ctx, m, f)
+		warnOfGossip(ctx, e, m, f)
 		_, err = setup.NodeService.CheckUnit(ctx)
-		return errors.Join(err, m.CheckNode(f), e.checkNodeMachine(ctx, m, f, req.BehindNAT))
+		return errors.Join(err, m.CheckNode(f), checkNodeMachine(ctx, e, m, f, req.BehindNAT))
 	}
-	if o.worker.Capability, err = capability.Parse(req.Capability); err != nil {
+	if o.Worker.Capability, err = capability.Parse(req.Capability); err != nil {
 		return err
 	}
-	if err := m.CheckNoOtherCluster(ctx, o.worker.Capability.Pins()); err != nil {
+	if err := m.CheckNoOtherCluster(ctx, o.Worker.Capability.Pins()); err != nil {
 		return err
 	}
 	if !m.IsWorker() {
-		o.worker.Name = req.WorkerName
+		o.Worker.Name = req.WorkerName
 	}
 	if req.Step == setup.StepApply {
-		return e.applyWorker(ctx, o)
+		return applyWorker(ctx, e, o)
 	}
-	return checkWorkerMachine(ctx, m, o.worker, req.Step == setup.StepCheckInstalled)
+	return checkWorkerMachine(ctx, m, o.Worker, req.Step == setup.StepCheckInstalled)
 }
 
 // checkWorkerMachine refuses a machine on which applyWorker would fail.

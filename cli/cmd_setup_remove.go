@@ -19,22 +19,22 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-type removeOptions struct {
-	dir             string
-	deleteData, yes bool
-	wait            time.Duration
+type RemoveOptions struct {
+	Dir             string
+	DeleteData, Yes bool
+	Wait            time.Duration
 }
 
-// removeHost takes a machine out of the cluster, and stops its services.
-func (e *env) removeHost(ctx context.Context, name string, o removeOptions) error {
-	cluster, err := e.openCluster(ctx, o.dir, o.wait)
+// RemoveHost takes a machine out of the cluster, and stops its services.
+func RemoveHost(ctx context.Context, e *Env, name string, o RemoveOptions) error {
+	cluster, err := openCluster(ctx, e, o.Dir, o.Wait)
 	if err != nil {
 		return err
 	}
 	defer cluster.Close()
-	r := &hostRemoval{env: e, removeOptions: o, cluster: cluster, name: name, ssh: &sshSetup{env: e}}
+	r := &hostRemoval{Env: e, RemoveOptions: o, cluster: cluster, name: name, ssh: &sshSetup{Env: e}}
 	defer r.ssh.logOut()
-	defer e.explainInterrupts(&r.interruptNote)()
+	defer explainInterrupts(e, &r.interruptNote)()
 	if err := r.findMachine(ctx); err != nil {
 		return err
 	}
@@ -44,8 +44,8 @@ func (e *env) removeHost(ctx context.Context, name string, o removeOptions) erro
 // hostRemoval is one run of weir setup remove. Each step first looks whether it is done, and the plan changes last,
 // so that a repeat finds the machine and goes on.
 type hostRemoval struct {
-	*env
-	removeOptions
+	*Env
+	RemoveOptions
 	interruptNote
 	cluster *openedCluster
 	ssh     *sshSetup
@@ -70,15 +70,15 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 	}
 	switch {
 	case r.machine == nil:
-		r.printStatus("warning: %v\n  Its services are still enabled, and a worker would join again. If the machine comes back, run `weir setup remove %s`",
+		r.PrintStatus("warning: %v\n  Its services are still enabled, and a worker would join again. If the machine comes back, run `weir setup remove %s`",
 			r.whyNoLogin, ui.Clean(r.ssh.machines[0].Text))
-		fmt.Fprintf(r.stdout, "%s has left the cluster. The machine itself was not changed.\n", r.name)
+		fmt.Fprintf(r.Stdout, "%s has left the cluster. The machine itself was not changed.\n", r.name)
 	case r.machine.identity == setup.Identity{}:
-		fmt.Fprintf(r.stdout, "%s has left the cluster. The machine has no keys of this cluster, and was not changed.\n", r.name)
-	case r.deleteData:
-		fmt.Fprintf(r.stdout, "%s has left the cluster, and weir's data and keys there are deleted.\n", r.name)
+		fmt.Fprintf(r.Stdout, "%s has left the cluster. The machine has no keys of this cluster, and was not changed.\n", r.name)
+	case r.DeleteData:
+		fmt.Fprintf(r.Stdout, "%s has left the cluster, and weir's data and keys there are deleted.\n", r.name)
 	default:
-		fmt.Fprintf(r.stdout, "%s has left the cluster. Its data and keys are still on the machine:\nto delete them, run `weir setup remove %s --delete-data`.\n", r.name, r.machine.Text)
+		fmt.Fprintf(r.Stdout, "%s has left the cluster. Its data and keys are still on the machine:\nto delete them, run `weir setup remove %s --delete-data`.\n", r.name, r.machine.Text)
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	}
 	majority, isVoter := voters/2+1, m.Suffrage == "voter"
 	if isVoter && working < majority {
-		return withExitCode(exitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
+		return WithExitCode(ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
 			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
 
 	}
@@ -108,17 +108,17 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
 	if losesSpare {
 		question := fmt.Sprintf("Without node %s, the cluster stops if any other voter fails.\nTo avoid that, add a node first.", m.Name)
-		if err := r.askConfirmation(r.yes, question); err != nil {
+		if err := r.AskConfirmation(r.Yes, question); err != nil {
 			return err
 		}
 	}
 	if voters > 1 { // may-stop says no to each of two voters, although one may leave
-		check, err := (&mayStopOptions{wait: r.wait}).awaitYes(ctx, r.env, r.cluster.admin, m.NodeId)
+		check, err := (&MayStopOptions{Wait: r.Wait}).AwaitYes(ctx, r.Env, r.cluster.admin, m.NodeId)
 		if check == nil {
 			return err
 		}
 		if check.Answer == stopcheck.StopNo || (check.Answer != stopcheck.StopYes && losesSpare) {
-			return withExitCode(exitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; "))))
+			return WithExitCode(ExitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; "))))
 		}
 	}
 	r.noteState("node %s still runs, and may have left the cluster\nSee `weir raft list`.", m.Name)
@@ -129,21 +129,21 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	if err != nil {
 		return withRepeatAdvice(fmt.Errorf("remove node %s: %w", m.Name, err))
 	}
-	r.printStatus("removed node %s from the cluster", m.Name)
+	r.PrintStatus("removed node %s from the cluster", m.Name)
 	if working == majority {
-		r.printStatus("warning: the cluster now stops if any voter fails: add a node with `weir setup ssh`")
+		r.PrintStatus("warning: the cluster now stops if any voter fails: add a node with `weir setup ssh`")
 	}
 	return nil
 }
 
 // repeatWhileRefused repeats a removal for as long as --wait allows. What is gone already counts as removed.
 func (r *hostRemoval) repeatWhileRefused(ctx context.Context, remove func() error) error {
-	deadline := r.now().Add(r.wait)
-	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+	deadline := r.Now().Add(r.Wait)
+	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
 		switch err := remove(); {
 		case err == nil, client.Reason(err) == reason.NotFound:
 			return true, nil
-		case client.Reason(err) == reason.Refused && r.now().Before(deadline):
+		case client.Reason(err) == reason.Refused && r.Now().Before(deadline):
 			return false, nil
 		default:
 			return false, err
@@ -167,7 +167,7 @@ func (r *hostRemoval) stopWorker(context.Context) error {
 
 func (r *hostRemoval) disableService(s setup.Service) error {
 	err := r.machine.describeError(r.machine.remote.DisableService(s))
-	return r.reportSuccess(err, "stopped and disabled %s on %s", s.Unit, r.machine.Text)
+	return r.ReportSuccess(err, "stopped and disabled %s on %s", s.Unit, r.machine.Text)
 }
 
 // removalReason is why the workers are paused.
@@ -188,8 +188,8 @@ func (r *hostRemoval) drainWorkers(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("pause worker %s: %w", w.Name, err)
 		}
-		r.printStatus("paused worker %s; if you stop here, `weir worker unpause %s %[1]s` undoes that", w.Name, w.Pool)
-		if err := r.awaitIdle(ctx, r.cluster.admin.RetryFor(outageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
+		r.PrintStatus("paused worker %s; if you stop here, `weir worker unpause %s %[1]s` undoes that", w.Name, w.Pool)
+		if err := AwaitIdle(ctx, r.Env, r.cluster.admin.RetryFor(OutageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
 			return err
 		}
 	}
@@ -206,7 +206,7 @@ func (r *hostRemoval) forgetWorkers(ctx context.Context) error {
 			return fmt.Errorf("take worker %s off the list: %w", w.Name, err)
 		}
 		if w.Status != nil {
-			r.printStatus("removed worker %s from pool %s", w.Name, w.Pool)
+			r.PrintStatus("removed worker %s from pool %s", w.Name, w.Pool)
 			r.warnOfEmptyPool(ctx, w.Pool)
 		}
 	}
@@ -216,12 +216,12 @@ func (r *hostRemoval) forgetWorkers(ctx context.Context) error {
 func (r *hostRemoval) warnOfEmptyPool(ctx context.Context, pool string) {
 	list, err := r.cluster.admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 	if err == nil && len(list.Workers) == 0 {
-		r.printStatus("warning: pool %s has no workers now, so its jobs wait", pool)
+		r.PrintStatus("warning: pool %s has no workers now, so its jobs wait", pool)
 	}
 }
 
 func (r *hostRemoval) deleteMachineData(context.Context) error {
-	if !r.deleteData {
+	if !r.DeleteData {
 		return nil
 	}
 	return r.ssh.runOnMachines([]*sshMachine{r.machine}, func(m *sshMachine) (string, error) {
@@ -260,9 +260,9 @@ func (r *hostRemoval) updateOtherNodes(ctx context.Context) error {
 				peers = append(peers, m.Address)
 			}
 		}
-		r.printStatus("taking %s out of the configuration of node %s", ui.Clean(r.host.Node.Name), ui.Clean(h.Node.Name))
+		r.PrintStatus("taking %s out of the configuration of node %s", ui.Clean(r.host.Node.Name), ui.Clean(h.Node.Name))
 		if err := r.removeFromJoin(ctx, h, peers); err != nil {
-			r.printStatus("warning: %v\n  Take %s out of join in its /etc/weir/node.yaml yourself; that needs no restart", err, ui.Clean(address))
+			r.PrintStatus("warning: %v\n  Take %s out of join in its /etc/weir/node.yaml yourself; that needs no restart", err, ui.Clean(address))
 		}
 	}
 	return nil
@@ -298,7 +298,7 @@ func (r *hostRemoval) updateDirectory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.refreshCapabilities(ctx, dir, *plan)
+	refreshCapabilities(ctx, r.Env, dir, *plan)
 	plan.SetMembers(list.Members)
 	plan.RemoveNode(r.host.Node.Name)
 	if err := os.Remove(dir.nodeFile(*r.host.Node)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -308,7 +308,7 @@ func (r *hostRemoval) updateDirectory(ctx context.Context) error {
 		return err
 	}
 	if err := dir.writePlan(*plan); err != nil {
-		r.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", dir, err)
+		r.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", dir, err)
 	}
 	return nil
 }

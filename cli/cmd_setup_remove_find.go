@@ -22,10 +22,10 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 	}
 	named, err := findNamedHost(hosts, r.name)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	for _, login := range listLoginsToTry(r.cluster.plan, named, r.name) {
-		r.printStatus("logging in to %s", ui.Clean(login))
+		r.PrintStatus("logging in to %s", ui.Clean(login))
 		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
 		r.ssh.machines = append(r.ssh.machines, m)
 		err := r.recognizeMachine(ctx, m, named, hosts)
@@ -36,10 +36,10 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 		r.whyNoLogin = errors.Join(r.whyNoLogin, m.describeError(err))
 	}
 	if named == nil {
-		return usageError("%w\nThe cluster and its plan have no machine called %s: `weir raft list` and `weir worker list` show the names", r.whyNoLogin, ui.Clean(r.name))
+		return UsageError("%w\nThe cluster and its plan have no machine called %s: `weir raft list` and `weir worker list` show the names", r.whyNoLogin, ui.Clean(r.name))
 	}
-	if r.deleteData {
-		return usageError("%w\nSo its data cannot be deleted, and nothing has been changed. If the machine is dead, leave out --delete-data", r.whyNoLogin)
+	if r.DeleteData {
+		return UsageError("%w\nSo its data cannot be deleted, and nothing has been changed. If the machine is dead, leave out --delete-data", r.whyNoLogin)
 	}
 	return r.awaitSilence(ctx)
 }
@@ -95,7 +95,7 @@ func (r *hostRemoval) recognizeMachine(ctx context.Context, m *sshMachine, named
 		return err
 	}
 	if found.Member != nil {
-		if err := r.checkRunsMember(ctx, r.cluster.admin, m.remote, found.Member); err != nil {
+		if err := checkRunsMember(ctx, r.Env, r.cluster.admin, m.remote, found.Member); err != nil {
 			return err
 		}
 	}
@@ -185,7 +185,7 @@ func (r *hostRemoval) warnOfRolesElsewhere(found, named setup.Host) {
 		rest.Node = named.Node
 	}
 	if roles := describeRoles(rest); roles != "" {
-		r.printStatus("warning: the cluster keeps %s, which this machine does not run", roles)
+		r.PrintStatus("warning: the cluster keeps %s, which this machine does not run", roles)
 	}
 }
 
@@ -213,8 +213,8 @@ const silenceTimeout = 30 * time.Second
 
 // awaitSilence refuses a machine that ssh does not reach, but that still works: its services could not be stopped.
 func (r *hostRemoval) awaitSilence(ctx context.Context) error {
-	deadline, hasTold := r.now().Add(min(r.wait, silenceTimeout)), false
-	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+	deadline, hasTold := r.Now().Add(min(r.Wait, silenceTimeout)), false
+	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
 		hosts, err := r.cluster.listHosts(ctx)
 		if err != nil {
 			return false, err
@@ -226,13 +226,13 @@ func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 		r.host = *named
 		switch {
 		case !isHostAlive(r.host):
-			r.printStatus("ssh and the cluster do not reach it, so it counts as dead; its builds, if any, run again elsewhere")
+			r.PrintStatus("ssh and the cluster do not reach it, so it counts as dead; its builds, if any, run again elsewhere")
 			return true, nil
-		case r.now().After(deadline):
-			return false, usageError("%w\nThe cluster still hears from %s, so nothing has been changed. Name the machine as you would for ssh, "+
+		case r.Now().After(deadline):
+			return false, UsageError("%w\nThe cluster still hears from %s, so nothing has been changed. Name the machine as you would for ssh, "+
 				"or stop weir there yourself and run the command again", r.whyNoLogin, describeRoles(r.host))
 		case !hasTold:
-			r.printStatus("ssh does not lead to %s; waiting to see whether it is dead", describeRoles(r.host))
+			r.PrintStatus("ssh does not lead to %s; waiting to see whether it is dead", describeRoles(r.host))
 			hasTold = true
 		}
 		return false, nil

@@ -19,7 +19,7 @@ import (
 
 const (
 	// renewalMargin is how soon a certificate must end for an upgrade to renew it.
-	renewalMargin = 90 * day
+	renewalMargin = 90 * Day
 	// maxClockLag is how far a node's clock may be behind: a new certificate is valid from five minutes ago.
 	maxClockLag = 4 * time.Minute
 
@@ -27,14 +27,14 @@ const (
 	handshakeTimeout    = 10 * time.Second
 )
 
-// renewCertificates gives each node a new key and certificate.
-func (e *env) renewCertificates(ctx context.Context, o maintenanceOptions) error {
-	s, err := e.beginMaintenance(ctx, o)
+// RenewCertificates gives each node a new key and certificate.
+func RenewCertificates(ctx context.Context, e *Env, o MaintenanceOptions) error {
+	s, err := beginMaintenance(ctx, e, o)
 	if err != nil {
 		return err
 	}
 	defer s.endMaintenance()
-	defer e.explainInterrupts(&s.interruptNote)()
+	defer explainInterrupts(e, &s.interruptNote)()
 	return s.renewAllNodes(ctx)
 }
 
@@ -48,13 +48,13 @@ type renewal struct {
 func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	ca, err := s.loadRenewingCA()
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
-	all, err := s.statusOfNodes(ctx, s.admin)
+	all, err := StatusOfNodes(ctx, s.Env, s.admin)
 	if err != nil {
 		return err
 	}
-	hosts := s.listClusterHosts(membersOf(all.Nodes), nil)
+	hosts := s.listClusterHosts(MembersOf(all.Nodes), nil)
 	leftOut, _, err := s.logInToHosts(ctx, hosts)
 	if err != nil {
 		return err
@@ -76,33 +76,33 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 		if errors.Is(err, errNodeIsDown) {
 			leftOut = append(leftOut, r.describeError(err))
 		} else if err != nil {
-			return withExitCode(exitInternal, withRepeatAdvice(r.describeError(err)))
+			return WithExitCode(ExitInternal, withRepeatAdvice(r.describeError(err)))
 		}
 	}
 	if len(leftOut) > 0 {
-		return withExitCode(exitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
+		return WithExitCode(ExitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
 	}
 	if err := s.checkNoOtherMembers(ctx); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(s.stdout, "All nodes use their new certificates.")
+	_, err = fmt.Fprintln(s.Stdout, "All nodes use their new certificates.")
 	return err
 }
 
 // loadRenewingCA refuses a CA whose certificates would be of no use.
 func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
-	ca, err := loadCA(s.dir.joinPath("tls"))
+	ca, err := LoadCA(s.dir.joinPath("tls"))
 	if err != nil {
 		return nil, err
 	}
 	const advice = "rotate it, as docs/operate/keys.md says"
-	switch left := ca.Cert.NotAfter.Sub(s.now()); {
+	switch left := ca.Cert.NotAfter.Sub(s.Now()); {
 	case left <= 0:
 		return nil, fmt.Errorf("the cluster's CA expired on %s: %s", formatEnd(ca.Cert), advice)
 	case !slices.Contains(s.pins, mtls.Fingerprint(ca.Cert)):
 		return nil, fmt.Errorf("%s does not trust the new CA yet: run `weir cap refresh` on every capability file first", s.dir.adminFile())
-	case left < 365*day:
-		s.printStatus("warning: the cluster's CA ends on %s, and so will the new certificates: %s", formatEnd(ca.Cert), advice)
+	case left < 365*Day:
+		s.PrintStatus("warning: the cluster's CA ends on %s, and so will the new certificates: %s", formatEnd(ca.Cert), advice)
 	}
 	return ca, nil
 }
@@ -110,7 +110,7 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 // readCertificatesOf reads the certificates of nodes. A revocation counts if the directory or any of them knows of it,
 // since it may have been made with another copy of the CA.
 func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
-	trust, err := smallfile.Read(s.dir.joinPath("tls", caFile))
+	trust, err := smallfile.Read(s.dir.joinPath("tls", CAFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an upgrade needs no CA
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return nil, usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+		return nil, UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
 	if slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
 		return renewals, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
@@ -162,7 +162,7 @@ func (r renewal) checkAccepts(ca *mtls.Authority) error {
 	case skew < -maxClockLag:
 		return fmt.Errorf("its clock is %v behind this machine's, so a new certificate would not be valid there yet: correct the clock", -skew)
 	case skew > renewalMargin:
-		return fmt.Errorf("its clock is %d days ahead of this machine's: correct the clock", skew/day)
+		return fmt.Errorf("its clock is %d days ahead of this machine's: correct the clock", skew/Day)
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func (r renewal) makeRequest() mtls.Request {
 	}
 	slices.Sort(request.Hosts)
 	request.Hosts = slices.Compact(request.Hosts)
-	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(day))
+	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(Day))
 	return request
 }
 
@@ -190,11 +190,11 @@ var errNodeIsDown = errors.New("it has its new certificate, but does not answer"
 // renewNode writes the new files to the directory first, so that every certificate that a node has can be revoked.
 func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
 	out := s.dir.tlsDir(*r.node)
-	if err := createCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
+	if err := CreateCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
 		return err
 	}
-	certPEM, err1 := smallfile.Read(filepath.Join(out, nodeFile))
-	keyPEM, err2 := mtls.ReadSecret(filepath.Join(out, nodeKeyFile))
+	certPEM, err1 := smallfile.Read(filepath.Join(out, NodeFile))
+	keyPEM, err2 := mtls.ReadSecret(filepath.Join(out, NodeKeyFile))
 	pair, err3 := tls.X509KeyPair(certPEM, keyPEM)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
@@ -218,7 +218,7 @@ func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renew
 	if err := s.awaitCertificate(ctx, ca, r, pair.Leaf); err != nil {
 		return err
 	}
-	s.printStatus("node %s uses a new certificate, which ends on %s", r.node.Name, formatEnd(pair.Leaf))
+	s.PrintStatus("node %s uses a new certificate, which ends on %s", r.node.Name, formatEnd(pair.Leaf))
 	return nil
 }
 
@@ -236,9 +236,9 @@ func (s *maintenance) rewriteNodeFile(n setup.Node) error {
 
 // awaitCertificate waits until the node presents a certificate at its address.
 func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
-	deadline := time.Now().Add(s.wait)
-	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
-		served, err := s.fetchCertificate(ctx, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
+	deadline := time.Now().Add(s.Wait)
+	return PollUntil(ctx, machinePollInterval, func() (bool, error) {
+		served, err := fetchCertificate(ctx, s.Env, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
 		switch {
 		case err == nil && served.Equal(want):
 			return true, nil
@@ -256,12 +256,12 @@ func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, 
 }
 
 // fetchCertificate returns the certificate that a client would get from an address, if that client would accept it.
-func (e *env) fetchCertificate(ctx context.Context, address string, pins []mtls.Pin) (*x509.Certificate, error) {
-	text, err := e.proxyURL()
+func fetchCertificate(ctx context.Context, e *Env, address string, pins []mtls.Pin) (*x509.Certificate, error) {
+	text, err := e.ProxyURL()
 	if err != nil {
 		return nil, err
 	}
-	proxy, _ := dial.ParseProxy(text) // proxyURL has checked it
+	proxy, _ := dial.ParseProxy(text) // ProxyURL has checked it
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	raw, err := dial.Dialer{Proxy: proxy}.Dial(ctx, address)
@@ -278,14 +278,14 @@ func (e *env) fetchCertificate(ctx context.Context, address string, pins []mtls.
 
 // checkNoOtherMembers looks for nodes that the plan lacks, which nodes with expired certificates could not name.
 func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
-	cl, err := setupFinisher{env: s.env, wait: s.wait}.connectWith(s.dir.adminFile()) // the first one may still wait to dial again
+	cl, err := setupFinisher{Env: s.Env, wait: s.Wait}.connectWith(s.dir.adminFile()) // the first one may still wait to dial again
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	for _, m := range knownMembers(cl.Survey(ctx)) {
+	for _, m := range KnownMembers(cl.Survey(ctx)) {
 		if !s.hasFoundNode(m.Name) {
-			return withExitCode(exitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
+			return WithExitCode(ExitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
 		}
 	}
 	return nil

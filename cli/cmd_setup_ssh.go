@@ -22,34 +22,34 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-type sshOptions struct {
-	dir, pool, profile string
-	workers, packages  []string
-	zones              []string
-	teams, behindNAT   bool
-	wait               time.Duration
+type InstallOptions struct {
+	Dir, Pool, Profile string
+	Workers, Packages  []string
+	Zones              []string
+	Teams, BehindNAT   bool
+	Wait               time.Duration
 }
 
-// installOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
-func (e *env) installOverSSH(ctx context.Context, nodes []string, o sshOptions, isGiven func(flag string) bool) error {
-	s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
+// InstallOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
+func InstallOverSSH(ctx context.Context, e *Env, nodes []string, o InstallOptions, isGiven func(flag string) bool) error {
+	s := &sshSetup{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
 	defer s.logOut()
-	defer e.explainInterrupts(&s.interruptNote)()
+	defer explainInterrupts(e, &s.interruptNote)()
 	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
 		return err
 	}
 	if err := s.checkMachines(ctx); err != nil {
-		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+		return UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
 	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
 		return err
 	}
 	wrongProfile, err := s.measureRoundTrips()
 	if err != nil {
-		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+		return UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
 	if err := s.confirmAtTerminal(wrongProfile); err != nil {
 		return err
@@ -60,8 +60,8 @@ func (e *env) installOverSSH(ctx context.Context, nodes []string, o sshOptions, 
 
 // sshSetup is one run of weir setup ssh.
 type sshSetup struct {
-	*env
-	sshOptions
+	*Env
+	InstallOptions
 	interruptNote
 	dir clusterDir
 
@@ -109,7 +109,7 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 	var open []*sshMachine
 	var remotes []*setup.Remote
 	for _, m := range s.machines { // one at a time, since ssh and sudo may ask questions
-		s.printStatus("logging in to %s", m.Text)
+		s.PrintStatus("logging in to %s", m.Text)
 		var err error
 		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.askForPassword(m)); err == nil {
 			var same int
@@ -137,7 +137,7 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 	}
 	s.learnFromOthers(ctx, open)
 	if len(open) > 0 {
-		s.printStatus("checking %s", ui.Count(len(open), "machine", "machines"))
+		s.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
 	}
 	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
 		warnings, err := s.prepareProgram(m)
@@ -151,7 +151,7 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 
 // checkAddresses refuses nodes that this machine could not ask whether they work.
 func (s *sshSetup) checkAddresses(ctx context.Context) error {
-	proxy, err := s.proxyURL()
+	proxy, err := s.ProxyURL()
 	errs := []error{err}
 	for _, m := range s.machines {
 		if m.node != nil && proxy == "" {
@@ -175,11 +175,11 @@ func (s *sshSetup) nodeRequest(m *sshMachine, step setup.Step, files setupFiles)
 		f.Settings, f.Profile = s.inherited.node.Settings, cmp.Or(s.inherited.node.Profile, f.Profile)
 	}
 	// An address that ssh connects to leads to this machine, whether or not it has the address itself.
-	return setup.Request{Step: step, Node: &f, BehindNAT: s.behindNAT || m.address == "", Wait: s.wait}
+	return setup.Request{Step: step, Node: &f, BehindNAT: s.BehindNAT || m.address == "", Wait: s.Wait}
 }
 
 func (s *sshSetup) workerRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
-	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.wait}
+	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.Wait}
 	if m.becomesWorker() {
 		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
 	}
@@ -213,7 +213,7 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 		}
 	}
 	if len(bare) > 0 {
-		s.printStatus("installing weir on %s", abbreviateNames(bare))
+		s.PrintStatus("installing weir on %s", AbbreviateNames(bare))
 	}
 	if err := s.runOnMachines(s.machines, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Install(m.workerName != "")
@@ -224,7 +224,7 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 	}); err != nil {
 		return withRepeatAdvice(err)
 	}
-	f := setupFinisher{env: s.env, dir: s.dir, plan: s.plan, pool: s.pool, client: defaultSetupClient, wait: s.wait, buildWait: s.wait, again: "the command",
+	f := setupFinisher{Env: s.Env, dir: s.dir, plan: s.plan, pool: s.Pool, client: DefaultClient, wait: s.Wait, buildWait: s.Wait, again: "the command",
 		isRepeat: hasFile(s.dir.adminFile())}
 	if err := s.startNodes(ctx, f, files); err != nil {
 		return err
@@ -274,7 +274,7 @@ func (s *sshSetup) startNodes(ctx context.Context, f setupFinisher, files setupF
 	if !slices.ContainsFunc(f.nodes, func(n setup.Node) bool { return slices.Contains(s.plan.Added, n) }) {
 		return nil
 	}
-	s.refreshCapabilities(ctx, s.dir, s.plan)
+	refreshCapabilities(ctx, s.Env, s.dir, s.plan)
 	return nil
 }
 
@@ -287,7 +287,7 @@ func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
 	if files.worker, err = s.loadPoolCapability(); err != nil { // no longer pending
 		return err
 	}
-	s.printStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
+	s.PrintStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
 	return withRepeatAdvice(s.runOnMachines(workers, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Send(s.workerRequest(m, setup.StepApply, files))
 		return keepNotices(said), err
@@ -312,7 +312,7 @@ func (s *sshSetup) runOnMachines(machines []*sshMachine, do func(*sshMachine) (s
 	running.Wait()
 	for i, m := range machines {
 		for line := range strings.Lines(said[i]) {
-			s.printStatus("%s: %s", m.Text, ui.Clean(strings.TrimSpace(line)))
+			s.PrintStatus("%s: %s", m.Text, ui.Clean(strings.TrimSpace(line)))
 		}
 		errs[i] = m.describeError(errs[i])
 	}
@@ -345,7 +345,7 @@ func (m *sshMachine) describeError(err error) error {
 // askForPassword asks at the terminal. No machine gets another's password unless the user says so.
 func (s *sshSetup) askForPassword(m *sshMachine) sshshell.AskPassword {
 	return func(isRetry bool) (string, error) {
-		terminal, ok := s.stdin.(*os.File)
+		terminal, ok := s.Stdin.(*os.File)
 		if !ok || !term.IsTerminal(terminal.Fd()) {
 			return "", errors.New("sudo wants a password: run this command in a terminal, log in as root, or allow sudo without one")
 		}
@@ -355,9 +355,9 @@ func (s *sshSetup) askForPassword(m *sshMachine) sshshell.AskPassword {
 		} else if s.password != "" {
 			hint = " (Enter: the same)"
 		}
-		fmt.Fprintf(s.stderr, "Password for sudo on %s%s: ", m.Text, hint)
+		fmt.Fprintf(s.Stderr, "Password for sudo on %s%s: ", m.Text, hint)
 		typed, err := term.ReadPassword(terminal.Fd())
-		fmt.Fprintln(s.stderr)
+		fmt.Fprintln(s.Stderr)
 		if len(typed) > 0 || isRetry {
 			s.password = string(typed)
 		}

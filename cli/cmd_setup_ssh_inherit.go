@@ -34,7 +34,7 @@ func (s *sshSetup) learnFromOthers(ctx context.Context, machines []*sshMachine) 
 	hasLearned := false
 	if slices.ContainsFunc(machines, (*sshMachine).becomesWorker) {
 		isModel := func(h setup.Host) bool {
-			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.pool && w.Status.GetConnected() })
+			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.Pool && w.Status.GetConnected() })
 		}
 		s.inherited.worker, hasLearned = s.readModel(ctx, hosts, setup.WorkerConfig, isModel)
 	}
@@ -42,7 +42,7 @@ func (s *sshSetup) learnFromOthers(ctx context.Context, machines []*sshMachine) 
 	switch {
 	case slices.ContainsFunc(machines, (*sshMachine).becomesNode):
 		s.inherited.node, _ = s.readModel(ctx, hosts, setup.NodeConfig, isNode)
-	case !hasLearned && len(s.packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
+	case !hasLearned && len(s.Packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
 		s.readModel(ctx, hosts, "", isNode)
 	}
 }
@@ -66,20 +66,20 @@ func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config str
 	var failure error
 	for _, login := range logins {
 		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
-		s.printStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
+		s.PrintStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
 		found, err := s.readSettingsOf(ctx, m, config)
 		if err != nil {
 			failure = m.describeError(err)
 			continue
 		}
 		if len(found.Skipped) > 0 {
-			s.printStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
+			s.PrintStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
 				ui.Clean(login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
 		}
 		return found, true
 	}
 	if failure != nil {
-		s.printStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
+		s.PrintStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
 	}
 	return setup.Inheritance{}, false
 }
@@ -97,7 +97,7 @@ func (s *sshSetup) readSettingsOf(ctx context.Context, m *sshMachine, config str
 	if err != nil {
 		return found, err
 	}
-	if (config == setup.WorkerConfig && id.Pool != s.pool) || (config != setup.WorkerConfig && id.Node == "") {
+	if (config == setup.WorkerConfig && id.Pool != s.Pool) || (config != setup.WorkerConfig && id.Node == "") {
 		return found, fmt.Errorf("it is another machine than the cluster's %s", ui.Clean(m.Text))
 	}
 	s.inherited.hasPackage = m.remote.HasPackage()
@@ -137,7 +137,7 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 	switch running := strings.Join(s.nodeVersions, " and "); {
 	case !m.remote.WillInstall() && m.hasOtherVersion:
 		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
-	case m.remote.KeepsProgram() && len(s.packages) > 0:
+	case m.remote.KeepsProgram() && len(s.Packages) > 0:
 		said += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
 	case m.hasOtherVersion:
 		said += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
@@ -165,7 +165,7 @@ func (s *sshSetup) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, er
 func (s *sshSetup) describeOlderPackage() string {
 	for _, m := range s.machines {
 		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
-		if len(s.packages) > 0 && m.hasOtherVersion && m.remote.WillInstall() && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
+		if len(s.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall() && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
 			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(s.nodeVersions, " and ")))
 		}
 	}
@@ -178,8 +178,8 @@ func (s *sshSetup) preparePackageOrProgram(m *sshMachine) (warning string, err e
 	remembered := s.dir.listPackages(s.plan)
 	var whyNoPackage error
 	switch {
-	case len(s.packages) > 0:
-		return "", m.remote.Prepare(setup.MergePackages(s.packages, remembered))
+	case len(s.Packages) > 0:
+		return "", m.remote.Prepare(setup.MergePackages(s.Packages, remembered))
 	case m.remote.KeepsProgram():
 	case len(remembered) > 0:
 		whyNoPackage = s.prepareRememberedPackage(m, remembered)
@@ -218,11 +218,11 @@ func (s *sshSetup) rememberPackages() error {
 	isUsed := func(m *sshMachine) bool {
 		return !m.hasOtherVersion && (m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0))
 	}
-	if len(s.packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
+	if len(s.Packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
 		return nil
 	}
 	earlier := slices.DeleteFunc(s.dir.listPackages(s.plan), func(file string) bool { return !hasFile(file) })
-	if err := s.dir.savePackages(&s.plan, setup.MergePackages(s.packages, earlier)); err != nil {
+	if err := s.dir.savePackages(&s.plan, setup.MergePackages(s.Packages, earlier)); err != nil {
 		return fmt.Errorf("keep a copy of the package in %s: %w", s.dir.joinPath("packages"), err)
 	}
 	return nil

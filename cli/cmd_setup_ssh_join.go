@@ -20,7 +20,7 @@ func (s *sshSetup) rememberLogins() {
 			s.plan.Logins[m.node.Name] = m.Text
 		}
 		if m.workerName != "" {
-			s.plan.AddWorker(setup.PlannedWorker{Name: m.workerName, Pool: s.pool, Login: m.Text})
+			s.plan.AddWorker(setup.PlannedWorker{Name: m.workerName, Pool: s.Pool, Login: m.Text})
 		}
 	}
 }
@@ -40,14 +40,14 @@ func (s *sshSetup) updateOtherNodes(ctx context.Context) error {
 			continue
 		}
 		m := &sshMachine{Destination: sshshell.Destination{Text: cmp.Or(s.plan.Logins[n.Name], n.Host)}, node: &n}
-		s.printStatus("telling node %s of the new nodes", n.Name)
+		s.PrintStatus("telling node %s of the new nodes", n.Name)
 		err := s.runOnMachines([]*sshMachine{m}, func(m *sshMachine) (string, error) { return s.updateJoin(ctx, m) })
 		switch {
 		case err == nil:
 		case len(s.plan.Addresses())-len(s.added) == 1:
 			return fmt.Errorf("%w\nNo node has been added. Fix this and run the command again; if ssh knows %s by another name, give that as a node too", err, n.Name)
 		default:
-			s.printStatus("warning: %v\n  Unless node %s is gone for good, name it in `weir setup ssh` before you replace any node", err, n.Name)
+			s.PrintStatus("warning: %v\n  Unless node %s is gone for good, name it in `weir setup ssh` before you replace any node", err, n.Name)
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 	if c.Param(capability.ParamPending) != "" {
 		return nil
 	}
-	cl, err := setupFinisher{env: s.env, wait: s.wait}.connectWith(file)
+	cl, err := setupFinisher{Env: s.Env, wait: s.Wait}.connectWith(file)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 	}
 	s.members = newest.Members
 	s.plan.SetMembers(newest.Members)
-	if len(s.workers) > 0 {
+	if len(s.Workers) > 0 {
 		s.learnPools(ctx, cl)
 	}
 	return nil
@@ -57,12 +57,12 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 
 // learnPools lists the pools and their workers if it can. The command may be there to give the cluster its majority back.
 func (s *sshSetup) learnPools(ctx context.Context, cl *client.Client) {
-	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StopCheckTimeout)
 	defer cancel()
 	pools, err1 := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	workers, err2 := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
 	if err := cmp.Or(err1, err2); err != nil {
-		s.printStatus("warning: new workers get weir's usual settings, because the cluster does not list its workers: %s", ui.Clean(client.Message(err)))
+		s.PrintStatus("warning: new workers get weir's usual settings, because the cluster does not list its workers: %s", ui.Clean(client.Message(err)))
 	}
 	s.listedPools, s.listedWorkers = pools.GetPools(), workers.GetWorkers()
 }
@@ -75,7 +75,7 @@ func (s *sshSetup) recognizeMachine(m *sshMachine) (err error) {
 	if m.workerName != "" {
 		m.workerName = cmp.Or(m.identity.Worker, m.workerName)
 	}
-	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != s.pool { // a weir of 0.4.0 there would not know the command
+	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != s.Pool { // a weir of 0.4.0 there would not know the command
 		return fmt.Errorf("it is already a worker of pool %s, and serves one pool: to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)
 	}
 	isMember := slices.ContainsFunc(s.members, func(member *pb.Member) bool { return member.Name == m.identity.Node })

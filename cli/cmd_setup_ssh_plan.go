@@ -21,10 +21,10 @@ import (
 // makePlan turns the command line into machines, and into a new plan or an extension of the directory's.
 // It writes nothing, so that a wrong name costs nothing.
 func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(flag string) bool) (err error) {
-	if len(nodes)+len(s.workers) == 0 {
+	if len(nodes)+len(s.Workers) == 0 {
 		return errors.New("name the nodes, or a worker with --worker; see `weir setup ssh --help`")
 	}
-	for _, file := range s.packages {
+	for _, file := range s.Packages {
 		if _, err := os.Stat(file); err != nil {
 			return fmt.Errorf("--package: %w", err)
 		}
@@ -45,12 +45,12 @@ func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(fl
 			return err
 		}
 	}
-	s.declinesTeams = isGiven("teams") && !s.teams
+	s.declinesTeams = isGiven("teams") && !s.Teams
 	switch s.plan, err = s.dir.readPlan(); {
 	case errors.Is(err, fs.ErrNotExist):
 		err = s.planNewCluster()
 	case err != nil:
-	case isGiven("profile") && s.profile != s.plan.Profile:
+	case isGiven("profile") && s.Profile != s.plan.Profile:
 		err = fmt.Errorf("the cluster of %s has profile %s: leave out --profile, or name a new directory with --dir", s.dir, s.plan.Profile)
 	case s.plan.Teams && s.declinesTeams:
 		err = fmt.Errorf("the workers of %s have --teams: to add one without it, use `weir setup apply`", s.dir)
@@ -62,7 +62,7 @@ func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(fl
 	if err != nil {
 		return err
 	}
-	s.plan.Teams = s.plan.Teams || s.teams
+	s.plan.Teams = s.plan.Teams || s.Teams
 	if err := s.planZones(); err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (s *sshSetup) planNewCluster() (err error) {
 	if err := s.dir.checkIsEmpty(); err != nil {
 		return err
 	}
-	if s.plan, err = setup.NewPlan(s.describeNodes(), s.pool, s.profile); err != nil {
+	if s.plan, err = setup.NewPlan(s.describeNodes(), s.Pool, s.Profile); err != nil {
 		return err
 	}
 	for i, m := range s.machines {
@@ -133,7 +133,7 @@ func (s *sshSetup) extendPlan(ctx context.Context) error {
 // planWorkers names each worker after its destination.
 func (s *sshSetup) planWorkers(ctx context.Context) error {
 	taken := map[string]bool{}
-	for _, text := range s.workers {
+	for _, text := range s.Workers {
 		d, err := sshshell.LookUp(ctx, text)
 		if err != nil {
 			return err
@@ -169,11 +169,11 @@ func (s *sshSetup) draftFiles() (files setupFiles, err error) {
 	var ca *mtls.Authority
 	switch {
 	case s.isNewPlan:
-		if ca, err = mtls.NewAuthority("weir", 365*day); err == nil {
+		if ca, err = mtls.NewAuthority("weir", 365*Day); err == nil {
 			files.worker, err = newPendingCapability(s.plan, mtls.Fingerprint(ca.Cert))
 		}
 	case len(s.added) > 0:
-		ca, err = loadCA(s.dir.joinPath("tls"))
+		ca, err = LoadCA(s.dir.joinPath("tls"))
 	}
 	if err == nil && !s.isNewPlan {
 		files.worker, err = s.loadPoolCapability()
@@ -201,7 +201,7 @@ func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.Nod
 		return setup.NodeFile{}, err
 	}
 	return setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{
-		caFile: string(ca.CertPEM()), nodeFile: string(pair.CertPEM), nodeKeyFile: "none", gossipFile: "none",
+		CAFile: string(ca.CertPEM()), NodeFile: string(pair.CertPEM), NodeKeyFile: "none", GossipFile: "none",
 	}}, nil
 }
 
@@ -224,13 +224,13 @@ func (s *sshSetup) saveFiles(ctx context.Context) (setupFiles, error) {
 	if err := errors.Join(s.rememberPackages(), s.savePoolCapability()); err != nil {
 		return setupFiles{}, err
 	}
-	if len(s.added)+len(s.plan.Others)+len(s.zones) > 0 { // the old files of the first nodes would let them begin a cluster, or lack zones
+	if len(s.added)+len(s.plan.Others)+len(s.Zones) > 0 { // the old files of the first nodes would let them begin a cluster, or lack zones
 		if err := s.dir.writePlan(s.plan); err != nil {
-			s.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
+			s.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
 		}
 	}
 	if s.isNewPlan {
-		s.printStatus("wrote %s; keep it, and keep it private: it has the cluster's keys", s.dir)
+		s.PrintStatus("wrote %s; keep it, and keep it private: it has the cluster's keys", s.dir)
 	}
 	s.isNewPlan, s.added = false, nil
 	return s.draftFiles()
@@ -242,10 +242,10 @@ func (s *sshSetup) writeNewPlan(ctx context.Context) (err error) {
 		return err
 	}
 	if s.unlock, err = s.dir.lockDir(ctx); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	if hasFile(s.dir.planFile()) {
-		return usageError("another weir setup has just written %s: run the command again", s.dir)
+		return UsageError("another weir setup has just written %s: run the command again", s.dir)
 	}
 	return s.dir.writePlan(s.plan)
 }

@@ -45,9 +45,9 @@ func (d clusterDir) listCapabilityFiles() (files []string) {
 
 // refreshCapabilities writes the present nodes into the capabilities that set-up has made, also those of pools that
 // have no workers now.
-func (e *env) refreshCapabilities(ctx context.Context, d clusterDir, plan setup.Plan) {
-	files := []string{d.adminFile(), d.joinPath(defaultSetupClient + ".cap"), d.workerFile()}
-	files = append(files, globIn(string(d), "worker-*.cap")...)
+func refreshCapabilities(ctx context.Context, e *Env, d clusterDir, plan setup.Plan) {
+	files := []string{d.adminFile(), d.joinPath(DefaultClient + ".cap"), d.workerFile()}
+	files = append(files, GlobIn(string(d), "worker-*.cap")...)
 	for _, w := range plan.Workers {
 		files = append(files, d.findPoolFile(plan, w.Pool))
 	}
@@ -56,14 +56,14 @@ func (e *env) refreshCapabilities(ctx context.Context, d clusterDir, plan setup.
 		if !hasFile(file) {
 			continue
 		}
-		switch err := (refreshOptions{}).refreshFile(ctx, e, file); {
+		switch err := (RefreshOptions{}).RefreshFile(ctx, e, file); {
 		case client.Reason(err) == reason.Unauthenticated:
-			e.printStatus("skipped %s, which was revoked, or whose pool or client was deleted", file)
+			e.PrintStatus("skipped %s, which was revoked, or whose pool or client was deleted", file)
 		case err != nil:
-			e.printStatus("warning: %s", errorMessage(err))
+			e.PrintStatus("warning: %s", ErrorMessage(err))
 		}
 	}
-	e.printStatus("run `weir cap refresh` on your other capability files too")
+	e.PrintStatus("run `weir cap refresh` on your other capability files too")
 }
 
 // choosePool settles the pool of the named workers in a cluster that exists: that of --pool, or the one in which the
@@ -71,43 +71,43 @@ func (e *env) refreshCapabilities(ctx context.Context, d clusterDir, plan setup.
 func (s *sshSetup) choosePool(isGiven bool) error {
 	if !isGiven {
 		var pools []string
-		for _, login := range s.workers {
+		for _, login := range s.Workers {
 			pool := s.plan.Pool
 			if i := slices.IndexFunc(s.plan.Workers, func(w setup.PlannedWorker) bool { return w.Login == login }); i >= 0 {
 				pool = s.plan.Workers[i].Pool
 			}
 			pools = append(pools, pool)
 		}
-		s.pool = s.plan.Pool
+		s.Pool = s.plan.Pool
 		if len(slices.Compact(pools)) == 1 {
-			s.pool = pools[0]
+			s.Pool = pools[0]
 		}
 	}
 	switch {
-	case s.pool == s.plan.Pool:
+	case s.Pool == s.plan.Pool:
 		return nil
-	case len(s.workers) == 0:
-		return fmt.Errorf("the cluster of %s began with pool %s: name workers for pool %s with --worker, or a new directory with --dir", s.dir, s.plan.Pool, s.pool)
+	case len(s.Workers) == 0:
+		return fmt.Errorf("the cluster of %s began with pool %s: name workers for pool %s with --worker, or a new directory with --dir", s.dir, s.plan.Pool, s.Pool)
 	case !hasFile(s.dir.adminFile()):
-		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s", s.dir, s.pool, s.plan.Pool)
+		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s", s.dir, s.Pool, s.plan.Pool)
 	}
-	return fsm.ValidateName("pool", s.pool)
+	return fsm.ValidateName("pool", s.Pool)
 }
 
 func (s *sshSetup) isPoolListed() bool {
-	return slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.pool })
+	return slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.Pool })
 }
 
 // describeNewPool returns a question about a further pool that is to be created, since its name may be mistyped, or "".
 func (s *sshSetup) describeNewPool() string {
-	if len(s.listedPools) == 0 || s.isPoolListed() || hasFile(s.dir.findPoolFile(s.plan, s.pool)) {
+	if len(s.listedPools) == 0 || s.isPoolListed() || hasFile(s.dir.findPoolFile(s.plan, s.Pool)) {
 		return ""
 	}
 	var names []string
 	for _, p := range s.listedPools {
 		names = append(names, ui.Clean(p.Name))
 	}
-	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.pool, abbreviateNames(names))
+	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.Pool, AbbreviateNames(names))
 }
 
 // confirmAtTerminal announces what may be a mistake, if anything. It asks only at a terminal, so that scripts go on.
@@ -115,55 +115,55 @@ func (s *sshSetup) confirmAtTerminal(doubt string) error {
 	if doubt == "" {
 		return nil
 	}
-	s.announceRisk(doubt)
-	in, isFile := s.stdin.(*os.File)
-	if isFile && term.IsTerminal(in.Fd()) && terminalWidth(s.stderr) > 0 && !s.askToGoOn() {
-		return usageError("nothing has been changed: the answer was not yes")
+	s.AnnounceRisk(doubt)
+	in, isFile := s.Stdin.(*os.File)
+	if isFile && term.IsTerminal(in.Fd()) && TerminalWidth(s.Stderr) > 0 && !s.AskToGoOn() {
+		return UsageError("nothing has been changed: the answer was not yes")
 	}
 	return nil
 }
 
 // refuseRevokedPoolFile refuses to hand out a capability that the cluster no longer takes, as after its pool was deleted.
 func (s *sshSetup) refuseRevokedPoolFile(ctx context.Context, c capability.Capability, machines []*sshMachine) error {
-	isNeeded := s.pool != s.plan.Pool || slices.ContainsFunc(machines, (*sshMachine).becomesWorker)
+	isNeeded := s.Pool != s.plan.Pool || slices.ContainsFunc(machines, (*sshMachine).becomesWorker)
 	if !isNeeded || len(s.members) == 0 || c.Param(capability.ParamPending) != "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StopCheckTimeout)
 	defer cancel()
-	_, err := refreshOptions{}.listMembers(ctx, s.env, c)
-	switch file := s.dir.findPoolFile(s.plan, s.pool); {
+	_, err := RefreshOptions{}.ListMembers(ctx, s.Env, c)
+	switch file := s.dir.findPoolFile(s.plan, s.Pool); {
 	case client.Reason(err) != reason.Unauthenticated:
 		return nil
 	case s.isPoolListed():
-		return fmt.Errorf("%s was revoked: replace it with a capability that the workers of pool %s use now", file, s.pool)
-	case s.pool == s.plan.Pool:
-		return fmt.Errorf("pool %s was deleted, so %s no longer works: name another pool with --pool, or delete that file and run `weir pool create %[1]s --worker-cap %[2]s`", s.pool, file)
+		return fmt.Errorf("%s was revoked: replace it with a capability that the workers of pool %s use now", file, s.Pool)
+	case s.Pool == s.plan.Pool:
+		return fmt.Errorf("pool %s was deleted, so %s no longer works: name another pool with --pool, or delete that file and run `weir pool create %[1]s --worker-cap %[2]s`", s.Pool, file)
 	default:
-		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", s.pool, file)
+		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", s.Pool, file)
 	}
 }
 
 // loadPoolCapability returns the capability for the named workers. For a new pool it makes one, only in memory.
 func (s *sshSetup) loadPoolCapability() (capability.Capability, error) {
-	file := s.dir.findPoolFile(s.plan, s.pool)
-	if hasFile(file) || s.pool == s.plan.Pool {
+	file := s.dir.findPoolFile(s.plan, s.Pool)
+	if hasFile(file) || s.Pool == s.plan.Pool {
 		return capability.Load(file)
 	}
 	if s.isPoolListed() {
-		return capability.Capability{}, fmt.Errorf("pool %s exists, but %s has no capability for its workers: copy /etc/weir/worker.cap from one of them to %s", s.pool, s.dir, file)
+		return capability.Capability{}, fmt.Errorf("pool %s exists, but %s has no capability for its workers: copy /etc/weir/worker.cap from one of them to %s", s.Pool, s.dir, file)
 	}
 	if len(s.listedPools) == 0 {
-		return capability.Capability{}, fmt.Errorf("the cluster does not list its pools, so it cannot get pool %s: see `weir status`", s.pool)
+		return capability.Capability{}, fmt.Errorf("the cluster does not list its pools, so it cannot get pool %s: see `weir status`", s.Pool)
 	}
 	plan := s.plan
-	plan.Pool = s.pool
+	plan.Pool = s.Pool
 	return newPendingCapability(plan, s.pins...)
 }
 
 // savePoolCapability writes the capability of a new pool before the cluster learns of it, so that a repeat has the same.
 func (s *sshSetup) savePoolCapability() error {
-	file := s.dir.findPoolFile(s.plan, s.pool)
+	file := s.dir.findPoolFile(s.plan, s.Pool)
 	if hasFile(file) {
 		return nil
 	}

@@ -22,8 +22,8 @@ func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *clie
 	if err != nil {
 		return err
 	}
-	if len(s.workers) == 0 && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Connected }) {
-		fmt.Fprintf(s.stdout, "The nodes work, but no worker is ready for a test build. Add one with --worker.\n")
+	if len(s.Workers) == 0 && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Connected }) {
+		fmt.Fprintf(s.Stdout, "The nodes work, but no worker is ready for a test build. Add one with --worker.\n")
 		return nil
 	}
 	if err := s.checkTeams(workers); err != nil {
@@ -39,7 +39,7 @@ func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *clie
 		}
 	}
 	if whyUntested != "" {
-		fmt.Fprintf(s.stdout, "The machines are set up, and have passed their tests. No test build has\npassed as a client, because %s.\n", whyUntested)
+		fmt.Fprintf(s.Stdout, "The machines are set up, and have passed their tests. No test build has\npassed as a client, because %s.\n", whyUntested)
 		return nil
 	}
 	f.printFirstCommands()
@@ -53,7 +53,7 @@ func (s *sshSetup) isNamedWorker(name string) bool {
 // awaitNamedWorkers returns all workers of the pool once the named ones are connected.
 func (s *sshSetup) awaitNamedWorkers(ctx context.Context, f setupFinisher, admin *client.Client) (workers []*pb.Worker, err error) {
 	err = f.awaitStep(ctx, "the workers", func() (problems []string) {
-		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.pool})
+		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
 		if err != nil {
 			return []string{client.Message(err)}
 		}
@@ -73,14 +73,14 @@ const testBuildWaitLimit = 5 * time.Second
 
 // testAsClient runs the test build. If that proves nothing about the named machines, it says why.
 func (s *sshSetup) testAsClient(ctx context.Context, f setupFinisher, admin *client.Client) (whyUntested string, err error) {
-	pool, err := admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.pool})
+	pool, err := admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.Pool})
 	switch {
 	case err != nil:
 		return "", err
 	case pool.Pause != nil:
-		return "pool " + s.pool + " is paused", nil
+		return "pool " + s.Pool + " is paused", nil
 	case f.isRepeat && pool.FreeSlots == 0:
-		return "pool " + s.pool + " has no free slot", nil
+		return "pool " + s.Pool + " has no free slot", nil
 	}
 	var waitLimit time.Duration
 	if f.isRepeat {
@@ -97,7 +97,7 @@ func (s *sshSetup) testAsClient(ctx context.Context, f setupFinisher, admin *cli
 	case f.isRepeat && job != nil && len(attempts) == 0:
 		return fmt.Sprintf("it got no slot within %v", waitLimit), nil
 	case len(attempts) > 0 && !s.isNamedWorker(attempts[len(attempts)-1].Worker):
-		s.printStatus("warning: %v", err)
+		s.PrintStatus("warning: %v", err)
 		return "it has failed on another worker", nil
 	}
 	return "", err
@@ -108,9 +108,9 @@ func (s *sshSetup) describeWorker(w *pb.Worker) {
 	if w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
 		apart = "keeps clients apart"
 	}
-	s.printStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
+	s.PrintStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
 	if w.Pause != nil {
-		s.printStatus("warning: worker %s is paused: `weir worker unpause %s %[1]s` lets it take jobs", w.Name, w.Pool)
+		s.PrintStatus("warning: worker %s is paused: `weir worker unpause %s %[1]s` lets it take jobs", w.Name, w.Pool)
 	}
 }
 
@@ -122,11 +122,11 @@ func (s *sshSetup) checkTeams(workers []*pb.Worker) error {
 		if !s.plan.Teams || !w.Connected || (w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0) {
 			continue
 		}
-		err := usageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.pool)
-		if s.teams || s.isNamedWorker(w.Name) {
+		err := UsageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.Pool)
+		if s.Teams || s.isNamedWorker(w.Name) {
 			errs = append(errs, err)
 		} else {
-			s.printStatus("warning: %v", err)
+			s.PrintStatus("warning: %v", err)
 		}
 	}
 	return errors.Join(errs...)

@@ -17,7 +17,7 @@ import (
 
 // planZones gives the named nodes the zones of --zone.
 func (s *sshSetup) planZones() error {
-	for _, text := range s.zones {
+	for _, text := range s.Zones {
 		zone, names, _ := strings.Cut(text, "=")
 		if names == "" {
 			return fmt.Errorf("--zone %s: name the zone and its nodes, as in --zone fra=n1,n2", text)
@@ -37,7 +37,7 @@ func (s *sshSetup) planZones() error {
 		}
 	}
 	for _, m := range s.machines {
-		if s.isNewPlan && len(s.zones) > 0 && m.node != nil && m.zone == "" {
+		if s.isNewPlan && len(s.Zones) > 0 && m.node != nil && m.zone == "" {
 			return fmt.Errorf("%s has no zone: name every node in a --zone", m.Text)
 		}
 	}
@@ -52,7 +52,7 @@ func (s *sshSetup) recordZone(m *sshMachine) error {
 	name := m.node.Name
 	switch {
 	case m.zone == "" && m.becomesNode() && s.plan.Zones[name] == "" && len(s.plan.Zones)+len(s.runningZones) > 0:
-		s.printStatus("warning: node %s gets no zone, although others have one: add --zone ZONE=%s", name, m.Text)
+		s.PrintStatus("warning: node %s gets no zone, although others have one: add --zone ZONE=%s", name, m.Text)
 	case m.zone == "" || m.zone == s.plan.Zones[name]:
 	case !m.becomesNode() && m.zone != s.runningZones[name]:
 		return fmt.Errorf("it is a node already, and not in zone %s: set `zone: %[1]s` in its /etc/weir/%s, and restart it when `weir raft may-stop %s` says yes",
@@ -96,7 +96,7 @@ func (s *sshSetup) measureRoundTrips() (warning string, err error) {
 	if err != nil || longest.Time == 0 {
 		return "", err
 	}
-	s.printStatus("the longest round trip between nodes takes %s", ui.Clean(longest.String()))
+	s.PrintStatus("the longest round trip between nodes takes %s", ui.Clean(longest.String()))
 	return s.adviseOnProfile(longest.Time), nil
 }
 
@@ -125,7 +125,7 @@ func (s *sshSetup) reportZones(ctx context.Context, admin *client.Client) {
 		return
 	}
 	var report *pb.AutopilotStatus
-	f := setupFinisher{env: s.env, wait: min(s.wait, time.Minute)}
+	f := setupFinisher{Env: s.Env, wait: min(s.Wait, time.Minute)}
 	_ = f.awaitStep(ctx, "autopilot", func() (problems []string) { // the report says what is still wrong
 		report, _ = admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range report.GetMembers() {
@@ -136,8 +136,8 @@ func (s *sshSetup) reportZones(ctx context.Context, admin *client.Client) {
 		}
 		return problems
 	})
-	for _, text := range describeZoneTolerance(report.GetZoneTolerance()) {
-		fmt.Fprintln(s.stdout, strings.Join(ui.Wrap(text, 80), "\n"))
+	for _, text := range DescribeZoneTolerance(report.GetZoneTolerance()) {
+		fmt.Fprintln(s.Stdout, strings.Join(ui.Wrap(text, 80), "\n"))
 	}
 }
 

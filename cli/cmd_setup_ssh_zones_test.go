@@ -20,7 +20,7 @@ func TestSetupSSHReadsZones(t *testing.T) {
 		"a":                  "as in --zone fra=n1,n2",
 		"a/b=n1,n2,n3":       "--zone a/b=n1,n2,n3: ",
 	} {
-		s := &sshSetup{sshOptions: sshOptions{zones: strings.Fields(flags)}, isNewPlan: true}
+		s := &sshSetup{InstallOptions: InstallOptions{Zones: strings.Fields(flags)}, isNewPlan: true}
 		for _, name := range []string{"n1", "n2", "n3"} {
 			s.machines = append(s.machines, &sshMachine{Destination: sshshell.Destination{Text: "admin@" + name}, node: &setup.Node{Name: name}})
 		}

@@ -17,36 +17,36 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-type upgradeOptions struct {
-	packages []string
-	parallel int
-	isDryRun bool
+type UpgradeOptions struct {
+	Packages []string
+	Parallel int
+	IsDryRun bool
 }
 
-// upgradeMachines takes a new weir to all nodes and workers.
-func (e *env) upgradeMachines(ctx context.Context, o upgradeOptions, shared maintenanceOptions) error {
+// Upgrade takes a new weir to all nodes and workers.
+func Upgrade(ctx context.Context, e *Env, o UpgradeOptions, shared MaintenanceOptions) error {
 	if err := o.checkFlags(); err != nil {
 		return err
 	}
-	s, err := e.beginMaintenance(ctx, shared)
+	s, err := beginMaintenance(ctx, e, shared)
 	if err != nil {
 		return err
 	}
 	defer s.endMaintenance()
-	defer e.explainInterrupts(&s.interruptNote)()
-	return (&upgrader{maintenance: s, upgradeOptions: o}).upgradeCluster(ctx)
+	defer explainInterrupts(e, &s.interruptNote)()
+	return (&upgrader{maintenance: s, UpgradeOptions: o}).upgradeCluster(ctx)
 }
 
-func (o upgradeOptions) checkFlags() error {
-	if o.parallel < 1 {
-		return usageError("--parallel %d: at least 1", o.parallel)
+func (o UpgradeOptions) checkFlags() error {
+	if o.Parallel < 1 {
+		return UsageError("--parallel %d: at least 1", o.Parallel)
 	}
-	for _, file := range o.packages {
+	for _, file := range o.Packages {
 		if _, err := os.Stat(file); err != nil {
-			return usageError("--package: %w", err)
+			return UsageError("--package: %w", err)
 		}
 		if ending := filepath.Ext(file); ending != ".deb" && ending != ".rpm" {
-			return usageError("--package %s: give a .deb or .rpm file", file)
+			return UsageError("--package %s: give a .deb or .rpm file", file)
 		}
 	}
 	return nil
@@ -56,7 +56,7 @@ func (o upgradeOptions) checkFlags() error {
 // and what its processes run. It pauses no worker either, so an interruption leaves nothing to undo.
 type upgrader struct {
 	*maintenance
-	upgradeOptions
+	UpgradeOptions
 
 	// What the checks have found.
 	nodes, workers []*memberService
@@ -117,12 +117,12 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	u.noteBuildAges(ctx)
 	u.printSteps()
 	risk := strings.TrimSpace(u.describeDowngrade() + " " + u.describeOutage())
-	if u.isDryRun {
+	if u.IsDryRun {
 		u.printDryRunEnd(risk)
 		return u.reportLeftOut("the upgrade would leave out:")
 	}
 	if len(u.leftOut) > 0 {
-		u.printStatus("%s", listErrors("warning: the upgrade leaves out:", u.leftOut))
+		u.PrintStatus("%s", listErrors("warning: the upgrade leaves out:", u.leftOut))
 	}
 	if risk != "" {
 		if err := u.confirmRisk(risk); err != nil {
@@ -142,7 +142,7 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	if len(u.leftOut) > 0 {
 		return u.reportLeftOut(fmt.Sprintf("the nodes run %s, but the upgrade has left out:", release))
 	}
-	_, err := fmt.Fprintf(u.stdout, "The cluster runs %s: %s and %s.\n", release, ui.Count(len(u.nodes), "node", "nodes"), ui.Count(len(u.workers), "worker", "workers"))
+	_, err := fmt.Fprintf(u.Stdout, "The cluster runs %s: %s and %s.\n", release, ui.Count(len(u.nodes), "node", "nodes"), ui.Count(len(u.workers), "worker", "workers"))
 	return err
 }
 
@@ -157,7 +157,7 @@ func (u *upgrader) renewDueCertificates(ctx context.Context) error {
 
 // updatePlan sees to it that machines which are added later get what the nodes run.
 func (u *upgrader) updatePlan(context.Context) error {
-	return u.dir.savePackages(&u.plan, u.packages)
+	return u.dir.savePackages(&u.plan, u.Packages)
 }
 
 // leaveOut notes something that is not done, although the upgrade goes on.
@@ -174,7 +174,7 @@ func (u *upgrader) installWeir(m *upgradeMachine) error {
 	if m.isInstalled {
 		return nil
 	}
-	u.printStatus("installing %s on %s", ui.Clean(u.target.Release()), m.Text)
+	u.PrintStatus("installing %s on %s", ui.Clean(u.target.Release()), m.Text)
 	hasProved := func(v *memberService) bool { return v.runsOld(v.found) && v.found.Age >= settleTime }
 	if err := m.staged.Install(slices.ContainsFunc(m.services, hasProved)); err != nil {
 		return m.describeError(err)

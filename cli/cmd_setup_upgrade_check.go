@@ -30,36 +30,36 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 		return err
 	}
 	if len(u.copies) > 0 {
-		return usageError("%w\nNothing has been changed. Fix this and run the command again", errors.Join(u.copies...))
+		return UsageError("%w\nNothing has been changed. Fix this and run the command again", errors.Join(u.copies...))
 	}
 	u.leftOut = append(u.leftOut, missingWorkers...)
 	if len(missingNodes) > 0 {
-		return usageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
+		return UsageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
 	}
 	if err := u.lockNodes(ctx); err != nil {
-		return usageError("%w\nNothing has been changed", err)
+		return UsageError("%w\nNothing has been changed", err)
 	}
-	u.printStatus("checking %s", ui.Count(len(u.machines), "machine", "machines"))
+	u.PrintStatus("checking %s", ui.Count(len(u.machines), "machine", "machines"))
 	for _, check := range []func() error{u.stageOnMachines, u.checkOneRelease, u.checkFeatureLevel, u.checkCertificates} {
 		if err := check(); err != nil {
-			return usageError("%w\nNothing has been changed", err)
+			return UsageError("%w\nNothing has been changed", err)
 		}
 	}
 	if !u.before.Quorum && !slices.ContainsFunc(u.nodes, u.isNodeDown) {
-		return withExitCode(exitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
+		return WithExitCode(ExitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
 	}
 	return nil
 }
 
 // surveyCluster sets before, and returns the cluster's machines. Without a leader, these are only the nodes.
 func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err error) {
-	timed, cancel := context.WithTimeout(ctx, min(u.wait, leaderTimeout))
+	timed, cancel := context.WithTimeout(ctx, min(u.Wait, leaderTimeout))
 	defer cancel()
 	list, listErr := u.admin.Admin().ListWorkers(timed, &pb.ListWorkersRequest{})
-	if listErr != nil && timed.Err() == nil && exitCode(listErr) != exitUnreachable {
+	if listErr != nil && timed.Err() == nil && ExitCode(listErr) != ExitUnreachable {
 		return nil, listErr
 	}
-	if u.before, err = u.statusOfNodes(ctx, u.admin); err != nil {
+	if u.before, err = StatusOfNodes(ctx, u.Env, u.admin); err != nil {
 		return nil, err
 	}
 	u.before.Quorum, u.before.Workers = listErr == nil, list.GetWorkers()
@@ -73,13 +73,13 @@ func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err e
 			u.hasMissing = true
 		}
 	}
-	return u.listClusterHosts(membersOf(u.before.Nodes), u.before.Workers), nil
+	return u.listClusterHosts(MembersOf(u.before.Nodes), u.before.Workers), nil
 }
 
 // lockNodes keeps out an upgrade from a copy of the directory: both could get a yes from may-stop, each for another
 // node. All runs lock in the same order, so that no two wait for each other.
 func (u *upgrader) lockNodes(ctx context.Context) error {
-	if u.isDryRun {
+	if u.IsDryRun {
 		return nil
 	}
 	nodes := slices.DeleteFunc(slices.Clone(u.machines), func(m *memberMachine) bool { return m.node == nil })
@@ -89,15 +89,15 @@ func (u *upgrader) lockNodes(ctx context.Context) error {
 			return m.describeError(err)
 		}
 	}
-	now, err := u.statusOfNodes(ctx, u.admin) // the other upgrade may have raised the feature level
+	now, err := StatusOfNodes(ctx, u.Env, u.admin) // the other upgrade may have raised the feature level
 	u.before.Nodes = now.GetNodes()
 	return err
 }
 
 // awaitUpgradeLock waits, because the shell of an interrupted run first finishes its step.
 func (u *upgrader) awaitUpgradeLock(ctx context.Context, m *memberMachine) error {
-	deadline, hasTold := time.Now().Add(u.wait), false
-	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
+	deadline, hasTold := time.Now().Add(u.Wait), false
+	return PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		holder, err := m.remote.TryUpgradeLock()
 		switch {
 		case err != nil || holder == "":
@@ -105,7 +105,7 @@ func (u *upgrader) awaitUpgradeLock(ctx context.Context, m *memberMachine) error
 		case time.Now().After(deadline):
 			return true, fmt.Errorf("another `weir setup upgrade` is at work there: let it finish\nIf it has lost its connection, end its shell there with `sudo kill %s`", holder)
 		case !hasTold:
-			u.printStatus("waiting for another upgrade to leave %s", m.Text)
+			u.PrintStatus("waiting for another upgrade to leave %s", m.Text)
 			hasTold = true
 		}
 		return false, nil
@@ -145,11 +145,11 @@ func (u *upgrader) stageOnMachine(m *upgradeMachine) (err error) {
 	for _, v := range m.services {
 		programs = append(programs, v.found.Program)
 	}
-	if m.staged, err = m.remote.StageUpgrade(u.packages, programs); err != nil {
+	if m.staged, err = m.remote.StageUpgrade(u.Packages, programs); err != nil {
 		return err
 	}
 	if m.staged.IsPathHidden {
-		u.printStatus("warning: %s: %s hides the package's program from your shell, and stays as it is: delete it", m.Text, setup.PlainProgram)
+		u.PrintStatus("warning: %s: %s hides the package's program from your shell, and stays as it is: delete it", m.Text, setup.PlainProgram)
 	}
 	m.wasInstalled, err = m.staged.IsInstalled()
 	m.isInstalled = m.wasInstalled
@@ -232,7 +232,7 @@ func (u *upgrader) checkCertificates() error {
 		if all[i].isRevoked {
 			return v.describeError(all[i].explainRevocation())
 		}
-		left := old.Certificate.NotAfter.Sub(u.now())
+		left := old.Certificate.NotAfter.Sub(u.Now())
 		if left <= 0 {
 			return fmt.Errorf("the certificate of %s expired on %s: run `weir setup renew` first", v.title, formatEnd(old.Certificate))
 		}

@@ -21,7 +21,7 @@ const settleTimeAfterCrash = time.Minute
 
 func (u *upgrader) restartService(v *memberService) error {
 	u.noteStage(v, stageStarting)
-	u.printStatus("restarting %s", v.title)
+	u.PrintStatus("restarting %s", v.title)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.describeError(v.remote.RestartService(v.unit))
@@ -38,10 +38,10 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 		settle = settleTimeAfterCrash
 	}
 	if v.runsNew(first) && first.PID == v.found.PID && first.Age < settle {
-		u.printStatus("watching %s, which has just started", v.title)
+		u.PrintStatus("watching %s, which has just started", v.title)
 	}
-	deadline, pid := time.Now().Add(u.wait+settle), 0
-	err = pollUntil(ctx, machinePollInterval, func() (bool, error) {
+	deadline, pid := time.Now().Add(u.Wait+settle), 0
+	err = PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		p, err := v.readProcess()
 		if err != nil {
 			return false, v.describeError(err)
@@ -59,7 +59,7 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 			problem = findProblem(ctx, v)
 		}
 		if problem != nil && time.Now().After(deadline) {
-			return false, v.explainFailure(fmt.Sprintf("is not healthy after %v: %s", u.wait, errorMessage(problem)))
+			return false, v.explainFailure(fmt.Sprintf("is not healthy after %v: %s", u.Wait, ErrorMessage(problem)))
 		}
 		return problem == nil, nil
 	})
@@ -71,7 +71,7 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 	v.mu.Unlock()
 	u.noteStage(v, stageDone)
 	if pid != v.found.PID {
-		u.printStatus("%s runs %s, and is healthy", v.title, ui.Clean(u.target.Release()))
+		u.PrintStatus("%s runs %s, and is healthy", v.title, ui.Clean(u.target.Release()))
 	}
 	return nil
 }
@@ -121,8 +121,8 @@ func (u *upgrader) checkResult(ctx context.Context) error {
 			u.leaveOut(fmt.Errorf("%s has joined meanwhile, and runs %s", nameWorker(w), ui.Clean(w.Version)))
 		}
 	}
-	all, err := u.statusOfNodes(ctx, u.admin)
-	for _, m := range membersOf(all.GetNodes()) {
+	all, err := StatusOfNodes(ctx, u.Env, u.admin)
+	for _, m := range MembersOf(all.GetNodes()) {
 		if !u.hasFoundNode(m.Name) {
 			u.leaveOut(fmt.Errorf("node %s has joined meanwhile", ui.Clean(m.Name)))
 		}

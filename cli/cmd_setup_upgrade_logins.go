@@ -16,19 +16,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maintenanceOptions are the flags that weir setup upgrade and renew share.
-type maintenanceOptions struct {
-	dirFlag string
-	logins  []string
-	wait    time.Duration
-	yes     bool
+// MaintenanceOptions are the flags that weir setup upgrade and renew share.
+type MaintenanceOptions struct {
+	Dir    string
+	Logins []string
+	Wait   time.Duration
+	Yes    bool
 }
 
 // maintenance is one run of weir setup upgrade or renew: a cluster, and root shells on its machines.
 type maintenance struct {
-	*env
+	*Env
 	*openedCluster
-	maintenanceOptions
+	MaintenanceOptions
 	interruptNote
 
 	machines   []*memberMachine
@@ -44,15 +44,15 @@ type memberMachine struct {
 }
 
 // beginMaintenance opens the cluster. The caller must call endMaintenance.
-func (e *env) beginMaintenance(ctx context.Context, o maintenanceOptions) (*maintenance, error) {
-	if o.wait <= 0 {
-		return nil, usageError("--wait %v: give a time above 0", o.wait)
+func beginMaintenance(ctx context.Context, e *Env, o MaintenanceOptions) (*maintenance, error) {
+	if o.Wait <= 0 {
+		return nil, UsageError("--wait %v: give a time above 0", o.Wait)
 	}
-	c, err := e.openCluster(ctx, o.dirFlag, o.wait)
+	c, err := openCluster(ctx, e, o.Dir, o.Wait)
 	if err != nil {
 		return nil, err
 	}
-	return &maintenance{env: e, openedCluster: c, maintenanceOptions: o, prompter: &sshSetup{env: e}}, nil
+	return &maintenance{Env: e, openedCluster: c, MaintenanceOptions: o, prompter: &sshSetup{Env: e}}, nil
 }
 
 func (s *maintenance) endMaintenance() {
@@ -76,7 +76,7 @@ func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worke
 	for i := range hosts {
 		h := &hosts[i]
 		if h.Node != nil && h.Member == nil {
-			s.printStatus("leaving out node %s, which is in the plan but not in the cluster", h.Node.Name)
+			s.PrintStatus("leaving out node %s, which is in the plan but not in the cluster", h.Node.Name)
 			h.Node = nil
 		}
 		h.Workers = slices.DeleteFunc(h.Workers, func(w setup.HostWorker) bool { return w.Status == nil })
@@ -87,9 +87,9 @@ func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worke
 // logInToHosts fills machines, and says which nodes and workers it has not found. It logs in to one machine at
 // a time, since ssh and sudo may ask questions.
 func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
-	for _, login := range s.logins {
+	for _, login := range s.Logins {
 		if err := s.logInToMachine(ctx, login, hosts); err != nil {
-			return nil, nil, usageError("--login %w", err)
+			return nil, nil, UsageError("--login %w", err)
 		}
 	}
 	failures := make([]error, len(hosts))
@@ -134,7 +134,7 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 	if m.Destination, err = sshshell.LookUp(ctx, login); err != nil {
 		return err
 	}
-	s.printStatus("logging in to %s", login)
+	s.PrintStatus("logging in to %s", login)
 	if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.prompter.askForPassword(&m.sshMachine)); err != nil {
 		return m.describeError(err)
 	}
@@ -163,7 +163,7 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 
 // recognizeNode takes a machine that has a node's keys for that node, unless it is a copy or the node has been found.
 func (s *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h setup.Host) error {
-	err := s.checkRunsMember(ctx, s.admin, m.remote, h.Member)
+	err := checkRunsMember(ctx, s.Env, s.admin, m.remote, h.Member)
 	if errors.Is(err, errRunningCopy) {
 		s.copies = append(s.copies, m.describeError(err))
 	}
@@ -191,14 +191,14 @@ func (s *maintenance) hasFoundAll(h setup.Host) bool {
 
 // saveLogins notes in the plan how the machines of --login were reached.
 func (s *maintenance) saveLogins() error {
-	if len(s.logins) == 0 {
+	if len(s.Logins) == 0 {
 		return nil
 	}
 	if s.plan.Logins == nil {
 		s.plan.Logins = map[string]string{}
 	}
 	for _, m := range s.machines {
-		if !slices.Contains(s.logins, m.Text) {
+		if !slices.Contains(s.Logins, m.Text) {
 			continue
 		}
 		if m.node != nil {
@@ -216,9 +216,9 @@ func nameWorker(w *pb.Worker) string { return ui.Clean("worker " + w.Pool + "/" 
 
 // confirmRisk announces a risk, and asks unless --yes was given.
 func (s *maintenance) confirmRisk(risk string) error {
-	s.announceRisk(risk)
-	if !s.yes && !s.askToGoOn() {
-		return usageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
+	s.AnnounceRisk(risk)
+	if !s.Yes && !s.AskToGoOn() {
+		return UsageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
 	}
 	return nil
 }
@@ -226,7 +226,7 @@ func (s *maintenance) confirmRisk(risk string) error {
 // listErrors puts errors below a heading, one to a paragraph.
 func listErrors(heading string, errs []error) string {
 	for _, err := range errs {
-		heading += "\n  " + strings.ReplaceAll(errorMessage(err), "\n", "\n  ")
+		heading += "\n  " + strings.ReplaceAll(ErrorMessage(err), "\n", "\n  ")
 	}
 	return heading
 }

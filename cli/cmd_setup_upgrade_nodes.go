@@ -29,10 +29,10 @@ func (u *upgrader) snapshotPrefix() string {
 // within the last day keeps its snapshot.
 func (u *upgrader) findSnapshot() (newest string, isDue bool) {
 	isRecent := false
-	if files := globIn(u.dir.joinPath(snapshotsDir), u.snapshotPrefix()+"*.snap"); len(files) > 0 {
+	if files := GlobIn(u.dir.joinPath(snapshotsDir), u.snapshotPrefix()+"*.snap"); len(files) > 0 {
 		newest = slices.Max(files)
 		info, err := os.Stat(newest)
-		isRecent = err == nil && u.now().Sub(info.ModTime()) < day
+		isRecent = err == nil && u.Now().Sub(info.ModTime()) < Day
 	}
 	hasOldNode := slices.ContainsFunc(u.nodes, func(v *memberService) bool { return v.runsOld(v.found) })
 	hasBegun := slices.ContainsFunc(u.nodes, func(v *memberService) bool { return v.wasInstalled })
@@ -49,16 +49,16 @@ func (u *upgrader) saveSnapshotBefore(ctx context.Context) error {
 	if err := os.MkdirAll(u.dir.joinPath(snapshotsDir), 0o700); err != nil {
 		return err
 	}
-	file := u.dir.joinPath(snapshotsDir, u.snapshotPrefix()+u.now().UTC().Format(fileTimeLayout)+".snap")
-	_, err := writeSnapshotFile(file, func(w *os.File) error {
-		_, err := saveSnapshot(ctx, u.admin, false, w)
+	file := u.dir.joinPath(snapshotsDir, u.snapshotPrefix()+u.Now().UTC().Format(FileTimeLayout)+".snap")
+	_, err := WriteFile(file, func(w *os.File) error {
+		_, err := Save(ctx, u.admin, false, w)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("save a snapshot: %w", err)
 	}
 	u.snapshot = file
-	u.printStatus("saved %s", file)
+	u.PrintStatus("saved %s", file)
 	return nil
 }
 
@@ -98,7 +98,7 @@ func sortNodes(nodes []*memberService, all *pb.StatusOfNodes) {
 }
 
 func (u *upgrader) countVoters() (voters int) {
-	for _, m := range membersOf(u.before.Nodes) {
+	for _, m := range MembersOf(u.before.Nodes) {
 		if m.Suffrage == "voter" {
 			voters++
 		}
@@ -109,7 +109,7 @@ func (u *upgrader) countVoters() (voters int) {
 // needsOutage reports whether the cluster cannot work while this node restarts, however healthy the others are.
 func (u *upgrader) needsOutage(v *memberService) bool {
 	isThisVoter := func(m *pb.Member) bool { return m.Name == v.node.Name && m.Suffrage == "voter" }
-	return u.countVoters() <= 2 && slices.ContainsFunc(membersOf(u.before.Nodes), isThisVoter)
+	return u.countVoters() <= 2 && slices.ContainsFunc(MembersOf(u.before.Nodes), isThisVoter)
 }
 
 func (u *upgrader) upgradeNodes(ctx context.Context) error {
@@ -132,7 +132,7 @@ func (u *upgrader) upgradeNodes(ctx context.Context) error {
 		}
 	}
 	for len(waiting) > 0 {
-		all, err := u.statusOfNodes(ctx, u.admin) // the leader may have changed
+		all, err := StatusOfNodes(ctx, u.Env, u.admin) // the leader may have changed
 		if err != nil {
 			return err
 		}
@@ -168,7 +168,7 @@ func (u *upgrader) upgradeNode(ctx context.Context, v *memberService, isLast boo
 		return err
 	}
 	if isLast && u.closesWayBack() {
-		u.printStatus("%s is the last one: afterwards, only %s leads back", v.title, u.nameSnapshot())
+		u.PrintStatus("%s is the last one: afterwards, only %s leads back", v.title, u.nameSnapshot())
 	}
 	if err := u.installWeir(v.upgradeMachine); err != nil {
 		return err
@@ -198,25 +198,25 @@ func (u *upgrader) nameSnapshot() string {
 // awaitMayStop waits until the upgraded nodes are still healthy, and the cluster can do without this one. If it
 // never can, the user has accepted the outage, and it waits until all other voters are ready.
 func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
-	deadline, said := time.Now().Add(u.wait), ""
-	return pollUntil(ctx, stopCheckInterval, func() (bool, error) {
+	deadline, said := time.Now().Add(u.Wait), ""
+	return PollUntil(ctx, StopCheckInterval, func() (bool, error) {
 		if err := u.recheckUpgraded(); err != nil {
 			return false, err
 		}
-		check, err := (&mayStopOptions{votesOnly: true}).checkStop(ctx, u.env, u.admin, v.node.Name)
+		check, err := (&MayStopOptions{VotesOnly: true}).CheckStop(ctx, u.Env, u.admin, v.node.Name)
 		if err == nil {
 			return true, nil
 		}
-		lacksOnlyOwnVote := exitCode(err) == exitRefused && len(check.GetReasons()) == 1 && int(check.VotesLeft) == u.countVoters()-1
+		lacksOnlyOwnVote := ExitCode(err) == ExitRefused && len(check.GetReasons()) == 1 && int(check.VotesLeft) == u.countVoters()-1
 		if lacksOnlyOwnVote && u.needsOutage(v) {
 			return true, nil
 		}
-		why := ui.Clean(errorMessage(err))
+		why := ui.Clean(ErrorMessage(err))
 		if time.Now().After(deadline) {
-			return false, fmt.Errorf("%s may not be stopped after %v: %s", v.title, u.wait, why)
+			return false, fmt.Errorf("%s may not be stopped after %v: %s", v.title, u.Wait, why)
 		}
 		if why != said {
-			u.printStatus("waiting until %s may be stopped: %s", v.title, why)
+			u.PrintStatus("waiting until %s may be stopped: %s", v.title, why)
 			said = why
 		}
 		return false, nil
@@ -225,11 +225,11 @@ func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 
 // findNodeProblem says why the cluster cannot count on a node.
 func (u *upgrader) findNodeProblem(ctx context.Context, v *memberService) error {
-	all, err := u.statusOfNodes(ctx, u.admin)
+	all, err := StatusOfNodes(ctx, u.Env, u.admin)
 	if err != nil {
 		return err
 	}
-	facts := stopFactsOf(all, true)
+	facts := StopFactsOf(all, true)
 	i := slices.IndexFunc(facts.Members, func(m *pb.Member) bool { return m.Name == v.node.Name })
 	if i < 0 {
 		return errors.New("no node lists it as a member")

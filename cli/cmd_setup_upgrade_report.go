@@ -20,9 +20,9 @@ func (u *upgrader) printSteps() {
 	if len(steps) == 0 {
 		return
 	}
-	fmt.Fprintf(u.stdout, "Steps to %s:\n", ui.Clean(u.target.Version))
+	fmt.Fprintf(u.Stdout, "Steps to %s:\n", ui.Clean(u.target.Version))
 	for i, step := range steps {
-		fmt.Fprintf(u.stdout, "%3d. %s\n", i+1, strings.Join(ui.Wrap(ui.Clean(step), 74), "\n     "))
+		fmt.Fprintf(u.Stdout, "%3d. %s\n", i+1, strings.Join(ui.Wrap(ui.Clean(step), 74), "\n     "))
 	}
 }
 
@@ -106,7 +106,7 @@ func (u *upgrader) describeDowngrade() string {
 	if len(newer) == 0 {
 		return ""
 	}
-	return ui.Clean(fmt.Sprintf("This goes back to an older release, %s: %s.", u.target.Release(), abbreviateNames(newer)))
+	return ui.Clean(fmt.Sprintf("This goes back to an older release, %s: %s.", u.target.Release(), AbbreviateNames(newer)))
 }
 
 // describeOutage returns what the user must agree to, or "".
@@ -124,12 +124,12 @@ func (u *upgrader) describeOutage() string {
 
 func (u *upgrader) printDryRunEnd(risk string) {
 	if len(u.listSteps()) == 0 {
-		fmt.Fprintf(u.stdout, "No machine that was reached needs %s.\n", ui.Clean(u.target.Release()))
+		fmt.Fprintf(u.Stdout, "No machine that was reached needs %s.\n", ui.Clean(u.target.Release()))
 	}
 	if risk != "" {
-		fmt.Fprintln(u.stdout, strings.Join(ui.Wrap(risk, 78), "\n"))
+		fmt.Fprintln(u.Stdout, strings.Join(ui.Wrap(risk, 78), "\n"))
 	}
-	fmt.Fprintln(u.stdout, "Nothing has been changed.")
+	fmt.Fprintln(u.Stdout, "Nothing has been changed.")
 	for _, v := range u.workers {
 		if err := v.findObstacle(); err != nil {
 			u.leaveOut(err)
@@ -142,13 +142,13 @@ func (u *upgrader) reportLeftOut(heading string) error {
 	if len(u.leftOut) == 0 {
 		return nil
 	}
-	return withExitCode(exitInternal, fmt.Errorf("%s\n%s", listErrors(heading, u.leftOut), u.adviseOnRepeat()))
+	return WithExitCode(ExitInternal, fmt.Errorf("%s\n%s", listErrors(heading, u.leftOut), u.adviseOnRepeat()))
 }
 
 // reportStop returns an error that says what has failed, what state each service is in, and how to go on or back.
 func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "the upgrade has stopped: %s\n\n", errorMessage(cause))
+	fmt.Fprintf(&text, "the upgrade has stopped: %s\n\n", ErrorMessage(cause))
 	_ = ui.Text{W: &text, Whole: true}.Print(nil, func(t *ui.Table) { // a strings.Builder cannot fail
 		t.Row("MACHINE", "SERVICE", "STATE")
 		for _, v := range slices.Concat(u.nodes, u.workers) {
@@ -158,9 +158,9 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	if len(u.leftOut) > 0 {
 		fmt.Fprintln(&text, listErrors("Left out:", u.leftOut))
 	}
-	all, _ := u.statusOfNodes(ctx, u.admin) // without it, the advice is less certain
+	all, _ := StatusOfNodes(ctx, u.Env, u.admin) // without it, the advice is less certain
 	fmt.Fprintf(&text, "\nTo go on, fix the cause and run the command again.\n%s", strings.Join(ui.Wrap(u.describeWayBack(all), 78), "\n"))
-	return withExitCode(exitInternal, errors.New(text.String()))
+	return WithExitCode(ExitInternal, errors.New(text.String()))
 }
 
 func (v *memberService) describeState() string {

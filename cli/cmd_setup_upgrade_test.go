@@ -28,12 +28,12 @@ func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
 	}{
 		"an attempt was taken back":    {[]setup.Build{oldBuild, oldBuild}, time.Hour, true},
 		"a repeat":                     {[]setup.Build{newBuild, oldBuild}, time.Hour, false},
-		"a repeat after a week":        {[]setup.Build{newBuild, oldBuild}, 7 * day, true},
-		"all nodes are done":           {[]setup.Build{newBuild, newBuild}, 7 * day, false},
-		"the last one may have run it": {[]setup.Build{newBuild, {}}, 7 * day, false},
+		"a repeat after a week":        {[]setup.Build{newBuild, oldBuild}, 7 * Day, true},
+		"all nodes are done":           {[]setup.Build{newBuild, newBuild}, 7 * Day, false},
+		"the last one may have run it": {[]setup.Build{newBuild, {}}, 7 * Day, false},
 	} {
 		dir := clusterDir(t.TempDir())
-		u := &upgrader{maintenance: &maintenance{env: &env{now: func() time.Time { return time.Now().Add(c.age) }}, openedCluster: &openedCluster{dir: dir}},
+		u := &upgrader{maintenance: &maintenance{Env: &Env{Now: func() time.Time { return time.Now().Add(c.age) }}, openedCluster: &openedCluster{dir: dir}},
 			target: newBuild, before: &pb.StatusOfNodes{Quorum: true}}
 		for _, b := range c.nodes {
 			u.nodes = append(u.nodes, serviceRunning(b, nil))
@@ -60,7 +60,7 @@ func TestRepeatedUpgradeDoesNotBlameAWorkersOldTroubleOnTheNewWeir(t *testing.T)
 }
 
 func TestUpgradeTakesOneWorkerFirstAndThenHalfOfEachPool(t *testing.T) {
-	u := &upgrader{upgradeOptions: upgradeOptions{parallel: 4}}
+	u := &upgrader{UpgradeOptions: UpgradeOptions{Parallel: 4}}
 	for _, w := range []*pb.Worker{
 		{Pool: "linux", Name: "long", Running: 1},
 		{Pool: "linux", Name: "paused", Pause: &pb.Pause{}}, {Pool: "linux", Name: "busy", Running: 3}, {Pool: "arm", Name: "arm", Running: 1},

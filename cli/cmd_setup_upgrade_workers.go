@@ -37,7 +37,7 @@ func (u *upgrader) upgradeWorkers(ctx context.Context) error {
 	}
 	sortWorkers(working)
 	if len(working) > 0 {
-		u.printStatus("the workers are next; if you interrupt, those that have begun still restart")
+		u.PrintStatus("the workers are next; if you interrupt, those that have begun still restart")
 	}
 	for _, group := range groupWorkers(working) {
 		if err := u.upgradeWorkerGroup(ctx, group); err != nil {
@@ -80,7 +80,7 @@ func (u *upgrader) noteBuildAges(ctx context.Context) {
 		for _, job := range page.GetJobs() {
 			if n := len(job.Attempts); n > 0 {
 				at := place{job.Pool, job.Attempts[n-1].Worker}
-				ages[at] = max(ages[at], u.now().Sub(time.UnixMilli(job.Attempts[n-1].StartedMs)))
+				ages[at] = max(ages[at], u.Now().Sub(time.UnixMilli(job.Attempts[n-1].StartedMs)))
 			}
 		}
 		request.Before = page.GetNextBefore()
@@ -158,7 +158,7 @@ func (u *upgrader) limitWorkersAtOnce(pool string) int {
 			connected++
 		}
 	}
-	return max(1, min(u.parallel, connected/2))
+	return max(1, min(u.Parallel, connected/2))
 }
 
 func (u *upgrader) upgradeWorkerGroup(ctx context.Context, group []*memberService) error {
@@ -205,8 +205,8 @@ func (u *upgrader) upgradeWorker(ctx context.Context, v *memberService) error {
 // drainWorker has a worker's process exit when its builds have ended, and waits for that. systemd then starts the
 // new weir, also if this command has been interrupted. The signal is repeated, as a starting worker misses it.
 func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) error {
-	deadline, said := time.Now().Add(u.wait), -1
-	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+	deadline, said := time.Now().Add(u.Wait), -1
+	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
 		v.mu.Lock()
 		err := v.remote.DrainProcess(pid)
 		v.mu.Unlock()
@@ -219,17 +219,17 @@ func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) e
 		}
 		builds := int(w.GetRunning())
 		if builds > 0 {
-			deadline = time.Now().Add(u.wait)
+			deadline = time.Now().Add(u.Wait)
 		}
 		if builds > 0 && builds != said {
-			u.printStatus("%s restarts after its %s: see `weir jobs --worker %s`", v.title, ui.Count(builds, "running build", "running builds"), ui.Clean(v.worker.Name))
+			u.PrintStatus("%s restarts after its %s: see `weir jobs --worker %s`", v.title, ui.Count(builds, "running build", "running builds"), ui.Clean(v.worker.Name))
 		} else if said < 0 {
-			u.printStatus("restarting %s", v.title)
+			u.PrintStatus("restarting %s", v.title)
 		}
 		said = builds
 		p, err := v.readProcess()
 		if err == nil && p.PID == pid && time.Now().After(deadline) {
-			return false, v.explainFailure(fmt.Sprintf("has no builds, but has not exited after %v", u.wait))
+			return false, v.explainFailure(fmt.Sprintf("has no builds, but has not exited after %v", u.Wait))
 		}
 		return p.PID != pid, v.describeError(err)
 	})

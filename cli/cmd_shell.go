@@ -6,7 +6,7 @@ import (
 	"github.com/weirbuild/weir/internal/shellcmd"
 )
 
-func newShell(e *env) *cobra.Command {
+func newShell(e *Env) *cobra.Command {
 	var o execOptions
 	c := &cobra.Command{
 		Use:   "shell [flags] [JOB]",
@@ -22,12 +22,12 @@ func newShell(e *env) *cobra.Command {
 		ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			// A shell that got pipes in place of the user's terminal would show no prompt.
-			o.console.forceTerminal = o.console.chooseTerminal(e) != nil
-			if len(o.secrets.files) > 0 && !o.allowShell {
-				return usageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
+			o.console.ForceTerminal = o.console.ChooseTerminal(e) != nil
+			if len(o.secrets.Files) > 0 && !o.allowShell {
+				return UsageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
 			}
 			if len(args) == 0 {
-				o.live.isShell = true
+				o.live.IsShell = true
 				return runExec(c, e, &o, shellcmd.Unix())
 			}
 			return o.runInJob(c, e, args[0], nil)

@@ -39,42 +39,42 @@ The output lists the scheduler's decisions: "start JOB WORKER", "end JOB OUTCOME
 
 With --workload, weir simulates a generated load under two policies and compares the results. Without --policy, these are OCluster's, with fixed job times, and the default policy.`
 
-func newSim(e *env) *cobra.Command {
+func newSim(e *Env) *cobra.Command {
 	var times bool
-	var load workloadOptions
+	var load WorkloadOptions
 	c := &cobra.Command{
 		Use: "sim {FILE | --workload FILE}", Short: "Simulate the scheduler in virtual time", Long: simHelp,
 		Example: "  weir sim --times morning.sim\n  weir sim --workload examples/sim/opam-ci.json --seeds 3 --chart ci.svg",
 		Args: func(c *cobra.Command, args []string) error {
-			if load.file != "" && len(args) > 0 {
-				return usageError("give a script (%s) or --workload, not both", args[0])
+			if load.File != "" && len(args) > 0 {
+				return UsageError("give a script (%s) or --workload, not both", args[0])
 			}
-			if load.file != "" {
+			if load.File != "" {
 				return nil
 			}
 			return cobra.ExactArgs(1)(c, args)
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
-			if load.file != "" {
-				return runWorkload(e, load)
+			if load.File != "" {
+				return Compare(e, load)
 			}
-			return e.withInput(args[0], func(r io.Reader) error { return runScript(e, r, times) })
+			return e.WithInput(args[0], func(r io.Reader) error { return runScript(e, r, times) })
 		},
 	}
 	c.Flags().BoolVar(&times, "times", false, "print the virtual time before each line")
-	c.Flags().StringVar(&load.file, "workload", "", "simulate the load that this `file` describes")
-	c.Flags().StringArrayVar(&load.policies, "policy", nil, "`policy` to simulate, e.g. "+sim.Default.String()+"; may be given twice")
-	c.Flags().IntVar(&load.seeds, "seeds", 0, "`number` of the load's seeds to use (default: all)")
-	c.Flags().StringVar(&load.chart, "chart", "", "draw the queue and the busy slots of the first seed to this .svg or .png `file`")
+	c.Flags().StringVar(&load.File, "workload", "", "simulate the load that this `file` describes")
+	c.Flags().StringArrayVar(&load.Policies, "policy", nil, "`policy` to simulate, e.g. "+sim.Default.String()+"; may be given twice")
+	c.Flags().IntVar(&load.Seeds, "seeds", 0, "`number` of the load's seeds to use (default: all)")
+	c.Flags().StringVar(&load.Chart, "chart", "", "draw the queue and the busy slots of the first seed to this .svg or .png `file`")
 	return c
 }
 
-func runScript(e *env, r io.Reader, times bool) error {
+func runScript(e *Env, r io.Reader, times bool) error {
 	s, err := sim.NewScript()
 	if err != nil {
 		return err
 	}
-	out := bufio.NewWriter(e.stdout)
+	out := bufio.NewWriter(e.Stdout)
 	s.Print = func(at time.Duration, line string) {
 		if times {
 			line = at.String() + " " + line
@@ -90,7 +90,7 @@ func runScript(e *env, r io.Reader, times bool) error {
 		return flushErr
 	}
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	return nil
 }

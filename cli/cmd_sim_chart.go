@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	chartWidth  = 1000
-	chartHeight = 640
+	ChartWidth  = 1000
+	ChartHeight = 640
 	// chartPoints is the largest number of points in a line.
 	chartPoints = 500
 	chartLabels = 8
@@ -28,7 +28,7 @@ func chartFormat(file string) (string, error) {
 	case ".png":
 		return charts.ChartOutputPNG, nil
 	}
-	return "", usageError("--chart %s: want a file name that ends in .svg or .png", file)
+	return "", UsageError("--chart %s: want a file name that ends in .svg or .png", file)
 }
 
 // writeChart draws the queue and the busy slots over time, a line for each policy.
@@ -44,8 +44,8 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 		longest = max(longest, len(m.Samples))
 	}
 	every := max((longest+chartPoints-1)/chartPoints, 1)
-	p := charts.NewPainter(charts.PainterOptions{OutputFormat: format, Width: chartWidth, Height: chartHeight})
-	p.FilledRect(0, 0, chartWidth, chartHeight, charts.ColorWhite, charts.ColorWhite, 0)
+	p := charts.NewPainter(charts.PainterOptions{OutputFormat: format, Width: ChartWidth, Height: ChartHeight})
+	p.FilledRect(0, 0, ChartWidth, ChartHeight, charts.ColorWhite, charts.ColorWhite, 0)
 	for i, part := range []struct {
 		title string
 		most  *float64 // of the axis; nil: of the values
@@ -54,7 +54,7 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 		{fmt.Sprintf("Waiting jobs (seed %d)", seed), nil, func(s sim.Sample) float64 { return float64(s.Queued) }},
 		{"Busy slots (percent)", charts.Ptr(100.0), func(s sim.Sample) float64 { return 100 * s.Busy }},
 	} {
-		box := charts.NewBox(0, i*chartHeight/2, chartWidth, (i+1)*chartHeight/2)
+		box := charts.NewBox(0, i*ChartHeight/2, ChartWidth, (i+1)*ChartHeight/2)
 		if err := p.Child(charts.PainterBoxOption(box)).LineChart(charts.LineChartOption{
 			Padding:    charts.NewBoxEqual(12),
 			Title:      charts.TitleOption{Text: part.title, FontStyle: charts.FontStyle{FontSize: 13}},

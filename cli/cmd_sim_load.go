@@ -18,69 +18,69 @@ import (
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 
-// workloadOptions are the flags for simulating a workload.
-type workloadOptions struct {
-	file     string
-	policies []string
-	seeds    int
-	chart    string
+// WorkloadOptions are the flags for simulating a workload.
+type WorkloadOptions struct {
+	File     string
+	Policies []string
+	Seeds    int
+	Chart    string
 }
 
 // parsePolicies reads the policies. The default is fixed job times and the default policy.
-func (o workloadOptions) parsePolicies() ([]sim.Policy, error) {
-	switch len(o.policies) {
+func (o WorkloadOptions) parsePolicies() ([]sim.Policy, error) {
+	switch len(o.Policies) {
 	case 0:
 		return []sim.Policy{sim.Fixed, sim.Default}, nil
 	case 1, 2:
 	default:
-		return nil, usageError("give --policy once or twice")
+		return nil, UsageError("give --policy once or twice")
 	}
 	var parsed []sim.Policy
-	for _, text := range o.policies {
+	for _, text := range o.Policies {
 		p, err := sim.ParsePolicy(text)
 		if err != nil {
-			return nil, usageError("%w", err)
+			return nil, UsageError("%w", err)
 		}
 		parsed = append(parsed, p)
 	}
 	return parsed, nil
 }
 
-func runWorkload(e *env, o workloadOptions) error {
+func Compare(e *Env, o WorkloadOptions) error {
 	policies, err := o.parsePolicies()
 	if err != nil {
 		return err
 	}
-	if o.chart != "" {
-		if _, err := chartFormat(o.chart); err != nil {
+	if o.Chart != "" {
+		if _, err := chartFormat(o.Chart); err != nil {
 			return err
 		}
 	}
 	var w *sim.Workload
-	err = e.withInput(o.file, func(r io.Reader) (err error) {
+	err = e.WithInput(o.File, func(r io.Reader) (err error) {
 		w, err = readWholeWorkload(r)
 		return err
 	})
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
-	if o.seeds > 0 && o.seeds < len(w.Seeds) {
-		w.Seeds = w.Seeds[:o.seeds]
+	if o.Seeds > 0 && o.Seeds < len(w.Seeds) {
+		w.Seeds = w.Seeds[:o.Seeds]
 	}
 	runs, err := simulateAll(w, policies)
 	if err != nil {
 		return err
 	}
-	if o.chart != "" {
+	if o.Chart != "" {
 		var first []*sim.Measured
 		for _, of := range runs {
 			first = append(first, of[0])
 		}
-		if err := writeChart(o.chart, w.Seeds[0], policies, first); err != nil {
+		if err := writeChart(o.Chart, w.Seeds[0], policies, first); err != nil {
 			return err
 		}
 	}
-	return ui.Text{W: e.stdout, Now: e.now()}.Print(nil, func(t *ui.Table) { showRuns(t, w, policies, runs) })
+	return ui.Text{W: e.Stdout, Now: e.Now()}.Print(nil, func(t *ui.Table) { showRuns(t, w, policies, runs) })
 }
 
 // readWholeWorkload reads a file of limited size that has one workload and nothing after it.

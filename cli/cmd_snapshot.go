@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-func newSnapshot(e *env) *cobra.Command {
+func newSnapshot(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "snapshot", Short: "Back up and restore the cluster's state",
 		Long: "Back up and restore the cluster's state: pools, clients, capabilities, workers, jobs and the audit. " +
@@ -29,7 +29,7 @@ func newSnapshot(e *env) *cobra.Command {
 	return c
 }
 
-func newSnapshotSave(e *env) *cobra.Command {
+func newSnapshotSave(e *Env) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "save FILE|-", Short: "Save the cluster's state to a file, or to standard output",
@@ -39,69 +39,69 @@ func newSnapshotSave(e *env) *cobra.Command {
 		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withNotifyingClient(func(cl *client.Client) error {
-				progress := &progressCounter{env: e, phase: "saving the snapshot"}
-				defer e.endProgress()
+			return e.WithNotifyingClient(func(cl *client.Client) error {
+				progress := &ProgressCounter{Env: e, Phase: "saving the snapshot"}
+				defer e.EndProgress()
 				if args[0] == "-" {
-					_, err := saveSnapshot(c.Context(), cl, e.stale, io.MultiWriter(e.stdout, progress))
+					_, err := Save(c.Context(), cl, e.Stale, io.MultiWriter(e.Stdout, progress))
 					return err
 				}
 				file, err := fsutil.FindTarget(args[0])
 				if err != nil {
-					return usageError("nothing was saved: %w; name a regular file, or - for standard output", err)
+					return UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
 				}
 				var header *pb.SnapshotFile
-				size, err := writeSnapshotFile(file, func(w *os.File) (err error) {
-					if header, err = saveSnapshot(c.Context(), cl, e.stale, io.MultiWriter(w, progress)); err != nil {
+				size, err := WriteFile(file, func(w *os.File) (err error) {
+					if header, err = Save(c.Context(), cl, e.Stale, io.MultiWriter(w, progress)); err != nil {
 						return err
 					}
-					return e.protectFile(file, header, io.NewSectionReader(w, 0, math.MaxInt64), force)
+					return ProtectFile(e, file, header, io.NewSectionReader(w, 0, math.MaxInt64), force)
 				})
-				return e.reportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
+				return e.ReportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
 			})
 		},
 	}
-	e.addClientFlags(c)
-	e.addStaleFlag(c)
+	e.AddClientFlags(c)
+	e.AddStaleFlag(c)
 	c.Flags().BoolVar(&force, "force", false, "replace FILE even if it is not an older snapshot of this cluster")
 	return c
 }
 
-func newSnapshotInspect(e *env) *cobra.Command {
+func newSnapshotInspect(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "inspect FILE|-", Short: "Show what is in a snapshot, and whether it is intact",
 		Long: "Read a whole snapshot, from a file or from standard input (-), and show where and when it was saved and what is in it. " +
 			"This needs no cluster. The exit code is 2 if the file is damaged, incomplete or not a snapshot.",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			f, err := e.inspectSnapshot(args[0])
+			f, err := inspectSnapshot(e, args[0])
 			if err != nil {
 				return err
 			}
 			return out.Print(f, func(t *ui.Table) { describeSnapshot(t, f) })
 		},
 	}
-	e.addOutputFlag(c, &pb.SnapshotFile{})
+	e.AddOutputFlag(c, &pb.SnapshotFile{})
 	return c
 }
 
-func (e *env) inspectSnapshot(file string) (*pb.SnapshotFile, error) {
-	in := e.stdin
+func inspectSnapshot(e *Env, file string) (*pb.SnapshotFile, error) {
+	in := e.Stdin
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
-			return nil, usageError("read snapshot: %w", err)
+			return nil, UsageError("read snapshot: %w", err)
 		}
 		defer f.Close()
 		in = f
 	}
 	s, err := backup.Inspect(in)
 	if err != nil {
-		return nil, usageError("read snapshot %s: %w", file, err)
+		return nil, UsageError("read snapshot %s: %w", file, err)
 	}
 	return s, nil
 }
@@ -122,8 +122,8 @@ func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 	t.Line("The snapshot is whole.")
 }
 
-func newSnapshotRestore(e *env) *cobra.Command {
-	var o restoreOptions
+func newSnapshotRestore(e *Env) *cobra.Command {
+	var o RestoreOptions
 	c := &cobra.Command{
 		Use: "restore FILE|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",
 		Long: "Replace the state of a running cluster with a snapshot, on all nodes at once. weir first shows what is in the snapshot " +
@@ -140,15 +140,15 @@ func newSnapshotRestore(e *env) *cobra.Command {
 		Example: "  weir snapshot restore weir.snap\n" +
 			"  weir snapshot restore weir.snap --yes --other-cluster \\\n    --tls-dir /etc/weir/tls --node n1.example.org:7000",
 		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args[0]) },
+		RunE: func(c *cobra.Command, args []string) error { return o.Run(c.Context(), e, args[0]) },
 	}
-	e.addClientFlags(c)
-	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
-	c.Flags().BoolVar(&o.otherCluster, "other-cluster", false, "with --yes: restore even if the snapshot is of another cluster")
-	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile+", to use instead of a capability")
-	c.Flags().StringArrayVar(&o.nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
-	c.Flags().StringVar(&o.undoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
-	o.s3.AddFlags(c.Flags())
+	e.AddClientFlags(c)
+	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&o.OtherCluster, "other-cluster", false, "with --yes: restore even if the snapshot is of another cluster")
+	c.Flags().StringVar(&o.TLSDir, "tls-dir", "", "`directory` with a node's "+NodeFile+", "+NodeKeyFile+" and "+CAFile+", to use instead of a capability")
+	c.Flags().StringArrayVar(&o.Nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
+	c.Flags().StringVar(&o.UndoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
+	o.S3.AddFlags(c.Flags())
 	c.MarkFlagsRequiredTogether("tls-dir", "node")
 	c.MarkFlagsMutuallyExclusive("tls-dir", "connect")
 	return c

@@ -32,7 +32,7 @@ type agentOptions struct {
 	listen string
 }
 
-func newSnapshotAgent(e *env) *cobra.Command {
+func newSnapshotAgent(e *Env) *cobra.Command {
 	var o agentOptions
 	c := &cobra.Command{
 		Use: "agent --to DIR|s3://BUCKET/PREFIX", Short: "Store a snapshot every hour, and remove old ones",
@@ -46,44 +46,44 @@ func newSnapshotAgent(e *env) *cobra.Command {
 			"  weir snapshot agent --connect backup.cap --every 15m --keep 200 \\\n    --to s3://backups/weir",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
-				return usageError("%w", err)
+			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+				return UsageError("%w", err)
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			return o.run(ctx, e)
 		},
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.Flags().StringVar(&o.to, "to", "", "store snapshots in this `place`: a directory or s3://BUCKET/PREFIX (required)")
 	o.s3.AddFlags(c.Flags())
 	c.Flags().DurationVar(&o.every, "every", time.Hour, "`time` between snapshots, at least 1m")
 	c.Flags().IntVar(&o.keep, "keep", 48, "`number` of snapshots to keep")
 	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003", "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
-	addConfigFlag(c.Flags())
+	AddConfigFlag(c.Flags())
 	return c
 }
 
-func (o *agentOptions) run(ctx context.Context, e *env) error {
+func (o *agentOptions) run(ctx context.Context, e *Env) error {
 	switch {
 	case o.to == "":
-		return usageError("--to is missing: name a directory or s3://BUCKET/PREFIX")
+		return UsageError("--to is missing: name a directory or s3://BUCKET/PREFIX")
 	case o.every < time.Minute:
-		return usageError("--every %v is too short: use at least 1m", o.every)
+		return UsageError("--every %v is too short: use at least 1m", o.every)
 	case o.keep < 1:
-		return usageError("--keep %d is too few: keep at least one snapshot", o.keep)
+		return UsageError("--keep %d is too few: keep at least one snapshot", o.keep)
 	}
 	store, err := o.openStore()
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
-	cl, err := e.newClient(client.Options{RetryFor: time.Minute})
+	cl, err := e.NewClient(client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	registry := prometheus.NewRegistry()
-	log := hclog.New(&hclog.LoggerOptions{Name: "backup", Output: e.stderr, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
+	log := hclog.New(&hclog.LoggerOptions{Name: "backup", Output: e.Stderr, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
 	agent := &backups.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: backups.NewMetrics(registry)}
 	stop, err := o.serveMetrics(agent, registry)
 	if err != nil {
@@ -111,7 +111,7 @@ func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.R
 	}
 	host, _, err := net.SplitHostPort(o.listen)
 	if ip := net.ParseIP(host); err != nil || (host != "localhost" && (ip == nil || !ip.IsLoopback())) {
-		return nil, usageError("--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7003", o.listen)
+		return nil, UsageError("--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7003", o.listen)
 	}
 	port, err := net.Listen("tcp", o.listen)
 	if err != nil {
@@ -148,7 +148,7 @@ func (b agentCluster) ID(ctx context.Context) (string, error) {
 }
 
 func (b agentCluster) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error) {
-	return saveSnapshot(ctx, b.cl, false, w)
+	return Save(ctx, b.cl, false, w)
 }
 
 func (b agentCluster) RecordBackup(ctx context.Context, note *pb.Backup) error {

@@ -19,20 +19,20 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-type restoreOptions struct {
-	yes          bool
-	otherCluster bool
-	tlsDir       string
-	nodes        []string
-	undoDir      string
-	s3           s3.Options
+type RestoreOptions struct {
+	Yes          bool
+	OtherCluster bool
+	TLSDir       string
+	Nodes        []string
+	UndoDir      string
+	S3           s3.Options
 }
 
-func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {
-	if source == "-" && !o.yes {
-		return usageError("the snapshot is on standard input, so weir cannot ask: use --yes")
+func (o *RestoreOptions) Run(ctx context.Context, e *Env, source string) error {
+	if source == "-" && !o.Yes {
+		return UsageError("the snapshot is on standard input, so weir cannot ask: use --yes")
 	}
-	f, release, err := e.openSnapshot(ctx, source, o.s3)
+	f, release, err := openSnapshot(ctx, e, source, o.S3)
 	if err != nil {
 		return err
 	}
@@ -42,66 +42,66 @@ func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {
 		_, err = f.Seek(0, io.SeekStart)
 	}
 	if err != nil {
-		return usageError("read snapshot %s: %w", source, err)
+		return UsageError("read snapshot %s: %w", source, err)
 	}
 	cl, err := o.newClient(e)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	if !o.yes {
-		header, now, err := loadClusterState(ctx, cl, &progressCounter{env: e, phase: "reading the present state"})
-		e.endProgress()
+	if !o.Yes {
+		header, now, err := loadClusterState(ctx, cl, &ProgressCounter{Env: e, Phase: "reading the present state"})
+		e.EndProgress()
 		if err != nil {
 			return err
 		}
-		if err := e.confirmRestore(snapshot, header, describeLoss(now, next)+strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")); err != nil {
+		if err := confirmRestore(e, snapshot, header, describeLoss(now, next)+strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")); err != nil {
 			return err
 		}
-		o.otherCluster = true // the question names both
+		o.OtherCluster = true // the question names both
 	}
 	return o.replaceState(ctx, e, cl, f, next)
 }
 
 // replaceState saves the cluster's state, and then restores a snapshot file whose state is next.
-func (o *restoreOptions) replaceState(ctx context.Context, e *env, cl *client.Client, file io.Reader, next *fsm.State) error {
-	e.showProgress("saving the present state")
-	defer e.endProgress()
+func (o *RestoreOptions) replaceState(ctx context.Context, e *Env, cl *client.Client, file io.Reader, next *fsm.State) error {
+	e.ShowProgress("saving the present state")
+	defer e.EndProgress()
 	undoFile, now, err := o.saveUndoFile(ctx, e, cl) // after the question, which may have been open for long
 	if err != nil {
 		return err
 	}
-	e.printStatus("saved the present state to %s", undoFile)
-	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &progressCounter{env: e, phase: "restoring the snapshot"}), o.otherCluster)
+	e.PrintStatus("saved the present state to %s", undoFile)
+	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &ProgressCounter{Env: e, Phase: "restoring the snapshot"}), o.OtherCluster)
 	if err != nil {
 		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
-			e.printStatus("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))
+			e.PrintStatus("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))
 		} else if os.Remove(undoFile) == nil {
-			e.printStatus("nothing was restored, so that file was removed")
+			e.PrintStatus("nothing was restored, so that file was removed")
 		}
 		return err
 	}
 	c := reply.Snapshot.Content
-	return e.reportSuccess(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:\n  %s",
+	return e.ReportSuccess(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:\n  %s",
 		time.UnixMilli(reply.Snapshot.SavedMs).UTC().Format(time.RFC3339), c.Pools, c.Clients, c.JobsQueued+c.JobsInBackOff+c.JobsRunning,
 		describeLoss(now, next)+describeWorkerRestarts(now, next), o.undoCommand(e, undoFile))
 }
 
-func (o *restoreOptions) newClient(e *env) (*client.Client, error) {
-	if o.tlsDir == "" {
-		return e.newClient(client.Options{Notice: e.printNotice})
+func (o *RestoreOptions) newClient(e *Env) (*client.Client, error) {
+	if o.TLSDir == "" {
+		return e.NewClient(client.Options{Notice: e.PrintNotice})
 	}
-	return e.clientAsNode(o.tlsDir, o.nodes, client.DefaultRetryFor)
+	return ClientAsNode(e, o.TLSDir, o.Nodes, client.DefaultRetryFor)
 }
 
 // confirmRestore compares the snapshot with the cluster's state, and asks.
-func (e *env) confirmRestore(snapshot, now *pb.SnapshotFile, loss string) error {
-	err := ui.Text{W: e.stderr, Now: e.now()}.Print(nil, func(t *ui.Table) {
+func confirmRestore(e *Env, snapshot, now *pb.SnapshotFile, loss string) error {
+	err := ui.Text{W: e.Stderr, Now: e.Now()}.Print(nil, func(t *ui.Table) {
 		t.Row("", "SNAPSHOT", "CLUSTER NOW")
 		row := func(what string, of func(*pb.SnapshotContent) int64) {
 			t.Row(what, of(snapshot.Content), of(now.Content))
 		}
-		t.Row("time", formatDateTime(snapshot.SavedMs), formatDateTime(now.SavedMs))
+		t.Row("time", FormatDateTime(snapshot.SavedMs), FormatDateTime(now.SavedMs))
 		row("pools", (*pb.SnapshotContent).GetPools)
 		row("clients", (*pb.SnapshotContent).GetClients)
 		row("capabilities", (*pb.SnapshotContent).GetCapabilities)
@@ -118,13 +118,13 @@ func (e *env) confirmRestore(snapshot, now *pb.SnapshotFile, loss string) error 
 		question += fmt.Sprintf(" The snapshot is of another cluster, %s.", ui.Clean(snapshot.ClusterId))
 	}
 	question += fmt.Sprintf(" Replace the state of cluster %s? Type yes: ", ui.Clean(now.ClusterId))
-	fmt.Fprintf(e.stderr, "\n%s ", strings.Join(ui.Wrap(question, 78), "\n"))
-	answer, err := bufio.NewReader(e.stdin).ReadString('\n')
+	fmt.Fprintf(e.Stderr, "\n%s ", strings.Join(ui.Wrap(question, 78), "\n"))
+	answer, err := bufio.NewReader(e.Stdin).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)
 	}
 	if strings.TrimSpace(answer) != "yes" {
-		return usageError("nothing was restored: the answer was not yes; --yes restores without asking")
+		return UsageError("nothing was restored: the answer was not yes; --yes restores without asking")
 	}
 	return nil
 }

@@ -34,10 +34,10 @@ func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.
 }
 
 // saveUndoFile saves the cluster's state to a new file, and returns the file's name and the state.
-func (o *restoreOptions) saveUndoFile(ctx context.Context, e *env, cl *client.Client) (file string, now *fsm.State, err error) {
-	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.now().UTC().Format(fileTimeLayout), os.Getpid())))
+func (o *RestoreOptions) saveUndoFile(ctx context.Context, e *Env, cl *client.Client) (file string, now *fsm.State, err error) {
+	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.Now().UTC().Format(FileTimeLayout), os.Getpid())))
 	if err == nil {
-		_, err = writeSnapshotFile(file, func(w *os.File) (err error) {
+		_, err = WriteFile(file, func(w *os.File) (err error) {
 			_, now, err = loadClusterState(ctx, cl, w)
 			return err
 		})
@@ -49,9 +49,9 @@ func (o *restoreOptions) saveUndoFile(ctx context.Context, e *env, cl *client.Cl
 }
 
 // undoDirectory returns --undo-dir, weir's cache directory, or the one for temporary files.
-func (o *restoreOptions) undoDirectory() string {
-	if o.undoDir != "" {
-		return o.undoDir
+func (o *RestoreOptions) undoDirectory() string {
+	if o.UndoDir != "" {
+		return o.UndoDir
 	}
 	if cache, err := os.UserCacheDir(); err == nil {
 		dir := filepath.Join(cache, "weir")
@@ -65,23 +65,23 @@ func (o *restoreOptions) undoDirectory() string {
 }
 
 // undoCommand returns the command that restores file with the same connection flags as this restore.
-func (o *restoreOptions) undoCommand(e *env, file string) string {
+func (o *RestoreOptions) undoCommand(e *Env, file string) string {
 	args := []string{"weir", "snapshot", "restore", file}
-	if o.yes {
+	if o.Yes {
 		args = append(args, "--yes")
 	}
-	if info, err := os.Stat(e.connect); err == nil && info.Mode().IsRegular() { // not a capability itself, which is a secret
-		args = append(args, "--connect", e.connect)
+	if info, err := os.Stat(e.Connect); err == nil && info.Mode().IsRegular() { // not a capability itself, which is a secret
+		args = append(args, "--connect", e.Connect)
 	}
-	if proxy, _ := dial.ParseProxy(e.httpProxy); proxy != nil && proxy.User != nil { // the command may end up in a log
+	if proxy, _ := dial.ParseProxy(e.HTTPProxy); proxy != nil && proxy.User != nil { // the command may end up in a log
 		args = append(args, "--http-proxy", "http://USER:PASSWORD@"+proxy.Host)
-	} else if e.httpProxy != "" {
-		args = append(args, "--http-proxy", e.httpProxy)
+	} else if e.HTTPProxy != "" {
+		args = append(args, "--http-proxy", e.HTTPProxy)
 	}
-	if o.tlsDir != "" {
-		args = append(args, "--tls-dir", o.tlsDir)
+	if o.TLSDir != "" {
+		args = append(args, "--tls-dir", o.TLSDir)
 	}
-	for _, node := range o.nodes {
+	for _, node := range o.Nodes {
 		args = append(args, "--node", node)
 	}
 	plain := regexp.MustCompile(`^[\w@%+=:,./-]+$`)

@@ -15,21 +15,21 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// fileTimeLayout formats timestamps in file names.
-const fileTimeLayout = "20060102T150405.000Z"
+// FileTimeLayout formats timestamps in file names.
+const FileTimeLayout = "20060102T150405.000Z"
 
-// protectFile refuses to overwrite a file with a snapshot if data would be lost. With force, it
+// ProtectFile refuses to overwrite a file with a snapshot if data would be lost. With force, it
 // renames the file instead. It always renames a snapshot from before a restore or recovery, since the
 // new one, which content reads, does not continue it.
-func (e *env) protectFile(file string, next *pb.SnapshotFile, content io.Reader, force bool) error {
+func ProtectFile(e *Env, file string, next *pb.SnapshotFile, content io.Reader, force bool) error {
 	info, err := os.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return usageError("write %s: %w", file, err)
+		return UsageError("write %s: %w", file, err)
 	case !info.Mode().IsRegular():
-		return usageError("%s is not a regular file: name one, or - for standard output", file)
+		return UsageError("%s is not a regular file: name one, or - for standard output", file)
 	case info.Size() == 0:
 		return nil
 	}
@@ -40,13 +40,13 @@ func (e *env) protectFile(file string, next *pb.SnapshotFile, content io.Reader,
 			return nil
 		}
 	} else if !force {
-		return usageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
+		return UsageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
 	}
-	kept := file + ".replaced-" + e.now().UTC().Format(fileTimeLayout)
+	kept := file + ".replaced-" + e.Now().UTC().Format(FileTimeLayout)
 	if err := os.Rename(file, kept); err != nil {
-		return usageError("keep the old %s: %w", file, err)
+		return UsageError("keep the old %s: %w", file, err)
 	}
-	return e.reportSuccess(nil, "the old %s %s; it is kept as %s", file, why, kept)
+	return e.ReportSuccess(nil, "the old %s %s; it is kept as %s", file, why, kept)
 }
 
 // whyIrreplaceable describes a file, or returns "" if it is an older snapshot of the same cluster.
@@ -64,7 +64,7 @@ func whyIrreplaceable(file string, next *pb.SnapshotFile) string {
 	defer old.Close()
 	switch h := old.Header; {
 	case h.ClusterId != next.ClusterId:
-		return fmt.Sprintf("is a snapshot of another cluster, %s, saved at %s", ui.Clean(h.ClusterId), formatDateTime(h.SavedMs))
+		return fmt.Sprintf("is a snapshot of another cluster, %s, saved at %s", ui.Clean(h.ClusterId), FormatDateTime(h.SavedMs))
 	case h.Index > next.Index:
 		return fmt.Sprintf("is a newer snapshot: it has index %d, and the state to be saved has %d", h.Index, next.Index)
 	}

@@ -23,7 +23,7 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 		}
 		return b.String()
 	}
-	e, next := &env{stderr: io.Discard, now: time.Now}, &pb.SnapshotFile{ClusterId: "own", Index: 10}
+	e, next := &Env{Stderr: io.Discard, Now: time.Now}, &pb.SnapshotFile{ClusterId: "own", Index: 10}
 	for content, refusal := range map[string]string{
 		"": "", snapshot("own", 9): "", snapshot("own", 10): "",
 		snapshot("own", 11): "newer snapshot", snapshot("other", 1): "another cluster", "my notes": "not a snapshot",
@@ -32,15 +32,15 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := e.protectFile(file, next, strings.NewReader(snapshot("own", 10)), false); (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
+		if err := ProtectFile(e, file, next, strings.NewReader(snapshot("own", 10)), false); (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("got %v, want %q", err, refusal)
 		}
-		err := e.protectFile(file, next, strings.NewReader(snapshot("own", 10)), true)
+		err := ProtectFile(e, file, next, strings.NewReader(snapshot("own", 10)), true)
 		if kept, _ := filepath.Glob(file + ".replaced-*"); err != nil || (len(kept) == 0) != (refusal == "") {
 			t.Errorf("%q with --force: kept %v, %v", refusal, kept, err)
 		}
 	}
-	if err := e.protectFile(t.TempDir(), next, nil, true); err == nil {
+	if err := ProtectFile(e, t.TempDir(), next, nil, true); err == nil {
 		t.Error("a directory would be replaced")
 	}
 }
@@ -56,7 +56,7 @@ func TestSnapshotSaveKeepsFileFromBeforeRestore(t *testing.T) {
 	if err := errors.Join(backup.Write(&after, header, state), os.WriteFile(file, before.Bytes(), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	err := (&env{stderr: &said, now: time.Now}).protectFile(file, header, &after, false)
+	err := ProtectFile((&Env{Stderr: &said, Now: time.Now}), file, header, &after, false)
 	kept, _ := filepath.Glob(file + ".replaced-*")
 	if err != nil || len(kept) != 1 || !strings.Contains(said.String(), "restored or recovered; it is kept as "+kept[0]) {
 		t.Fatalf("kept %v, said %q: %v", kept, &said, err)

@@ -12,7 +12,7 @@ import (
 )
 
 // readSnapshot copies a snapshot to w from a file, from standard input (-) or from S3.
-func (e *env) readSnapshot(ctx context.Context, source string, access s3.Options, w io.Writer) error {
+func readSnapshot(ctx context.Context, e *Env, source string, access s3.Options, w io.Writer) error {
 	if strings.HasPrefix(source, s3.Scheme) {
 		slash := strings.LastIndex(source, "/")
 		if slash < len(s3.Scheme) || slash == len(source)-1 {
@@ -27,7 +27,7 @@ func (e *env) readSnapshot(ctx context.Context, source string, access s3.Options
 	if access != (s3.Options{}) {
 		return errors.New("--s3-endpoint, --s3-addressing and --s3-role need a snapshot in a bucket: s3://BUCKET/PREFIX/NAME")
 	}
-	in := e.stdin
+	in := e.Stdin
 	if source != "-" {
 		f, err := os.Open(source)
 		if err != nil {
@@ -42,24 +42,24 @@ func (e *env) readSnapshot(ctx context.Context, source string, access s3.Options
 
 // openSnapshot opens a snapshot so that it can be read twice. Anything but a regular file is copied
 // to a temporary one first.
-func (e *env) openSnapshot(ctx context.Context, source string, access s3.Options) (f *os.File, release func(), err error) {
+func openSnapshot(ctx context.Context, e *Env, source string, access s3.Options) (f *os.File, release func(), err error) {
 	if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() && source != "-" && access == (s3.Options{}) {
 		if f, err = os.Open(source); err != nil {
-			return nil, nil, usageError("read snapshot: %w", err)
+			return nil, nil, UsageError("read snapshot: %w", err)
 		}
 		return f, func() { _ = f.Close() }, nil
 	}
 	if f, err = os.CreateTemp("", "weir-*.snap"); err != nil {
-		return nil, nil, usageError("read snapshot %s: %w", source, err)
+		return nil, nil, UsageError("read snapshot %s: %w", source, err)
 	}
 	_ = os.Remove(f.Name()) // at once where an open file can be removed, so that a signal leaves nothing
 	release = func() { _, _ = f.Close(), os.Remove(f.Name()) }
-	if err = e.readSnapshot(ctx, source, access, f); err == nil {
+	if err = readSnapshot(ctx, e, source, access, f); err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
 	if err != nil {
 		release()
-		return nil, nil, usageError("read snapshot %s: %w", source, err)
+		return nil, nil, UsageError("read snapshot %s: %w", source, err)
 	}
 	return f, release, nil
 }

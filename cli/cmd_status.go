@@ -11,45 +11,45 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newStatus(e *env) *cobra.Command {
+func newStatus(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
 		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, workers that keep failing, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
 			"members that those nodes know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				all, err := e.statusOfNodes(c.Context(), cl)
+			return e.WithClient(func(cl *client.Client) error {
+				all, err := StatusOfNodes(c.Context(), e, cl)
 				if err != nil {
 					return err
 				}
-				width := remarkWidth(e.stdout)
+				width := RemarkWidth(e.Stdout)
 				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
-				_ = addStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
-				all.ZoneTolerance = fetchZoneTolerance(c.Context(), cl, all)
-				all.Workers = visibleWorkers(c.Context(), cl, ready && all.Quorum)
+				_ = AddStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
+				all.ZoneTolerance = FetchZoneTolerance(c.Context(), cl, all)
+				all.Workers = VisibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
-					listNodes(t, all, width)
-					printRemarks(t, describeZoneTolerance(all.ZoneTolerance), width)
+					ListNodes(t, all, width)
+					PrintRemarks(t, DescribeZoneTolerance(all.ZoneTolerance), width)
 					if ready && all.Quorum {
-						printRemarks(t, describeFailingWorkers(all.Workers), width)
-						printRemarks(t, describeUnrunnable(c.Context(), cl), width)
-						printRemarks(t, describeSharedPools(c.Context(), cl, all.Workers), width)
+						PrintRemarks(t, DescribeFailingWorkers(all.Workers), width)
+						PrintRemarks(t, DescribeUnrunnable(c.Context(), cl), width)
+						PrintRemarks(t, DescribeSharedPools(c.Context(), cl, all.Workers), width)
 					}
-					listVersions(t, all)
+					ListVersions(t, all)
 				})
 				if err == nil && !ready {
-					err = withExitCode(exitUnreachable, markReported(errors.New("no node is ready")))
+					err = WithExitCode(ExitUnreachable, MarkReported(errors.New("no node is ready")))
 				}
 				return err
 			})
 		},
 	}
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.StatusOfNodes{})
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.StatusOfNodes{})
 	return c
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// describeUnrunnable returns a remark for each pool with jobs that no worker can run, with the reason
+// DescribeUnrunnable returns a remark for each pool with jobs that no worker can run, with the reason
 // for the newest one. It returns none if the caller may not list pools.
-func describeUnrunnable(ctx context.Context, cl *client.Client) (remarks []string) {
+func DescribeUnrunnable(ctx context.Context, cl *client.Client) (remarks []string) {
 	ctx, cancel := context.WithTimeout(ctx, listWorkersTimeout)
 	defer cancel()
 	list, _ := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
@@ -25,7 +25,7 @@ func describeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 			continue
 		}
 		text := fmt.Sprintf("Problem: pool %s has %s that no worker can run", p.Name, ui.Count(int(p.Unrunnable), "job", "jobs"))
-		if found, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}); err == nil && len(found.Jobs) > 0 {
+		if found, err := Find(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}); err == nil && len(found.Jobs) > 0 {
 			if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: found.Jobs[0].Id}); err == nil {
 				text += fmt.Sprintf(" (job %d: %s)", r.Job.Id, r.Why)
 			}
@@ -37,8 +37,8 @@ func describeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 
 const maxUnreadyNamed = 5
 
-// describeFailingWorkers returns a remark for each pool with workers that keep failing, and for the first few workers that are not ready.
-func describeFailingWorkers(workers []*pb.Worker) (remarks []string) {
+// DescribeFailingWorkers returns a remark for each pool with workers that keep failing, and for the first few workers that are not ready.
+func DescribeFailingWorkers(workers []*pb.Worker) (remarks []string) {
 	for _, found := range ui.FindFailingWorkers(workers) {
 		w := found.Workers[0]
 		remarks = append(remarks, fmt.Sprintf("Problem: %s. 'weir worker show %s %s' lists its jobs.", found.Text, w.Pool, w.Name))

@@ -45,7 +45,7 @@ func keyRemarks(n *pb.StatusOfNode, nodes []*pb.StatusOfNode) (all []string) {
 		}
 		var names []string
 		for _, other := range most {
-			names = append(names, nodeName(other))
+			names = append(names, NodeName(other))
 		}
 		all = append(all, fmt.Sprintf(aspect.remark, strings.Join(slices.Compact(names), ", "), aspect.describe(own), aspect.describe(usual)))
 	}

@@ -26,7 +26,7 @@ func statusText(t *testing.T, all *pb.StatusOfNodes, width int) string {
 	t.Helper()
 	var out bytes.Buffer
 	now := time.UnixMilli(1_800_000_000_000)
-	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { listNodes(t, all, width) }); err != nil {
+	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { ListNodes(t, all, width) }); err != nil {
 		t.Fatal(err)
 	}
 	return out.String()
@@ -95,7 +95,7 @@ func TestStatusKnowsTheMembers(t *testing.T) {
 		{Address: "alias:7000", Status: &pb.NodeStatus{NodeId: "id-n1", State: "leader", Term: 5, CommitIndex: 8, Members: now}},
 		{Address: "n3:7000", Err: errors.New("no route")},
 	}
-	known := knownMembers(reports)
+	known := KnownMembers(reports)
 	if len(known) != 3 {
 		t.Fatalf("%v", known)
 	}
@@ -107,7 +107,7 @@ func TestStatusKnowsTheMembers(t *testing.T) {
 	if got := describeSilentMember(known[2]); got != "node n3, last heard by the leader 2m10s ago" {
 		t.Error(got)
 	}
-	if len(knownMembers(nil)) != 0 || len(knownMembers(reports[2:])) != 0 {
+	if len(KnownMembers(nil)) != 0 || len(KnownMembers(reports[2:])) != 0 {
 		t.Error("members of which nobody has told")
 	}
 }
@@ -181,7 +181,7 @@ func TestStatusAdviceFitsTheError(t *testing.T) {
 }
 
 func TestStatusNamesAWorkerWhoseHealthCommandFails(t *testing.T) {
-	got := describeFailingWorkers([]*pb.Worker{
+	got := DescribeFailingWorkers([]*pb.Worker{
 		{Pool: "linux", Name: "w1", State: "ready"},
 		{Pool: "linux", Name: "w2", State: "not ready", Why: "the health command fails: no cc"},
 	})
@@ -201,7 +201,7 @@ func TestStatusListsVersions(t *testing.T) {
 		Workers: []*pb.Worker{{Pool: "linux", Name: "w1", Version: "1.2.0", Revision: now}, {Pool: "linux", Name: "w2", Version: "1.1.0"}},
 	}
 	var out bytes.Buffer
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { listVersions(t, all) }); err != nil {
+	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { ListVersions(t, all) }); err != nil {
 		t.Fatal(err)
 	}
 	var rows []string

@@ -15,8 +15,8 @@ import (
 // listWorkersTimeout is how long weir status waits for the list of workers.
 const listWorkersTimeout = 3 * time.Second
 
-// visibleWorkers returns the workers that the caller may see, or nil if the request is denied or times out.
-func visibleWorkers(ctx context.Context, cl *client.Client, ready bool) []*pb.Worker {
+// VisibleWorkers returns the workers that the caller may see, or nil if the request is denied or times out.
+func VisibleWorkers(ctx context.Context, cl *client.Client, ready bool) []*pb.Worker {
 	ctx, cancel := context.WithTimeout(ctx, listWorkersTimeout)
 	defer cancel()
 	list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: !ready})
@@ -32,11 +32,11 @@ type versionGroup struct {
 	nodes, workers       []string
 }
 
-// listVersions prints a row for each version in use, starting with the one that most nodes run.
-func listVersions(t *ui.Table, all *pb.StatusOfNodes) {
+// ListVersions prints a row for each version in use, starting with the one that most nodes run.
+func ListVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	var versions []*versionGroup
 	of := func(version string, r *pb.Revision) *versionGroup {
-		this := versionGroup{version: orUnknown(version), commit: orDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: orDash(commitDay(r))}
+		this := versionGroup{version: OrUnknown(version), commit: OrDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: OrDash(CommitDay(r))}
 		for _, v := range versions {
 			if v.version == this.version && (v.commit == this.commit || (r == nil && !all.Quorum)) { // only a leader knows the workers' commits
 				return v
@@ -67,6 +67,6 @@ func listVersions(t *ui.Table, all *pb.StatusOfNodes) {
 		if len(v.workers) > 0 {
 			workers = fmt.Sprintf("%d: %s", len(v.workers), strings.Join(v.workers, " "))
 		}
-		t.Row(t.Clip(v.version, 14), ui.Clean(v.commit), v.day, t.Clip(orDash(strings.Join(v.nodes, " ")), 18), t.Clip(workers, 20))
+		t.Row(t.Clip(v.version, 14), ui.Clean(v.commit), v.day, t.Clip(OrDash(strings.Join(v.nodes, " ")), 18), t.Clip(workers, 20))
 	}
 }

@@ -48,14 +48,14 @@ type submitOptions struct {
 	onBehalf    string
 	ci          string
 	about       aboutOptions
-	secrets     secretOptions
+	secrets     Secrets
 	gitLogin    gitCredentialOptions
-	files       fileOptions
+	files       FileOptions
 	kindOptions *kinds.Options
 	usedSecrets []string // ids of the secrets that the build uses; nil: any
 }
 
-func newSubmit(e *env) *cobra.Command {
+func newSubmit(e *Env) *cobra.Command {
 	var o submitOptions
 	c := &cobra.Command{
 		Use:   "submit [flags] [-- COMMAND [ARG...]]",
@@ -64,7 +64,7 @@ func newSubmit(e *env) *cobra.Command {
 			"--dockerfile or --kind names. A command runs on the worker, or in a container with --image. It starts in " +
 			"the checkout of --repo or in a copy of --upload, with a minimal environment (see docs/jobs.md and docs/files.md).\n\n" +
 			"The build's log goes to standard output, messages from weir go to standard error. Ctrl-C and SIGTERM cancel " +
-			"the build; losing the connection does not.\n\n" + exitHelp,
+			"the build; losing the connection does not.\n\n" + ExitHelp,
 		Example: "  weir submit --pool linux -- make test\n\n" +
 			"  export REPO=https://example.org/app.git\n" +
 			"  weir submit --pool linux --repo $REPO --commit $SHA -- make\n" +
@@ -81,16 +81,16 @@ func newSubmit(e *env) *cobra.Command {
 	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
 	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
 	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
-	f.StringVar(&o.files.upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
+	f.StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
 	o.gitLogin.addFlags(f)
 	o.addToCommand(c, e, "Source", "repo commit no-history git-credentials git-credentials-env upload")
 	return c
 }
 
 // addToCommand adds what weir submit and weir run share. sections group the flags that the command has already.
-func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...string) {
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.SubmitReply{})
+func (o *submitOptions) addToCommand(c *cobra.Command, e *Env, sections ...string) {
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.SubmitReply{})
 	o.addFlags(c)
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c, slices.Concat(sections, []string{
@@ -104,19 +104,19 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 		"Following the build", "detach cancel-on-disconnect request-key ci-step ci output",
 		"The cluster", "connect http-proxy client retry-for",
 	})...)
-	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
+	_ = c.Flags().SetAnnotation("memory", CheckedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
-	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(ciNames, cobra.ShellCompDirectiveNoFileComp))
+	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(CINames, cobra.ShellCompDirectiveNoFileComp))
 	c.Flags().SetInterspersed(false)
 }
 
 func (o *submitOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+poolEnv+")")
-	o.files.addFlags(f)
+	addFileFlags(&o.files, f)
 	o.about.addFlags(f, "from --ci")
 	o.kindOptions = kinds.AddFlags(f)
-	o.secrets.addFlags(f)
+	addSecretFlags(&o.secrets, f)
 	f.BoolVar(&o.allowShell, "allow-shell", false, "allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
 	f.DurationVar(&o.keepFailed, "keep-failed", 0, "if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
 	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
@@ -131,27 +131,27 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	f.Var((*bytesize.Size)(&o.logLimit), "log-limit", "log `size` to keep, e.g. 1GiB (default: the pool's limit)")
 	f.BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
 	f.BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
-	f.DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "longest `time` to wait for a cluster that does not answer")
+	f.DurationVar(&o.retryFor, "retry-for", DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
 	f.StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
 	f.StringVar(&o.ciStep, "ci-step", "", "`id` that all tries of a CI step share: a retry follows the step's build, but builds again if that has failed or was cancelled")
 	f.StringVar(&o.ci, "ci", "none", "format the log for a CI `system`, and take --name, --ref and --link from it: auto, github, gitlab, buildkite or none (see examples/ci)")
 	f.StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
 }
 
-func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, error) {
+func (o *submitOptions) buildRequest(e *Env, argv []string) (*pb.SubmitRequest, error) {
 	spec := &pb.JobSpec{
 		CacheHint: o.hint, Urgent: o.urgent, Slots: o.slots, Priority: o.priority,
 		TimeLimitMs: o.timeout.Milliseconds(), WaitLimitMs: o.wait.Milliseconds(), LogLimitBytes: o.logLimit,
 		CancelOnDisconnect: o.disconnect, AllowShell: o.allowShell, KeepFailedMs: o.keepFailed.Milliseconds(),
 	}
-	job := &kinds.Submission{Spec: spec, Stdin: e.stdin}
-	o.files.includeGit = o.files.upload != "" && o.kindOptions.UseIncludeGit()
+	job := &kinds.Submission{Spec: spec, Stdin: e.Stdin}
+	o.files.IncludeGit = o.files.Upload != "" && o.kindOptions.UseIncludeGit()
 	if err := o.kindOptions.Describe(job, argv); err != nil {
 		var unread *kinds.ReadError
 		if errors.As(err, &unread) {
 			return nil, err
 		}
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
 	o.usedSecrets = job.Secrets
 	if err := o.addConcurrencyAndRetries(spec); err != nil {
@@ -160,33 +160,33 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	for _, text := range o.labels {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok {
-			return nil, usageError("--label %q: want NAME=VALUE", text)
+			return nil, UsageError("--label %q: want NAME=VALUE", text)
 		}
 		spec.Labels = append(spec.Labels, &pb.Label{Name: name, Value: value})
 	}
 	slices.SortFunc(spec.Labels, func(a, b *pb.Label) int { return strings.Compare(a.Name, b.Name) })
 	switch {
 	case o.detach && o.disconnect:
-		return nil, usageError("--cancel-on-disconnect has no effect with --detach: nobody stays connected")
+		return nil, UsageError("--cancel-on-disconnect has no effect with --detach: nobody stays connected")
 	case o.timeout != 0 && o.timeout < time.Second:
-		return nil, usageError("--timeout %v: want at least 1s", o.timeout)
+		return nil, UsageError("--timeout %v: want at least 1s", o.timeout)
 	case o.keepFailed != 0 && o.keepFailed < time.Second:
-		return nil, usageError("--keep-failed %v: want at least 1s", o.keepFailed)
+		return nil, UsageError("--keep-failed %v: want at least 1s", o.keepFailed)
 	case o.wait < 0 || (o.wait > 0 && o.wait < time.Second):
-		return nil, usageError("--wait-limit %v: want at least 1s", o.wait)
+		return nil, UsageError("--wait-limit %v: want at least 1s", o.wait)
 	case o.repo != "" && len(o.commits) == 0:
-		return nil, usageError("--repo needs --commit: name the exact commit to build")
+		return nil, UsageError("--repo needs --commit: name the exact commit to build")
 	case o.repo == "" && len(o.commits) > 0:
-		return nil, usageError("--commit needs --repo")
+		return nil, UsageError("--commit needs --repo")
 	case o.repo == "" && o.noHistory:
-		return nil, usageError("--no-history needs --repo")
+		return nil, UsageError("--no-history needs --repo")
 	case o.repo != "":
 		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory}
 		if spec.Git.Url != o.repo { // the user may be a token
-			e.printStatus("warning: the user in --repo is left out: give credentials with --git-credentials, or leave them to the worker")
+			e.PrintStatus("warning: the user in --repo is left out: give credentials with --git-credentials, or leave them to the worker")
 		}
 	}
-	if err := o.files.addToSpec(e, spec); err != nil {
+	if err := o.files.AddToSpec(e, spec); err != nil {
 		return nil, err
 	}
 	about, err := o.about.explicitAbout()
@@ -195,27 +195,27 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	}
 	if spec.Git != nil {
 		if spec.Git.Commits, err = gitaddress.ParseCommits(o.commits); err != nil {
-			return nil, refusedError("%w", err) // as the cluster would; scripts know that exit code
+			return nil, RefusedError("%w", err) // as the cluster would; scripts know that exit code
 		}
 	}
-	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, About: about, Key: client.NewRequestKey(e.now()), Client: o.onBehalf}
+	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, About: about, Key: client.NewRequestKey(e.Now()), Client: o.onBehalf}
 	req.Key.Id = cmp.Or(o.requestKey, req.Key.Id)
-	return req, checkText(req)
+	return req, CheckText(req)
 }
 
 // completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
 // CI step and the sealing of secrets, which both depend on the spec.
-func (o *submitOptions) completeRequest(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) (err error) {
-	warnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
-	if err := o.files.uploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
+func (o *submitOptions) completeRequest(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest) (err error) {
+	WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
+	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}
 	if err := o.about.addAutomatic(ctx, cl, req); err != nil {
 		return err
 	}
-	req.Key.CreatedMs = e.now().UnixMilli() // an upload can take longer than a key lasts
+	req.Key.CreatedMs = e.Now().UnixMilli() // an upload can take longer than a key lasts
 	if o.ciStep != "" {
-		req.Key.Id, err = stepKey(o.ciStep, req, o.secrets.sortedIDs())
+		req.Key.Id, err = StepKey(o.ciStep, req, o.secrets.SortedIDs())
 	}
 	return err
 }
@@ -227,7 +227,7 @@ func choosePool(flag string) (string, error) {
 	if pool := cmp.Or(flag, os.Getenv(poolEnv)); pool != "" {
 		return pool, nil
 	}
-	return "", usageError("no pool: give --pool or set %s (`weir pool list` shows the pools)", poolEnv)
+	return "", UsageError("no pool: give --pool or set %s (`weir pool list` shows the pools)", poolEnv)
 }
 
 // addConcurrencyAndRetries adds the concurrency limit and the exit codes to retry.
@@ -236,13 +236,13 @@ func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 		cut := strings.LastIndexByte(o.concurrency, '=')
 		most, err := strconv.ParseUint(o.concurrency[cut+1:], 10, 32)
 		if cut < 1 || err != nil || most == 0 {
-			return usageError("--concurrency %q: want KEY=N, for example deploy=1", o.concurrency)
+			return UsageError("--concurrency %q: want KEY=N, for example deploy=1", o.concurrency)
 		}
 		spec.Concurrency = &pb.Concurrency{Key: o.concurrency[:cut], Most: uint32(most)}
 	}
 	for _, code := range o.retryExits {
 		if code < 1 || code > 255 {
-			return usageError("--retry-exit-codes %d: want exit codes from 1 to 255", code)
+			return UsageError("--retry-exit-codes %d: want exit codes from 1 to 255", code)
 		}
 		spec.RetryExitCodes = append(spec.RetryExitCodes, int32(code))
 	}
@@ -254,23 +254,23 @@ func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 // switchValues are values that users mistakenly put after a boolean flag, as in docker's --pull always.
 var switchValues = []string{"always", "missing", "never", "true", "false", "no", "on", "off"}
 
-func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err error) {
-	if _, err := e.outputPrinter(); err != nil {
+func runSubmit(c *cobra.Command, e *Env, o submitOptions, argv []string) (err error) {
+	if _, err := e.OutputPrinter(); err != nil {
 		return err
 	}
-	if e.output != "text" && !o.detach {
-		return usageError("-o %s: want --detach; without it, the output is the build's log", e.output)
+	if e.Output != "text" && !o.detach {
+		return UsageError("-o %s: want --detach; without it, the output is the build's log", e.Output)
 	}
 	if dash := slices.Index(argv, "--"); c.ArgsLenAtDash() < 0 && dash > 0 && slices.Contains(switchValues, argv[0]) {
-		return usageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
+		return UsageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
 	if slices.Index(argv, "--") > 0 && c.ArgsLenAtDash() < 0 && c.Flags().Changed("artifact") && isLocalFile(argv[0]) {
-		return usageError("%q comes before --, and would become the command: put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
+		return UsageError("%q comes before --, and would become the command: put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
 	}
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
-		return usageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
+		return UsageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
 	}
-	if err := o.files.checkFlags(c.Flags(), o.detach); err != nil {
+	if err := o.files.CheckFlags(c.Flags(), o.detach); err != nil {
 		return err
 	}
 	if o.pool, err = choosePool(o.pool); err != nil {
@@ -280,16 +280,16 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err er
 	if err != nil {
 		return err
 	}
-	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.tree)
-	if err := o.files.chooseDestination(o.detach); err != nil {
+	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.Tree)
+	if err := o.files.ChooseDestination(o.detach); err != nil {
 		return err
 	}
-	if err := e.useCI(o.ci, o.detach); err != nil {
+	if err := e.UseCI(o.ci, o.detach); err != nil {
 		return err
 	}
-	secrets, err := o.secrets.readSecrets(e)
+	secrets, err := o.secrets.Read(e)
 	if err == nil {
-		err = checkSecretsUsed(o.usedSecrets, secrets)
+		err = CheckUsed(o.usedSecrets, secrets)
 	}
 	if err == nil {
 		err = o.gitLogin.addToJob(e, c.Flags(), req.Spec, secrets)
@@ -297,7 +297,7 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err er
 	if err != nil {
 		return err
 	}
-	cl, err := e.newClient(client.Options{RetryFor: o.retryFor, Notice: e.printNotice})
+	cl, err := e.NewClient(client.Options{RetryFor: o.retryFor, Notice: e.PrintNotice})
 	if err != nil {
 		return err
 	}
@@ -315,13 +315,13 @@ func isLocalFile(word string) bool {
 	return err == nil && !filepath.IsAbs(word) && !strings.HasPrefix(word, "./")
 }
 
-func (o *submitOptions) submitAndFollow(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
-	interrupts := notifyInterrupts()
-	defer interrupts.stop()
+func (o *submitOptions) submitAndFollow(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+	interrupts := NotifyInterrupts()
+	defer interrupts.Stop()
 
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	if err := o.secrets.sealSecrets(ctx, e, cl, req, secrets); err != nil {
+	if err := o.secrets.Seal(ctx, e, cl, req, secrets); err != nil {
 		return err
 	}
 	reply, err := o.submitOrInterrupt(ctx, e, cl, req, interrupts, giveUp)
@@ -329,42 +329,42 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *env, cl *client.
 		return err
 	}
 	if reply.Repeat && (o.ciStep != "" || o.requestKey != "") {
-		e.noteOldResult(ctx, cl, reply.Job)
+		NoteOldResult(ctx, e, cl, reply.Job)
 	}
-	e.setJobOutput(reply.Job)
+	e.SetJobOutput(reply.Job)
 	if o.detach {
-		return e.printSubmitted(reply)
+		return printSubmitted(e, reply)
 	}
-	e.ci.beginJob(reply.Job, req.Spec, o.files.upload)
-	e.printJobID(reply)
-	if page := jobPageURL(ctx, cl, reply.Job); page != "" {
-		e.printStatus("its page: %s", page)
+	e.CI.BeginJob(reply.Job, req.Spec, o.files.Upload)
+	printJobID(e, reply)
+	if page := PageURL(ctx, cl, reply.Job); page != "" {
+		e.PrintStatus("its page: %s", page)
 	}
-	job, err := e.followJob(ctx, cl, reply.Job, o.disconnect, interrupts)
-	e.adviseShell(req.Spec, job)
-	o.files.explainFailedStart(ctx, e, job)
-	err = o.files.downloadResult(ctx, e, cl, job, err)
-	e.ci.finishJob(err)
+	job, err := Follow(ctx, e, cl, reply.Job, o.disconnect, interrupts)
+	AdviseShell(e, req.Spec, job)
+	o.files.ExplainFailedStart(ctx, e, job)
+	err = o.files.DownloadResult(ctx, e, cl, job, err)
+	e.CI.FinishJob(err)
 	return err
 }
 
 // submitOrInterrupt submits the job, or gives up at a signal.
-func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, interrupts *interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
+func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, interrupts *Interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
 	var err error
 	answered := make(chan struct{})
 	go func() { // ends with the call, which giveUp ends
 		defer close(answered)
 		if o.ciStep != "" {
-			reply, err = e.submitStep(ctx, cl, req, len(o.secrets.sortedIDs()) > 0)
+			reply, err = Submit(ctx, e, cl, req, len(o.secrets.SortedIDs()) > 0)
 		} else {
 			reply, err = cl.Submit(ctx, req)
 		}
 	}()
-	if !interrupts.awaitNext(answered) {
+	if !interrupts.AwaitNext(answered) {
 		return reply, err
 	}
-	giveUp(errInterrupted)
+	giveUp(ErrInterrupted)
 	<-answered
 	if err != nil {
 		// The cluster may have the job already. Submitting the same key again finds or
@@ -373,7 +373,7 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *clien
 		reply, err = cl.Submit(context.WithoutCancel(ctx), req)
 	}
 	if err != nil {
-		return nil, withExitCode(exitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
+		return nil, WithExitCode(ExitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
 			"check with `weir jobs` whether it has the job: %w", err))
 
 	}
@@ -382,37 +382,37 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *clien
 
 func cancelSubmitted(cl *client.Client, r *pb.SubmitReply) (*pb.SubmitReply, error) {
 	_, err := cl.RetryFor(client.DefaultRetryFor).Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: r.Job, Reason: "interrupted"})
-	return nil, withExitCode(exitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err))
+	return nil, WithExitCode(ExitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err))
 }
 
-func (e *env) printSubmitted(r *pb.SubmitReply) error {
-	out, err := e.outputPrinter()
+func printSubmitted(e *Env, r *pb.SubmitReply) error {
+	out, err := e.OutputPrinter()
 	if err != nil {
 		return err
 	}
 	return out.Print(r, func(t *ui.Table) { t.Line("%d", r.Job) })
 }
 
-func (e *env) printJobID(r *pb.SubmitReply) {
+func printJobID(e *Env, r *pb.SubmitReply) {
 	switch {
 	case r.Repeat:
-		e.printStatus("job %d (already submitted with this request key)", r.Job)
+		e.PrintStatus("job %d (already submitted with this request key)", r.Job)
 	default:
-		e.printStatus("job %d", r.Job)
+		e.PrintStatus("job %d", r.Job)
 	}
 }
 
-func (o *fileOptions) addFlags(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
-	f.StringArrayVar(&o.artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
-	f.BoolVar(&o.requireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
-	f.StringVar(&o.download.dir, "download", "", "download the artifacts into this `directory` when the build has finished")
-	f.StringArrayVar(&o.inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
-	f.StringArrayVar(&o.caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
-	f.StringVar(&o.cacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
+func addFileFlags(o *FileOptions, f *pflag.FlagSet) {
+	f.StringArrayVar(&o.Includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
+	f.StringArrayVar(&o.Artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
+	f.BoolVar(&o.RequireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
+	f.StringVar(&o.Download.Dir, "download", "", "download the artifacts into this `directory` when the build has finished")
+	f.StringArrayVar(&o.Inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
+	f.StringArrayVar(&o.Caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
+	f.StringVar(&o.CacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
 }
 
-func (o *secretOptions) addFlags(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
-	f.StringVar(&o.key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
+func addSecretFlags(o *Secrets, f *pflag.FlagSet) {
+	f.StringArrayVar(&o.Files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
+	f.StringVar(&o.Key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }

@@ -32,17 +32,17 @@ func (o *aboutOptions) addFlags(f *pflag.FlagSet, defaults string) {
 func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 	about := fsm.KnownAbout(&pb.JobAbout{Name: o.name, Ref: o.ref, Link: o.link})
 	if err := fsm.ValidateAbout(about); err != nil {
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
 	return about, nil
 }
 
 // findAutomatic asks the CI system, and the working tree if there is one, for the values of the flags
 // that were not given. It makes them fit: they must never keep a build from running.
-func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *workingTree) {
+func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *WorkingTree) {
 	found := aboutFromCI(ci, os.Getenv)
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
-		found.Ref = strings.TrimPrefix(upload.ReadBranch(ctx, tree.top), "refs/heads/")
+		found.Ref = strings.TrimPrefix(upload.ReadBranch(ctx, tree.Top), "refs/heads/")
 	}
 	found.Name, found.Ref = fitAboutText(found.Name, fsm.MaxJobNameLen), fitAboutText(found.Ref, fsm.MaxRefLen)
 	found.Link = strings.ReplaceAll(found.Link, " ", "%20")
@@ -86,7 +86,7 @@ var buildkiteEmoji = lazyregexp.New(`(^|\s)(:[a-z0-9_+-]+:)+`)
 // aboutFromCI reads the variables of the system that --ci names.
 func aboutFromCI(ci string, get func(string) string) *pb.JobAbout {
 	runsIn := func(system string) bool {
-		return ci == system || (ci == "auto" && get(ciSystems[system].variable) == "true")
+		return ci == system || (ci == "auto" && get(CISystems[system].Variable) == "true")
 	}
 	switch {
 	case runsIn("github"):

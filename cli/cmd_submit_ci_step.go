@@ -17,9 +17,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// stepKey returns the request key of a CI step's build. It depends on the build, because the entries
+// StepKey returns the request key of a CI step's build. It depends on the build, because the entries
 // of a matrix and the commands of a script often share the step's id.
-func stepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
+func StepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
 	bare := proto.CloneOf(req.Spec)
 	bare.Layers = nil // the same files may have been uploaded in others
 	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(bare)
@@ -30,7 +30,7 @@ func stepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, er
 	return fmt.Sprintf("step-%x", sum[:16]), nil
 }
 
-// entryKey returns the request key of the build with a name, among those that share stepKey.
+// entryKey returns the request key of the build with a name, among those that share StepKey.
 func entryKey(stepKey, name string) string {
 	if name == "" {
 		return stepKey
@@ -47,10 +47,10 @@ func isFirstAttempt() bool {
 // variablesAdvice names the usual reason why the entries of a matrix submit equal builds.
 const variablesAdvice = "the step's variables reach the job only with --env NAME=VALUE."
 
-// submitStep returns the job of a CI step, whose stepKey is in req. Builds with different names are
+// Submit returns the job of a CI step, whose StepKey is in req. Builds with different names are
 // separate, except that a retry under a new name finds the step's only build. A build with secrets
 // is found only under its own name: the values may differ, as between staging and production.
-func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
+func Submit(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
 	step, name := req.Key.Id, req.About.GetName()
 	req.Key.Id = entryKey(step, name)
 	if !isFirstAttempt() {
@@ -63,11 +63,11 @@ func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitR
 			req.Key.Id = only
 		}
 		if only != "" && earlier[0].About.GetName() != name {
-			e.warnOfTwin(earlier[0], name)
+			warnOfTwin(e, earlier[0], name)
 		}
-		return e.submitOrReplace(ctx, cl, req)
+		return submitOrReplace(ctx, e, cl, req)
 	}
-	reply, err := e.submitOrReplace(ctx, cl, req)
+	reply, err := submitOrReplace(ctx, e, cl, req)
 	if err != nil {
 		return nil, err
 	}
@@ -76,23 +76,23 @@ func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitR
 	twin := slices.IndexFunc(jobs, func(j *pb.Job) bool { return j.Id != reply.Job })
 	switch {
 	case reply.Repeat:
-		e.warnOfTwin(&pb.Job{Id: reply.Job, About: req.About}, name)
+		warnOfTwin(e, &pb.Job{Id: reply.Job, About: req.About}, name)
 	case twin >= 0:
-		e.warnOfTwin(jobs[twin], name)
+		warnOfTwin(e, jobs[twin], name)
 	}
 	return reply, nil
 }
 
 // warnOfTwin says that the step has already submitted the same build as twin.
-func (e *env) warnOfTwin(twin *pb.Job, name string) {
+func warnOfTwin(e *Env, twin *pb.Job, name string) {
 	text := fmt.Sprintf("This step has already submitted the same build, as job %d", twin.Id)
 	if other := twin.About.GetName(); other != name {
 		text += fmt.Sprintf(" with the name %q", other)
 	}
-	e.warnOnRunPage(text + ". If they should differ: " + variablesAdvice)
+	e.WarnOnRunPage(text + ". If they should differ: " + variablesAdvice)
 }
 
-// listStepJobs returns the jobs whose request keys begin with stepKey, the newest first.
+// listStepJobs returns the jobs whose request keys begin with StepKey, the newest first.
 func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, stepKey string) (jobs []*pb.Job, err error) {
 	list := &pb.ListJobsRequest{Pool: req.Pool, Client: req.Client, RequestKeyPrefix: stepKey}
 	for {
@@ -125,44 +125,44 @@ func onlyEntryKey(jobs []*pb.Job) (only string) {
 	return only
 }
 
-// noteOldResult says so if the job that a request key has found is over, so that nothing will be built.
-func (e *env) noteOldResult(ctx context.Context, cl *client.Client, id uint64) {
+// NoteOldResult says so if the job that a request key has found is over, so that nothing will be built.
+func NoteOldResult(ctx context.Context, e *Env, cl *client.Client, id uint64) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if err != nil || j.State != pb.JobState_JOB_STATE_SETTLED { // following the job reports the error
 		return
 	}
-	age := ui.Short(e.now().Sub(time.UnixMilli(j.SettledMs)))
-	e.warnOnRunPage(fmt.Sprintf("Nothing runs again: this is the old result of job %d, which finished %s ago.", id, age))
+	age := ui.Short(e.Now().Sub(time.UnixMilli(j.SettledMs)))
+	e.WarnOnRunPage(fmt.Sprintf("Nothing runs again: this is the old result of job %d, which finished %s ago.", id, age))
 }
 
 // submitOrReplace returns an earlier try's job if it is unfinished or has succeeded, otherwise a new
 // one. It leaves the last key that it used in req.
-func (e *env) submitOrReplace(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+func submitOrReplace(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	first := req.Key.Id
 	for {
 		reply, err := cl.Submit(ctx, req)
 		if err != nil || !reply.Repeat {
 			return reply, err
 		}
-		replace, err := e.needsReplacing(ctx, cl, reply.Job)
+		replace, err := needsReplacing(ctx, e, cl, reply.Job)
 		if err != nil {
 			return nil, fmt.Errorf("read job %d, this step's earlier build: %w", reply.Job, err)
 		}
 		if !replace {
 			return reply, nil
 		}
-		req.Key = &pb.RequestKey{Id: fsm.SuccessorKey(first, fsm.JobID(reply.Job)), CreatedMs: e.now().UnixMilli()}
+		req.Key = &pb.RequestKey{Id: fsm.SuccessorKey(first, fsm.JobID(reply.Job)), CreatedMs: e.Now().UnixMilli()}
 	}
 }
 
 // needsReplacing reports whether a job has finished and is not known to have succeeded. If the job is being
 // cancelled, it waits for it to finish, so that two builds of a step never run at the same time.
-func (e *env) needsReplacing(ctx context.Context, cl *client.Client, id uint64) (bool, error) {
+func needsReplacing(ctx context.Context, e *Env, cl *client.Client, id uint64) (bool, error) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if err == nil && j.CancelRequested && j.State != pb.JobState_JOB_STATE_SETTLED {
-		e.printStatus("waiting until this step's earlier build has stopped")
-		e.showProgress("job %d is being cancelled", id)
-		defer e.endProgress()
+		e.PrintStatus("waiting until this step's earlier build has stopped")
+		e.ShowProgress("job %d is being cancelled", id)
+		defer e.EndProgress()
 		err = cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
 			j = event.Job
 			return nil

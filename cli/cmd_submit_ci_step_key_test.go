@@ -8,8 +8,8 @@ import (
 
 func TestStepKeyDependsOnSecretIDsButNotTheirFiles(t *testing.T) {
 	keyWith := func(files ...string) string {
-		secrets := secretOptions{files: files}
-		key, err := stepKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.sortedIDs())
+		secrets := Secrets{Files: files}
+		key, err := StepKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.SortedIDs())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -19,71 +19,71 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// fileOptions say which files go into a job, come out of it, and are kept for the next one.
-type fileOptions struct {
-	upload           string
-	inputs           []string
-	artifacts        []string
-	requireArtifacts bool
-	caches           []string
-	cacheKey         string
-	download         destination
-	tree             *workingTree // of weir run; nil for weir submit
-	quiet            bool         // say only what is unusual
-	includes         []string
-	includeGit       bool
-	prefersGit       bool // the job gets .git if that can be sent
-	forWorkspace     bool
+// FileOptions say which files go into a job, come out of it, and are kept for the next one.
+type FileOptions struct {
+	Upload           string
+	Inputs           []string
+	Artifacts        []string
+	RequireArtifacts bool
+	Caches           []string
+	CacheKey         string
+	Download         Destination
+	Tree             *WorkingTree // of weir run; nil for weir submit
+	Quiet            bool         // say only what is unusual
+	Includes         []string
+	IncludeGit       bool
+	PrefersGit       bool // the job gets .git if that can be sent
+	ForWorkspace     bool
 	sent             *upload.Result // nil: nothing was uploaded
 	pool             *pb.Pool       // of the upload
 }
 
-// checkFlags refuses flags that contradict each other, and directories that cannot work.
-func (o *fileOptions) checkFlags(f *pflag.FlagSet, detach bool) error {
+// CheckFlags refuses flags that contradict each other, and directories that cannot work.
+func (o *FileOptions) CheckFlags(f *pflag.FlagSet, detach bool) error {
 	for _, name := range []string{"upload", "download"} {
 		if f.Changed(name) && f.Lookup(name).Value.String() == "" {
-			return usageError("--%s needs a directory, but its value is empty", name)
+			return UsageError("--%s needs a directory, but its value is empty", name)
 		}
 	}
 	switch {
 	case f.Changed("download") && detach:
-		return usageError("--download has no effect with --detach: use `weir job wait` and `weir job download` later")
-	case f.Changed("download") && len(o.artifacts) == 0:
-		return usageError("--download needs --artifact: say which files to keep")
-	case o.upload == "" && len(o.includes) > 0:
-		return usageError("--include needs --upload: a checkout has no ignored files")
-	case o.upload == "":
+		return UsageError("--download has no effect with --detach: use `weir job wait` and `weir job download` later")
+	case f.Changed("download") && len(o.Artifacts) == 0:
+		return UsageError("--download needs --artifact: say which files to keep")
+	case o.Upload == "" && len(o.Includes) > 0:
+		return UsageError("--include needs --upload: a checkout has no ignored files")
+	case o.Upload == "":
 		return nil
 	}
 	for _, text := range o.listIncludes() {
 		if err := bundle.CheckPattern(text); err != nil {
-			return usageError("--include: %w", err)
+			return UsageError("--include: %w", err)
 		}
 	}
-	info, err := os.Stat(o.upload)
+	info, err := os.Stat(o.Upload)
 	if err != nil {
-		return usageError("--upload: %w", err)
+		return UsageError("--upload: %w", err)
 	}
 	if !info.IsDir() {
-		return usageError("--upload %s: it is not a directory", o.upload)
+		return UsageError("--upload %s: it is not a directory", o.Upload)
 	}
 	return nil
 }
 
-// addToSpec completes a spec that has its kind and repository. It finds mistakes before a long upload.
-func (o *fileOptions) addToSpec(e *env, spec *pb.JobSpec) (err error) {
-	spec.Artifacts, spec.RequireArtifacts, spec.Caches = o.artifacts, o.requireArtifacts, o.caches
-	spec.CacheKey = o.cacheKey
-	if spec.Inputs, err = parseJobIDs(o.inputs); err != nil {
-		return usageError("--input: %w", err)
+// AddToSpec completes a spec that has its kind and repository. It finds mistakes before a long upload.
+func (o *FileOptions) AddToSpec(e *Env, spec *pb.JobSpec) (err error) {
+	spec.Artifacts, spec.RequireArtifacts, spec.Caches = o.Artifacts, o.RequireArtifacts, o.Caches
+	spec.CacheKey = o.CacheKey
+	if spec.Inputs, err = ParseIDs(o.Inputs); err != nil {
+		return UsageError("--input: %w", err)
 	}
-	if o.tree != nil {
-		if err := o.tree.placeJob(spec); err != nil {
+	if o.Tree != nil {
+		if err := o.Tree.placeJob(spec); err != nil {
 			return err
 		}
 	}
-	if i := slices.IndexFunc(o.caches, func(name string) bool { return strings.ContainsAny(name, "$*?,") }); i >= 0 {
-		return usageError("--cache %q: give one directory for each --cache, without variables or wildcards; ~/ stands for the job's home", o.caches[i])
+	if i := slices.IndexFunc(o.Caches, func(name string) bool { return strings.ContainsAny(name, "$*?,") }); i >= 0 {
+		return UsageError("--cache %q: give one directory for each --cache, without variables or wildcards; ~/ stands for the job's home", o.Caches[i])
 	}
 	if err := checkExpandedHome(e, spec); err != nil {
 		return err
@@ -94,29 +94,29 @@ func (o *fileOptions) addToSpec(e *env, spec *pb.JobSpec) (err error) {
 		}
 	}
 	check := kinds.CheckFiles
-	if o.upload != "" {
-		spec.Upload, check = bundle.Digest(&pb.Manifest{}), kinds.Check // until uploadSource knows the real one
+	if o.Upload != "" {
+		spec.Upload, check = bundle.Digest(&pb.Manifest{}), kinds.Check // until UploadSource knows the real one
 	}
 	if err := check(spec); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	return nil
 }
 
-// chooseDestination settles where the artifacts go, if anywhere, and checks the place before the build.
-func (o *fileOptions) chooseDestination(detach bool) error {
-	if o.tree != nil && o.download.dir == "" {
-		o.download = destination{dir: filepath.FromSlash(o.tree.jobDir), within: o.tree.top}
+// ChooseDestination settles where the artifacts go, if anywhere, and checks the place before the build.
+func (o *FileOptions) ChooseDestination(detach bool) error {
+	if o.Tree != nil && o.Download.Dir == "" {
+		o.Download = Destination{Dir: filepath.FromSlash(o.Tree.jobDir), Within: o.Tree.Top}
 	}
-	if detach || len(o.artifacts) == 0 || o.download.dir == "" {
-		o.download = destination{}
+	if detach || len(o.Artifacts) == 0 || o.Download.Dir == "" {
+		o.Download = Destination{}
 		return nil
 	}
-	return o.download.check()
+	return o.Download.Check()
 }
 
 // checkExpandedHome notices a ~ that the caller's shell has replaced with the caller's own home.
-func checkExpandedHome(e *env, spec *pb.JobSpec) error {
+func checkExpandedHome(e *Env, spec *pb.JobSpec) error {
 	home, err := os.UserHomeDir()
 	if err != nil || kinds.Of(spec).OwnCaches != "" {
 		return nil
@@ -126,64 +126,64 @@ func checkExpandedHome(e *env, spec *pb.JobSpec) error {
 		switch rest, inHome := strings.CutPrefix(name, home+"/"); {
 		case !inHome:
 		case spec.GetSandbox() == nil:
-			return usageError("--cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
+			return UsageError("--cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
 		case home != "/root": // most images have that home too
-			e.printStatus("warning: --cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
+			e.PrintStatus("warning: --cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
 		}
 	}
 	return nil
 }
 
-// warnOfFailedInputs says which inputs come from builds that have not succeeded. The submit reports
+// WarnOfFailedInputs says which inputs come from builds that have not succeeded. The submit reports
 // any other trouble with them.
-func warnOfFailedInputs(ctx context.Context, e *env, cl *client.Client, inputs []uint64) {
+func WarnOfFailedInputs(ctx context.Context, e *Env, cl *client.Client, inputs []uint64) {
 	for _, id := range inputs {
 		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 		if err == nil && job.Artifacts != nil && job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-			e.printStatus("warning: --input %d: that job has not succeeded, so its artifacts may be incomplete", id)
+			e.PrintStatus("warning: --input %d: that job has not succeeded, so its artifacts may be incomplete", id)
 		}
 	}
 }
 
-// downloadResult downloads the artifacts of a finished job, if the user has asked for that. It
+// DownloadResult downloads the artifacts of a finished job, if the user has asked for that. It
 // returns the command's error, which is the build's if that has failed.
-func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Client, job *pb.Job, result error) error {
-	if o.download.dir == "" || job == nil {
+func (o *FileOptions) DownloadResult(ctx context.Context, e *Env, cl *client.Client, job *pb.Job, result error) error {
+	if o.Download.Dir == "" || job == nil {
 		return result
 	}
 	if job.Artifacts == nil {
 		if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
-			e.printStatus("job %d has no artifacts, so nothing was downloaded", job.Id)
+			e.PrintStatus("job %d has no artifacts, so nothing was downloaded", job.Id)
 		}
 		return result
 	}
-	if o.tree != nil {
-		only := o.download.options.Only
-		o.download.options = o.sent.GuardDownload(o.download.String(), o.forWorkspace)
-		o.download.options.Only = only
+	if o.Tree != nil {
+		only := o.Download.options.Only
+		o.Download.options = o.sent.GuardDownload(o.Download.String(), o.ForWorkspace)
+		o.Download.options.Only = only
 	}
-	if o.upload != "" {
-		o.download.uploaded, _ = upload.ResolveDir(o.upload) // if it is gone, it cannot have the cache
+	if o.Upload != "" {
+		o.Download.uploaded, _ = upload.ResolveDir(o.Upload) // if it is gone, it cannot have the cache
 	}
-	err := e.downloadArtifacts(ctx, cl, job.Id, o.download, nil)
+	err := DownloadArtifacts(ctx, e, cl, job.Id, o.Download, nil)
 	if err == nil {
 		return result
 	}
-	e.printStatus("%s", errorMessage(err))
+	e.PrintStatus("%s", ErrorMessage(err))
 	if !errors.Is(err, errBadNames) {
-		e.printStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", formatJobID(job.Id), o.download.String()}))
+		e.PrintStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", FormatID(job.Id), o.Download.String()}))
 	}
 	if result != nil {
 		return result
 	}
-	if e.ci != nil {
-		e.ci.cause = errorMessage(err)
+	if e.CI != nil {
+		e.CI.Cause = ErrorMessage(err)
 	}
-	return withExitCode(exitCode(err), markReported(err))
+	return WithExitCode(ExitCode(err), MarkReported(err))
 }
 
 // adaptWindowsPaths deals with the paths of a job that was typed on Windows, and may run anywhere.
-func adaptWindowsPaths(e *env, spec *pb.JobSpec) error {
+func adaptWindowsPaths(e *Env, spec *pb.JobSpec) error {
 	toSlash := func(name *string) { *name = strings.ReplaceAll(*name, `\`, "/") }
 	switch kind := spec.Kind.(type) {
 	case *pb.JobSpec_Command:
@@ -198,15 +198,15 @@ func adaptWindowsPaths(e *env, spec *pb.JobSpec) error {
 	}
 	for _, text := range spec.Artifacts {
 		if err := bundle.CheckWindowsPattern(text); err != nil {
-			return usageError("--artifact: %w", err)
+			return UsageError("--artifact: %w", err)
 		}
 		if strings.Contains(text, `\`) {
-			e.printStatus("warning: --artifact %q: %s", text, bundle.SlashAdvice)
+			e.PrintStatus("warning: --artifact %q: %s", text, bundle.SlashAdvice)
 		}
 	}
 	for _, name := range spec.Caches {
 		if err := bundle.CheckWindowsCache(name); err != nil {
-			return usageError("--cache %q %w", name, err)
+			return UsageError("--cache %q %w", name, err)
 		}
 	}
 	return nil

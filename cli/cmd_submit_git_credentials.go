@@ -27,39 +27,39 @@ func (o *gitCredentialOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.variable, "git-credentials-env", "", "`name` of an environment variable with the git credentials, instead of a file")
 }
 
-// addToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
-func (o *gitCredentialOptions) addToJob(e *env, f *pflag.FlagSet, spec *pb.JobSpec, secrets map[string][]byte) error {
+// AddToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
+func (o *gitCredentialOptions) addToJob(e *Env, f *pflag.FlagSet, spec *pb.JobSpec, secrets map[string][]byte) error {
 	fromFile, fromVariable := f.Changed("git-credentials"), f.Changed("git-credentials-env")
 	value := []byte(os.Getenv(o.variable))
 	switch {
 	case !fromFile && !fromVariable:
 		return nil
 	case fromFile && fromVariable:
-		return usageError("give either --git-credentials or --git-credentials-env")
+		return UsageError("give either --git-credentials or --git-credentials-env")
 	case spec.Git == nil:
-		return usageError("git credentials need --repo")
+		return UsageError("git credentials need --repo")
 	case secrets[gitCredentialsID] != nil:
-		return usageError("--secret %s: the git credentials have this id: choose another", gitCredentialsID)
+		return UsageError("--secret %s: the git credentials have this id: choose another", gitCredentialsID)
 	case fromVariable && len(value) == 0:
-		return usageError("--git-credentials-env: the variable is empty or not exported: give its name, without $")
+		return UsageError("--git-credentials-env: the variable is empty or not exported: give its name, without $")
 	case fromFile:
 		var err error
-		if value, err = e.readSecretFile(o.file); err != nil {
+		if value, err = ReadFile(e, o.file); err != nil {
 			if failed, ok := errors.AsType[*fs.PathError](err); ok {
 				err = failed.Err
 			}
-			return usageError("--git-credentials: cannot read the file: %w", err)
+			return UsageError("--git-credentials: cannot read the file: %w", err)
 		}
 	}
 	if _, err := gitlogin.Parse(value, spec.Git.Url); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	if strings.HasPrefix(spec.Git.Url, "http://") {
-		e.printStatus("warning: --repo is http://, so the worker sends the git credentials unencrypted")
+		e.PrintStatus("warning: --repo is http://, so the worker sends the git credentials unencrypted")
 	}
 	spec.Git.CredentialsSecret, secrets[gitCredentialsID] = gitCredentialsID, value
 	if err := seal.Check(secrets); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	return nil
 }

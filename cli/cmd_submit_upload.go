@@ -24,36 +24,36 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// uploadSource sends the directory of --upload, if there is one, and names it in the request. isKeyed means that
+// UploadSource sends the directory of --upload, if there is one, and names it in the request. isKeyed means that
 // the cluster has to recognise a repetition of the request.
-func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, isKeyed bool) error {
-	if o.upload == "" {
+func (o *FileOptions) UploadSource(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, isKeyed bool) error {
+	if o.Upload == "" {
 		return nil
 	}
-	if file := filepath.Join(o.upload, projectFile); o.tree == nil && isRegularFile(file) {
-		e.printStatus("weir submit ignores %s: only weir run and weir exec read it", displayName(file))
+	if file := filepath.Join(o.Upload, ProjectFile); o.Tree == nil && isRegularFile(file) {
+		e.PrintStatus("weir submit ignores %s: only weir run and weir exec read it", DisplayName(file))
 	}
-	defer e.endProgress()
+	defer e.EndProgress()
 	isAnnounced := false
 	options := client.UploadOptions{
 		Include: o.listIncludes(),
 		Selected: func(s *bundle.Selection) error {
-			e.endProgress()
+			e.EndProgress()
 			if isAnnounced { // the files have changed, perhaps by the announcement itself
 				return nil
 			}
 			isAnnounced = true
 			return o.announceUpload(e, s)
 		},
-		Packing: e.transferReporter("packing"),
-		Sending: e.transferReporter("sending"),
+		Packing: e.TransferReporter("packing"),
+		Sending: e.TransferReporter("sending"),
 	}
-	err := runTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
+	err := RunTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
 		return o.sendSource(ctx, e, &layerStore{cl, req}, options, isKeyed)
 	})
 	if err == nil && len(o.sent.Grown) > 0 {
-		e.endProgress()
-		e.printStatus("sent what keeps growing as it was at one moment: %s", listNames(o.sent.Grown))
+		e.EndProgress()
+		e.PrintStatus("sent what keeps growing as it was at one moment: %s", ListNames(o.sent.Grown))
 	}
 	return err
 }
@@ -63,21 +63,21 @@ func isRegularFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-func (o *fileOptions) sendSource(ctx context.Context, e *env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
+func (o *FileOptions) sendSource(ctx context.Context, e *Env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
 	cl, req := store.cl, store.req
 	// A Dockerfile with --include-git has always run, and got no .git from an upload.
-	if o.includeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.upload) {
-		o.includeGit = false
-		e.printStatus("warning: --include-git has no effect: %s is not the top of a git repository", displayName(o.upload))
+	if o.IncludeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.Upload) {
+		o.IncludeGit = false
+		e.PrintStatus("warning: --include-git has no effect: %s is not the top of a git repository", DisplayName(o.Upload))
 	}
-	needsLayers := o.forWorkspace || (o.includeGit && req.Spec.GetDocker() == nil)
+	needsLayers := o.ForWorkspace || (o.IncludeGit && req.Spec.GetDocker() == nil)
 	asking, stop := context.WithCancel(ctx)
 	asks := o.askAboutPool(asking, store, needsLayers)
 	defer func() {
 		stop()
 		_ = asks.Wait() // whoever needed the answer has seen its error
 	}()
-	if !o.forWorkspace { // weir exec sends its changes meanwhile, which saves a round trip
+	if !o.ForWorkspace { // weir exec sends its changes meanwhile, which saves a round trip
 		if err := asks.Wait(); err != nil {
 			return err
 		}
@@ -85,23 +85,23 @@ func (o *fileOptions) sendSource(ctx context.Context, e *env, store *layerStore,
 	if needsLayers || o.pool.TakesLayers {
 		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
 	}
-	if why := fmt.Sprintf("pool %s has no worker connected, or has one of an older release", req.Pool); o.includeGit {
-		e.printStatus("warning: --include-git has no effect: %s", why)
-	} else if o.prefersGit {
-		e.warnOfMissingGit(why + "; --include-git waits for one that can take it")
+	if why := fmt.Sprintf("pool %s has no worker connected, or has one of an older release", req.Pool); o.IncludeGit {
+		e.PrintStatus("warning: --include-git has no effect: %s", why)
+	} else if o.PrefersGit {
+		warnOfMissingGit(e, why+"; --include-git waits for one that can take it")
 	}
 	var err error
-	o.sent, err = upload.SendWhole(ctx, cl, req, o.upload, options)
+	o.sent, err = upload.SendWhole(ctx, cl, req, o.Upload, options)
 	return err
 }
 
-func (e *env) warnOfMissingGit(why string) {
-	e.endProgress()
-	e.printStatus("warning: the job gets no .git, so what asks git may fail or check nothing: %s", ui.Clean(why))
+func warnOfMissingGit(e *Env, why string) {
+	e.EndProgress()
+	e.PrintStatus("warning: the job gets no .git, so what asks git may fail or check nothing: %s", ui.Clean(why))
 }
 
 // askAboutPool begins to ask for o.pool, and for the cluster's feature level, which the client then remembers.
-func (o *fileOptions) askAboutPool(ctx context.Context, store *layerStore, needsLayers bool) *errgroup.Group {
+func (o *FileOptions) askAboutPool(ctx context.Context, store *layerStore, needsLayers bool) *errgroup.Group {
 	var asks errgroup.Group
 	asks.Go(func() (err error) {
 		o.pool, err = store.cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: store.req.Pool})
@@ -110,7 +110,7 @@ func (o *fileOptions) askAboutPool(ctx context.Context, store *layerStore, needs
 	asks.Go(func() error {
 		lacking, err := store.cl.Unsupported(ctx, jobkind.Layers)
 		if err == nil && lacking != 0 && needsLayers {
-			return refusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
+			return RefusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
 		}
 		return err
 	})
@@ -118,11 +118,11 @@ func (o *fileOptions) askAboutPool(ctx context.Context, store *layerStore, needs
 }
 
 // listIncludes returns the patterns of --include, as they match from the top of the uploaded directory.
-func (o *fileOptions) listIncludes() (patterns []string) {
-	for _, text := range o.includes {
+func (o *FileOptions) listIncludes() (patterns []string) {
+	for _, text := range o.Includes {
 		glob, excludes := strings.CutPrefix(text, "!")
-		if o.tree != nil && !path.IsAbs(glob) && glob != "" {
-			glob = path.Join(o.tree.current, glob)
+		if o.Tree != nil && !path.IsAbs(glob) && glob != "" {
+			glob = path.Join(o.Tree.Current, glob)
 		}
 		if excludes {
 			glob = "!" + glob
@@ -132,8 +132,8 @@ func (o *fileOptions) listIncludes() (patterns []string) {
 	return patterns
 }
 
-func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool) error {
-	capability, err := e.loadCapability()
+func (o *FileOptions) uploadLayers(ctx context.Context, e *Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool) error {
+	capability, err := e.LoadCapability()
 	if err != nil {
 		return err
 	}
@@ -145,27 +145,27 @@ func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStor
 	}
 	req := store.req
 	o.sent, err = upload.Send(ctx, store, upload.Options{
-		Dir: o.upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
-		Include: how.Include, WithGit: o.includeGit || o.prefersGit || o.forWorkspace, GitIsOptional: o.prefersGit,
-		AsCommitted: o.forWorkspace, EmptyDirs: o.forWorkspace, WithReport: o.forWorkspace,
-		NeedsStableID: isKeyed, ListsIgnored: !o.quiet,
+		Dir: o.Upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
+		Include: how.Include, WithGit: o.IncludeGit || o.PrefersGit || o.ForWorkspace, GitIsOptional: o.PrefersGit,
+		AsCommitted: o.ForWorkspace, EmptyDirs: o.ForWorkspace, WithReport: o.ForWorkspace,
+		NeedsStableID: isKeyed, ListsIgnored: !o.Quiet,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
 		return err
 	} else if errors.Is(err, upload.ErrNoRepository) {
-		return cmp.Or(awaitPool(), fmt.Errorf("upload %s: %w: upload that, or leave out --include-git", o.upload, err))
+		return cmp.Or(awaitPool(), fmt.Errorf("upload %s: %w: upload that, or leave out --include-git", o.Upload, err))
 	} else if err != nil {
-		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.upload, req.Pool))
+		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.Upload, req.Pool))
 	}
 	if o.sent.GitError != nil {
-		why, _, _ := strings.Cut(errorMessage(client.ExplainUploadError(o.sent.GitError, o.upload, req.Pool)), "\n")
-		e.warnOfMissingGit(why)
+		why, _, _ := strings.Cut(ErrorMessage(client.ExplainUploadError(o.sent.GitError, o.Upload, req.Pool)), "\n")
+		warnOfMissingGit(e, why)
 	}
 	spec := req.Spec
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
 	if spec.CacheHint == "" && len(spec.Caches) > 0 {
-		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.upload)
+		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.Upload)
 	}
 	return nil
 }
@@ -193,37 +193,37 @@ func (s *layerStore) Renew(ctx context.Context, m *pb.Manifest) (bool, error) {
 	return reply.GetBundle().GetCommitted() && len(reply.GetMissing()) == 0, err
 }
 
-// explainFailedStart names the settings of git that may have kept a script from starting.
-func (o *fileOptions) explainFailedStart(ctx context.Context, e *env, job *pb.Job) {
-	if code := job.GetOutcome().GetExitCode(); o.upload == "" || (code != 126 && code != 127) {
+// ExplainFailedStart names the settings of git that may have kept a script from starting.
+func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *Env, job *pb.Job) {
+	if code := job.GetOutcome().GetExitCode(); o.Upload == "" || (code != 126 && code != 127) {
 		return
 	}
-	if settings := upload.DescribeSettings(ctx, o.upload); settings != "" {
-		e.printStatus("the files were sent as they are on disk, and git has set %s; weir exec sends them as git would commit them", settings)
+	if settings := upload.DescribeSettings(ctx, o.Upload); settings != "" {
+		e.PrintStatus("the files were sent as they are on disk, and git has set %s; weir exec sends them as git would commit them", settings)
 	}
 }
 
 // largeFileBytes is the size from which the largest file of an upload is named.
 const largeFileBytes = 50 << 20
 
-func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
+func (o *FileOptions) announceUpload(e *Env, s *bundle.Selection) error {
 	if len(s.Unmatched) > 0 {
-		return usageError("--include %q matches no file in %s", s.Unmatched[0], displayName(o.upload))
+		return UsageError("--include %q matches no file in %s", s.Unmatched[0], DisplayName(o.Upload))
 	}
-	if t := o.tree; t != nil && !o.forWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
+	if t := o.Tree; t != nil && !o.ForWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
 		return entry.Name == t.jobDir || (entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/"))
 	}) {
-		return usageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.top, path.Dir(t.jobDir)))
+		return UsageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
 	}
-	if !o.quiet {
+	if !o.Quiet {
 		o.printUploadSize(e, s)
 	}
-	e.printSkipped(s.Skipped)
+	e.PrintSkipped(s.Skipped)
 	o.reportLeftOut(e, s)
 	return nil
 }
 
-func (o *fileOptions) printUploadSize(e *env, s *bundle.Selection) {
+func (o *FileOptions) printUploadSize(e *Env, s *bundle.Selection) {
 	files, largest := 0, bundle.Entry{}
 	for _, entry := range s.Entries {
 		if entry.Type != bundle.Dir {
@@ -233,22 +233,22 @@ func (o *fileOptions) printUploadSize(e *env, s *bundle.Selection) {
 			largest = entry
 		}
 	}
-	e.printStatus("uploading %s: %s, %s", displayName(o.upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	e.PrintStatus("uploading %s: %s, %s", DisplayName(o.Upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
 	if largest.Size >= largeFileBytes && files > 1 {
-		e.printStatus("%s alone is %s; if the build does not need it, list it in .gitignore", displayName(largest.Name), ui.Size(largest.Size))
+		e.PrintStatus("%s alone is %s; if the build does not need it, list it in .gitignore", DisplayName(largest.Name), ui.Size(largest.Size))
 	}
 }
 
 // reportLeftOut names what is in the directory, but will be missing in the job.
-func (o *fileOptions) reportLeftOut(e *env, s *bundle.Selection) {
+func (o *FileOptions) reportLeftOut(e *Env, s *bundle.Selection) {
 	if len(s.Ignored) > 0 {
-		e.printStatus("left out what git ignores: %s", owndir.List(s.Ignored))
+		e.PrintStatus("left out what git ignores: %s", owndir.List(s.Ignored))
 	}
 	var warnings []string
 	for _, link := range s.DeadLinks() {
-		if _, err := os.Stat(filepath.Join(o.upload, filepath.FromSlash(link.Name))); err == nil { // it works here
+		if _, err := os.Stat(filepath.Join(o.Upload, filepath.FromSlash(link.Name))); err == nil { // it works here
 			warnings = append(warnings, fmt.Sprintf("%q is a link to %q, which is not uploaded", link.Name, link.Link))
 		}
 	}
-	e.printWarnings(warnings)
+	e.PrintWarnings(warnings)
 }

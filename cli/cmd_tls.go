@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-func newTLS(e *env) *cobra.Command {
+func newTLS(e *Env) *cobra.Command {
 	c := &cobra.Command{Use: "tls", Short: "Create the cluster's CA and node certificates", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	ca := &cobra.Command{Use: "ca", Short: "Create and rotate the certificate authority (CA)", Args: cobra.NoArgs,
@@ -24,21 +24,21 @@ func newTLS(e *env) *cobra.Command {
 	return c
 }
 
-func newCACreate(e *env) *cobra.Command {
-	dir, name, valid := "", "weir", 10*365*day
+func newCACreate(e *Env) *cobra.Command {
+	dir, name, valid := "", "weir", 10*365*Day
 	c := &cobra.Command{
 		Use: "create", Short: "Create the cluster's CA and gossip key",
-		Long: "Create the cluster's CA and gossip key. Do this once, on a machine that you trust. It writes " + caFile + ", " +
-			caKeyFile + " and " + gossipFile + " to --dir. " + caKeyFile + " signs certificates: do not copy it to the nodes.",
+		Long: "Create the cluster's CA and gossip key. Do this once, on a machine that you trust. It writes " + CAFile + ", " +
+			CAKeyFile + " and " + GossipFile + " to --dir. " + CAKeyFile + " signs certificates: do not copy it to the nodes.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			switch err := createCA(dir, name, valid); {
+			switch err := CreateCA(dir, name, valid); {
 			case errors.Is(err, fs.ErrExist):
-				return withExitCode(exitUsage, err)
+				return WithExitCode(ExitUsage, err)
 			case err != nil:
 				return err
 			}
-			_, err := fmt.Fprintf(e.stdout, "wrote %s, %s and %s to %s\nNext: weir tls cert create --dir %s --name NODE --host ADDRESS\n", caFile, caKeyFile, gossipFile, dir, dir)
+			_, err := fmt.Fprintf(e.Stdout, "wrote %s, %s and %s to %s\nNext: weir tls cert create --dir %s --name NODE --host ADDRESS\n", CAFile, CAKeyFile, GossipFile, dir, dir)
 			return err
 		},
 	}
@@ -48,9 +48,9 @@ func newCACreate(e *env) *cobra.Command {
 	return c
 }
 
-func newCertCreate(e *env) *cobra.Command {
+func newCertCreate(e *Env) *cobra.Command {
 	dir, out := "", ""
-	r := mtls.Request{Role: mtls.RoleNode, Valid: 365 * day}
+	r := mtls.Request{Role: mtls.RoleNode, Valid: 365 * Day}
 	c := &cobra.Command{
 		Use: "create", Short: "Create a node's certificate and key",
 		Example: "  weir tls cert create --dir tls --name n1 --host n1.example.org --host 10.0.0.1",
@@ -60,15 +60,15 @@ func newCertCreate(e *env) *cobra.Command {
 			if !isElsewhere {
 				out = filepath.Join(dir, r.Name)
 			}
-			if err := createCert(dir, out, r); err != nil {
+			if err := CreateCert(dir, out, r); err != nil {
 				return err
 			}
 			if isElsewhere {
-				if err := recordOutDir(dir, out); err != nil {
-					e.printStatus("warning: later changes of CAs, revocations and gossip keys will not reach %s: %v", out, err)
+				if err := RecordOutDir(dir, out); err != nil {
+					e.PrintStatus("warning: later changes of CAs, revocations and gossip keys will not reach %s: %v", out, err)
 				}
 			}
-			_, err := fmt.Fprintf(e.stdout, "wrote the node's files to %s: copy this directory to the node and give it with --tls-dir\n", out)
+			_, err := fmt.Fprintf(e.Stdout, "wrote the node's files to %s: copy this directory to the node and give it with --tls-dir\n", out)
 			return err
 		},
 	}
@@ -86,15 +86,15 @@ func addCADirFlag(c *cobra.Command, dir *string) {
 	c.Flags().StringVar(dir, "dir", "tls", "`directory` with the CA, from weir tls ca create")
 }
 
-func newCARotate(e *env) *cobra.Command {
-	dir, valid := "", 10*365*day
+func newCARotate(e *Env) *cobra.Command {
+	dir, valid := "", 10*365*Day
 	c := &cobra.Command{
 		Use: "rotate", Short: "Create a new CA, and keep trusting the old one",
 		Long: "Create a new CA, which signs all new certificates. The old one stays trusted until weir tls ca retire. " +
 			"The command prints the steps in between. No node needs a restart.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return e.rotateCA(dir, valid)
+			return RotateCA(e, dir, valid)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -102,44 +102,44 @@ func newCARotate(e *env) *cobra.Command {
 	return c
 }
 
-func newCARetire(e *env) *cobra.Command {
+func newCARetire(e *Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
 		Use: "retire", Short: "Stop trusting the old CA after a rotation", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return e.retireCA(dir)
+			return RetireCA(e, dir)
 		},
 	}
 	addCADirFlag(c, &dir)
 	return c
 }
 
-func newCertRevoke(e *env) *cobra.Command {
+func newCertRevoke(e *Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
 		Use: "revoke FILE", Short: "Revoke a node's certificate, for example after its key was stolen",
-		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + caFile + ". " +
+		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + CAFile + ". " +
 			"Within seconds of getting that file, a node refuses " +
 			"them and closes the connections that were made to it with them. This needs no leader and no restart.",
 		Example: "  weir tls cert revoke tls/n2/node.pem",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return e.revokeCertificates(dir, args[0])
+			return RevokeCertificates(e, dir, args[0])
 		},
 	}
 	addCADirFlag(c, &dir)
 	return c
 }
 
-func newTLSSync(e *env) *cobra.Command {
+func newTLSSync(e *Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
-		Use: "sync", Short: "Copy " + caFile + " and " + gossipFile + " to the nodes' directories here",
-		Long: "Copy " + caFile + " and " + gossipFile + " from --dir to the directories that weir tls cert create has written. " +
+		Use: "sync", Short: "Copy " + CAFile + " and " + GossipFile + " to the nodes' directories here",
+		Long: "Copy " + CAFile + " and " + GossipFile + " from --dir to the directories that weir tls cert create has written. " +
 			"The commands that change these files do this themselves. Run it after you have changed one by hand.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return e.syncNodeDirs(dir)
+			return SyncNodeDirs(e, dir)
 		},
 	}
 	addCADirFlag(c, &dir)

@@ -27,48 +27,48 @@ const rotationSteps = `  1. Copy %[1]s to every node.
 
 const retireConditions = `Before you copy it, every node must have its renewed certificate, and every
 capability must have been refreshed since the rotation. If not:
-  - A node with its old certificate needs all files of its directory, not only ` + caFile + `.
+  - A node with its old certificate needs all files of its directory, not only ` + CAFile + `.
   - A capability that was not refreshed stops working when the nodes have their new
     certificates: replace it with weir cap create.
   - If you are locked out, weir admin init --again makes a new admin capability from
     a node's files.
 `
 
-// rotateCA makes a new CA, and keeps trusting the old one.
-func (e *env) rotateCA(dir string, valid time.Duration) error {
-	old, err := loadCA(dir)
+// RotateCA makes a new CA, and keeps trusting the old one.
+func RotateCA(e *Env, dir string, valid time.Duration) error {
+	old, err := LoadCA(dir)
 	if err != nil {
 		return err
 	}
 	ca, err := mtls.NewAuthority(old.Cert.Subject.CommonName, valid)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	nodes, err := findNodeDirs(dir)
 	if err != nil {
 		return err
 	}
-	trusted, key := filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile)
+	trusted, key := filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile)
 	if err := os.Link(key, filepath.Join(dir, oldKeyFile)); errors.Is(err, fs.ErrExist) {
-		return usageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
+		return UsageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
 	} else if err != nil {
 		return fmt.Errorf("keep the old CA key: %w", err)
 	}
 	if err := ca.Succeed(trusted, key); err != nil {
 		return err
 	}
-	synced := e.syncCAFiles(dir, nodes)
-	_, err = fmt.Fprintf(e.stdout, "%s has the new CA and the old one\nNext, in this order:\n"+rotationSteps, trusted)
+	synced := syncCAFiles(e, dir, nodes)
+	_, err = fmt.Fprintf(e.Stdout, "%s has the new CA and the old one\nNext, in this order:\n"+rotationSteps, trusted)
 	return errors.Join(synced, err)
 }
 
-// retireCA stops trusting the old CA after a rotation.
-func (e *env) retireCA(dir string) error {
-	ca, err := loadCA(dir)
+// RetireCA stops trusting the old CA after a rotation.
+func RetireCA(e *Env, dir string) error {
+	ca, err := LoadCA(dir)
 	if err != nil {
 		return err
 	}
-	trusted := filepath.Join(dir, caFile)
+	trusted := filepath.Join(dir, CAFile)
 	nodes, err := findNodeDirs(dir)
 	if err != nil {
 		return err
@@ -76,22 +76,22 @@ func (e *env) retireCA(dir string) error {
 	_, err = os.Stat(filepath.Join(dir, oldKeyFile))
 	isRotating := err == nil || len(readCertificates(trusted)) > 1
 	if err := ca.RetireOthers(trusted, certificatesInUse(ca, nodes)); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	if err := os.Remove(filepath.Join(dir, oldKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the old CA key: %w", err)
 	}
-	synced := e.syncCAFiles(dir, nodes)
+	synced := syncCAFiles(e, dir, nodes)
 	for _, n := range nodes {
 		if n.isWritten && n.cert.CheckSignatureFrom(ca.Cert) != nil {
-			e.printStatus("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
+			e.PrintStatus("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
 		}
 	}
 	if !isRotating {
-		_, err = fmt.Fprintf(e.stdout, "nothing to retire: %s has only one CA. A rotation begins with weir tls ca rotate\n", trusted)
+		_, err = fmt.Fprintf(e.Stdout, "nothing to retire: %s has only one CA. A rotation begins with weir tls ca rotate\n", trusted)
 		return errors.Join(synced, err)
 	}
-	_, err = fmt.Fprintf(e.stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n%s", trusted, retireConditions)
+	_, err = fmt.Fprintf(e.Stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n%s", trusted, retireConditions)
 	return errors.Join(synced, err)
 }
 
@@ -103,35 +103,35 @@ func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
 			return mtls.NodeName(o.cert) == mtls.NodeName(n.cert) && o.cert.CheckSignatureFrom(ca.Cert) == nil
 		})
 		if n.isInside || (n.isWritten && !isRenewed) {
-			files = append(files, filepath.Join(n.path, nodeFile))
+			files = append(files, filepath.Join(n.path, NodeFile))
 		}
 	}
 	return files
 }
 
-// revokeCertificates revokes those of the node whose certificate is in a file, and updates the nodes' directories.
-func (e *env) revokeCertificates(dir, file string) error {
+// RevokeCertificates revokes those of the node whose certificate is in a file, and updates the nodes' directories.
+func RevokeCertificates(e *Env, dir, file string) error {
 	nodes, err := findNodeDirs(dir)
 	if err != nil {
 		return err
 	}
 	for _, n := range nodes {
 		if n.isWritten { // release 0.1.0 kept no certificates
-			recordIssuedCert(dir, filepath.Join(n.path, nodeFile))
+			recordIssuedCert(dir, filepath.Join(n.path, NodeFile))
 		}
 	}
 	name, count, err := revokeNode(dir, file)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
-	synced := e.syncCAFiles(dir, nodes)
+	synced := syncCAFiles(e, dir, nodes)
 	for _, n := range nodes {
 		if n.isWritten && mtls.NodeName(n.cert) == name {
-			e.printStatus("%s has a revoked certificate, with which no node starts: delete the directory, or renew it", n.path)
+			e.PrintStatus("%s has a revoked certificate, with which no node starts: delete the directory, or renew it", n.path)
 		}
 	}
-	_, err = fmt.Fprintf(e.stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
-		ui.Count(count, "certificate", "certificates"), name, filepath.Join(dir, caFile))
+	_, err = fmt.Fprintf(e.Stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
+		ui.Count(count, "certificate", "certificates"), name, filepath.Join(dir, CAFile))
 	return errors.Join(synced, err)
 }
 
@@ -158,11 +158,11 @@ func revokeNode(dir, file string) (name string, count int, err error) {
 }
 
 func revokeFile(dir, file string) (*x509.Certificate, error) {
-	ca, err := loadCA(dir)
+	ca, err := LoadCA(dir)
 	if err != nil {
 		return nil, err
 	}
-	trusted := filepath.Join(dir, caFile)
+	trusted := filepath.Join(dir, CAFile)
 	cert, err := ca.Revoke(trusted, file)
 	if errors.Is(err, mtls.ErrNotIssued) {
 		if old, none := mtls.LoadAuthority(trusted, filepath.Join(dir, oldKeyFile)); none == nil {

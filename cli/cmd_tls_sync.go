@@ -33,24 +33,24 @@ type nodeDir struct {
 	hasOwnCAs bool // its ca.pem has only what weir has put there
 }
 
-// syncNodeDirs copies the trusted CAs and the gossip key to the nodes' directories.
-func (e *env) syncNodeDirs(dir string) error {
-	if len(readCertificates(filepath.Join(dir, caFile))) == 0 {
-		return usageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, caFile)
+// SyncNodeDirs copies the trusted CAs and the gossip key to the nodes' directories.
+func SyncNodeDirs(e *Env, dir string) error {
+	if len(readCertificates(filepath.Join(dir, CAFile))) == 0 {
+		return UsageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, CAFile)
 	}
 	nodes, err := findNodeDirs(dir)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(e.syncCAFiles(dir, nodes), e.syncGossipKeys(dir, nodes)); err != nil {
+	if err := errors.Join(syncCAFiles(e, dir, nodes), syncGossipKeys(e, dir, nodes)); err != nil {
 		return err
 	}
-	e.printStatus("checked %d of the nodes' directories", len(nodes))
+	e.PrintStatus("checked %d of the nodes' directories", len(nodes))
 	return nil
 }
 
-// recordOutDir notes that a node's files were written to a directory.
-func recordOutDir(caDir, out string) error {
+// RecordOutDir notes that a node's files were written to a directory.
+func RecordOutDir(caDir, out string) error {
 	list, err := readOutDirs(caDir)
 	entry := outDir{realPath(caDir), realPath(out)}
 	if err != nil || slices.Contains(list, entry) {
@@ -95,7 +95,7 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 		return nil, err
 	}
 	var paths []string
-	for _, file := range globIn(caDir, "*/"+nodeFile) {
+	for _, file := range GlobIn(caDir, "*/"+NodeFile) {
 		paths = append(paths, filepath.Dir(file))
 	}
 	inside := len(paths)
@@ -106,11 +106,11 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 	}
 	history := readHistory(caDir)
 	for i, path := range paths {
-		chain := readCertificates(filepath.Join(path, nodeFile))
+		chain := readCertificates(filepath.Join(path, NodeFile))
 		if len(chain) == 0 {
 			continue
 		}
-		n := nodeDir{path: path, cert: chain[0], isInside: i < inside, hasOwnCAs: history.wroteCAFile(filepath.Join(path, caFile))}
+		n := nodeDir{path: path, cert: chain[0], isInside: i < inside, hasOwnCAs: history.wroteCAFile(filepath.Join(path, CAFile))}
 		n.isWritten = history.hasIssued(n.cert) && ((n.isInside && filepath.Base(path) == mtls.NodeName(n.cert)) ||
 			slices.Contains(outs, outDir{realPath(caDir), realPath(path)}))
 		if n.isInside || history.hasIssued(n.cert) { // otherwise it has been given to another cluster
@@ -120,7 +120,7 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 	return nodes, nil
 }
 
-func globIn(dir, pattern string) []string {
+func GlobIn(dir, pattern string) []string {
 	files, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
 	for i := range files {
 		files[i] = filepath.Join(dir, files[i])
@@ -143,8 +143,8 @@ func readCertificates(file string) (certs []*x509.Certificate) {
 type caHistory struct{ cas, issued []*x509.Certificate }
 
 func readHistory(caDir string) caHistory {
-	h := caHistory{cas: readCertificates(filepath.Join(caDir, caFile))}
-	for _, file := range globIn(caDir, issuedDir+"/*/*.pem") {
+	h := caHistory{cas: readCertificates(filepath.Join(caDir, CAFile))}
+	for _, file := range GlobIn(caDir, issuedDir+"/*/*.pem") {
 		h.issued = append(h.issued, readCertificates(file)...)
 	}
 	return h
@@ -169,21 +169,21 @@ func (h caHistory) wroteCAFile(file string) bool {
 }
 
 // syncCAFiles copies the CAs and revocation lists to the nodes' directories.
-func (e *env) syncCAFiles(caDir string, nodes []nodeDir) error {
-	from := filepath.Join(caDir, caFile)
+func syncCAFiles(e *Env, caDir string, nodes []nodeDir) error {
+	from := filepath.Join(caDir, CAFile)
 	text, err := mtls.ReadTrust(from)
 	if err != nil {
 		return err
 	}
 	for _, n := range nodes {
-		err = errors.Join(err, e.syncFile(from, filepath.Join(n.path, caFile), text, n.isWritten && n.hasOwnCAs))
+		err = errors.Join(err, syncFile(e, from, filepath.Join(n.path, CAFile), text, n.isWritten && n.hasOwnCAs))
 	}
 	return err
 }
 
 // syncGossipKeys copies the gossip key, if there is one, to the nodes' directories.
-func (e *env) syncGossipKeys(caDir string, nodes []nodeDir) error {
-	from := filepath.Join(caDir, gossipFile)
+func syncGossipKeys(e *Env, caDir string, nodes []nodeDir) error {
+	from := filepath.Join(caDir, GossipFile)
 	text, err := smallfile.Read(from)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -191,27 +191,27 @@ func (e *env) syncGossipKeys(caDir string, nodes []nodeDir) error {
 		return fmt.Errorf("copy gossip key: %w", err)
 	}
 	if _, err := gossipkey.Parse(from, text); err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	for _, n := range nodes {
-		err = errors.Join(err, e.syncFile(from, filepath.Join(n.path, gossipFile), text, n.isWritten))
+		err = errors.Join(err, syncFile(e, from, filepath.Join(n.path, GossipFile), text, n.isWritten))
 	}
 	return err
 }
 
 // syncFile updates one copy, or warns that it is out of date. It overwrites the file in place to
 // keep its owner and mode, because a node may be reading it.
-func (e *env) syncFile(from, to string, text []byte, isOwn bool) error {
+func syncFile(e *Env, from, to string, text []byte, isOwn bool) error {
 	if old, err := smallfile.Read(to); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
 	if info, err := os.Lstat(to); !isOwn || (err == nil && !info.Mode().IsRegular()) {
-		e.printStatus("warning: %s differs from %s, and was left alone because weir did not write it: update it before you copy it to a node", to, from)
+		e.PrintStatus("warning: %s differs from %s, and was left alone because weir did not write it: update it before you copy it to a node", to, from)
 		return nil
 	}
 	if err := os.WriteFile(to, text, 0o600); err != nil {
 		return fmt.Errorf("update a copy of %s: %w; fix this and run `weir tls sync --dir %s`", from, err, filepath.Dir(from))
 	}
-	e.printStatus("updated %s", to)
+	e.PrintStatus("updated %s", to)
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-func newTop(e *env) *cobra.Command {
+func newTop(e *Env) *cobra.Command {
 	var o top.Options
 	c := &cobra.Command{
 		Use: "top", Short: "Watch pools, workers and queues live",
@@ -21,21 +21,21 @@ func newTop(e *env) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.Interval < 0 || (o.Interval > 0 && o.Interval < 100*time.Millisecond) {
-				return usageError("--interval %v: at least 100ms", o.Interval)
+				return UsageError("--interval %v: at least 100ms", o.Interval)
 			}
-			return e.withClient(func(cl *client.Client) error {
-				out, ok := e.stdout.(*os.File)
+			return e.WithClient(func(cl *client.Client) error {
+				out, ok := e.Stdout.(*os.File)
 				if !ok || !term.IsTerminal(out.Fd()) {
-					return top.Text(c.Context(), cl, o, e.stdout)
+					return top.Text(c.Context(), cl, o, e.Stdout)
 				}
 				if o.Interval == 0 {
 					o.Interval = time.Second
 				}
-				return top.Live(c.Context(), cl, o, e.stdin, e.stdout)
+				return top.Live(c.Context(), cl, o, e.Stdin, e.Stdout)
 			})
 		},
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.Flags().StringVar(&o.Pool, "pool", "", "only this `pool`")
 	c.Flags().DurationVar(&o.Interval, "interval", 0, "`time` between updates (default: 1s in a terminal, otherwise a single update)")
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))

@@ -26,7 +26,7 @@ type webOptions struct {
 	keyFile   string
 }
 
-func newWeb(e *env) *cobra.Command {
+func newWeb(e *Env) *cobra.Command {
 	var o webOptions
 	c := &cobra.Command{
 		Use: "web", Short: "Show the cluster and its logs in a browser",
@@ -49,7 +49,7 @@ func newWeb(e *env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return o.run(c, e) },
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	f := c.Flags()
 	f.StringVar(&o.listen, "listen", "127.0.0.1:7080", "`host:port` to listen on")
 	f.BoolVar(&o.noBrowser, "no-browser", false, "print the link, but do not open it")
@@ -62,7 +62,7 @@ func newWeb(e *env) *cobra.Command {
 	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"}, "`networks` of the proxies that may send --user-header and X-Forwarded-For")
 	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
 	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")
-	addConfigFlag(f)
+	AddConfigFlag(f)
 	setFlagSections(c,
 		"For yourself", "connect http-proxy listen no-browser",
 		"For others", "base-url session-key-file public-jobs public user-header proxy tls-cert tls-key",
@@ -70,36 +70,36 @@ func newWeb(e *env) *cobra.Command {
 	return c
 }
 
-func (o *webOptions) run(c *cobra.Command, e *env) error {
-	if err := loadSettings(c.Flags(), webEnvironment(os.Environ(), c.Flags().Changed(configFlag))); err != nil {
-		return usageError("%w", err)
+func (o *webOptions) run(c *cobra.Command, e *Env) error {
+	if err := LoadSettings(c.Flags(), webEnvironment(os.Environ(), c.Flags().Changed(ConfigFlag))); err != nil {
+		return UsageError("%w", err)
 	}
 	host, _, err := net.SplitHostPort(o.listen)
 	ip, _ := netip.ParseAddr(host)
 	local := host == "localhost" || ip.IsLoopback()
 	switch {
 	case err != nil:
-		return usageError("--listen %q: want host:port", o.listen)
+		return UsageError("--listen %q: want host:port", o.listen)
 	case (o.cert == "") != (o.key == ""):
-		return usageError("--tls-cert and --tls-key must be given together")
+		return UsageError("--tls-cert and --tls-key must be given together")
 	case o.Public && o.PublicJobs:
-		return usageError("--public publishes everything, and --public-jobs only jobs: give one of them")
+		return UsageError("--public publishes everything, and --public-jobs only jobs: give one of them")
 	case o.BaseURL == "" && (!local || o.Public || o.PublicJobs || o.UserHeader != "" || o.cert != ""):
-		return usageError("to serve others, also give --base-url: the address at which they find the pages")
+		return UsageError("to serve others, also give --base-url: the address at which they find the pages")
 	case !local && o.cert == "":
-		return usageError("--listen %s can be reached from other machines: give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
+		return UsageError("--listen %s can be reached from other machines: give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
 	}
 	for _, text := range o.proxies {
 		n, err := netip.ParsePrefix(text)
 		if err != nil {
-			return usageError("--proxy %q: want a network such as 10.0.0.0/8", text)
+			return UsageError("--proxy %q: want a network such as 10.0.0.0/8", text)
 		}
 		o.Proxies = append(o.Proxies, n)
 	}
-	if o.Capability, err = e.loadCapability(); err != nil {
+	if o.Capability, err = e.LoadCapability(); err != nil {
 		return err
 	}
-	if o.HTTPProxy, err = e.proxyURL(); err != nil {
+	if o.HTTPProxy, err = e.ProxyURL(); err != nil {
 		return err
 	}
 	o.Agent = "weir/" + Version
@@ -107,26 +107,26 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 	if err != nil {
 		return err
 	}
-	o.Warn = func(err error) { e.printStatus("warning: %v", err) }
+	o.Warn = func(err error) { e.PrintStatus("warning: %v", err) }
 	s, err := web.New(o.Options)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	defer s.Close()
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if c.Flags().Changed(configFlag) { // otherwise it ends with its terminal
-		defer ignoreSIGHUP(func() { e.printStatus("ignored SIGHUP: restart weir web to apply changed settings") })()
+	if c.Flags().Changed(ConfigFlag) { // otherwise it ends with its terminal
+		defer IgnoreSIGHUP(func() { e.PrintStatus("ignored SIGHUP: restart weir web to apply changed settings") })()
 	}
 	l, err := net.Listen("tcp", o.listen)
 	if err != nil {
 		return fmt.Errorf("%w: is weir web running already? --listen 127.0.0.1:0 takes any free port", err)
 	}
 	if o.BaseURL != "" {
-		e.printStatus("serving %s on %s", strings.TrimRight(o.BaseURL, "/"), l.Addr())
+		e.PrintStatus("serving %s on %s", strings.TrimRight(o.BaseURL, "/"), l.Addr())
 	} else {
 		link := s.StartURL(l.Addr().String())
-		e.printStatus("open %s (works once; Ctrl-C ends weir web)", link)
+		e.PrintStatus("open %s (works once; Ctrl-C ends weir web)", link)
 		if !o.noBrowser {
 			openBrowser(link)
 		}

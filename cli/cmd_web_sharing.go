@@ -58,7 +58,7 @@ func (o *webOptions) openSignIns() (warnings []error, err error) {
 	}
 	switch {
 	case o.keyFile != "" && errors.Is(err, signins.ErrShortKey):
-		return nil, usageError("--session-key-file: %w", err)
+		return nil, UsageError("--session-key-file: %w", err)
 	case err != nil:
 		warnings = append(warnings, fmt.Errorf("a restart will sign everybody out: %w; name a writable place with --session-key-file", err))
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // newWorker is the worker itself, with the commands that manage workers below it.
-func newWorker(e *env) *cobra.Command {
+func newWorker(e *Env) *cobra.Command {
 	cfg := workerd.Default()
 	cfg.Version, cfg.Revision = Version, buildRevision()
 	var x *engines.Engines
@@ -45,10 +45,10 @@ func newWorker(e *env) *cobra.Command {
 			"    --allow-command --job-user weir-build --teams",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
-				return usageError("%w", err)
+			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+				return UsageError("%w", err)
 			}
-			again, err := thisProgram()
+			again, err := ThisProgram()
 			if err != nil {
 				return err
 			}
@@ -56,18 +56,18 @@ func newWorker(e *env) *cobra.Command {
 			wrong := errors.Join(cfg.Complete(), x.ApplyTeams(&cfg, c.Flags()),
 				checkClientNames("git-credentials-for", cfg.GitClients), checkClientNames("registry-logins-for", cfg.RegistryClients))
 			if err := errors.Join(wrong, x.Check(cfg)); err != nil {
-				return usageError("%w", err)
+				return UsageError("%w", err)
 			}
 			restart, err := runWorker(c, e, cfg, x)
 			if err == nil && restart {
-				err = again.execSelf()
+				err = again.ExecSelf()
 			}
 			return err
 		},
 	}
 	cfg.AddFlags(c.Flags())
 	x = engines.New(c.Flags())
-	addConfigFlag(c.Flags())
+	AddConfigFlag(c.Flags())
 	allow, ofEngines := x.Sections()
 	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots extra-slots memory",
@@ -99,30 +99,30 @@ func checkClientNames(flag string, names []string) error {
 
 // runWorker runs the worker until it has stopped. restart is true if it should be started
 // again.
-func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines) (restart bool, err error) {
-	log := cfg.NewLogger(e.stderr)
+func runWorker(c *cobra.Command, e *Env, cfg workerd.Config, x *engines.Engines) (restart bool, err error) {
+	log := cfg.NewLogger(e.Stderr)
 	w, err := workerd.Open(cfg, x.Build, log)
 	if err != nil {
 		x.Close()
 		if misconfig.Is(err) {
-			err = usageError("%w", err)
+			err = UsageError("%w", err)
 		}
 		return false, err
 	}
-	interrupts := notifyInterrupts()
-	defer interrupts.stop() // last, so that no signal ends the worker before everything is closed
+	interrupts := NotifyInterrupts()
+	defer interrupts.Stop() // last, so that no signal ends the worker before everything is closed
 	defer x.Close()
 	upkeep, endUpkeep := context.WithCancel(c.Context())
 	var background sync.WaitGroup
 	background.Go(func() { x.Maintain(upkeep) })
-	background.Go(func() { controlWorker(upkeep, w, log.Named("worker")) })
+	background.Go(func() { Control(upkeep, w, log.Named("worker")) })
 	defer func() { endUpkeep(); background.Wait() }()
 	ended := make(chan struct{})
 	listened := make(chan struct{})
 	go func() { // ends with the worker
 		defer close(listened)
 		for _, act := range []func(){w.Terminate, w.Stop} {
-			if !interrupts.awaitNext(ended) {
+			if !interrupts.AwaitNext(ended) {
 				return
 			}
 			act()
@@ -133,7 +133,7 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 	<-listened
 	var refused *workerd.RefusedError
 	if errors.As(err, &refused) {
-		return false, withExitCode(exitRefused, err)
+		return false, WithExitCode(ExitRefused, err)
 	}
 	return w.Restart(), err
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-func newWorkerCheck(e *env) *cobra.Command {
-	c := machine.Config{Dir: usualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
+func newWorkerCheck(e *Env) *cobra.Command {
+	c := machine.Config{Dir: UsualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
 	var names []string
 	for _, k := range machine.Kinds() {
 		names = append(names, kindname.Format(k.Name))
@@ -41,7 +41,7 @@ func newWorkerCheck(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, kinds []string) error {
 			for _, name := range kinds {
 				if !slices.Contains(names, kindname.Format(name)) {
-					return usageError("unknown kind of job %q: use %s", name, joinWithConjunction(names, "or"))
+					return UsageError("unknown kind of job %q: use %s", name, joinWithConjunction(names, "or"))
 				}
 				c.Kinds = append(c.Kinds, kindname.Parse(name))
 			}
@@ -55,7 +55,7 @@ func newWorkerCheck(e *env) *cobra.Command {
 			if _, err := supervise.LookupUser(c.JobUser); err != nil && c.JobUser != setup.BuildAccount { // set-up makes that one
 				report.Teams.All = append(report.Teams.All, err.Error())
 			}
-			return printMachineReport(e.stdout, report)
+			return printMachineReport(e.Stdout, report)
 		},
 	}
 	f := cmd.Flags()
@@ -110,7 +110,7 @@ func printMachineReport(w io.Writer, r *machine.Report) error {
 	}
 	fmt.Fprintf(w, "\n%s\n", strings.Join(ui.Wrap(ui.Clean(describeTeamsGaps(r.Teams)), 80), "\n"))
 	if len(cannot) > 0 {
-		return withExitCode(exitBuildFailed, markReported(fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))))
+		return WithExitCode(ExitBuildFailed, MarkReported(fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))))
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func TestMachineReport(t *testing.T) {
 		Working: jobkind.PrivateNetwork,
 	}
 	var out bytes.Buffer
-	if err := printMachineReport(&out, r); exitCode(err) != 1 {
+	if err := printMachineReport(&out, r); ExitCode(err) != 1 {
 		t.Errorf("%v, want exit code 1", err)
 	}
 	want := "git        ok       git version 2.39\nrunc       missing  not found\n           to fix:  install runc\n\n" +
@@ -32,8 +32,8 @@ func TestMachineReport(t *testing.T) {
 }
 
 func TestMachineReportRefusesUnknownKinds(t *testing.T) {
-	c := newWorkerCheck(&env{})
-	if err := c.RunE(c, []string{"command", "nosuch"}); exitCode(err) != exitUsage {
+	c := newWorkerCheck(&Env{})
+	if err := c.RunE(c, []string{"command", "nosuch"}); ExitCode(err) != ExitUsage {
 		t.Errorf("got %v", err)
 	}
 }
@@ -60,7 +60,7 @@ func TestMachineReportOnTeams(t *testing.T) {
 }
 
 func TestMachineReportKnowsBothNamesOfContainerJobs(t *testing.T) {
-	c := newWorkerCheck(&env{})
+	c := newWorkerCheck(&Env{})
 	err := c.RunE(c, []string{"container", "sandbox", "nosuch"})
 	if err == nil || !strings.Contains(err.Error(), `"nosuch"`) || strings.Contains(err.Error(), "sandbox") {
 		t.Errorf("got %v", err)

@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newWorkerExec(e *env) *cobra.Command {
+func newWorkerExec(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "exec POOL -- CMD [ARG...]", Short: "Run a local command once for each worker of a pool",
 		Long: "Run a command on this machine once for each worker of a pool, one worker after the other. {} in the command " +
@@ -22,7 +22,7 @@ func newWorkerExec(e *env) *cobra.Command {
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			var names []string
-			err := e.withClient(func(cl *client.Client) error {
+			err := e.WithClient(func(cl *client.Client) error {
 				list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: args[0]})
 				for _, w := range list.GetWorkers() {
 					names = append(names, w.Name)
@@ -32,15 +32,15 @@ func newWorkerExec(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return e.execEach(c.Context(), names, args[1:])
+			return execEach(c.Context(), e, names, args[1:])
 		},
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	return c
 }
 
 // execEach runs a command for each name.
-func (e *env) execEach(ctx context.Context, names, argv []string) error {
+func execEach(ctx context.Context, e *Env, names, argv []string) error {
 	var failed []string
 	for _, name := range names {
 		own := make([]string, len(argv))
@@ -48,9 +48,9 @@ func (e *env) execEach(ctx context.Context, names, argv []string) error {
 			own[i] = strings.ReplaceAll(arg, "{}", name)
 		}
 		cmd := exec.CommandContext(ctx, own[0], own[1:]...)
-		cmd.Stdout, cmd.Stderr = e.stdout, e.stderr
+		cmd.Stdout, cmd.Stderr = e.Stdout, e.Stderr
 		if err := cmd.Run(); err != nil {
-			e.printStatus("%s: %v", name, err)
+			e.PrintStatus("%s: %v", name, err)
 			failed = append(failed, name)
 		}
 		if ctx.Err() != nil {

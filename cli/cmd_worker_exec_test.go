@@ -9,9 +9,9 @@ import (
 // The command runs for every worker even if it fails for one, and the error names that one.
 func TestExecRunsForEachWorker(t *testing.T) {
 	var out, said bytes.Buffer
-	e := &env{stdout: &out, stderr: &said}
+	e := &Env{Stdout: &out, Stderr: &said}
 	script := `echo $1 on $2; [ $2 != w2 ]`
-	err := e.execEach(t.Context(), []string{"w1", "w2", "w3"}, []string{"sh", "-c", script, "sh", "uname", "{}"})
+	err := execEach(t.Context(), e, []string{"w1", "w2", "w3"}, []string{"sh", "-c", script, "sh", "uname", "{}"})
 	if err == nil || !strings.HasSuffix(err.Error(), "failed for 1 of 3 workers: w2") || out.String() != "uname on w1\nuname on w2\nuname on w3\n" {
 		t.Errorf("%v, and %q", err, out.String())
 	}
@@ -19,7 +19,7 @@ func TestExecRunsForEachWorker(t *testing.T) {
 		t.Errorf("said %q", said.String())
 	}
 	out.Reset()
-	if err := e.execEach(t.Context(), []string{"w1"}, []string{"echo", "{}.example.org {}"}); err != nil || out.String() != "w1.example.org w1\n" {
+	if err := execEach(t.Context(), e, []string{"w1"}, []string{"echo", "{}.example.org {}"}); err != nil || out.String() != "w1.example.org w1\n" {
 		t.Errorf("%v, and %q", err, out.String())
 	}
 }

@@ -16,36 +16,36 @@ import (
 )
 
 // workerCommands are the commands that manage workers.
-func workerCommands(e *env) []*cobra.Command {
+func workerCommands(e *Env) []*cobra.Command {
 	return []*cobra.Command{newWorkerList(e), newWorkerShow(e), newWorkerPause(e), newWorkerUnpause(e), newWorkerDrain(e),
 		newWorkerUpdate(e), newWorkerEvict(e), newWorkerExec(e), newWorkerForget(e)}
 }
 
-func newWorkerList(e *env) *cobra.Command {
+func newWorkerList(e *Env) *cobra.Command {
 	var pool string
 	var quiet bool
 	c := &cobra.Command{
 		Use: "list [POOL]", Short: "List workers", Args: cobra.MaximumNArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && pool != "" {
-				return usageError("two pools: give either %s or --pool", args[0])
+				return UsageError("two pools: give either %s or --pool", args[0])
 			}
 			pool = cmp.Or(pool, strings.Join(args, ""))
 			if quiet && pool == "" {
-				return usageError("--quiet needs a pool: worker names are unique only within a pool")
+				return UsageError("--quiet needs a pool: worker names are unique only within a pool")
 			}
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
-				list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: pool, Stale: e.stale})
+			return e.WithClient(func(cl *client.Client) error {
+				list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: pool, Stale: e.Stale})
 				if err != nil {
 					return err
 				}
 				return out.Print(list, func(t *ui.Table) {
 					if quiet {
-						printNames(t, list.Workers)
+						PrintNames(t, list.Workers)
 						return
 					}
 					listWorkers(t, list.Workers)
@@ -54,11 +54,11 @@ func newWorkerList(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&pool, "pool", "", "only workers of this `pool`")
-	addQuietFlag(c, &quiet)
+	AddQuietFlag(c, &quiet)
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.ListWorkersReply{})
-	e.addStaleFlag(c)
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.ListWorkersReply{})
+	e.AddStaleFlag(c)
 	return c
 }
 
@@ -69,7 +69,7 @@ func listWorkers(t *ui.Table, workers []*pb.Worker) {
 		if w.Connected {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo)*time.Millisecond) + " ago"
 		}
-		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), workerState(w), ui.WorkerLoad(w), heard, t.Clip(w.Version, 12), formatKinds(t, w))
+		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), DescribeWorkerState(w), ui.WorkerLoad(w), heard, t.Clip(w.Version, 12), formatKinds(t, w))
 	}
 }
 
@@ -95,7 +95,7 @@ func formatKinds(t *ui.Table, w *pb.Worker) string {
 	return said
 }
 
-func newWorkerForget(e *env) *cobra.Command {
+func newWorkerForget(e *Env) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "forget POOL [NAME...]", Short: "Remove stopped workers from the list",
@@ -107,47 +107,47 @@ func newWorkerForget(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			pool, names := args[0], args[1:]
 			if all == (len(names) > 0) {
-				return workerChoiceError("forget", args)
+				return WorkerChoiceError("forget", args)
 			}
-			return e.withClient(func(cl *client.Client) (err error) {
+			return e.WithClient(func(cl *client.Client) (err error) {
 				if all {
-					if names, err = e.forgettableWorkers(c.Context(), cl, pool); err != nil {
+					if names, err = forgettableWorkers(c.Context(), e, cl, pool); err != nil {
 						return err
 					}
 				}
-				return e.forgetWorkers(c.Context(), cl, pool, names)
+				return forgetWorkers(c.Context(), e, cl, pool, names)
 			})
 		},
 	}
 	c.Flags().BoolVar(&all, "all", false, "all workers of the pool that are not connected, not paused and cannot be running a job")
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	return c
 }
 
 // forgetWorkers forgets the workers that the cluster allows, and lists the others at the end.
-func (e *env) forgetWorkers(ctx context.Context, cl *client.Client, pool string, names []string) error {
+func forgetWorkers(ctx context.Context, e *Env, cl *client.Client, pool string, names []string) error {
 	var kept []string
 	for _, name := range names {
 		_, err := cl.Admin().ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: pool, Name: name})
 		switch {
 		case err == nil:
-			e.printStatus("removed worker %s of pool %s", name, pool)
-		case len(names) == 1 || exitCode(err) != exitRefused:
+			e.PrintStatus("removed worker %s of pool %s", name, pool)
+		case len(names) == 1 || ExitCode(err) != ExitRefused:
 			return err
 		default:
-			e.printStatus("%s", errorMessage(err))
+			e.PrintStatus("%s", ErrorMessage(err))
 			kept = append(kept, name)
 		}
 	}
 	if len(kept) > 0 {
-		return withExitCode(exitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " ")))
+		return WithExitCode(ExitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " ")))
 	}
 	return nil
 }
 
 // forgettableWorkers lists the workers that can be forgotten. It leaves out paused workers, because
 // their operator expects them back.
-func (e *env) forgettableWorkers(ctx context.Context, cl *client.Client, pool string) (names []string, err error) {
+func forgettableWorkers(ctx context.Context, e *Env, cl *client.Client, pool string) (names []string, err error) {
 	list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 	if err != nil {
 		return nil, err
@@ -163,9 +163,9 @@ func (e *env) forgettableWorkers(ctx context.Context, cl *client.Client, pool st
 		}
 	}
 	if paused > 0 {
-		e.printStatus("kept %s: name them to remove them", ui.Count(paused, "paused worker", "paused workers"))
+		e.PrintStatus("kept %s: name them to remove them", ui.Count(paused, "paused worker", "paused workers"))
 	} else if len(names) == 0 {
-		e.printStatus("pool %s has no stopped workers", pool)
+		e.PrintStatus("pool %s has no stopped workers", pool)
 	}
 	return names, nil
 }

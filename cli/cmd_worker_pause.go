@@ -19,7 +19,7 @@ type pauseOptions struct {
 	timeout time.Duration
 }
 
-func newWorkerPause(e *env) *cobra.Command {
+func newWorkerPause(e *Env) *cobra.Command {
 	var o pauseOptions
 	c := &cobra.Command{
 		Use: "pause POOL [NAME...]", Short: "Stop giving new jobs to workers",
@@ -34,7 +34,7 @@ func newWorkerPause(e *env) *cobra.Command {
 	return c
 }
 
-func newWorkerDrain(e *env) *cobra.Command {
+func newWorkerDrain(e *Env) *cobra.Command {
 	o := pauseOptions{wait: true}
 	c := &cobra.Command{
 		Use: "drain POOL [NAME...]", Short: "Pause workers and wait until their jobs have finished",
@@ -48,7 +48,7 @@ func newWorkerDrain(e *env) *cobra.Command {
 	return c
 }
 
-func newWorkerUnpause(e *env) *cobra.Command {
+func newWorkerUnpause(e *Env) *cobra.Command {
 	var o pauseOptions
 	c := &cobra.Command{
 		Use: "unpause POOL [NAME...]", Short: "Give new jobs to paused workers again",
@@ -56,7 +56,7 @@ func newWorkerUnpause(e *env) *cobra.Command {
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, true) },
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.Flags().BoolVar(&o.all, "all", false, "all workers of the pool")
 	addAutoCreate(c, &o.create)
 	return c
@@ -66,33 +66,33 @@ func addAutoCreate(c *cobra.Command, create *bool) {
 	c.Flags().BoolVar(create, "auto-create", false, "also accept names of workers that have never connected")
 }
 
-func (o *pauseOptions) addFlags(e *env, c *cobra.Command) {
-	e.addClientFlags(c)
+func (o *pauseOptions) addFlags(e *Env, c *cobra.Command) {
+	e.AddClientFlags(c)
 	c.Flags().BoolVar(&o.all, "all", false, "all workers of the pool")
 	addAutoCreate(c, &o.create)
 	c.Flags().StringVar(&o.reason, "reason", "", "`text` to show to users whose jobs wait")
 	c.Flags().DurationVar(&o.timeout, "timeout", 0, "longest `time` to wait (default: no limit)")
 }
 
-func (o *pauseOptions) run(c *cobra.Command, e *env, args []string, resume bool) error {
+func (o *pauseOptions) run(c *cobra.Command, e *Env, args []string, resume bool) error {
 	ctx, pool, names := c.Context(), args[0], args[1:]
 	if o.all == (len(names) > 0) {
-		return workerChoiceError(c.Name(), args)
+		return WorkerChoiceError(c.Name(), args)
 	}
-	return e.withNotifyingClient(func(cl *client.Client) error {
+	return e.WithNotifyingClient(func(cl *client.Client) error {
 		r, err := cl.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, All: o.all, Resume: resume, Reason: o.reason, Create: o.create})
 		if err != nil {
 			return err
 		}
 		workers := ui.Count(len(r.Workers), "worker", "workers")
 		if resume {
-			e.printStatus("unpaused %s of pool %s", workers, pool)
+			e.PrintStatus("unpaused %s of pool %s", workers, pool)
 		} else {
-			e.printStatus("paused %s of pool %s; to undo this, use weir worker unpause", workers, pool)
+			e.PrintStatus("paused %s of pool %s; to undo this, use weir worker unpause", workers, pool)
 		}
 		if !o.wait {
 			return nil
 		}
-		return e.awaitIdle(ctx, cl.RetryFor(outageTimeout), pool, r.Workers, o.timeout)
+		return AwaitIdle(ctx, e, cl.RetryFor(OutageTimeout), pool, r.Workers, o.timeout)
 	})
 }

@@ -14,9 +14,9 @@ type program struct {
 	args, env []string
 }
 
-// thisProgram must be called before secrets are removed from the environment, and before an
+// ThisProgram must be called before secrets are removed from the environment, and before an
 // update replaces the program's file.
-func thisProgram() (program, error) {
+func ThisProgram() (program, error) {
 	path, err := exec.LookPath(os.Args[0]) // keeps links: the update may change their targets
 	if runtime.GOOS == "windows" {         // where the name need not be a path, nor be in PATH
 		path, err = os.Executable()
@@ -30,9 +30,9 @@ func thisProgram() (program, error) {
 	return program{path, os.Args, os.Environ()}, nil
 }
 
-// workerService is a Windows service that runs a worker.
-type workerService struct {
-	name   string
-	config string // the worker's configuration file
-	log    string // a file
+// Service is a Windows service that runs a worker.
+type Service struct {
+	Name   string
+	Config string // the worker's configuration file
+	Log    string // a file
 }

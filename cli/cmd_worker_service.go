@@ -2,8 +2,8 @@ package cli
 
 import "github.com/spf13/cobra"
 
-func newWorkerService(e *env) *cobra.Command {
-	s := &workerService{}
+func newWorkerService(e *Env) *cobra.Command {
+	s := &Service{}
 	install := &cobra.Command{
 		Use:   "install --config FILE",
 		Short: "Install and start the service",
@@ -14,7 +14,7 @@ func newWorkerService(e *env) *cobra.Command {
 			"Stopping the service lets running jobs finish.",
 		Example: `  weir worker service install --config C:\weir\worker.yaml`,
 		Args:    cobra.NoArgs,
-		RunE:    func(*cobra.Command, []string) error { return s.install(e.stderr) },
+		RunE:    func(*cobra.Command, []string) error { return s.Install(e.Stderr) },
 	}
 	remove := &cobra.Command{
 		Use:     "remove",
@@ -22,19 +22,19 @@ func newWorkerService(e *env) *cobra.Command {
 		Long:    "Wait for the running jobs of a worker's Windows service, and remove the service. Its files stay.",
 		Example: "  weir worker service remove",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return s.remove(c.Context(), e.stderr) },
+		RunE:    func(c *cobra.Command, _ []string) error { return s.Remove(c.Context(), e.Stderr) },
 	}
 	run := &cobra.Command{
 		Use: "run", Short: "Be the service; Windows runs this", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return s.run() },
+		RunE: func(*cobra.Command, []string) error { return s.Run() },
 	}
 	for _, c := range []*cobra.Command{install, remove, run} {
-		c.Flags().StringVar(&s.name, "name", "weir-worker", "`name` of the service")
+		c.Flags().StringVar(&s.Name, "name", "weir-worker", "`name` of the service")
 	}
 	for _, c := range []*cobra.Command{install, run} {
-		c.Flags().StringVar(&s.config, configFlag, "", "the worker's YAML `file` (required)")
+		c.Flags().StringVar(&s.Config, ConfigFlag, "", "the worker's YAML `file` (required)")
 	}
-	run.Flags().StringVar(&s.log, "log", "", "`file` for the worker's log")
+	run.Flags().StringVar(&s.Log, "log", "", "`file` for the worker's log")
 	c := &cobra.Command{
 		Use: "service", Short: "Install or remove a worker as a Windows service",
 		Long: "Install or remove a worker as a Windows service.",

@@ -19,18 +19,18 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newWorkerShow(e *env) *cobra.Command {
+func newWorkerShow(e *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show POOL NAME", Short: "Show a worker, with its running, reserved and past jobs",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.outputPrinter()
+			out, err := e.OutputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				v, err := cl.Admin().ShowWorker(c.Context(), &pb.ShowWorkerRequest{Pool: args[0], Name: args[1]})
-				return printReply(out, v, err, func(t *ui.Table) {
+				return PrintReply(out, v, err, func(t *ui.Table) {
 					ids := joblookup.IDs(v.Running, v.Reserved)
 					showWorker(t, v, joblookup.ByID(c.Context(), cl.Jobs(), ids))
 					showPastJobs(c.Context(), t, cl, v.Worker)
@@ -38,8 +38,8 @@ func newWorkerShow(e *env) *cobra.Command {
 			})
 		},
 	}
-	e.addClientFlags(c)
-	e.addOutputFlag(c, &pb.WorkerView{})
+	e.AddClientFlags(c)
+	e.AddOutputFlag(c, &pb.WorkerView{})
 	return c
 }
 
@@ -47,18 +47,18 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	w := v.Worker
 	t.Row("worker", w.Name)
 	t.Row("pool", w.Pool)
-	t.Row("state", workerState(w))
-	showPause(t, w.Pause)
-	showWrapped(t, "why", w.Why)
+	t.Row("state", DescribeWorkerState(w))
+	ShowPause(t, w.Pause)
+	ShowWrapped(t, "why", w.Why)
 	if w.Failing != nil {
-		showWrapped(t, "failing", "it "+ui.DescribeStreak(w.Failing))
+		ShowWrapped(t, "failing", "it "+ui.DescribeStreak(w.Failing))
 	}
-	showWrapped(t, "takes", strings.Join(kindname.FormatAll(w.Kinds), " "))
+	ShowWrapped(t, "takes", strings.Join(kindname.FormatAll(w.Kinds), " "))
 	for _, m := range w.Missing {
-		showWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
+		ShowWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
 	}
 	if w.Connected {
-		t.Row("clients", describeIsolation(w))
+		t.Row("clients", DescribeIsolation(w))
 	}
 	t.Row("jobs", fmt.Sprintf("%d running, on %d slots", w.Running, w.Slots))
 	if w.ExtraSlots > 0 {
@@ -66,7 +66,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	}
 	if r := w.Resources; r != nil {
 		t.Row("memory", fmt.Sprintf("%s for jobs, %s a slot", ui.Size(r.MemoryBytes), ui.Size(r.MemoryBytes/int64(max(w.Slots, 1)))))
-		showWrapped(t, "limits", describeStepLimits(r.StepLimits))
+		ShowWrapped(t, "limits", describeStepLimits(r.StepLimits))
 	}
 	if v.ReservedJobs > 0 {
 		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))
@@ -81,9 +81,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	for _, l := range w.Labels {
 		labels = append(labels, l.Name+"="+l.Value)
 	}
-	showWrapped(t, "labels", strings.Join(labels, " "))
-	t.Row("version", t.Clip(formatVersion(w.Version, w.Revision), 64))
-	t.Row("first seen", formatDateTime(w.FirstSeenMs))
+	ShowWrapped(t, "labels", strings.Join(labels, " "))
+	t.Row("version", t.Clip(FormatVersion(w.Version, w.Revision), 64))
+	t.Row("first seen", FormatDateTime(w.FirstSeenMs))
 	showWorkerJobs(t, "RUNNING", "FOR", v.Running, jobs, func(j *pb.JobView) string { return t.Ago(j.StartedMs) })
 	showWorkerJobs(t, "RESERVED", "AGE", v.Reserved, jobs, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
 	if more := int(v.ReservedJobs) - len(v.Reserved); more > 0 {
@@ -97,7 +97,7 @@ func showWorkerJobs(t *ui.Table, title, since string, views []*pb.JobView, jobs 
 	}
 	var rows [][]string
 	for _, v := range views {
-		rows = append(rows, append([]string{formatJobID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), v.CacheHint}, ui.JobCells(jobs[v.Job])...))
+		rows = append(rows, append([]string{FormatID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), v.CacheHint}, ui.JobCells(jobs[v.Job])...))
 	}
 	t.Line("")
 	t.Columns(slices.Concat([]ui.Column{
@@ -110,9 +110,9 @@ const shownPastJobs = 10
 
 // showPastJobs lists a worker's newest finished jobs, each with the result of its attempt on that worker.
 func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Worker) {
-	list, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
+	list, err := Find(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
 	if err != nil {
-		printRemarks(t, []string{"Its past jobs cannot be listed: " + errorMessage(err)}, 80)
+		PrintRemarks(t, []string{"Its past jobs cannot be listed: " + ErrorMessage(err)}, 80)
 		return
 	}
 	var rows [][]string
@@ -120,7 +120,7 @@ func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Wor
 		for _, a := range slices.Backward(j.Attempts) {
 			if a.Worker == w.Name {
 				rows = append(rows, append([]string{
-					formatJobID(j.Id), j.Client, ui.OutcomeKind(a.Outcome.GetKind()), t.Ago(a.StartedMs), t.Between(a.StartedMs, a.EndedMs),
+					FormatID(j.Id), j.Client, ui.OutcomeKind(a.Outcome.GetKind()), t.Ago(a.StartedMs), t.Between(a.StartedMs, a.EndedMs),
 				}, ui.JobCells(j)...))
 				break
 			}
@@ -136,7 +136,7 @@ func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Wor
 	}
 }
 
-func newWorkerEvict(e *env) *cobra.Command {
+func newWorkerEvict(e *Env) *cobra.Command {
 	var why string
 	c := &cobra.Command{
 		Use: "evict POOL NAME [JOB...]", Short: "Move running jobs from a worker back to the queue",
@@ -148,19 +148,19 @@ func newWorkerEvict(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			req := &pb.EvictJobsRequest{Pool: args[0], Worker: args[1], Reason: why}
 			for _, text := range args[2:] {
-				id, err := parseJobID(text)
+				id, err := ParseID(text)
 				if err != nil {
 					return err
 				}
 				req.Jobs = append(req.Jobs, id)
 			}
-			return e.withClient(func(cl *client.Client) error {
+			return e.WithClient(func(cl *client.Client) error {
 				r, err := cl.Admin().EvictJobs(c.Context(), req)
-				return e.reportSuccess(err, "moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs()), "job", "jobs"), args[1])
+				return e.ReportSuccess(err, "moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs()), "job", "jobs"), args[1])
 			})
 		},
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.Flags().StringVar(&why, "reason", "", "`text` to keep in the jobs' history")
 	return c
 }

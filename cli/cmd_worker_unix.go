@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// controlWorker obeys the signals that only a worker knows, until ctx ends.
-func controlWorker(ctx context.Context, w *workerd.Worker, log hclog.Logger) {
+// Control obeys the signals that only a worker knows, until ctx ends.
+func Control(ctx context.Context, w *workerd.Worker, log hclog.Logger) {
 	var draining sync.WaitGroup
 	defer draining.Wait()
 	draining.Go(func() { onSignal(ctx, syscall.SIGUSR2, w.Drain) })
@@ -44,23 +44,23 @@ func onSignal(ctx context.Context, s os.Signal, act func()) {
 	}
 }
 
-// execSelf replaces this process with the program that is on disk now. Supervisors do not see
+// ExecSelf replaces this process with the program that is on disk now. Supervisors do not see
 // the process end.
-func (p program) execSelf() error {
+func (p program) ExecSelf() error {
 	err := syscall.Exec(p.path, p.args, p.env)
 	return fmt.Errorf("restart %s after an update: %w", p.path, err)
 }
 
-// usualStateDir is where the system's service files put a worker's state.
-func usualStateDir() string {
+// UsualStateDir is where the system's service files put a worker's state.
+func UsualStateDir() string {
 	if runtime.GOOS == "linux" {
 		return "/var/lib/weir-worker"
 	}
 	return "/var/db/weir-worker"
 }
 
-func (workerService) install(io.Writer) error                 { return errNoServices }
-func (workerService) remove(context.Context, io.Writer) error { return errNoServices }
-func (workerService) run() error                              { return errNoServices }
+func (Service) Install(io.Writer) error                 { return errNoServices }
+func (Service) Remove(context.Context, io.Writer) error { return errNoServices }
+func (Service) Run() error                              { return errNoServices }
 
-var errNoServices = usageError("weir worker service is for Windows; for systemd, launchd and rc, see examples/ in weir's source")
+var errNoServices = UsageError("weir worker service is for Windows; for systemd, launchd and rc, see examples/ in weir's source")

@@ -29,7 +29,7 @@ type updateOptions struct {
 	timeout  time.Duration
 }
 
-func newWorkerUpdate(e *env) *cobra.Command {
+func newWorkerUpdate(e *Env) *cobra.Command {
 	var o updateOptions
 	c := &cobra.Command{
 		Use: "update POOL [NAME...]", Short: "Update workers, one first and then the others",
@@ -41,7 +41,7 @@ func newWorkerUpdate(e *env) *cobra.Command {
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args[0], args[1:]) },
 	}
-	e.addClientFlags(c)
+	e.AddClientFlags(c)
 	c.Flags().BoolVar(&o.all, "all", false, "all connected workers (the default without names)")
 	c.Flags().BoolVar(&o.wait, "wait", true, "wait for each worker; --wait=false updates all at the same time and does not wait")
 	c.Flags().IntVar(&o.parallel, "parallel", 4, "`number` of workers to update at a time, after the first")
@@ -49,22 +49,22 @@ func newWorkerUpdate(e *env) *cobra.Command {
 	return c
 }
 
-func (o *updateOptions) run(ctx context.Context, e *env, pool string, names []string) error {
+func (o *updateOptions) run(ctx context.Context, e *Env, pool string, names []string) error {
 	switch {
 	case o.all && len(names) > 0:
-		return usageError("name the workers, or give --all, but not both")
+		return UsageError("name the workers, or give --all, but not both")
 	case o.parallel < 1:
-		return usageError("--parallel %d: at least 1", o.parallel)
+		return UsageError("--parallel %d: at least 1", o.parallel)
 	case o.timeout <= 0:
-		return usageError("--timeout %v: give a time above 0", o.timeout)
+		return UsageError("--timeout %v: give a time above 0", o.timeout)
 	}
-	return e.withNotifyingClient(func(cl *client.Client) error {
+	return e.WithNotifyingClient(func(cl *client.Client) error {
 		u := &rollout{updateOptions: o, env: e, cl: cl, pool: pool}
 		targets, err := u.selectWorkers(ctx, names)
 		if err != nil {
 			return err
 		}
-		u.cl = cl.RetryFor(outageTimeout)
+		u.cl = cl.RetryFor(OutageTimeout)
 		if !o.wait {
 			return u.requestAllUpdates(ctx, targets)
 		}
@@ -75,7 +75,7 @@ func (o *updateOptions) run(ctx context.Context, e *env, pool string, names []st
 // rollout is one rolling update.
 type rollout struct {
 	*updateOptions
-	env  *env
+	env  *Env
 	cl   *client.Client
 	pool string
 }
@@ -93,23 +93,23 @@ func (u *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Work
 		case len(names) > 0 && !named:
 			continue
 		case named && !w.Connected:
-			return nil, refusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, u.pool)
+			return nil, RefusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, u.pool)
 		case !w.Connected:
-			u.env.printStatus("skipping %s: it is not connected", w.Name)
+			u.env.PrintStatus("skipping %s: it is not connected", w.Name)
 			continue
 		case !w.Updates:
-			return nil, refusedError("worker %s of pool %s has no update command: start it with --update-command, or name only workers that have one", w.Name, u.pool)
+			return nil, RefusedError("worker %s of pool %s has no update command: start it with --update-command, or name only workers that have one", w.Name, u.pool)
 		}
 		chosen = append(chosen, w)
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(chosen, func(w *pb.Worker) bool { return w.Name == name }) {
-			return nil, refusedError("pool %s has no worker %q: see weir worker list", u.pool, name)
+			return nil, RefusedError("pool %s has no worker %q: see weir worker list", u.pool, name)
 		}
 	}
 	slices.SortStableFunc(chosen, func(a, b *pb.Worker) int { return cmp.Compare(a.Running, b.Running) })
 	if len(chosen) == 0 {
-		u.env.printStatus("pool %s has no connected workers", u.pool)
+		u.env.PrintStatus("pool %s has no connected workers", u.pool)
 	}
 	return chosen, nil
 }
@@ -129,7 +129,7 @@ func (u *rollout) requestAllUpdates(ctx context.Context, workers []*pb.Worker) e
 		if err := u.requestUpdate(ctx, w); err != nil {
 			return fmt.Errorf("tell worker %s: %w", w.Name, err)
 		}
-		u.env.printStatus("told %s to update", w.Name)
+		u.env.PrintStatus("told %s to update", w.Name)
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 	}
 	first, others := workers[0], workers[1:]
 	if len(others) > 0 {
-		u.env.printStatus("%s goes first, then %s", first.Name, ui.Count(len(others), "other", "others"))
+		u.env.PrintStatus("%s goes first, then %s", first.Name, ui.Count(len(others), "other", "others"))
 	}
 	if err := u.updateWorker(ctx, first); err != nil {
 		if len(others) > 0 {
@@ -169,7 +169,7 @@ func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 		})
 	}
 	_ = g.Wait() // errs has all that failed
-	u.env.printStatus("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), u.pool)
+	u.env.PrintStatus("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), u.pool)
 	return errors.Join(errs...)
 }
 
@@ -179,9 +179,9 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 	defer cancel()
 	var told time.Time
 	line := ""
-	u.env.showProgress("updating the workers of pool %s", u.pool)
-	defer u.env.endProgress()
-	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+	u.env.ShowProgress("updating the workers of pool %s", u.pool)
+	defer u.env.EndProgress()
+	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
 		now, err := u.findWorker(ctx, w.Name)
 		if err != nil {
 			return false, err
@@ -195,7 +195,7 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 		text, done := u.describeProgress(w, now)
 		if text != line && text != "" {
 			line = text
-			u.env.printStatus("%s %s", w.Name, text)
+			u.env.PrintStatus("%s %s", w.Name, text)
 		}
 		if done && now.UpdateError != "" {
 			return false, errors.New(now.UpdateError)

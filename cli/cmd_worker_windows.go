@@ -28,8 +28,8 @@ const (
 	orderDrain, orderStop = 'd', 's'
 )
 
-// controlWorker obeys the worker's parent, if it has one, until ctx ends.
-func controlWorker(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
+// Control obeys the worker's parent, if it has one, until ctx ends.
+func Control(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
 	if os.Getenv(childVariable) == "" {
 		return
 	}
@@ -58,11 +58,11 @@ func controlWorker(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
 	}
 }
 
-// execSelf runs the program that is on disk now, and ends as it does.
-func (p program) execSelf() error {
+// ExecSelf runs the program that is on disk now, and ends as it does.
+func (p program) ExecSelf() error {
 	code := exitRestart
 	if os.Getenv(childVariable) == "" {
-		defer notifyInterrupts().stop() // Ctrl-C reaches the child too, which knows what to do
+		defer NotifyInterrupts().Stop() // Ctrl-C reaches the child too, which knows what to do
 		for code == exitRestart {
 			var err error
 			if code, err = p.runChild(nil, os.Stderr); err != nil {
@@ -73,7 +73,7 @@ func (p program) execSelf() error {
 	if code == 0 {
 		return nil
 	}
-	return withExitCode(code, markReported(fmt.Errorf("the worker exited with code %d", code)))
+	return WithExitCode(code, MarkReported(fmt.Errorf("the worker exited with code %d", code)))
 }
 
 // runChild runs the program as a worker that obeys this process, and returns its exit code.
@@ -102,7 +102,7 @@ func (p program) runChild(orders <-chan byte, log io.Writer) (int, error) {
 	}
 }
 
-// usualStateDir is where a service keeps its state.
-func usualStateDir() string {
+// UsualStateDir is where a service keeps its state.
+func UsualStateDir() string {
 	return filepath.Join(cmp.Or(os.Getenv("ProgramData"), `C:\ProgramData`), "weir-worker")
 }

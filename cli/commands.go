@@ -10,7 +10,7 @@ import (
 
 // Commands returns the command tree for generating documentation. Use Main to run a command.
 func Commands() *cobra.Command {
-	root := newRoot(&env{stdin: strings.NewReader(""), stdout: io.Discard, stderr: io.Discard, now: time.Now})
+	root := newRoot(&Env{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Now: time.Now})
 	root.InitDefaultCompletionCmd()
 	return root
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func completePools(e *env) cobra.CompletionFunc {
+func completePools(e *Env) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return completeFromCluster(e, func(cl *client.Client) ([]string, error) {
 			list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: true})
@@ -23,7 +23,7 @@ func completePools(e *env) cobra.CompletionFunc {
 	}
 }
 
-func completeJobs(e *env) cobra.CompletionFunc {
+func completeJobs(e *Env) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -40,7 +40,7 @@ func completeJobs(e *env) cobra.CompletionFunc {
 }
 
 // completeWorkers completes a pool, then the names of its workers.
-func completeWorkers(e *env) cobra.CompletionFunc {
+func completeWorkers(e *Env) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			return completePools(e)(c, args, word)
@@ -56,9 +56,9 @@ func completeWorkers(e *env) cobra.CompletionFunc {
 }
 
 // completeFromCluster asks the cluster with a short timeout, because a shell waits for the answer.
-func completeFromCluster(e *env, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
+func completeFromCluster(e *Env, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	var words []string
-	err := e.withClient(func(cl *client.Client) error {
+	err := e.WithClient(func(cl *client.Client) error {
 		var err error
 		words, err = list(cl.RetryFor(client.DefaultRetryFor / 4))
 		return err

@@ -8,28 +8,28 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// askConfirmation asks before a change that cannot be undone.
-func (e *env) askConfirmation(yes bool, question string) error {
+// AskConfirmation asks before a change that cannot be undone.
+func (e *Env) AskConfirmation(yes bool, question string) error {
 	if yes {
 		return nil
 	}
-	fmt.Fprintln(e.stderr, question, "Type yes to continue.")
-	answer, _ := bufio.NewReader(e.stdin).ReadString('\n')
+	fmt.Fprintln(e.Stderr, question, "Type yes to continue.")
+	answer, _ := bufio.NewReader(e.Stdin).ReadString('\n')
 	if strings.TrimSpace(answer) != "yes" {
-		return usageError("not confirmed, so nothing was changed; in scripts, use --yes")
+		return UsageError("not confirmed, so nothing was changed; in scripts, use --yes")
 	}
 	return nil
 }
 
-func (e *env) announceRisk(risk string) {
-	fmt.Fprintf(e.stderr, "\n%s\n", strings.Join(ui.Wrap(risk, 78), "\n"))
+func (e *Env) AnnounceRisk(risk string) {
+	fmt.Fprintf(e.Stderr, "\n%s\n", strings.Join(ui.Wrap(risk, 78), "\n"))
 }
 
-func (e *env) askToGoOn() bool {
-	fmt.Fprint(e.stderr, "Go on? Type yes: ")
+func (e *Env) AskToGoOn() bool {
+	fmt.Fprint(e.Stderr, "Go on? Type yes: ")
 	var answer string
-	if _, err := fmt.Fscanln(e.stdin, &answer); err != nil {
-		fmt.Fprintln(e.stderr)
+	if _, err := fmt.Fscanln(e.Stdin, &answer); err != nil {
+		fmt.Fprintln(e.Stderr)
 	}
 	return answer == "yes"
 }

@@ -74,7 +74,7 @@ func expandAlternatives(line string) []string {
 // checkCommandExists says what is wrong with a command line. One that only names a command or a
 // flag may lack the arguments.
 func checkCommandExists(line string) error {
-	root := newRoot(&env{stdout: io.Discard, stderr: io.Discard})
+	root := newRoot(&Env{Stdout: io.Discard, Stderr: io.Discard})
 	root.InitDefaultCompletionCmd()
 	c, args, err := root.Find(strings.Fields(line))
 	if err != nil {

@@ -18,21 +18,21 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint64, to destination, patterns []string) error {
+func DownloadArtifacts(ctx context.Context, e *Env, cl *client.Client, job uint64, to Destination, patterns []string) error {
 	var got *bundle.Unpacked
 	var bad *bundle.NameError
 	var backupDir string
-	err := runTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
+	err := RunTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err != nil {
 			return err
 		}
-		defer e.endProgress()
+		defer e.EndProgress()
 		root, err := to.open()
 		if err == nil {
 			defer root.Close()
 			options := to.options
-			options.Patterns, options.RefuseGit, options.Progress = patterns, true, e.transferReporter("downloading")
+			options.Patterns, options.RefuseGit, options.Progress = patterns, true, e.TransferReporter("downloading")
 			options.MakeBackupDir = func() (dir string, err error) {
 				backupDir, err = upload.MakeBackupDir(ctx, job, to.uploaded)
 				return backupDir, err
@@ -46,22 +46,22 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 		return nil
 	})
 	if backupDir != "" {
-		defer e.printStatus("%s", describeBackups(backupDir))
+		defer e.PrintStatus("%s", describeBackups(backupDir))
 	}
 	if bad != nil {
-		command := slices.Concat([]string{"weir", "job", "download", formatJobID(job), to.String()}, patterns)
-		return withExitCode(exitCode(err), fmt.Errorf("%s; %w; %s", errorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
+		command := slices.Concat([]string{"weir", "job", "download", FormatID(job), to.String()}, patterns)
+		return WithExitCode(ExitCode(err), fmt.Errorf("%s; %w; %s", ErrorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
 	}
 	if err != nil {
 		return err
 	}
-	e.printSkipped(got.Skipped)
-	e.printWarnings(got.Notes)
+	e.PrintSkipped(got.Skipped)
+	e.PrintWarnings(got.Notes)
 	unchanged := ""
 	if got.Unchanged > 0 {
 		unchanged = fmt.Sprintf("; %d had the same content already", got.Unchanged)
 	}
-	e.printStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), displayName(to.String()), unchanged)
+	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), DisplayName(to.String()), unchanged)
 	return unmatchedError(job, got.Unmatched)
 }
 
@@ -97,24 +97,24 @@ func unmatchedError(job uint64, patterns []string) error {
 	if strings.Contains(strings.Join(patterns, ""), `\`) {
 		list += ": " + bundle.SlashAdvice
 	}
-	return refusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, list)
+	return RefusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, list)
 }
 
-// destination is the directory of a download.
-type destination struct {
-	dir string
-	// within is set if the user has not named dir. Then dir is relative to this working tree, and
+// Destination is the directory of a download.
+type Destination struct {
+	Dir string
+	// Within is set if the user has not named dir. Then dir is relative to this working tree, and
 	// must be reached without a link or a .git, because the repository's author controls both.
-	within   string
+	Within   string
 	options  bundle.UnpackOptions // how to treat the files that are there
 	uploaded string               // the directory that the job was built from, where no backup may go; or ""
 }
 
-func (d destination) String() string { return filepath.Join(d.within, d.dir) }
+func (d Destination) String() string { return filepath.Join(d.Within, d.Dir) }
 
-// check finds most reasons why a download would fail, and leaves nothing behind.
-func (d destination) check() error {
-	if d.within != "" {
+// Check finds most reasons why a download would fail, and leaves nothing behind.
+func (d Destination) Check() error {
+	if d.Within != "" {
 		root, err := d.openInTree(false)
 		if err == nil {
 			return root.Close()
@@ -122,19 +122,19 @@ func (d destination) check() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		return usageError("cannot download to %q: %w", d.dir, err)
+		return UsageError("cannot download to %q: %w", d.Dir, err)
 	}
-	switch info, err := os.Stat(d.dir); {
-	case d.dir == "":
-		return usageError("the directory to download to is empty: write . for the current one")
+	switch info, err := os.Stat(d.Dir); {
+	case d.Dir == "":
+		return UsageError("the directory to download to is empty: write . for the current one")
 	case err == nil && !info.IsDir():
-		return usageError("cannot download to %s: it is not a directory", d.dir)
+		return UsageError("cannot download to %s: it is not a directory", d.Dir)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return usageError("cannot download to %s: %w", d.dir, err)
+		return UsageError("cannot download to %s: %w", d.Dir, err)
 	case err == nil:
-		probe, err := os.CreateTemp(d.dir, ".weir-*.tmp")
+		probe, err := os.CreateTemp(d.Dir, ".weir-*.tmp")
 		if err != nil {
-			return usageError("cannot download to %s: %w", d.dir, errors.Unwrap(err))
+			return UsageError("cannot download to %s: %w", d.Dir, errors.Unwrap(err))
 		}
 		return errors.Join(probe.Close(), os.Remove(probe.Name()))
 	}
@@ -142,22 +142,22 @@ func (d destination) check() error {
 }
 
 // open makes the directory if necessary.
-func (d destination) open() (*os.Root, error) {
-	if d.within != "" {
+func (d Destination) open() (*os.Root, error) {
+	if d.Within != "" {
 		return d.openInTree(true)
 	}
-	if err := os.MkdirAll(d.dir, 0o777); err != nil {
+	if err := os.MkdirAll(d.Dir, 0o777); err != nil {
 		return nil, err
 	}
-	return os.OpenRoot(d.dir)
+	return os.OpenRoot(d.Dir)
 }
 
-func (d destination) openInTree(create bool) (*os.Root, error) {
-	if err := checkInTree(d.dir); err != nil {
+func (d Destination) openInTree(create bool) (*os.Root, error) {
+	if err := CheckInTree(d.Dir); err != nil {
 		return nil, err
 	}
-	root, err := os.OpenRoot(d.within)
-	for name := range strings.SplitSeq(filepath.Clean(d.dir), string(filepath.Separator)) {
+	root, err := os.OpenRoot(d.Within)
+	for name := range strings.SplitSeq(filepath.Clean(d.Dir), string(filepath.Separator)) {
 		if err != nil {
 			break
 		}
@@ -168,8 +168,8 @@ func (d destination) openInTree(create bool) (*os.Root, error) {
 	return root, err
 }
 
-// checkInTree refuses a path that leaves a working tree by its spelling.
-func checkInTree(name string) error {
+// CheckInTree refuses a path that leaves a working tree by its spelling.
+func CheckInTree(name string) error {
 	if !filepath.IsLocal(name) {
 		return errors.New("it is outside the working tree")
 	}

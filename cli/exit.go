@@ -20,19 +20,19 @@ import (
 
 // The exit codes of every command.
 const (
-	exitOK          = 0
-	exitBuildFailed = 1   // the build failed or exceeded its time limit
-	exitUsage       = 2   // the command line, or a file it names, is invalid
-	exitUnreachable = 3   // no node, or no quorum, answered in time
-	exitRefused     = 4   // the cluster refused the request
-	exitCancelled   = 5   // the build was cancelled
-	exitLost        = 6   // the worker was lost in every attempt
-	exitInternal    = 7   // anything else
-	exitIncomplete  = 8   // the log is not complete
-	exitInterrupted = 130 // what shells report for Ctrl-C
+	ExitOK          = 0
+	ExitBuildFailed = 1   // the build failed or exceeded its time limit
+	ExitUsage       = 2   // the command line, or a file it names, is invalid
+	ExitUnreachable = 3   // no node, or no quorum, answered in time
+	ExitRefused     = 4   // the cluster refused the request
+	ExitCancelled   = 5   // the build was cancelled
+	ExitLost        = 6   // the worker was lost in every attempt
+	ExitInternal    = 7   // anything else
+	ExitIncomplete  = 8   // the log is not complete
+	ExitInterrupted = 130 // what shells report for Ctrl-C
 )
 
-const exitHelp = `Exit codes:
+const ExitHelp = `Exit codes:
   0  success
   1  the build failed or exceeded its time limit
   2  the command line, or a file it names, is invalid
@@ -44,71 +44,71 @@ const exitHelp = `Exit codes:
   8  the log is incomplete; the message says where the rest is
 130  interrupted by Ctrl-C or SIGTERM; no build was cancelled`
 
-// codedError carries its own exit code.
-type codedError struct {
+// CodedError carries its own exit code.
+type CodedError struct {
 	code int
 	err  error
 }
 
-func (e *codedError) Error() string { return e.err.Error() }
+func (e *CodedError) Error() string { return e.err.Error() }
 
-func (e *codedError) Unwrap() error { return e.err }
+func (e *CodedError) Unwrap() error { return e.err }
 
 type quietError struct{ error }
 
-// withExitCode makes a command exit with a code of its choice.
-func withExitCode(code int, err error) error { return &codedError{code, err} }
+// WithExitCode makes a command exit with a code of its choice.
+func WithExitCode(code int, err error) error { return &CodedError{code, err} }
 
-// markReported keeps weir from printing an error that the user has already been told about.
-func markReported(err error) error { return &quietError{err} }
+// MarkReported keeps weir from printing an error that the user has already been told about.
+func MarkReported(err error) error { return &quietError{err} }
 
-func usageError(format string, args ...any) error {
-	return withExitCode(exitUsage, fmt.Errorf(format, args...))
+func UsageError(format string, args ...any) error {
+	return WithExitCode(ExitUsage, fmt.Errorf(format, args...))
 }
 
-// outcomeError maps a job's outcome to the command's error and exit code.
-func outcomeError(o *pb.Outcome) error {
-	code := exitBuildFailed
+// OutcomeError maps a job's outcome to the command's error and exit code.
+func OutcomeError(o *pb.Outcome) error {
+	code := ExitBuildFailed
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		return nil
 	case pb.OutcomeKind_OUTCOME_CANCELLED:
-		code = exitCancelled
+		code = ExitCancelled
 	case pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED,
 		pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
-		code = exitLost
+		code = ExitLost
 	}
-	return withExitCode(code, markReported(fmt.Errorf("build ended: %s", o.GetMessage())))
+	return WithExitCode(code, MarkReported(fmt.Errorf("build ended: %s", o.GetMessage())))
 }
 
-func exitCode(err error) int {
-	var coded *codedError
+func ExitCode(err error) int {
+	var coded *CodedError
 	var down *client.UnavailableError
 	switch {
 	case err == nil:
-		return exitOK
+		return ExitOK
 	case errors.As(err, &coded):
 		return coded.code
 	case errors.As(err, &down):
-		return exitUnreachable
+		return ExitUnreachable
 	case client.Reason(err) != "":
 		return refusedOrDown(err)
 	case errors.Is(err, context.Canceled):
-		return exitCancelled
+		return ExitCancelled
 	}
-	return exitInternal
+	return ExitInternal
 }
 
 func refusedOrDown(err error) int {
 	if status.Code(err) == codes.Unavailable {
-		return exitUnreachable
+		return ExitUnreachable
 	}
-	return exitRefused
+	return ExitRefused
 }
 
-// errorMessage is an error's text without the gRPC prefix.
-func errorMessage(err error) string {
-	var coded *codedError
+// ErrorMessage is an error's text without the gRPC prefix.
+func ErrorMessage(err error) string {
+	var coded *CodedError
 	text := client.Message(err)
 	if errors.As(err, &coded) {
 		text = err.Error()
@@ -123,23 +123,23 @@ var (
 	deniedMethod  = lazyregexp.New(`\b[A-Z][A-Za-z]+ is not allowed with a`)
 )
 
-func refusedError(format string, args ...any) error {
-	return withExitCode(exitRefused, fmt.Errorf(format, args...))
+func RefusedError(format string, args ...any) error {
+	return WithExitCode(ExitRefused, fmt.Errorf(format, args...))
 }
 
-func printError(w io.Writer, err error) {
+func PrintError(w io.Writer, err error) {
 	var quiet *quietError
 	if errors.As(err, &quiet) {
 		return
 	}
-	fmt.Fprintf(w, "weir: %s\n", errorMessage(err))
+	fmt.Fprintf(w, "weir: %s\n", ErrorMessage(err))
 }
 
-// commandExit is an exit code that a local command would have had too.
-type commandExit struct {
-	code       int
-	err        error
-	interrupts interruptTarget
+// CommandExit is an exit code that a local command would have had too.
+type CommandExit struct {
+	Code       int
+	Err        error
+	Interrupts interruptTarget
 }
 
 // interruptTarget says who gets SIGINT before weir exits. A shell goes on with its script or loop after Ctrl-C,
@@ -147,24 +147,24 @@ type commandExit struct {
 type interruptTarget int
 
 const (
-	interruptSelf interruptTarget = iota + 1
-	interruptGroup
+	InterruptSelf interruptTarget = iota + 1
+	InterruptGroup
 )
 
-func (e *commandExit) Error() string { return e.err.Error() }
+func (e *CommandExit) Error() string { return e.Err.Error() }
 
-func (e *commandExit) Unwrap() error { return e.err }
+func (e *CommandExit) Unwrap() error { return e.Err }
 
-// quietExit is a commandExit about which weir says nothing.
-func quietExit(code int) *commandExit {
-	return &commandExit{code: code, err: markReported(fmt.Errorf("exit code %d", code))}
+// QuietExit is a CommandExit about which weir says nothing.
+func QuietExit(code int) *CommandExit {
+	return &CommandExit{Code: code, Err: MarkReported(fmt.Errorf("exit code %d", code))}
 }
 
-// checkText refuses text that protobuf cannot carry.
-func checkText(m proto.Message) error {
+// CheckText refuses text that protobuf cannot carry.
+func CheckText(m proto.Message) error {
 	return protorange.Range(m.ProtoReflect(), func(p protopath.Values) error {
 		if text, ok := p.Index(-1).Value.Interface().(string); ok && !utf8.ValidString(text) {
-			return usageError("%q is not UTF-8: all text of a job must be", text)
+			return UsageError("%q is not UTF-8: all text of a job must be", text)
 		}
 		return nil
 	})

@@ -26,38 +26,38 @@ type checkedValue struct {
 	warned       bool
 }
 
-// checkedByCluster annotates a memory limit that the cluster refuses, with its own exit code.
-const checkedByCluster = "checked-by-cluster"
+// CheckedByCluster annotates a memory limit that the cluster refuses, with its own exit code.
+const CheckedByCluster = "checked-by-cluster"
 
-// checkValues wraps each flag's value in a checkedValue, unless it is already wrapped.
-func checkValues(fs *pflag.FlagSet, warnings io.Writer) {
+// CheckValues wraps each flag's value in a checkedValue, unless it is already wrapped.
+func CheckValues(fs *pflag.FlagSet, warnings io.Writer) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(*checkedValue); !done {
-			limitsMemory := f.Value.Type() == "size" && strings.HasSuffix(f.Name, "memory") && f.Annotations[checkedByCluster] == nil
+			limitsMemory := f.Value.Type() == "size" && strings.HasSuffix(f.Name, "memory") && f.Annotations[CheckedByCluster] == nil
 			f.Value = &checkedValue{Value: f.Value, name: f.Name, warnings: warnings, limitsMemory: limitsMemory}
 		}
 	})
 }
 
-// checkAllValues calls checkValues for a command and all its subcommands.
-func checkAllValues(c *cobra.Command, warnings io.Writer) {
-	checkValues(c.Flags(), warnings)
-	checkValues(c.PersistentFlags(), warnings)
+// CheckAllValues calls CheckValues for a command and all its subcommands.
+func CheckAllValues(c *cobra.Command, warnings io.Writer) {
+	CheckValues(c.Flags(), warnings)
+	CheckValues(c.PersistentFlags(), warnings)
 	for _, sub := range c.Commands() {
-		checkAllValues(sub, warnings)
+		CheckAllValues(sub, warnings)
 	}
 }
 
-// uncheckValues unwraps the flags' values. The help needs the original types to decide which
+// UncheckValues unwraps the flags' values. The help needs the original types to decide which
 // defaults to show.
-func uncheckValues(fs *pflag.FlagSet) {
+func UncheckValues(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
-		f.Value = unwrapValue(f.Value)
+		f.Value = UnwrapValue(f.Value)
 	})
 }
 
-// unwrapValue returns the value behind a checkedValue.
-func unwrapValue(v pflag.Value) pflag.Value {
+// UnwrapValue returns the value behind a checkedValue.
+func UnwrapValue(v pflag.Value) pflag.Value {
 	if checked, ok := v.(*checkedValue); ok {
 		return checked.Value
 	}
@@ -75,7 +75,7 @@ func (v *checkedValue) Set(text string) error {
 	if err := v.setNormalized(text); err != nil {
 		return err
 	}
-	if v.isSet && !v.warned && !isRepeatable(v.Value) && v.String() != before {
+	if v.isSet && !v.warned && !IsRepeatable(v.Value) && v.String() != before {
 		v.warned = true
 		fmt.Fprintf(v.warnings, "weir: warning: --%s takes one value, but was given more than once with different values: only the last is used\n", v.name)
 	}
@@ -106,9 +106,9 @@ func (v *checkedValue) setNormalized(text string) error {
 	return err
 }
 
-// isRepeatable reports whether a flag collects all the values that it is given.
-func isRepeatable(v pflag.Value) bool {
-	_, isSlice := unwrapValue(v).(pflag.SliceValue)
+// IsRepeatable reports whether a flag collects all the values that it is given.
+func IsRepeatable(v pflag.Value) bool {
+	_, isSlice := UnwrapValue(v).(pflag.SliceValue)
 	return isSlice || strings.HasSuffix(v.Type(), "Array") || strings.HasPrefix(v.Type(), "stringTo")
 }
 
@@ -116,7 +116,7 @@ func isRepeatable(v pflag.Value) bool {
 func normalizeValue(flagType, text string) (string, error) {
 	switch flagType {
 	case "bool":
-		on, err := parseSwitch(text)
+		on, err := ParseSwitch(text)
 		return strconv.FormatBool(on), err
 	case "duration":
 		d, err := duration.Parse(text)
@@ -127,7 +127,7 @@ func normalizeValue(flagType, text string) (string, error) {
 	return text, nil
 }
 
-func parseSwitch(text string) (bool, error) {
+func ParseSwitch(text string) (bool, error) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "t", "1", "yes", "y", "on":
 		return true, nil

@@ -17,7 +17,7 @@ func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
 	}
 	var warnings strings.Builder
 	root, tried := Commands(), map[*pflag.Flag]bool{}
-	checkAllValues(root, &warnings)
+	CheckAllValues(root, &warnings)
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
@@ -32,7 +32,7 @@ func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
 					t.Errorf("%s --%s %s: %v", c.CommandPath(), f.Name, text, err)
 				}
 				said := warnings.String()
-				if strings.Contains(said, "--"+f.Name) != (i == 2 && !isRepeatable(f.Value)) || strings.Contains(said, "secret-1") || strings.Contains(said, "secret-2") {
+				if strings.Contains(said, "--"+f.Name) != (i == 2 && !IsRepeatable(f.Value)) || strings.Contains(said, "secret-1") || strings.Contains(said, "secret-2") {
 					t.Errorf("%s --%s: value %d gives the warning %q", c.CommandPath(), f.Name, i+1, said)
 				}
 			}
@@ -57,7 +57,7 @@ func TestCommandLineValues(t *testing.T) {
 		"submit --pool p --image i --pull always -- make": "would become the command",
 		"server --gossip=maybe":                           "write true",
 	} {
-		if code, _, said := run(t, strings.Fields(line)...); code != exitUsage || !strings.Contains(said, want) {
+		if code, _, said := run(t, strings.Fields(line)...); code != ExitUsage || !strings.Contains(said, want) {
 			t.Errorf("weir %s ends with %d and says %q, want %q", line, code, said, want)
 		}
 	}

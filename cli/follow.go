@@ -12,12 +12,12 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// cancelReason is kept in the job's history.
-const cancelReason = "interrupted by the submitter"
+// CancelReason is kept in the job's history.
+const CancelReason = "interrupted by the submitter"
 
-// followJob shows a job until it finishes, and returns it with its outcome as an error. The first
+// Follow shows a job until it finishes, and returns it with its outcome as an error. The first
 // signal cancels the job; the second stops waiting for it.
-func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disconnect bool, interrupts *interrupts) (*pb.Job, error) {
+func Follow(ctx context.Context, e *Env, cl *client.Client, id uint64, disconnect bool, interrupts *Interrupts) (*pb.Job, error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	ended := make(chan struct{})
@@ -25,21 +25,21 @@ func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disco
 	cancelled := false
 	go func() { // ends when the job has been followed to its end
 		defer close(listened)
-		cancelled = e.cancelOnSignal(ctx, cl, id, interrupts, ended, leave)
+		cancelled = cancelOnSignal(ctx, e, cl, id, interrupts, ended, leave)
 	}()
-	shown := &progressPrinter{env: e, reported: map[string]bool{}}
+	shown := &ProgressPrinter{Env: e, Reported: map[string]bool{}}
 	job, err := cl.Follow(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: disconnect}, shown)
-	e.endProgress()
+	e.EndProgress()
 	close(ended)
 	<-listened
 	switch {
-	case errors.Is(err, errInterrupted) && cancelled:
-		return nil, withExitCode(exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
-	case errors.Is(err, errInterrupted):
-		return nil, withExitCode(exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id))
+	case errors.Is(err, ErrInterrupted) && cancelled:
+		return nil, WithExitCode(ExitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
+	case errors.Is(err, ErrInterrupted):
+		return nil, WithExitCode(ExitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id))
 	}
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
-		e.printStatus("job %d %s", id, describeUnfollowedJob(id, disconnect))
+		e.PrintStatus("job %d %s", id, describeUnfollowedJob(id, disconnect))
 		return nil, err
 	}
 	if why := client.Reason(err); why == reason.Expired || why == reason.NotFound {
@@ -48,9 +48,9 @@ func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disco
 	if err != nil {
 		return nil, fmt.Errorf("follow job %d (it %s): %w", id, describeUnfollowedJob(id, disconnect), err)
 	}
-	e.fillOutput(ctx, cl, job)
+	FillOutput(ctx, e, cl, job)
 	shown.printOutcome(job)
-	return job, outcomeError(job.Outcome)
+	return job, OutcomeError(job.Outcome)
 }
 
 // describeUnfollowedJob says what happens to a job that this command no longer follows.
@@ -62,40 +62,40 @@ func describeUnfollowedJob(id uint64, disconnect bool) string {
 }
 
 // cancelOnSignal cancels the job at the first signal and reports whether the cluster accepted the request.
-func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, interrupts *interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
-	if !interrupts.awaitNext(ended) {
+func cancelOnSignal(ctx context.Context, e *Env, cl *client.Client, id uint64, interrupts *Interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
+	if !interrupts.AwaitNext(ended) {
 		return false
 	}
-	e.printStatus("cancelling job %d (interrupt again to stop waiting for it)", id)
+	e.PrintStatus("cancelling job %d (interrupt again to stop waiting for it)", id)
 	ctx, stop := context.WithCancel(ctx)
 	asked := make(chan struct{})
 	go func() { // ends with the call, which stop ends
 		defer close(asked)
-		_, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: cancelReason})
+		_, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: CancelReason})
 		cancelled = err == nil
 		if !cancelled && ctx.Err() == nil {
-			e.printStatus("cancel job %d: %s", id, errorMessage(err))
+			e.PrintStatus("cancel job %d: %s", id, ErrorMessage(err))
 		}
 	}()
-	if interrupts.awaitNext(ended) {
-		leave(errInterrupted)
+	if interrupts.AwaitNext(ended) {
+		leave(ErrInterrupted)
 	}
 	stop()
 	<-asked
 	return cancelled
 }
 
-// progressPrinter prints a job's log to standard output and its status changes, each once, to
+// ProgressPrinter prints a job's log to standard output and its status changes, each once, to
 // standard error.
-type progressPrinter struct {
-	env      *env
-	reported map[string]bool // lines printed since its last attempt
-	attempt  uint32
+type ProgressPrinter struct {
+	Env      *Env
+	Reported map[string]bool // lines printed since its last attempt
+	Attempt  uint32
 	midLine  bool // the log ended in the middle of a line
 }
 
 // Event implements client.Follower.
-func (p *progressPrinter) Event(ev *pb.JobEvent) error {
+func (p *ProgressPrinter) Event(ev *pb.JobEvent) error {
 	j := ev.Job
 	line := ""
 	switch j.State {
@@ -106,7 +106,7 @@ func (p *progressPrinter) Event(ev *pb.JobEvent) error {
 			line += ": " + why
 		}
 	case pb.JobState_JOB_STATE_RUNNING:
-		a := lastAttempt(j)
+		a := LastAttempt(j)
 		line = fmt.Sprintf("job %d is running on %s", j.Id, a.GetWorker())
 		if a.GetNumber() > 1 {
 			line += fmt.Sprintf(" (attempt %d)", a.GetNumber())
@@ -117,26 +117,26 @@ func (p *progressPrinter) Event(ev *pb.JobEvent) error {
 	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" { // its text changes with the remaining time
 		told = "back-off"
 	}
-	if line != "" && !p.reported[told] { // a reason may come and go, for example when the leader changes
-		p.reported[told] = true
+	if line != "" && !p.Reported[told] { // a reason may come and go, for example when the leader changes
+		p.Reported[told] = true
 		p.printStatus("%s", line)
 	}
-	if isWaiting(j) && !p.midLine {
-		p.env.showProgress("%s", describeWaiting(ev))
+	if IsWaiting(j) && !p.midLine {
+		p.Env.ShowProgress("%s", DescribeWaiting(ev))
 	} else {
-		p.env.endProgress()
+		p.Env.EndProgress()
 	}
 	return nil
 }
 
 // reportEndedAttempts reports each attempt that ended without finishing the job, once.
-func (p *progressPrinter) reportEndedAttempts(j *pb.Job) {
+func (p *ProgressPrinter) reportEndedAttempts(j *pb.Job) {
 	for _, a := range j.Attempts {
-		if a.Outcome == nil || a.Number <= p.attempt {
+		if a.Outcome == nil || a.Number <= p.Attempt {
 			continue
 		}
-		p.attempt = a.Number
-		clear(p.reported)
+		p.Attempt = a.Number
+		clear(p.Reported)
 		if j.State != pb.JobState_JOB_STATE_SETTLED {
 			p.printStatus("attempt %d on %s ended: %s%s", a.Number, a.Worker, ui.Outcome(a.Outcome), ui.Why(a.Outcome))
 		}
@@ -144,9 +144,9 @@ func (p *progressPrinter) reportEndedAttempts(j *pb.Job) {
 }
 
 // Log implements client.Follower.
-func (p *progressPrinter) Log(d *pb.LogData) error {
+func (p *ProgressPrinter) Log(d *pb.LogData) error {
 	if len(d.Data) > 0 {
-		p.env.endProgress()
+		p.Env.EndProgress()
 	}
 	if d.Note != "" {
 		p.printStatus("%s", d.Note)
@@ -154,26 +154,26 @@ func (p *progressPrinter) Log(d *pb.LogData) error {
 	if len(d.Data) > 0 {
 		p.midLine = d.Data[len(d.Data)-1] != '\n'
 	}
-	p.env.ci.recordLog(d)
-	_, err := p.env.stdout.Write(d.Data)
+	p.Env.CI.RecordLog(d)
+	_, err := p.Env.Stdout.Write(d.Data)
 	if d.IncompleteWhy != "" {
 		p.printStatus("the log of attempt %d is incomplete: %s", d.Attempt, d.IncompleteWhy)
 	}
 	return err
 }
 
-func (p *progressPrinter) printStatus(format string, args ...any) {
+func (p *ProgressPrinter) printStatus(format string, args ...any) {
 	if p.midLine {
 		p.midLine = false
-		fmt.Fprintln(p.env.stderr)
+		fmt.Fprintln(p.Env.Stderr)
 	}
-	p.env.printStatus(format, args...)
+	p.Env.PrintStatus(format, args...)
 }
 
-// describeResult says in a line how a job has ended.
-func describeResult(j *pb.Job) string {
+// DescribeResult says in a line how a job has ended.
+func DescribeResult(j *pb.Job) string {
 	text := fmt.Sprintf("job %d %s", j.Id, ui.Outcome(j.Outcome))
-	if a := lastAttempt(j); a != nil {
+	if a := LastAttempt(j); a != nil {
 		text += fmt.Sprintf(" on %s after %s", a.Worker, ui.Short(attemptDuration(a)))
 		if n := len(j.Attempts); n > 1 {
 			text += fmt.Sprintf(", attempt %d", a.Number)
@@ -185,16 +185,16 @@ func describeResult(j *pb.Job) string {
 	return text
 }
 
-func (p *progressPrinter) printOutcome(j *pb.Job) {
-	text := describeResult(j)
-	if p.env.ci != nil {
-		p.env.ci.cause = text
+func (p *ProgressPrinter) printOutcome(j *pb.Job) {
+	text := DescribeResult(j)
+	if p.Env.CI != nil {
+		p.Env.CI.Cause = text
 	}
 	p.printStatus("%s", text)
-	for _, out := range outputLines(j) {
+	for _, out := range OutputLines(j) {
 		p.printStatus("output: %s", out)
 	}
 	if j.Artifacts != nil {
-		p.printStatus("artifacts: %s", describeArtifacts(j))
+		p.printStatus("artifacts: %s", DescribeArtifacts(j))
 	}
 }

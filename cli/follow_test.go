@@ -16,7 +16,7 @@ import (
 // that is not known yet is left out, and an outcome is not said twice.
 func TestFollowPrintsEachStatusOnce(t *testing.T) {
 	var out bytes.Buffer
-	p := &progressPrinter{env: &env{stderr: &out}, reported: map[string]bool{}}
+	p := &ProgressPrinter{Env: &Env{Stderr: &out}, Reported: map[string]bool{}}
 	queued, resting := pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF
 	ended := []*pb.Attempt{{Number: 1, Worker: "w1", Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, Message: "worker restarted"}}}
 	for _, ev := range []*pb.JobEvent{
@@ -54,10 +54,10 @@ func TestFollowDescribesUnreachableJob(t *testing.T) {
 		true:  "weir: job 7 should be cancelled now; check with `weir job show 7`\n",
 	} {
 		var out bytes.Buffer
-		interrupts := notifyInterrupts()
-		_, err := (&env{stderr: &out}).followJob(t.Context(), cl, 7, disconnect, interrupts)
-		interrupts.stop()
-		if exitCode(err) != exitUnreachable || !strings.Contains(out.String(), want) {
+		interrupts := NotifyInterrupts()
+		_, err := Follow(t.Context(), (&Env{Stderr: &out}), cl, 7, disconnect, interrupts)
+		interrupts.Stop()
+		if ExitCode(err) != ExitUnreachable || !strings.Contains(out.String(), want) {
 			t.Errorf("it says %q, then %v; want %q", out.String(), err, want)
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// ignoreSIGHUP handles SIGHUP, which service managers send for a reload and which would
+// IgnoreSIGHUP handles SIGHUP, which service managers send for a reload and which would
 // otherwise end the process.
-func ignoreSIGHUP(explain func()) (stop func()) {
+func IgnoreSIGHUP(explain func()) (stop func()) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	var answering sync.WaitGroup

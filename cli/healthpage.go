@@ -15,14 +15,14 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// healthTarget is where a process serves its health.
-type healthTarget struct {
-	address  string
-	liveOnly bool // it has no /readyz
+// Page is where a process serves its health.
+type Page struct {
+	Address  string
+	LiveOnly bool // it has no /readyz
 }
 
-// loopbackAddress is the loopback address at which this machine reaches one of its listeners.
-func loopbackAddress(listen string) (string, error) {
+// LoopbackAddress is the loopback address at which this machine reaches one of its listeners.
+func LoopbackAddress(listen string) (string, error) {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil || port == "" {
 		return "", fmt.Errorf("%q is not host:port or :port", listen)
@@ -40,8 +40,8 @@ func loopbackAddress(listen string) (string, error) {
 // healthTimeout is how long an answer may take.
 const healthTimeout = 10 * time.Second
 
-// checkHealth returns the answer from the first address that accepts connections.
-func checkHealth(ctx context.Context, targets []healthTarget, live bool) (says string, err error) {
+// CheckPage returns the answer from the first address that accepts connections.
+func CheckPage(ctx context.Context, targets []Page, live bool) (says string, err error) {
 	if len(targets) == 0 {
 		return "running; it serves no health page", nil
 	}
@@ -49,8 +49,8 @@ func checkHealth(ctx context.Context, targets []healthTarget, live bool) (says s
 	defer cancel()
 	var addresses []string
 	for _, t := range targets {
-		address, page := t.address, "readyz"
-		if live || t.liveOnly {
+		address, page := t.Address, "readyz"
+		if live || t.LiveOnly {
 			page = "healthz"
 		}
 		addresses = append(addresses, address)

@@ -39,8 +39,8 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	c.InitDefaultHelpFlag()
 	c.InitDefaultVersionFlag()
 	own, inherited := c.LocalFlags(), c.InheritedFlags()
-	uncheckValues(own)
-	uncheckValues(inherited)
+	UncheckValues(own)
+	UncheckValues(inherited)
 	own.SortFlags, inherited.SortFlags = false, false
 	placed := map[string]bool{"help": true}
 	if text := c.Annotations[sectionsKey]; text != "" {
@@ -81,8 +81,8 @@ func newFlagSet() *pflag.FlagSet {
 }
 
 // helpWidth returns the terminal's width, clamped to a readable range, or 80 for a pipe.
-func (e *env) helpWidth() int {
-	if width := terminalWidth(e.stdout); width > 0 {
+func helpWidth(e *Env) int {
+	if width := TerminalWidth(e.Stdout); width > 0 {
 		return min(max(width, 60), 120)
 	}
 	return 80

@@ -12,33 +12,33 @@ import (
 // some CI runners signal a process and then its group.
 const duplicateSignalWindow = 500 * time.Millisecond
 
-// interrupts receives the signals that ask a command to end.
-type interrupts struct {
-	signals chan os.Signal
-	last    time.Time
+// Interrupts receives the signals that ask a command to end.
+type Interrupts struct {
+	Signals chan os.Signal
+	Last    time.Time
 }
 
-func notifyInterrupts() *interrupts {
-	i := &interrupts{signals: make(chan os.Signal, 2)}
-	signal.Notify(i.signals, syscall.SIGINT, syscall.SIGTERM)
+func NotifyInterrupts() *Interrupts {
+	i := &Interrupts{Signals: make(chan os.Signal, 2)}
+	signal.Notify(i.Signals, syscall.SIGINT, syscall.SIGTERM)
 	return i
 }
 
-func (i *interrupts) stop() { signal.Stop(i.signals) }
+func (i *Interrupts) Stop() { signal.Stop(i.Signals) }
 
-// awaitNext waits for the next signal. It returns false if over closes first.
-func (i *interrupts) awaitNext(over <-chan struct{}) bool {
+// AwaitNext waits for the next signal. It returns false if over closes first.
+func (i *Interrupts) AwaitNext(over <-chan struct{}) bool {
 	for {
 		select {
 		case <-over:
 			return false
-		case <-i.signals:
+		case <-i.Signals:
 		}
-		if now := time.Now(); now.Sub(i.last) > duplicateSignalWindow {
-			i.last = now
+		if now := time.Now(); now.Sub(i.Last) > duplicateSignalWindow {
+			i.Last = now
 			return true
 		}
 	}
 }
 
-var errInterrupted = errors.New("interrupted")
+var ErrInterrupted = errors.New("interrupted")

@@ -18,11 +18,11 @@ import (
 // failureTimeout limits the search in a log, and that in the artifacts.
 const failureTimeout = 10 * time.Second
 
-// showFailure adds why a job failed: the first error in its log, and the failed tests in its reports.
+// ShowFailure adds why a job failed: the first error in its log, and the failed tests in its reports.
 // The rest of `weir job show` is useful without them, so it only notes what it cannot read.
-func (e *env) showFailure(ctx context.Context, cl *client.Client, t *ui.Table, j *pb.Job) {
+func ShowFailure(ctx context.Context, e *Env, cl *client.Client, t *ui.Table, j *pb.Job) {
 	if hasLogOfFailure(j) {
-		excerpt, err := e.readExcerpt(ctx, cl, j)
+		excerpt, err := readExcerpt(ctx, e, cl, j)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			t.Line("\nthe log was not searched to its end within %v: see `weir logs %d`", failureTimeout, j.Id)
@@ -37,7 +37,7 @@ func (e *env) showFailure(ctx context.Context, cl *client.Client, t *ui.Table, j
 			t.Line("  %s", text)
 		}
 	}
-	if e.stale || !failure.MayHaveReports(j) { // artifacts need a leader
+	if e.Stale || !failure.MayHaveReports(j) { // artifacts need a leader
 		return
 	}
 	report, err := readReports(ctx, cl, j.Id)
@@ -48,14 +48,14 @@ func (e *env) showFailure(ctx context.Context, cl *client.Client, t *ui.Table, j
 	showReport(t, report)
 }
 
-// fillFirstError adds the first error in its log to a failed job, for JSON.
-func (e *env) fillFirstError(ctx context.Context, cl *client.Client, j *pb.Job) {
+// FillFirstError adds the first error in its log to a failed job, for JSON.
+func FillFirstError(ctx context.Context, e *Env, cl *client.Client, j *pb.Job) {
 	if !hasLogOfFailure(j) {
 		return
 	}
-	excerpt, err := e.readExcerpt(ctx, cl, j)
+	excerpt, err := readExcerpt(ctx, e, cl, j)
 	if err != nil {
-		e.printStatus("could not search the log for the first error: %s", client.Message(err))
+		e.PrintStatus("could not search the log for the first error: %s", client.Message(err))
 	}
 	if !excerpt.IsError {
 		return
@@ -68,13 +68,13 @@ func (e *env) fillFirstError(ctx context.Context, cl *client.Client, j *pb.Job) 
 }
 
 func hasLogOfFailure(j *pb.Job) bool {
-	a := lastAttempt(j)
+	a := LastAttempt(j)
 	return failure.IsBuildFailure(a.GetOutcome()) && !a.Log.GetExpired()
 }
 
 // readExcerpt searches the log of a job's last attempt.
-func (e *env) readExcerpt(ctx context.Context, cl *client.Client, j *pb.Job) (failure.Excerpt, error) {
-	req := &pb.ReadLogRequest{Job: j.Id, Attempt: lastAttempt(j).Number, Stale: e.stale}
+func readExcerpt(ctx context.Context, e *Env, cl *client.Client, j *pb.Job) (failure.Excerpt, error) {
+	req := &pb.ReadLogRequest{Job: j.Id, Attempt: LastAttempt(j).Number, Stale: e.Stale}
 	ctx, cancel := context.WithTimeout(ctx, failureTimeout)
 	defer cancel()
 	var finder failure.Finder
@@ -121,9 +121,9 @@ func showReport(t *ui.Table, r *failure.Report) {
 	}
 }
 
-// adviseShell explains a command that was not found because it is meant for a shell: a whole line, as ssh
+// AdviseShell explains a command that was not found because it is meant for a shell: a whole line, as ssh
 // takes one, or a command after variables.
-func (e *env) adviseShell(spec *pb.JobSpec, job *pb.Job) {
+func AdviseShell(e *Env, spec *pb.JobSpec, job *pb.Job) {
 	argv := jobspec.CommandOf(spec).GetArgv()
 	outcome := job.GetOutcome()
 	if len(argv) == 0 || outcome.GetExitCode() != 127 {
@@ -132,10 +132,10 @@ func (e *env) adviseShell(spec *pb.JobSpec, job *pb.Job) {
 	isLine := len(argv) == 1 && strings.Contains(argv[0], " ")
 	switch {
 	case isLine && strings.Contains(outcome.Message, "command not found"):
-		e.printStatus("to have a shell run this line, write: -- %s", ui.Clean(ui.CommandLine([]string{"sh", "-c", argv[0]})))
+		e.PrintStatus("to have a shell run this line, write: -- %s", ui.Clean(ui.CommandLine([]string{"sh", "-c", argv[0]})))
 	case !isLine && shellAssignment.MatchString(argv[0]):
 		name, _, _ := strings.Cut(argv[0], "=") // the value may be a secret
-		e.printStatus("no shell reads the command: to set %s, put --env %[1]s=VALUE before the --", name)
+		e.PrintStatus("no shell reads the command: to set %s, put --env %[1]s=VALUE before the --", name)
 	}
 }
 

@@ -12,18 +12,18 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// parseJobID parses a job id, with or without a leading #.
-func parseJobID(text string) (uint64, error) {
+// ParseID parses a job id, with or without a leading #.
+func ParseID(text string) (uint64, error) {
 	id, err := strconv.ParseUint(strings.TrimPrefix(text, "#"), 10, 64)
 	if err != nil || id == 0 {
-		return 0, usageError("%q is not a job id: want a number, as in `weir jobs`", text)
+		return 0, UsageError("%q is not a job id: want a number, as in `weir jobs`", text)
 	}
 	return id, nil
 }
 
-func parseJobIDs(texts []string) (ids []uint64, err error) {
+func ParseIDs(texts []string) (ids []uint64, err error) {
 	for _, text := range texts {
-		id, err := parseJobID(text)
+		id, err := ParseID(text)
 		if err != nil {
 			return nil, err
 		}
@@ -32,21 +32,21 @@ func parseJobIDs(texts []string) (ids []uint64, err error) {
 	return ids, nil
 }
 
-func formatJobID(id uint64) string { return strconv.FormatUint(id, 10) }
+func FormatID(id uint64) string { return strconv.FormatUint(id, 10) }
 
-func lastAttempt(j *pb.Job) *pb.Attempt {
+func LastAttempt(j *pb.Job) *pb.Attempt {
 	if len(j.Attempts) == 0 {
 		return nil
 	}
 	return j.Attempts[len(j.Attempts)-1]
 }
 
-func isWaiting(j *pb.Job) bool {
+func IsWaiting(j *pb.Job) bool {
 	return j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 }
 
-// describeWaiting says where a waiting job is in its queue.
-func describeWaiting(ev *pb.JobEvent) string {
+// DescribeWaiting says where a waiting job is in its queue.
+func DescribeWaiting(ev *pb.JobEvent) string {
 	if ev.Ahead > 0 {
 		return fmt.Sprintf("job %d is waiting behind %s", ev.Job.Id, ui.Count(int(ev.Ahead), "job", "jobs"))
 	}
@@ -60,8 +60,8 @@ func attemptDuration(a *pb.Attempt) time.Duration {
 // jobPageTimeout is how long a command waits to learn the address of a job's page.
 const jobPageTimeout = time.Second
 
-// jobPageURL returns the URL of a job's page, or "" if the cluster has no web URL or does not answer.
-func jobPageURL(ctx context.Context, cl *client.Client, job uint64) string {
+// PageURL returns the URL of a job's page, or "" if the cluster has no web URL or does not answer.
+func PageURL(ctx context.Context, cl *client.Client, job uint64) string {
 	ctx, cancel := context.WithTimeout(ctx, jobPageTimeout)
 	defer cancel()
 	r, err := cl.Admin().GetSettings(ctx, &pb.GetSettingsRequest{})
@@ -71,8 +71,8 @@ func jobPageURL(ctx context.Context, cl *client.Client, job uint64) string {
 	return fmt.Sprintf("%s/job/%d", r.WebUrl, job)
 }
 
-// describeArtifacts summarizes the artifacts of a job that has some, or had.
-func describeArtifacts(j *pb.Job) string {
+// DescribeArtifacts summarizes the artifacts of a job that has some, or had.
+func DescribeArtifacts(j *pb.Job) string {
 	if j.Artifacts.Deleted {
 		return "deleted (they were " + ui.Size(j.Artifacts.Bytes) + ")"
 	}
@@ -82,14 +82,14 @@ func describeArtifacts(j *pb.Job) string {
 	return fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
 }
 
-// findJobs fills a page with several requests, because a node returns an incomplete page
+// Find fills a page with several requests, because a node returns an incomplete page
 // after searching many jobs. Pages start below an id, so that new jobs do not shift them.
-func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
-	return findJobsWhere(ctx, cl, req, func(*pb.Job) bool { return true })
+func Find(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
+	return FindWhere(ctx, cl, req, func(*pb.Job) bool { return true })
 }
 
-// findJobsWhere is findJobs with a filter that nodes do not have.
-func findJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
+// FindWhere is Find with a filter that nodes do not have.
+func FindWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
 	found := &pb.ListJobsReply{}
 	for want := req.Limit; ; {
 		page, err := cl.Jobs().ListJobs(ctx, req)

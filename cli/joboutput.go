@@ -15,9 +15,9 @@ import (
 // outputTimeout is how long a command waits for an output that is kept with the job's log.
 const outputTimeout = 10 * time.Second
 
-// fillOutput puts a long output, which is kept with the job's log, into the job in place of the
+// FillOutput puts a long output, which is kept with the job's log, into the job in place of the
 // reference to it.
-func (e *env) fillOutput(ctx context.Context, cl *client.Client, j *pb.Job) {
+func FillOutput(ctx context.Context, e *Env, cl *client.Client, j *pb.Job) {
 	short := j.GetOutcome().GetOutput()
 	if _, long := longoutput.Parse(short); !long {
 		return
@@ -26,7 +26,7 @@ func (e *env) fillOutput(ctx context.Context, cl *client.Client, j *pb.Job) {
 	defer cancel()
 	whole, err := cl.Output(ctx, j)
 	if err != nil {
-		e.printStatus("%s", errorMessage(err))
+		e.PrintStatus("%s", ErrorMessage(err))
 		return
 	}
 	j.Outcome.Output = whole
@@ -48,8 +48,8 @@ func formatOutput(j *pb.Job) string {
 	return fmt.Sprintf("%s (%d bytes; for all of it: weir logs --from -%d %d)", ui.Clip(whole, beginning), len(whole), len(whole)+1, j.Id)
 }
 
-// outputLines returns a job's output for people. A Docker job has a line for each pushed image.
-func outputLines(j *pb.Job) (lines []string) {
+// OutputLines returns a job's output for people. A Docker job has a line for each pushed image.
+func OutputLines(j *pb.Job) (lines []string) {
 	if j.GetSpec().GetDocker() != nil {
 		for image := range strings.Lines(j.GetOutcome().GetOutput()) {
 			lines = append(lines, ui.Clean(strings.TrimSuffix(image, "\n")))

@@ -16,18 +16,18 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 )
 
-// linePrinter prints messages as they come: as text with line, or as JSON with one object
+// LinePrinter prints messages as they come: as text with line, or as JSON with one object
 // on each line.
-func linePrinter[M proto.Message](e *env, line func(M) string) (func(M) error, error) {
-	switch e.output {
+func LinePrinter[M proto.Message](e *Env, line func(M) string) (func(M) error, error) {
+	switch e.Output {
 	case "", "text":
-		width := terminalWidth(e.stdout)
+		width := TerminalWidth(e.Stdout)
 		return func(m M) error {
 			text := line(m)
 			if width > 0 && utf8.RuneCountInString(text) > width {
 				text = strings.Join(ui.Wrap(text, max(width-4, 20)), "\n    ")
 			}
-			_, err := fmt.Fprintln(e.stdout, text)
+			_, err := fmt.Fprintln(e.Stdout, text)
 			return err
 		}, nil
 	case "json":
@@ -40,23 +40,23 @@ func linePrinter[M proto.Message](e *env, line func(M) string) (func(M) error, e
 			if err := json.Compact(&tidy, raw); err != nil {
 				return fmt.Errorf("render answer: %w", err)
 			}
-			_, err = fmt.Fprintf(e.stdout, "%s\n", &tidy)
+			_, err = fmt.Fprintf(e.Stdout, "%s\n", &tidy)
 			return err
 		}, nil
 	case "json=v2":
-		return func(m M) error { return ui.Document{W: e.stdout, Line: true}.Print(m, nil) }, nil
+		return func(m M) error { return ui.Document{W: e.Stdout, Line: true}.Print(m, nil) }, nil
 	}
 	return nil, e.unknownOutput()
 }
 
-// withInput opens a file, or the standard input.
-func (e *env) withInput(name string, f func(io.Reader) error) error {
+// WithInput opens a file, or the standard input.
+func (e *Env) WithInput(name string, f func(io.Reader) error) error {
 	if name == "-" {
-		return f(textfile.NewReader(e.stdin))
+		return f(textfile.NewReader(e.Stdin))
 	}
 	file, err := os.Open(name)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	defer file.Close()
 	if err := f(textfile.NewReader(file)); err != nil {

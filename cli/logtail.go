@@ -16,9 +16,9 @@ type tailFunc func(context.Context, *pb.ReadLogRequest, func(*pb.LogData) error)
 
 var errEnoughRead = errors.New("enough of the log has been read")
 
-// seekLastLines sets a request to begin at the last lines of a log. It reads the log backwards, in
+// SeekLastLines sets a request to begin at the last lines of a log. It reads the log backwards, in
 // blocks that grow, and only as far as it must.
-func seekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, lines int) error {
+func SeekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, lines int) error {
 	const firstBlock, largestBlock = 64 << 10, 8 << 20
 	var block []byte
 	var start int64 // of block
@@ -69,10 +69,10 @@ func seekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, l
 // logTimeLayout has a fixed width.
 const logTimeLayout = "2006-01-02T15:04:05.000Z "
 
-// timestamper writes a log with the time before each line.
-type timestamper struct {
-	to      io.Writer
-	warn    func() // called for the first line without a time
+// Timestamper writes a log with the time before each line.
+type Timestamper struct {
+	To      io.Writer
+	Warn    func() // called for the first line without a time
 	attempt uint32
 	midLine bool
 	erased  bool   // a terminal would write what follows over the time
@@ -81,7 +81,7 @@ type timestamper struct {
 	out     []byte
 }
 
-func (s *timestamper) writeData(d *pb.LogData) error {
+func (s *Timestamper) WriteData(d *pb.LogData) error {
 	if len(d.Data) == 0 {
 		return nil
 	}
@@ -105,14 +105,14 @@ func (s *timestamper) writeData(d *pb.LogData) error {
 				s.stamp = at.UTC().AppendFormat(s.stamp, logTimeLayout)
 			} else if !s.warned {
 				s.warned = true
-				s.warn()
+				s.Warn()
 			}
 			s.out = append(s.out, s.stamp...)
 		}
 		s.appendLine(line)
 		s.midLine = line[len(line)-1] != '\n'
 	}
-	_, err := s.to.Write(s.out)
+	_, err := s.To.Write(s.out)
 	return err
 }
 
@@ -120,7 +120,7 @@ func (s *timestamper) writeData(d *pb.LogData) error {
 var lineRestart = lazyregexp.New(`(\r|\x1b\[[01]?G|\x1b\[[12]K)+`)
 
 // appendLine adds a line or a part of one. It repeats the time wherever a progress display begins the line anew.
-func (s *timestamper) appendLine(line []byte) {
+func (s *Timestamper) appendLine(line []byte) {
 	for len(line) > 0 {
 		text, restart := line, []byte(nil)
 		if bytes.ContainsAny(line, "\r\x1b") {

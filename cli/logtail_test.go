@@ -31,7 +31,7 @@ func TestSeekLastLinesCountsAsTailDoes(t *testing.T) {
 			lines := slices.Collect(strings.Lines(log))
 			want := strings.Join(lines[max(len(lines)-n, 0):], "")
 			req := new(pb.ReadLogRequest)
-			if err := seekLastLines(t.Context(), tail, req, n); err != nil || log[req.Offset:] != want || req.Attempt != 2 || sent > 2*len(want)+128<<10 {
+			if err := SeekLastLines(t.Context(), tail, req, n); err != nil || log[req.Offset:] != want || req.Attempt != 2 || sent > 2*len(want)+128<<10 {
 				t.Errorf("%d lines of %d bytes: %v after reading %d bytes, %v; want the last %d bytes", n, len(log), req, sent, err, len(want))
 			}
 		}
@@ -40,14 +40,14 @@ func TestSeekLastLinesCountsAsTailDoes(t *testing.T) {
 
 func TestTimestamperStampsEachLineOnce(t *testing.T) {
 	var out strings.Builder
-	s := &timestamper{to: &out, warn: func() { out.WriteString("(none) ") }}
+	s := &Timestamper{To: &out, Warn: func() { out.WriteString("(none) ") }}
 	times := logtime.Marks{{Offset: 4, Ms: 1000}, {Offset: 10, Ms: 2500}}.Encode()
 	for _, d := range []*pb.LogData{
 		{Attempt: 1, Data: []byte("old\none"), Times: times},
 		{Attempt: 1, Offset: 7, Data: []byte("..\ntwo"), Times: times},
 		{Attempt: 2, Data: []byte("new\n")},
 	} {
-		if err := s.writeData(d); err != nil {
+		if err := s.WriteData(d); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -62,9 +62,9 @@ func TestTimestampsSurviveCarriageReturns(t *testing.T) {
 	times := logtime.Marks{{Ms: 1000}}.Encode()
 	for cut := range strings.IndexByte(log, 0x1b) + 1 {
 		var out strings.Builder
-		s := &timestamper{to: &out}
+		s := &Timestamper{To: &out}
 		for _, d := range []*pb.LogData{{Data: []byte(log[:cut]), Times: times}, {Offset: int64(cut), Data: []byte(log[cut:]), Times: times}} {
-			if err := s.writeData(d); err != nil {
+			if err := s.WriteData(d); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -17,65 +17,65 @@ import (
 
 // Main runs one command and returns its exit code.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	e := &env{stdin: stdin, stdout: stdout, stderr: stderr, now: time.Now, version: Version}
+	e := &Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, Now: time.Now, Version: Version}
 	root := newRoot(e)
-	checkAllValues(root, stderr)
+	CheckAllValues(root, stderr)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	resolved, err := resolveSynonyms(root, args)
+	resolved, err := ResolveSynonyms(root, args)
 	if err != nil {
-		printError(stderr, err)
-		return exitCode(err)
+		PrintError(stderr, err)
+		return ExitCode(err)
 	}
 	root.SetArgs(resolved)
 	c, err := root.ExecuteContextC(ctx)
-	e.endProgress()
-	if err != nil && !e.started {
+	e.EndProgress()
+	if err != nil && !e.Started {
 		err = wrongCommandLine(c, err)
 	}
 	if err != nil {
-		printError(stderr, err)
+		PrintError(stderr, err)
 	}
-	if exitCodeOf(c, err) == exitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
-		e.printStatus("the command was taken as `%s`", c.CommandPath())
+	if exitCodeOf(c, err) == ExitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
+		e.PrintStatus("the command was taken as `%s`", c.CommandPath())
 	}
-	if exit, ok := errors.AsType[*commandExit](err); ok && exit.interrupts != 0 && stdin == os.Stdin { // then weir is the whole process
-		dieOfInterrupt(exit.interrupts)
+	if exit, ok := errors.AsType[*CommandExit](err); ok && exit.Interrupts != 0 && stdin == os.Stdin { // then weir is the whole process
+		DieOfInterrupt(exit.Interrupts)
 	}
 	return exitCodeOf(c, err)
 }
 
 // wrongCommandLine is the error for an invalid command line.
 func wrongCommandLine(c *cobra.Command, err error) error {
-	var coded *codedError
+	var coded *CodedError
 	if errors.As(err, &coded) {
 		return err
 	}
-	return usageError("%w; see `%s --help`", err, c.CommandPath())
+	return UsageError("%w; see `%s --help`", err, c.CommandPath())
 }
 
 // trackCommandStart makes every command record that its command line was valid.
-func (e *env) trackCommandStart(c *cobra.Command) {
+func trackCommandStart(e *Env, c *cobra.Command) {
 	c.Flags().SortFlags = false // related flags stay together
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
-			e.warnOfLongReason(c)
-			e.started = true
+			WarnOfLongReason(e, c)
+			e.Started = true
 			return run(c, args)
 		}
 	}
 	for _, sub := range c.Commands() {
-		e.trackCommandStart(sub)
+		trackCommandStart(e, sub)
 	}
 }
 
-func newRoot(e *env) *cobra.Command {
+func newRoot(e *Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weir",
 		Short: "A highly available build cluster",
 		Long: "weir runs builds on a cluster that keeps working when any one of its machines fails.\n\n" +
-			startHere + "\n\n" + exitHelp,
+			startHere + "\n\n" + ExitHelp,
 		Example: "  weir exec -- make test    # on a worker, as if it ran here\n" +
 			"  weir run -- make test     # a clean build of your working tree\n" +
 			"  weir shell 42             # look at job 42, which has failed\n" +
@@ -86,9 +86,9 @@ func newRoot(e *env) *cobra.Command {
 		Args:          cobra.NoArgs,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	root.SetVersionTemplate("weir " + formatVersion(Version, buildRevision()) + "\n")
-	root.SetFlagErrorFunc(flagError)
-	root.SetHelpFunc(func(c *cobra.Command, _ []string) { printHelp(c.OutOrStdout(), c, e.helpWidth()) })
+	root.SetVersionTemplate("weir " + FormatVersion(Version, buildRevision()) + "\n")
+	root.SetFlagErrorFunc(FlagError)
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) { printHelp(c.OutOrStdout(), c, helpWidth(e)) })
 	root.AddGroup(
 		&cobra.Group{ID: "build", Title: "Everyday commands:"},
 		&cobra.Group{ID: "try", Title: "Try weir on this machine:"},
@@ -105,8 +105,8 @@ func newRoot(e *env) *cobra.Command {
 	addToGroup(root, "other", newOBuilder(e), newSchema(e))
 	root.SetCompletionCommandGroupID("other")
 	root.SetHelpCommandGroupID("other")
-	e.trackCommandStart(root)
-	visitCommands(root, nameWrongArguments)
+	trackCommandStart(e, root)
+	VisitCommands(root, NameWrongArguments)
 	return root
 }
 

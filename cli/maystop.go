@@ -15,70 +15,70 @@ import (
 )
 
 const (
-	stopCheckTimeout  = 6 * time.Second // for the leader's answer
-	stopCheckInterval = time.Second     // between two questions with --wait
+	StopCheckTimeout  = 6 * time.Second // for the leader's answer
+	StopCheckInterval = time.Second     // between two questions with --wait
 )
 
-type mayStopOptions struct {
-	wait      time.Duration
-	votesOnly bool
-	json      bool
+type MayStopOptions struct {
+	Wait      time.Duration
+	VotesOnly bool
+	JSON      bool
 }
 
-// awaitYes repeats checkStop while the answer may still become yes.
-func (o *mayStopOptions) awaitYes(ctx context.Context, e *env, cl *client.Client, node string) (*pb.StopCheck, error) {
-	deadline, said := time.Now().Add(o.wait), ""
+// AwaitYes repeats CheckStop while the answer may still become yes.
+func (o *MayStopOptions) AwaitYes(ctx context.Context, e *Env, cl *client.Client, node string) (*pb.StopCheck, error) {
+	deadline, said := time.Now().Add(o.Wait), ""
 	for {
-		check, err := o.checkStop(ctx, e, cl, node)
-		mayChange := check.GetAnswer() == stopcheck.StopNo || exitCode(err) == exitUnreachable
+		check, err := o.CheckStop(ctx, e, cl, node)
+		mayChange := check.GetAnswer() == stopcheck.StopNo || ExitCode(err) == ExitUnreachable
 		if !mayChange || !time.Now().Before(deadline) {
 			return check, err
 		}
-		if why := errorMessage(err); why != said {
-			e.printStatus("waiting: %s", ui.Clean(why))
+		if why := ErrorMessage(err); why != said {
+			e.PrintStatus("waiting: %s", ui.Clean(why))
 			said = why
 		}
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(stopCheckInterval):
+		case <-time.After(StopCheckInterval):
 		}
 	}
 }
 
-// checkStop returns the answer for a node, if there is one. Unless it is yes, the error has the exit code.
-func (o *mayStopOptions) checkStop(ctx context.Context, e *env, cl *client.Client, node string) (*pb.StopCheck, error) {
-	all, err := e.statusOfNodes(ctx, cl)
+// CheckStop returns the answer for a node, if there is one. Unless it is yes, the error has the exit code.
+func (o *MayStopOptions) CheckStop(ctx context.Context, e *Env, cl *client.Client, node string) (*pb.StopCheck, error) {
+	all, err := StatusOfNodes(ctx, e, cl)
 	if err != nil {
 		return nil, err
 	}
-	err = addStopChecks(ctx, cl, all, o.votesOnly)
+	err = AddStopChecks(ctx, cl, all, o.VotesOnly)
 	i := slices.IndexFunc(all.StopChecks, func(c *pb.StopCheck) bool { return c.Name == node || c.NodeId == node })
 	switch {
 	case i < 0 && all.Quorum:
-		return nil, usageError("the cluster has no node %q: 'weir raft list' shows the nodes", node)
+		return nil, UsageError("the cluster has no node %q: 'weir raft list' shows the nodes", node)
 	case i < 0:
 		return nil, err
 	}
-	check, code := all.StopChecks[i], exitRefused
+	check, code := all.StopChecks[i], ExitRefused
 	switch {
 	case check.Answer == stopcheck.StopYes:
 		return check, nil
 	case !all.Quorum:
-		code = exitUnreachable
+		code = ExitUnreachable
 	case check.Answer != stopcheck.StopNo:
-		code = exitInternal
+		code = ExitInternal
 	}
-	return check, withExitCode(code, markReported(errors.New(strings.Join(check.Reasons, "; "))))
+	return check, WithExitCode(code, MarkReported(errors.New(strings.Join(check.Reasons, "; "))))
 }
 
-// addStopChecks adds whether there is a quorum, and which nodes may be stopped. The error says why
+// AddStopChecks adds whether there is a quorum, and which nodes may be stopped. The error says why
 // no leader has answered.
-func addStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes, votesOnly bool) (err error) {
-	facts := stopFactsOf(all, votesOnly)
+func AddStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes, votesOnly bool) (err error) {
+	facts := StopFactsOf(all, votesOnly)
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetLeaderName() != "" }) && len(facts.Members) > 0 {
 		all.StopChecks = facts.CheckStops()
-		return withExitCode(exitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do"))
+		return WithExitCode(ExitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do"))
 	}
 	list, err := askForStopChecks(ctx, cl, votesOnly)
 	all.Quorum = err == nil
@@ -93,18 +93,18 @@ func addStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes
 }
 
 func askForStopChecks(ctx context.Context, cl *client.Client, votesOnly bool) (*pb.ListMembersReply, error) {
-	timed, cancel := context.WithTimeout(ctx, stopCheckTimeout)
+	timed, cancel := context.WithTimeout(ctx, StopCheckTimeout)
 	defer cancel()
 	list, err := cl.Members().ListMembers(timed, &pb.ListMembersRequest{CheckStop: true, VotesOnly: votesOnly})
 	if err != nil && timed.Err() != nil && ctx.Err() == nil {
-		err = withExitCode(exitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do", stopCheckTimeout))
+		err = WithExitCode(ExitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do", StopCheckTimeout))
 	}
 	return list, err
 }
 
-// stopFactsOf derives the facts for a stop check from the nodes' statuses, without asking the leader.
-func stopFactsOf(all *pb.StatusOfNodes, votesOnly bool) stopcheck.StopFacts {
-	facts := stopcheck.StopFacts{Members: membersOf(all.Nodes), Statuses: map[string]*pb.NodeStatus{}, VotesOnly: votesOnly}
+// StopFactsOf derives the facts for a stop check from the nodes' statuses, without asking the leader.
+func StopFactsOf(all *pb.StatusOfNodes, votesOnly bool) stopcheck.StopFacts {
+	facts := stopcheck.StopFacts{Members: MembersOf(all.Nodes), Statuses: map[string]*pb.NodeStatus{}, VotesOnly: votesOnly}
 	for _, n := range all.Nodes {
 		if n.Status != nil {
 			facts.Statuses[n.Status.NodeId] = n.Status

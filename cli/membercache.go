@@ -18,9 +18,9 @@ import (
 // maxMemberFiles limits the number of member lists in the user's cache.
 const maxMemberFiles = 64
 
-// withMemberCache makes a client keep the addresses of nodes that its capability lacks in the user's
+// WithMemberCache makes a client keep the addresses of nodes that its capability lacks in the user's
 // cache, so that a later command finds a cluster that has moved. Commands work without the cache.
-func withMemberCache(c capability.Capability, o client.Options) client.Options {
+func WithMemberCache(c capability.Capability, o client.Options) client.Options {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return o

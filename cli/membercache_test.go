@@ -20,7 +20,7 @@ func TestRememberedMembers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return withMemberCache(c, client.Options{})
+		return WithMemberCache(c, client.Options{})
 	}
 	files := func() []string {
 		all, _ := filepath.Glob(filepath.Join(cache, "weir", "members", "*"))

@@ -13,17 +13,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// mintCapability makes a capability. For a file, it first writes the secret to FILE.pending. If it is
+// Mint makes a capability. For a file, it first writes the secret to FILE.pending. If it is
 // interrupted, the same command then makes the same capability. finish adds parameters
 // that the cluster must not, or need not, know.
-func (e *env) mintCapability(file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...finisher) error {
+func Mint(e *Env, file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...Finisher) error {
 	if file == "" {
 		t := capability.NewToken()
 		made, err := ask(client.TokenHash(t))
 		if err != nil {
 			return err
 		}
-		return e.printCapability(made, t, finish)
+		return printCapability(e, made, t, finish)
 	}
 	pending := file + ".pending"
 	t, earlier, err := pendingToken(file, pending)
@@ -39,7 +39,7 @@ func (e *env) mintCapability(file string, ask func(hash []byte) (*pb.NewCapabili
 	case err != nil:
 		return fmt.Errorf("%w\nRun the same command again to continue; the secret is in %s", err, pending)
 	}
-	if err := e.saveCapability(made, t, file, finish); err != nil {
+	if err := saveCapability(e, made, t, file, finish); err != nil {
 		return fmt.Errorf("made capability %s, but could not write it: %w. Fix this and run the same command again; the secret is in %s", made.Capability.Id, err, pending)
 	}
 	return os.Remove(pending)
@@ -48,29 +48,29 @@ func (e *env) mintCapability(file string, ask func(hash []byte) (*pb.NewCapabili
 // pendingToken returns the secret of an earlier attempt, or writes a new one.
 func pendingToken(file, pending string) (t capability.Token, earlier bool, err error) {
 	if _, err := os.Lstat(file); err == nil {
-		return t, false, usageError("%s already exists: name a new file, or move that one away", file)
+		return t, false, UsageError("%s already exists: name a new file, or move that one away", file)
 	}
 	text, err := mtls.ReadSecret(pending)
 	if errors.Is(err, fs.ErrNotExist) {
 		t = capability.NewToken()
 		if err := mtls.CreateSecret(pending, []byte(t.Reveal()+"\n")); err != nil {
-			return t, false, usageError("keep the capability's secret: %w", err)
+			return t, false, UsageError("keep the capability's secret: %w", err)
 		}
 		return t, false, nil
 	}
 	if err != nil {
-		return t, false, usageError("read the secret of an earlier attempt: %w", err)
+		return t, false, UsageError("read the secret of an earlier attempt: %w", err)
 	}
 	if t, err = capability.ParseToken(strings.TrimSpace(string(text))); err != nil {
-		return t, false, usageError("%s does not contain the secret of an earlier attempt: move it away", pending)
+		return t, false, UsageError("%s does not contain the secret of an earlier attempt: move it away", pending)
 	}
 	return t, true, nil
 }
 
-// finisher adds parameters to a capability.
-type finisher func(capability.Capability) (capability.Capability, error)
+// Finisher adds parameters to a capability.
+type Finisher func(capability.Capability) (capability.Capability, error)
 
-func assembleCapability(made *pb.NewCapability, t capability.Token, finish []finisher) (capability.Capability, error) {
+func Assemble(made *pb.NewCapability, t capability.Token, finish []Finisher) (capability.Capability, error) {
 	c, err := client.Assemble(made, t)
 	for _, f := range finish {
 		if err == nil {
@@ -80,23 +80,23 @@ func assembleCapability(made *pb.NewCapability, t capability.Token, finish []fin
 	return c, err
 }
 
-func (e *env) printCapability(made *pb.NewCapability, t capability.Token, finish []finisher) error {
-	c, err := assembleCapability(made, t, finish)
+func printCapability(e *Env, made *pb.NewCapability, t capability.Token, finish []Finisher) error {
+	c, err := Assemble(made, t, finish)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(e.stdout, c.Reveal())
+	_, err = fmt.Fprintln(e.Stdout, c.Reveal())
 	return err
 }
 
-func (e *env) saveCapability(made *pb.NewCapability, t capability.Token, file string, finish []finisher) error {
-	c, err := assembleCapability(made, t, finish)
+func saveCapability(e *Env, made *pb.NewCapability, t capability.Token, file string, finish []Finisher) error {
+	c, err := Assemble(made, t, finish)
 	if err != nil {
 		return err
 	}
 	if err := c.Save(file); err != nil {
 		return err
 	}
-	e.printStatus("wrote %s (capability %s, mode 0600)", file, made.Capability.Id)
+	e.PrintStatus("wrote %s (capability %s, mode 0600)", file, made.Capability.Id)
 	return nil
 }

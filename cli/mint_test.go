@@ -23,7 +23,7 @@ import (
 // survive whatever happens between the cluster's answer and the file.
 func TestMintResumesAfterInterruption(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "admin.cap")
-	e := &env{stdout: io.Discard, stderr: io.Discard}
+	e := &Env{Stdout: io.Discard, Stderr: io.Discard}
 	var asked [][]byte
 	answer := func(err error, do func()) func([]byte) (*pb.NewCapability, error) {
 		return func(hash []byte) (*pb.NewCapability, error) {
@@ -37,7 +37,7 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 	}
 	nothing := func() {}
 	unknown := statusError(t, codes.Unavailable, reason.UnknownOutcome)
-	if err := e.mintCapability(file, answer(unknown, nothing)); err == nil || !strings.Contains(err.Error(), file+".pending") {
+	if err := Mint(e, file, answer(unknown, nothing)); err == nil || !strings.Contains(err.Error(), file+".pending") {
 		t.Fatalf("an unknown outcome: %v", err)
 	}
 	inTheWay := func() {
@@ -45,13 +45,13 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := e.mintCapability(file, answer(nil, inTheWay)); err == nil || !strings.Contains(err.Error(), "made capability cap-1") {
+	if err := Mint(e, file, answer(nil, inTheWay)); err == nil || !strings.Contains(err.Error(), "made capability cap-1") {
 		t.Fatalf("a file that cannot be written: %v", err)
 	}
 	if err := os.RemoveAll(file); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.mintCapability(file, answer(nil, nothing)); err != nil {
+	if err := Mint(e, file, answer(nil, nothing)); err != nil {
 		t.Fatal(err)
 	}
 	c, err := capability.Load(file)
@@ -63,7 +63,7 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 			t.Errorf("try %d asked for another secret than the one in the file", i+1)
 		}
 	}
-	if err := e.mintCapability(file, answer(nil, nothing)); exitCode(err) != exitUsage || len(asked) != 3 {
+	if err := Mint(e, file, answer(nil, nothing)); ExitCode(err) != ExitUsage || len(asked) != 3 {
 		t.Errorf("over a file that is there: %v, %d calls", err, len(asked))
 	}
 	expectFiles(t, filepath.Dir(file), "admin.cap")
@@ -71,10 +71,10 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 
 func TestMintForgetsARefusedSecret(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "admin.cap")
-	e := &env{stdout: io.Discard, stderr: io.Discard}
+	e := &Env{Stdout: io.Discard, Stderr: io.Discard}
 	refused := statusError(t, codes.FailedPrecondition, reason.Refused)
-	err := e.mintCapability(file, func([]byte) (*pb.NewCapability, error) { return nil, refused })
-	if exitCode(err) != exitRefused {
+	err := Mint(e, file, func([]byte) (*pb.NewCapability, error) { return nil, refused })
+	if ExitCode(err) != ExitRefused {
 		t.Errorf("a refusal: %v", err)
 	}
 	expectFiles(t, filepath.Dir(file))
@@ -84,13 +84,13 @@ func TestMintForgetsARefusedSecret(t *testing.T) {
 // which may ask for something else, does not tell.
 func TestMintKeepsSecretIfOutcomeIsUnknown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "worker.cap")
-	e := &env{stdout: io.Discard, stderr: io.Discard}
+	e := &Env{Stdout: io.Discard, Stderr: io.Discard}
 	for _, why := range []error{statusError(t, codes.Unavailable, reason.UnknownOutcome), statusError(t, codes.AlreadyExists, reason.Conflict)} {
-		_, forget, err := pendingKey(file)
+		_, forget, err := PendingKey(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = e.mintCapability(file, func([]byte) (*pb.NewCapability, error) { return nil, why })
+		err = Mint(e, file, func([]byte) (*pb.NewCapability, error) { return nil, why })
 		if err == nil || !strings.Contains(err.Error(), file+".pending") {
 			t.Errorf("it says %v", err)
 		}

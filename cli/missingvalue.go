@@ -20,7 +20,7 @@ func checkMissingValues(c *cobra.Command, rest []string) error {
 		// The parser knows best whether the word before is a flag, a value or part of the job's command.
 		err := c.Flags().ParseAll(rest[:i], func(*pflag.Flag, string) error { return nil })
 		if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && !takesAnyValue(c, missing.GetFlag().Name) {
-			return usageError("--%s needs a value, but is followed by %s\nIf that is the value, write --%[1]s=%[2]s",
+			return UsageError("--%s needs a value, but is followed by %s\nIf that is the value, write --%[1]s=%[2]s",
 				missing.GetFlag().Name, hideFlagValue(rest[i]))
 		}
 	}

@@ -14,7 +14,7 @@ func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
 	} {
 		var said strings.Builder
 		code := Main(t.Context(), strings.Fields(line), strings.NewReader(""), io.Discard, &said)
-		if code != exitUsage || !strings.Contains(said.String(), flag+" needs a value") {
+		if code != ExitUsage || !strings.Contains(said.String(), flag+" needs a value") {
 			t.Errorf("weir %s: exit code %d, said %q", line, code, said.String())
 		}
 	}
@@ -22,7 +22,7 @@ func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
 		"submit --name=--ref true", "submit --name --other true", "submit --name - true", "submit -- tool --name --ref", "submit tool --name --ref",
 		"submit --cache-hint --name --detach true", "job cancel 1 --reason --connect", "jobs --connect --pool", "logs --from -5 1",
 	} {
-		if _, err := resolveSynonyms(Commands(), strings.Fields(line)); err != nil {
+		if _, err := ResolveSynonyms(Commands(), strings.Fields(line)); err != nil {
 			t.Errorf("weir %s: %v", line, err)
 		}
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// statusOfNodes asks the nodes in the capability, then the other members.
-func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusOfNodes, error) {
+// StatusOfNodes asks the nodes in the capability, then the other members.
+func StatusOfNodes(ctx context.Context, e *Env, cl *client.Client) (*pb.StatusOfNodes, error) {
 	reports := cl.Survey(ctx)
-	members := knownMembers(reports)
+	members := KnownMembers(reports)
 	var others []string
 	for _, m := range members {
 		asked := slices.ContainsFunc(reports, func(r client.NodeReport) bool { return isReportAbout(r, m) || r.Address == m.Address })
@@ -23,7 +23,7 @@ func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusO
 		}
 	}
 	if len(others) > 0 {
-		more, err := e.surveyAt(ctx, others)
+		more, err := surveyAt(ctx, e, others)
 		if err != nil {
 			return nil, err
 		}
@@ -55,16 +55,16 @@ func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.Statu
 	return all
 }
 
-func (e *env) surveyAt(ctx context.Context, addresses []string) (reports []client.NodeReport, err error) {
-	err = e.withClientAt(addresses, func(cl *client.Client) error {
+func surveyAt(ctx context.Context, e *Env, addresses []string) (reports []client.NodeReport, err error) {
+	err = e.WithClientAt(addresses, func(cl *client.Client) error {
 		reports = cl.Survey(ctx)
 		return nil
 	})
 	return reports, err
 }
 
-// knownMembers lists the members as the leader knows them, or else the most up-to-date node.
-func knownMembers(reports []client.NodeReport) []*pb.Member {
+// KnownMembers lists the members as the leader knows them, or else the most up-to-date node.
+func KnownMembers(reports []client.NodeReport) []*pb.Member {
 	best := slices.MaxFunc(append(reports, client.NodeReport{}), func(a, b client.NodeReport) int {
 		return cmp.Or(cmp.Compare(a.Status.GetTerm(), b.Status.GetTerm()), cmp.Compare(leaderRank(a), leaderRank(b)),
 			cmp.Compare(a.Status.GetCommitIndex(), b.Status.GetCommitIndex()))
@@ -72,13 +72,13 @@ func knownMembers(reports []client.NodeReport) []*pb.Member {
 	return best.Status.GetMembers()
 }
 
-// membersOf is knownMembers for the result of statusOfNodes.
-func membersOf(nodes []*pb.StatusOfNode) []*pb.Member {
+// MembersOf is KnownMembers for the result of StatusOfNodes.
+func MembersOf(nodes []*pb.StatusOfNode) []*pb.Member {
 	var reports []client.NodeReport
 	for _, n := range nodes {
 		reports = append(reports, client.NodeReport{Status: n.Status})
 	}
-	return knownMembers(reports)
+	return KnownMembers(reports)
 }
 
 func leaderRank(r client.NodeReport) int {
@@ -110,6 +110,6 @@ func describeSilentMember(m *pb.Member) string {
 	return text
 }
 
-func nodeName(n *pb.StatusOfNode) string {
+func NodeName(n *pb.StatusOfNode) string {
 	return cmp.Or(ui.Clean(n.Name), ui.Clean(n.Status.GetName()), ui.Clean(n.Address))
 }

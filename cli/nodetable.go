@@ -27,21 +27,21 @@ var nodeColumns = []struct {
 		}
 		return "no"
 	}},
-	{"VERSION", func(n nodeCells) string { return ui.Clip(orUnknown(n.Version), 14) }},
+	{"VERSION", func(n nodeCells) string { return ui.Clip(OrUnknown(n.Version), 14) }},
 	{"LEVEL", func(n nodeCells) string { return fmt.Sprint(n.FeatureLevel) }},
 	{"TERM", func(n nodeCells) string { return fmt.Sprint(n.Term) }},
 	{"INDEX", func(n nodeCells) string { return fmt.Sprint(n.AppliedIndex) }},
 	{"LAG", func(n nodeCells) string { return fmt.Sprint(n.committed - min(n.AppliedIndex, n.committed)) }},
 	{"HEARD", nodeCells.lastContactCell},
-	{"ZONE", func(n nodeCells) string { return orDash(ui.Clip(n.Zone, 20)) }},
-	{"DISK FREE", func(n nodeCells) string { return dashUnless(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
-	{"SNAPSHOT", func(n nodeCells) string { return dashUnless(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
-	{"BACKUP", func(n nodeCells) string { return dashUnless(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},
+	{"ZONE", func(n nodeCells) string { return OrDash(ui.Clip(n.Zone, 20)) }},
+	{"DISK FREE", func(n nodeCells) string { return DashUnless(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
+	{"SNAPSHOT", func(n nodeCells) string { return DashUnless(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
+	{"BACKUP", func(n nodeCells) string { return DashUnless(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},
 	{"CERT ENDS", func(n nodeCells) string {
-		return dashUnless(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
+		return DashUnless(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
 	}},
 	{"CLOCK", func(n nodeCells) string { // releases that do not report disk space do not report skew either
-		return dashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
+		return DashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
 	}},
 }
 
@@ -60,13 +60,13 @@ func (n nodeCells) roleCell() string {
 }
 
 func (n nodeCells) lastContactCell() string {
-	return dashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
+	return DashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
 }
 
-// listNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
+// ListNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
 // of at most width characters.
-func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
-	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(nodeName(a), nodeName(b)) })
+func ListNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
+	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(NodeName(a), NodeName(b)) })
 	committed, newest := uint64(0), uint32(0)
 	for _, n := range nodes {
 		committed, newest = max(committed, n.Status.GetCommitIndex()), max(newest, n.Status.GetFeatureLevel())
@@ -78,7 +78,7 @@ func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 	rows := [][]string{append(titles, "ADDRESS")}
 	silent := []string{"no answer", "no"} // role and readiness of a node that does not answer
 	for _, n := range nodes {
-		row := []string{nodeName(n)}
+		row := []string{NodeName(n)}
 		for i, c := range nodeColumns {
 			switch {
 			case n.Status != nil:
@@ -102,20 +102,20 @@ func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 	var remarks []string
 	for _, n := range nodes {
 		for _, text := range append(nodeRemarks(n, newest, all.Quorum), keyRemarks(n, nodes)...) {
-			remarks = append(remarks, nodeName(n)+": "+text)
+			remarks = append(remarks, NodeName(n)+": "+text)
 		}
 	}
-	printRemarks(t, remarks, width)
+	PrintRemarks(t, remarks, width)
 	if all.Quorum {
-		printRemarks(t, summarizeStopChecks(all.StopChecks), width)
+		PrintRemarks(t, summarizeStopChecks(all.StopChecks), width)
 	} else {
-		printRemarks(t, append(adviseWithoutAnswer(nodes), adviseWithoutQuorum(all)...), width)
+		PrintRemarks(t, append(adviseWithoutAnswer(nodes), adviseWithoutQuorum(all)...), width)
 	}
 }
 
 // adviseWithoutQuorum returns advice for a cluster without a leader. It suggests only commands that work then.
 func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
-	facts := stopFactsOf(all, false)
+	facts := StopFactsOf(all, false)
 	voters, missing := 0, []string(nil)
 	for _, m := range facts.Members {
 		if m.Suffrage != "voter" {
@@ -142,11 +142,11 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	}
 }
 
-// remarkWidth returns the width of a terminal. Elsewhere each node and each remark is on one line, however long.
-func remarkWidth(w io.Writer) int { return cmp.Or(terminalWidth(w), math.MaxInt) }
+// RemarkWidth returns the width of a terminal. Elsewhere each node and each remark is on one line, however long.
+func RemarkWidth(w io.Writer) int { return cmp.Or(TerminalWidth(w), math.MaxInt) }
 
-// printRemarks prints a paragraph of remarks, each on lines of its own.
-func printRemarks(t *ui.Table, remarks []string, width int) {
+// PrintRemarks prints a paragraph of remarks, each on lines of its own.
+func PrintRemarks(t *ui.Table, remarks []string, width int) {
 	if len(remarks) > 0 {
 		t.Line("")
 	}
@@ -160,7 +160,7 @@ func printRemarks(t *ui.Table, remarks []string, width int) {
 // hasCertificateError reports whether a certificate is why the node could not be asked.
 func hasCertificateError(n *pb.StatusOfNode) bool {
 	why, _, _ := strings.Cut(n.Error, "; node ") // a name can contain any word
-	return isUntrustedCA(why) || strings.Contains(why, " certificate")
+	return IsUntrustedCA(why) || strings.Contains(why, " certificate")
 }
 
 // adviseWithoutAnswer returns advice for when no node could be asked.
@@ -168,8 +168,8 @@ func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 	switch {
 	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }):
 		return nil
-	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return isUntrustedCA(n.Error) }):
-		return []string{outdatedAdminAdvice}
+	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return IsUntrustedCA(n.Error) }):
+		return []string{OutdatedAdminAdvice}
 	case slices.ContainsFunc(nodes, hasCertificateError):
 		return nil
 	}
@@ -182,7 +182,7 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 	if s == nil {
 		text := "it does not answer: " + n.Error
 		if hasCertificateError(n) {
-			return []string{text + ". It runs: check the TLS files in its tls-dir (" + nodeFile + ", " + nodeKeyFile + ", " + caFile + "), and that the capability trusts their CA"}
+			return []string{text + ". It runs: check the TLS files in its tls-dir (" + NodeFile + ", " + NodeKeyFile + ", " + CAFile + "), and that the capability trusts their CA"}
 		}
 		if n.Name != "" {
 			text += ". Start it, or check its network"
@@ -199,7 +199,7 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 		all = append(all, s.Warning)
 	}
 	if s.FeatureLevel < newest && s.FeatureLevel > 0 {
-		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", orUnknown(s.Version)))
+		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", OrUnknown(s.Version)))
 	}
 	return all
 }

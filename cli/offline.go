@@ -25,18 +25,18 @@ func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, 
 	own.Version, own.Revision = Version, buildRevision()
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	fs.SortFlags = false
-	addConfigFlag(fs)
+	AddConfigFlag(fs)
 	own.AddFlags(fs)
 	fs.VisitAll(func(f *pflag.Flag) {
-		f.Hidden = !slices.Contains(append(needs, configFlag, "data-dir", "tls-dir"), f.Name)
+		f.Hidden = !slices.Contains(append(needs, ConfigFlag, "data-dir", "tls-dir"), f.Name)
 	})
 	c.Flags().AddFlagSet(fs)
 	return &own, func() error {
-		if err := loadSettings(fs, os.Environ()); err != nil {
-			return usageError("%w", err)
+		if err := LoadSettings(fs, os.Environ()); err != nil {
+			return UsageError("%w", err)
 		}
 		if own.DataDir == "" {
-			return usageError("--data-dir is missing: give the node's --config file, or its data directory")
+			return UsageError("--data-dir is missing: give the node's --config file, or its data directory")
 		}
 		return actAsOwner(own.DataDir)
 	}
@@ -45,7 +45,7 @@ func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, 
 func actAsOwner(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {
-		return usageError("--data-dir: %w", err)
+		return UsageError("--data-dir: %w", err)
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if !ok || os.Geteuid() != 0 || owner.Uid == 0 {
@@ -61,7 +61,7 @@ func actAsOwner(dir string) error {
 // offlineError gives configuration errors the exit code for invalid usage.
 func offlineError(err error) error {
 	if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
-		return withExitCode(exitUsage, err)
+		return WithExitCode(ExitUsage, err)
 	}
 	return err
 }

@@ -18,17 +18,17 @@ func needsLinux(use string) *cobra.Command {
 }
 
 func linuxOnly(c *cobra.Command) error {
-	return usageError("%s needs Linux; for the commands available on %s, see `weir --help`", c.CommandPath(), runtime.GOOS)
+	return UsageError("%s needs Linux; for the commands available on %s, see `weir --help`", c.CommandPath(), runtime.GOOS)
 }
 
-func newServer(*env) *cobra.Command        { return needsLinux("server") }
-func newHealth(*env) *cobra.Command        { return needsLinux("health") }
-func newDev(*env) *cobra.Command           { return needsLinux("dev") }
-func newBench(*env) *cobra.Command         { return needsLinux("bench") }
-func newSetupRemote(*env) *cobra.Command   { return needsLinux("remote") }
-func newSetupApply(*env) *cobra.Command    { return needsLinux("apply") }
-func newOClusterServe(*env) *cobra.Command { return needsLinux("serve") }
-func newOBuilderBuild(*env) *cobra.Command { return needsLinux("build") }
+func newServer(*Env) *cobra.Command        { return needsLinux("server") }
+func newHealth(*Env) *cobra.Command        { return needsLinux("health") }
+func newDev(*Env) *cobra.Command           { return needsLinux("dev") }
+func newBench(*Env) *cobra.Command         { return needsLinux("bench") }
+func newSetupRemote(*Env) *cobra.Command   { return needsLinux("remote") }
+func newSetupApply(*Env) *cobra.Command    { return needsLinux("apply") }
+func newOClusterServe(*Env) *cobra.Command { return needsLinux("serve") }
+func newOBuilderBuild(*Env) *cobra.Command { return needsLinux("build") }
 
 // figuresSchema is unused here: only weir bench prints figures.
 func figuresSchema() (*jsonschema.Schema, error) { return &jsonschema.Schema{}, nil }

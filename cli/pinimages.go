@@ -11,9 +11,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// pinImages adds to the images of a job and its services the digests that they had in an earlier run, since
+// PinImages adds to the images of a job and its services the digests that they had in an earlier run, since
 // tags move. Only that run's log has them. It returns the images for which it has found none.
-func pinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
+func PinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
 	sandbox := spec.GetSandbox()
 	if sandbox == nil {
 		return nil
@@ -38,13 +38,13 @@ func pinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
 	return unpinned
 }
 
-// readLogStart returns the beginning of the log of a job's last attempt, as far as it can be read.
-func readLogStart(ctx context.Context, cl *client.Client, j *pb.Job) (start []byte) {
+// ReadLogStart returns the beginning of the log of a job's last attempt, as far as it can be read.
+func ReadLogStart(ctx context.Context, cl *client.Client, j *pb.Job) (start []byte) {
 	const maxBytes = 256 << 10
 	if len(j.Attempts) == 0 {
 		return nil
 	}
-	_ = cl.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: lastAttempt(j).GetNumber()}, func(d *pb.LogData) error {
+	_ = cl.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: LastAttempt(j).GetNumber()}, func(d *pb.LogData) error {
 		start = append(start, d.Data...)
 		if len(start) >= maxBytes {
 			return errors.New("read enough")

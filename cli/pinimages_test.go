@@ -13,7 +13,7 @@ func TestPinImagesUsesTheDigestsInTheLog(t *testing.T) {
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: "base:1"}},
 		Services: []*pb.Service{{Image: "my/base:1"}, {Image: "db@" + first}, {Image: "redis"}}}
 	log := "my/base:1 is " + second + "\nbase:1 is " + first + " (resolved just now)\nbase:1 is " + second + "\n"
-	unpinned := pinImages(spec, func() []byte { return []byte(log) })
+	unpinned := PinImages(spec, func() []byte { return []byte(log) })
 	got := []string{spec.GetSandbox().Image, spec.Services[0].Image, spec.Services[1].Image, spec.Services[2].Image}
 	if want := []string{"base:1@" + first, "my/base:1@" + second, "db@" + first, "redis"}; !slices.Equal(got, want) || !slices.Equal(unpinned, want[3:]) {
 		t.Errorf("images %q, of which %q are reported; want %q", got, unpinned, want)

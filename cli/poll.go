@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// workerPollInterval is how often a command checks the workers while it waits for a drain or an update.
-const workerPollInterval = 500 * time.Millisecond
+// WorkerPollInterval is how often a command checks the workers while it waits for a drain or an update.
+const WorkerPollInterval = 500 * time.Millisecond
 
-// pollUntil calls ask repeatedly until it returns true or an error, or ctx ends.
-func pollUntil(ctx context.Context, every time.Duration, ask func() (bool, error)) error {
+// PollUntil calls ask repeatedly until it returns true or an error, or ctx ends.
+func PollUntil(ctx context.Context, every time.Duration, ask func() (bool, error)) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {

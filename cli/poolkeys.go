@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// withKeys puts a pool's keys into a worker's capability.
-func withKeys(keys ...seal.Key) finisher {
+// WithKeys puts a pool's keys into a worker's capability.
+func WithKeys(keys ...seal.Key) Finisher {
 	return func(c capability.Capability) (capability.Capability, error) {
 		texts := make([]string, len(keys))
 		for i, k := range keys {
@@ -38,46 +38,46 @@ func keysIn(c capability.Capability) (keys []seal.Key, err error) {
 	return keys, nil
 }
 
-// loadWorkerCapability reads a worker capability for a pool, or for any pool if pool is "".
-func loadWorkerCapability(flag, file, pool string) (capability.Capability, []seal.Key, error) {
+// LoadWorkerCapability reads a worker capability for a pool, or for any pool if pool is "".
+func LoadWorkerCapability(flag, file, pool string) (capability.Capability, []seal.Key, error) {
 	c, err := capability.Load(file)
 	if err != nil {
-		return c, nil, usageError("%s: %w", flag, err)
+		return c, nil, UsageError("%s: %w", flag, err)
 	}
 	if kind := c.Param(capability.ParamKind); kind != "worker" {
-		return c, nil, usageError("%s %s: this is a capability of kind %q; want a worker capability", flag, file, kind)
+		return c, nil, UsageError("%s %s: this is a capability of kind %q; want a worker capability", flag, file, kind)
 	}
 	if of := c.Param(capability.ParamPool); pool != "" && of != pool {
-		return c, nil, usageError("%s %s: this capability is for pool %q, not for %q", flag, file, of, pool)
+		return c, nil, UsageError("%s %s: this capability is for pool %q, not for %q", flag, file, of, pool)
 	}
 	keys, err := keysIn(c)
 	if err != nil {
-		return c, nil, usageError("%s %s: %w", flag, file, err)
+		return c, nil, UsageError("%s %s: %w", flag, file, err)
 	}
 	return c, keys, nil
 }
 
 // pin is the id of a pool's key in a submit capability.
-type pin struct{ pool, key string }
+type pin struct{ Pool, Key string }
 
-// parsePoolKeys reads POOL=ID pairs.
-func parsePoolKeys(pairs []string) (pins []pin, err error) {
+// ParsePoolKeys reads POOL=ID pairs.
+func ParsePoolKeys(pairs []string) (pins []pin, err error) {
 	for _, text := range pairs {
 		pool, id, ok := strings.Cut(text, "=")
 		if !ok || pool == "" {
-			return nil, usageError("--pool-key %q: want POOL=ID", text)
+			return nil, UsageError("--pool-key %q: want POOL=ID", text)
 		}
 		if err := seal.CheckKeyID(id); err != nil {
-			return nil, usageError("--pool-key %s: %w", pool, err)
+			return nil, UsageError("--pool-key %s: %w", pool, err)
 		}
 		pins = append(pins, pin{pool, id})
 	}
 	return pins, nil
 }
 
-// pinsIn lists the key ids in a capability. It skips entries of later versions, which it
+// PinsIn lists the key ids in a capability. It skips entries of later versions, which it
 // cannot read.
-func pinsIn(c capability.Capability) (pins []pin) {
+func PinsIn(c capability.Capability) (pins []pin) {
 	for _, text := range c.Values(capability.ParamSeal) {
 		if pool, id, ok := strings.Cut(text, ":"); ok {
 			pins = append(pins, pin{pool, id})
@@ -86,15 +86,15 @@ func pinsIn(c capability.Capability) (pins []pin) {
 	return pins
 }
 
-// withPins adds key ids to a capability and replaces those of the same pools.
-func withPins(pins []pin) finisher {
+// WithPins adds key ids to a capability and replaces those of the same pools.
+func WithPins(pins []pin) Finisher {
 	return func(c capability.Capability) (capability.Capability, error) {
-		all := slices.DeleteFunc(pinsIn(c), func(old pin) bool {
-			return slices.ContainsFunc(pins, func(p pin) bool { return p.pool == old.pool })
+		all := slices.DeleteFunc(PinsIn(c), func(old pin) bool {
+			return slices.ContainsFunc(pins, func(p pin) bool { return p.Pool == old.Pool })
 		})
 		var texts []string
 		for _, p := range append(all, pins...) {
-			texts = append(texts, p.pool+":"+p.key)
+			texts = append(texts, p.Pool+":"+p.Key)
 		}
 		if len(texts) == 0 {
 			return c, nil
@@ -103,10 +103,10 @@ func withPins(pins []pin) finisher {
 	}
 }
 
-// pinPools adds the ids of its pools' keys to a new submit capability. The user's ids take
+// PinPools adds the ids of its pools' keys to a new submit capability. The user's ids take
 // precedence over the cluster's.
-func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []string) (finisher, error) {
-	pins, err := parsePoolKeys(named)
+func PinPools(ctx context.Context, e *Env, cl *client.Client, pools, named []string) (Finisher, error) {
+	pins, err := ParsePoolKeys(named)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []st
 	for _, p := range list.Pools {
 		switch r := p.Config.GetRecipient(); {
 		case r == "", len(pools) > 0 && !slices.Contains(pools, p.Name):
-		case slices.ContainsFunc(pins, func(o pin) bool { return o.pool == p.Name }):
+		case slices.ContainsFunc(pins, func(o pin) bool { return o.Pool == p.Name }):
 		default:
 			pins = append(pins, pin{p.Name, seal.KeyID(r)})
 		}
@@ -126,27 +126,27 @@ func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []st
 		if c.Param(capability.ParamKind) != "submit" {
 			return c, nil
 		}
-		pinned, err := withPins(pins)(c)
+		pinned, err := WithPins(pins)(c)
 		if err != nil { // too many for a line
-			e.printStatus("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
+			e.PrintStatus("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
 			return c, nil
 		}
 		return pinned, nil
 	}, nil
 }
 
-// pendingKey returns a new key for a pool, or the key of an earlier attempt to write the
+// PendingKey returns a new key for a pool, or the key of an earlier attempt to write the
 // same file. The key is on this disk before the cluster learns of it. Call forget with the
 // result of creating the pool: it removes that copy, unless it may be the only one of a key
 // that the cluster uses.
-func pendingKey(file string) (k seal.Key, forget func(made error) error, err error) {
+func PendingKey(file string) (k seal.Key, forget func(made error) error, err error) {
 	none := func(error) error { return nil }
 	if file == "" {
 		k, err = seal.NewKey()
 		return k, none, err
 	}
 	if _, err := os.Lstat(file); err == nil {
-		return k, none, usageError("%s already exists: name a new file, or move that one away", file)
+		return k, none, UsageError("%s already exists: name a new file, or move that one away", file)
 	}
 	pending := file + ".pending-key"
 	text, err := mtls.ReadSecret(pending)
@@ -162,7 +162,7 @@ func pendingKey(file string) (k seal.Key, forget func(made error) error, err err
 			return k, none, err
 		}
 		if err = mtls.CreateSecret(pending, []byte(k.Reveal()+"\n")); err != nil {
-			return k, none, usageError("keep the pool's key: %w", err)
+			return k, none, UsageError("keep the pool's key: %w", err)
 		}
 		return k, forget, nil
 	}
@@ -170,7 +170,7 @@ func pendingKey(file string) (k seal.Key, forget func(made error) error, err err
 		k, err = seal.ParseKey(strings.TrimSpace(string(text)))
 	}
 	if err != nil {
-		return k, none, usageError("read the key of an earlier attempt, %s: %w", pending, err)
+		return k, none, UsageError("read the key of an earlier attempt, %s: %w", pending, err)
 	}
 	return k, forget, nil
 }

@@ -25,22 +25,22 @@ type progressLine struct {
 	drawn string      // what is on the screen
 }
 
-// wantsProgress reports whether a person watches standard error. Some CI systems give their steps a
+// WantsProgress reports whether a person watches standard error. Some CI systems give their steps a
 // terminal, and keep every redrawn line in the log.
-func (e *env) wantsProgress() bool {
-	return terminalWidth(e.stderr) > 0 && e.ci == nil && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
+func (e *Env) WantsProgress() bool {
+	return TerminalWidth(e.Stderr) > 0 && e.CI == nil && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
 }
 
-// showProgress begins a progress line, or changes its text. It does nothing unless
-// wantsProgress. Until endProgress, all output must go through printStatus.
-func (e *env) showProgress(format string, args ...any) {
-	if e.wantsProgress() {
-		e.progress.setText(e.stderr, fmt.Sprintf(format, args...))
+// ShowProgress begins a progress line, or changes its text. It does nothing unless
+// WantsProgress. Until EndProgress, all output must go through PrintStatus.
+func (e *Env) ShowProgress(format string, args ...any) {
+	if e.WantsProgress() {
+		e.progress.setText(e.Stderr, fmt.Sprintf(format, args...))
 	}
 }
 
-// endProgress removes the progress line, if there is one.
-func (e *env) endProgress() {
+// EndProgress removes the progress line, if there is one.
+func (e *Env) EndProgress() {
 	p := &e.progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,7 +67,7 @@ func (p *progressLine) drawText() {
 		return
 	}
 	elapsed := " [" + time.Since(p.begun).Truncate(time.Second).String() + "]"
-	room := max(terminalWidth(p.to), 20) - 1 - len(elapsed) // a line that wraps cannot be redrawn
+	room := max(TerminalWidth(p.to), 20) - 1 - len(elapsed) // a line that wraps cannot be redrawn
 	line := ansi.Truncate("weir: "+ui.Clean(p.text), room, "…") + elapsed
 	if line != p.drawn {
 		fmt.Fprintf(p.to, "\r%s%*s\r", line, max(ansi.StringWidth(p.drawn)-ansi.StringWidth(line), 0), "")
@@ -92,28 +92,28 @@ func (p *progressLine) writeAbove(to io.Writer, lines string) {
 	fmt.Fprint(to, lines)
 }
 
-// transferReporter returns the function that shows how far one phase of a transfer is.
-func (e *env) transferReporter(phase string) func(bytes, total int64) {
-	if !e.wantsProgress() {
+// TransferReporter returns the function that shows how far one phase of a transfer is.
+func (e *Env) TransferReporter(phase string) func(bytes, total int64) {
+	if !e.WantsProgress() {
 		return nil
 	}
 	return func(bytes, total int64) {
 		if total > 0 {
-			e.progress.setText(e.stderr, fmt.Sprintf("%s %s of %s (%d%%)", phase, ui.Size(bytes), ui.Size(total), 100*bytes/total))
+			e.progress.setText(e.Stderr, fmt.Sprintf("%s %s of %s (%d%%)", phase, ui.Size(bytes), ui.Size(total), 100*bytes/total))
 		}
 	}
 }
 
-// progressCounter shows how many bytes of a transfer of unknown size have been written to it.
-type progressCounter struct {
-	env   *env
-	phase string
+// ProgressCounter shows how many bytes of a transfer of unknown size have been written to it.
+type ProgressCounter struct {
+	Env   *Env
+	Phase string
 	bytes int64
 }
 
 // Write implements io.Writer.
-func (c *progressCounter) Write(p []byte) (int, error) {
+func (c *ProgressCounter) Write(p []byte) (int, error) {
 	c.bytes += int64(len(p))
-	c.env.showProgress("%s: %s", c.phase, ui.Size(c.bytes))
+	c.Env.ShowProgress("%s: %s", c.Phase, ui.Size(c.bytes))
 	return len(p), nil
 }

@@ -7,15 +7,15 @@ import (
 
 func TestProgressMakesRoomForMessages(t *testing.T) {
 	var screen strings.Builder
-	e := &env{stderr: &screen}
-	e.showProgress("not on a pipe")
+	e := &Env{Stderr: &screen}
+	e.ShowProgress("not on a pipe")
 	if e.progress.timer != nil {
 		t.Error("a pipe gets a progress line")
 	}
 	e.progress.setText(&screen, "waiting")
 	e.progress.drawText()
-	e.printStatus("news")
-	e.endProgress()
+	e.PrintStatus("news")
+	e.EndProgress()
 	e.progress.drawText() // as a timer that has just fired would
 	got := screen.String()
 	if !strings.HasPrefix(got, "\rweir: waiting [") || !strings.Contains(got, " \rweir: news\n") || (!strings.HasSuffix(got, "\n") && !strings.HasSuffix(got, " \r")) {

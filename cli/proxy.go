@@ -10,28 +10,28 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// proxyEnv names the variable that holds the proxy when --http-proxy is not given.
-const proxyEnv = "WEIR_HTTP_PROXY"
+// ProxyEnv names the variable that holds the proxy when --http-proxy is not given.
+const ProxyEnv = "WEIR_HTTP_PROXY"
 
-func (e *env) addProxyFlag(fs *pflag.FlagSet) {
-	fs.StringVar(&e.httpProxy, "http-proxy", "", "reach the cluster through the HTTP proxy at this `URL` (default: $"+proxyEnv+", the place for one with a password)")
+func (e *Env) AddProxyFlag(fs *pflag.FlagSet) {
+	fs.StringVar(&e.HTTPProxy, "http-proxy", "", "reach the cluster through the HTTP proxy at this `URL` (default: $"+ProxyEnv+", the place for one with a password)")
 }
 
-// proxyURL returns the proxy that the user named, or "".
-func (e *env) proxyURL() (string, error) {
-	text, from := cmp.Or(e.httpProxy, os.Getenv(proxyEnv)), "--http-proxy"
-	if e.httpProxy == "" {
-		from = "$" + proxyEnv
+// ProxyURL returns the proxy that the user named, or "".
+func (e *Env) ProxyURL() (string, error) {
+	text, from := cmp.Or(e.HTTPProxy, os.Getenv(ProxyEnv)), "--http-proxy"
+	if e.HTTPProxy == "" {
+		from = "$" + ProxyEnv
 	}
 	if _, err := dial.ParseProxy(text); err != nil {
-		return "", usageError("%s: %w", from, err)
+		return "", UsageError("%s: %w", from, err)
 	}
 	return text, nil
 }
 
-// completeOptions adds what all clients of a command have in common.
-func (e *env) completeOptions(o client.Options) (_ client.Options, err error) {
-	o.Agent = "weir/" + e.version
-	o.Proxy, err = e.proxyURL()
+// CompleteOptions adds what all clients of a command have in common.
+func (e *Env) CompleteOptions(o client.Options) (_ client.Options, err error) {
+	o.Agent = "weir/" + e.Version
+	o.Proxy, err = e.ProxyURL()
 	return o, err
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// secretOptions name the secrets of a job.
-type secretOptions struct {
-	files []string
-	key   string
+// Secrets name the secrets of a job.
+type Secrets struct {
+	Files []string
+	Key   string
 }
 
-// sortedIDs returns the ids of the secrets, without reading them.
-func (o *secretOptions) sortedIDs() (ids []string) {
-	for _, text := range o.files {
+// SortedIDs returns the ids of the secrets, without reading them.
+func (o *Secrets) SortedIDs() (ids []string) {
+	for _, text := range o.Files {
 		id, _, _ := strings.Cut(text, ":")
 		ids = append(ids, id)
 	}
@@ -30,44 +30,44 @@ func (o *secretOptions) sortedIDs() (ids []string) {
 	return ids
 }
 
-// readsStdin reports whether standard input holds a secret.
-func (o *secretOptions) readsStdin() bool {
-	return slices.ContainsFunc(o.files, func(text string) bool { return strings.HasSuffix(text, ":-") })
+// ReadsStdin reports whether standard input holds a secret.
+func (o *Secrets) ReadsStdin() bool {
+	return slices.ContainsFunc(o.Files, func(text string) bool { return strings.HasSuffix(text, ":-") })
 }
 
-// readSecrets reads the secrets' values.
-func (o *secretOptions) readSecrets(e *env) (map[string][]byte, error) {
-	if o.key != "" {
-		if err := seal.CheckKeyID(o.key); err != nil {
-			return nil, usageError("--pool-key: %w", err)
+// Read reads the secrets' values.
+func (o *Secrets) Read(e *Env) (map[string][]byte, error) {
+	if o.Key != "" {
+		if err := seal.CheckKeyID(o.Key); err != nil {
+			return nil, UsageError("--pool-key: %w", err)
 		}
 	}
 	secrets := map[string][]byte{}
-	for _, text := range o.files {
+	for _, text := range o.Files {
 		id, file, ok := strings.Cut(text, ":")
 		if !ok || file == "" {
-			return nil, usageError("--secret: want ID:FILE")
+			return nil, UsageError("--secret: want ID:FILE")
 		}
 		if err := seal.CheckID(id); err != nil {
-			return nil, usageError("--secret: %w", err)
+			return nil, UsageError("--secret: %w", err)
 		}
 		if _, twice := secrets[id]; twice {
-			return nil, usageError("--secret %s is given twice", id)
+			return nil, UsageError("--secret %s is given twice", id)
 		}
-		value, err := e.readSecretFile(file)
+		value, err := ReadFile(e, file)
 		if err != nil {
-			return nil, usageError("read the secret %s: %w", id, err)
+			return nil, UsageError("read the secret %s: %w", id, err)
 		}
 		secrets[id] = value
 	}
 	if err := seal.Check(secrets); err != nil {
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
 	return secrets, nil
 }
 
-func (e *env) readSecretFile(file string) ([]byte, error) {
-	from := e.stdin
+func ReadFile(e *Env, file string) ([]byte, error) {
+	from := e.Stdin
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
@@ -83,31 +83,31 @@ func (e *env) readSecretFile(file string) ([]byte, error) {
 	return value, err
 }
 
-// checkSecretsUsed refuses secrets that differ from those that a spec uses. Without a spec, uses is nil.
-func checkSecretsUsed(uses []string, secrets map[string][]byte) error {
+// CheckUsed refuses secrets that differ from those that a spec uses. Without a spec, uses is nil.
+func CheckUsed(uses []string, secrets map[string][]byte) error {
 	if uses == nil {
 		return nil
 	}
 	for _, id := range uses {
 		if _, ok := secrets[id]; !ok {
-			return usageError("the spec needs secret %s: add --secret %s:FILE", id, id)
+			return UsageError("the spec needs secret %s: add --secret %s:FILE", id, id)
 		}
 	}
 	for id := range secrets {
 		if id != seal.DockerConfig && !slices.Contains(uses, id) {
-			return usageError("--secret %s: the spec uses no secret with this id", id)
+			return UsageError("--secret %s: the spec uses no secret with this id", id)
 		}
 	}
 	return nil
 }
 
-// sealSecrets encrypts the secrets to the pool's key and adds them to the request. It uses the
+// Seal encrypts the secrets to the pool's key and adds them to the request. It uses the
 // key that the cluster names only if the caller trusts that key.
-func (o *secretOptions) sealSecrets(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+func (o *Secrets) Seal(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	if len(secrets) == 0 {
 		return nil
 	}
-	card, err := e.loadCapability()
+	card, err := e.LoadCapability()
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (o *secretOptions) sealSecrets(ctx context.Context, e *env, cl *client.Clie
 	}
 	recipient := p.Config.GetRecipient()
 	if recipient == "" {
-		return usageError("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", req.Pool)
+		return UsageError("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", req.Pool)
 	}
 	if err := o.checkKeyTrusted(card, req.Pool, seal.KeyID(recipient)); err != nil {
 		return err
@@ -127,14 +127,14 @@ func (o *secretOptions) sealSecrets(ctx context.Context, e *env, cl *client.Clie
 
 // checkKeyTrusted compares the key that the cluster names with the one in the capability or in
 // --pool-key. A compromised node could name its own key.
-func (o *secretOptions) checkKeyTrusted(card capability.Capability, pool, key string) error {
+func (o *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) error {
 	var known []string
-	if o.key != "" {
-		known = []string{o.key}
+	if o.Key != "" {
+		known = []string{o.Key}
 	} else {
-		for _, p := range pinsIn(card) {
-			if p.pool == pool {
-				known = append(known, p.key)
+		for _, p := range PinsIn(card) {
+			if p.Pool == pool {
+				known = append(known, p.Key)
 			}
 		}
 	}
@@ -142,10 +142,10 @@ func (o *secretOptions) checkKeyTrusted(card capability.Capability, pool, key st
 	case slices.Contains(known, key):
 		return nil
 	case len(known) == 0:
-		return usageError("the capability has no key id for the secrets of pool %s, and weir does not trust the cluster alone. Nothing was sent.\n"+
+		return UsageError("the capability has no key id for the secrets of pool %s, and weir does not trust the cluster alone. Nothing was sent.\n"+
 			"The cluster says %s. Ask the pool's operator whether that is right, then add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW", pool, key, pool, key)
 	}
-	return usageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
+	return UsageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
 		"Either the key was rotated or a node is compromised. Ask the pool's operator; if the new key is right, add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW",
 		key, pool, strings.Join(known, ", "), pool, key)
 }

@@ -33,14 +33,14 @@ var serviceName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,79}$`)
 // startupTime is how long a worker usually takes to find that it cannot run on this machine.
 const startupTime = 3 * time.Second
 
-// install creates the service, gives it its files, and starts it.
-func (s workerService) install(out io.Writer) error {
-	if !serviceName.MatchString(s.name) {
-		return usageError("--name %q: use up to 80 letters, digits and any of ._-", s.name)
+// Install creates the service, gives it its files, and starts it.
+func (s Service) Install(out io.Writer) error {
+	if !serviceName.MatchString(s.Name) {
+		return UsageError("--name %q: use up to 80 letters, digits and any of ._-", s.Name)
 	}
 	dirs, files, err := s.readConfig()
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	program, err := os.Executable()
 	if err != nil {
@@ -51,14 +51,14 @@ func (s workerService) install(out io.Writer) error {
 		return err
 	}
 	defer func() { _ = manager.Disconnect() }()
-	log, account := filepath.Join(dirs[0], "worker.log"), `NT SERVICE\`+s.name
-	service, err := manager.CreateService(s.name, program, mgr.Config{
-		DisplayName: s.name, Description: "weir build worker", StartType: mgr.StartAutomatic, ServiceStartName: account,
-	}, "worker", "service", "run", "--name", s.name, "--config", files[0], "--log", log)
+	log, account := filepath.Join(dirs[0], "worker.log"), `NT SERVICE\`+s.Name
+	service, err := manager.CreateService(s.Name, program, mgr.Config{
+		DisplayName: s.Name, Description: "weir build worker", StartType: mgr.StartAutomatic, ServiceStartName: account,
+	}, "worker", "service", "run", "--name", s.Name, "--config", files[0], "--log", log)
 	if errors.Is(err, windows.ERROR_SERVICE_EXISTS) {
-		return usageError("the service %s exists: remove it first with weir worker service remove, or give another --name", s.name)
+		return UsageError("the service %s exists: remove it first with weir worker service remove, or give another --name", s.Name)
 	} else if err != nil {
-		return fmt.Errorf("create the service %s: %w", s.name, err)
+		return fmt.Errorf("create the service %s: %w", s.Name, err)
 	}
 	defer service.Close()
 	const day = 24 * 60 * 60
@@ -70,20 +70,20 @@ func (s workerService) install(out io.Writer) error {
 		err = service.Start()
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("start the service %s, whose account must be able to run %s: %w", s.name, program, err), service.Delete())
+		return errors.Join(fmt.Errorf("start the service %s, whose account must be able to run %s: %w", s.Name, program, err), service.Delete())
 	}
 	time.Sleep(startupTime)
 	if status, err := service.Query(); err == nil && status.State == svc.Stopped {
-		return errors.Join(usageError("the worker has stopped, so the service %s was removed again: read %s", s.name, log), service.Delete())
+		return errors.Join(UsageError("the worker has stopped, so the service %s was removed again: read %s", s.Name, log), service.Delete())
 	}
-	fmt.Fprintf(out, "Started the service %s, as %s.\nIts log is %s\n", s.name, account, log)
+	fmt.Fprintf(out, "Started the service %s, as %s.\nIts log is %s\n", s.Name, account, log)
 	return nil
 }
 
 func connectToServices() (*mgr.Mgr, error) {
 	manager, err := mgr.Connect()
 	if errors.Is(err, windows.ERROR_ACCESS_DENIED) {
-		return nil, usageError("only administrators can manage services: use a terminal that you opened with \"Run as administrator\"")
+		return nil, UsageError("only administrators can manage services: use a terminal that you opened with \"Run as administrator\"")
 	} else if err != nil {
 		return nil, fmt.Errorf("connect to the service manager: %w", err)
 	}
@@ -92,19 +92,19 @@ func connectToServices() (*mgr.Mgr, error) {
 
 // readConfig checks the configuration as the worker will. It returns the state and work directories,
 // and the configuration file followed by the files with credentials.
-func (s workerService) readConfig() (dirs, files []string, err error) {
-	if s.config == "" {
+func (s Service) readConfig() (dirs, files []string, err error) {
+	if s.Config == "" {
 		return nil, nil, errors.New("--config is missing: write the worker's flags into a YAML file")
 	}
-	file, err := filepath.Abs(s.config)
+	file, err := filepath.Abs(s.Config)
 	if err != nil {
 		return nil, nil, err
 	}
 	cfg, flags := workerd.Default(), pflag.NewFlagSet("", pflag.ContinueOnError)
 	cfg.AddFlags(flags)
 	x := engines.New(flags)
-	addConfigFlag(flags)
-	if err := errors.Join(flags.Set(configFlag, file), loadSettings(flags, nil)); err != nil {
+	AddConfigFlag(flags)
+	if err := errors.Join(flags.Set(ConfigFlag, file), LoadSettings(flags, nil)); err != nil {
 		return nil, nil, err
 	}
 	if cfg.Connect == "" {
@@ -137,8 +137,8 @@ func (s workerService) readConfig() (dirs, files []string, err error) {
 }
 
 // grantFiles reserves directories and files for the service's account.
-func (s workerService) grantFiles(dirs, files []string) error {
-	account, err := serviceAccount(s.name)
+func (s Service) grantFiles(dirs, files []string) error {
+	account, err := serviceAccount(s.Name)
 	if err != nil {
 		return err
 	}
@@ -176,32 +176,32 @@ func serviceAccount(name string) (*windows.SID, error) {
 	return windows.StringToSid(sid)
 }
 
-// remove stops the service, waits for its jobs, and deletes it.
-func (s workerService) remove(ctx context.Context, out io.Writer) error {
+// Remove stops the service, waits for its jobs, and deletes it.
+func (s Service) Remove(ctx context.Context, out io.Writer) error {
 	manager, err := connectToServices()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = manager.Disconnect() }()
-	service, err := manager.OpenService(s.name)
+	service, err := manager.OpenService(s.Name)
 	if errors.Is(err, windows.ERROR_SERVICE_DOES_NOT_EXIST) {
-		return usageError("there is no service %s: check --name", s.name)
+		return UsageError("there is no service %s: check --name", s.Name)
 	} else if err != nil {
-		return fmt.Errorf("open the service %s: %w", s.name, err)
+		return fmt.Errorf("open the service %s: %w", s.Name, err)
 	}
 	defer service.Close()
 	if line, err := readCommandLine(service); err != nil {
-		return fmt.Errorf("read the service %s: %w", s.name, err)
+		return fmt.Errorf("read the service %s: %w", s.Name, err)
 	} else if !strings.Contains(line, " worker service run ") {
-		return usageError("weir did not install the service %s, and leaves it alone: check --name", s.name)
+		return UsageError("weir did not install the service %s, and leaves it alone: check --name", s.Name)
 	}
 	if err := stopService(ctx, service, out); err != nil {
-		return fmt.Errorf("stop the service %s: %w", s.name, err)
+		return fmt.Errorf("stop the service %s: %w", s.Name, err)
 	}
 	if err := service.Delete(); err != nil {
-		return fmt.Errorf("remove the service %s: %w", s.name, err)
+		return fmt.Errorf("remove the service %s: %w", s.Name, err)
 	}
-	fmt.Fprintf(out, "Removed the service %s. Its files are still there.\n", s.name)
+	fmt.Fprintf(out, "Removed the service %s. Its files are still there.\n", s.Name)
 	return nil
 }
 

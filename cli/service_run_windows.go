@@ -12,25 +12,25 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// run is the service's process. The worker is its child, so that an update can replace it.
-func (s workerService) run() error {
-	if err := svc.Run(s.name, s); err != nil {
+// Run is the service's process. The worker is its child, so that an update can replace it.
+func (s Service) Run() error {
+	if err := svc.Run(s.Name, s); err != nil {
 		return fmt.Errorf("run as a service: %w; use weir worker service install", err)
 	}
 	return nil
 }
 
 // Execute implements svc.Handler.
-func (s workerService) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses chan<- svc.Status) (isOwnCode bool, code uint32) {
-	worker, err := thisProgram()
+func (s Service) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses chan<- svc.Status) (isOwnCode bool, code uint32) {
+	worker, err := ThisProgram()
 	if err != nil {
-		return true, exitInternal
+		return true, ExitInternal
 	}
-	worker.args = []string{worker.path, "worker", "--config", s.config}
+	worker.args = []string{worker.path, "worker", "--config", s.Config}
 	stopping, stop := context.WithCancel(context.Background())
 	defer stop()
 	orders, ended := make(chan byte, 2), make(chan int)
-	go func() { ended <- worker.keepRunning(stopping, orders, &serviceLog{path: s.log}) }()
+	go func() { ended <- worker.keepRunning(stopping, orders, &serviceLog{path: s.Log}) }()
 	status := svc.Status{State: svc.Running, Accepts: svc.AcceptStop | svc.AcceptShutdown}
 	statuses <- status
 	const progressInterval = 5 * time.Second
@@ -66,13 +66,13 @@ func (p program) keepRunning(ctx context.Context, orders <-chan byte, log io.Wri
 		hasRun := time.Since(began) > time.Minute
 		switch {
 		case err != nil:
-			code = exitInternal
+			code = ExitInternal
 			fmt.Fprintf(log, "could not start %s: %v\n", p.path, err)
 		case code == exitRestart && ctx.Err() != nil:
-			return exitOK
+			return ExitOK
 		case code == exitRestart:
 			continue
-		case code == exitOK, code == exitRefused, code == exitUsage && !hasRun: // a panic exits with 2 as well
+		case code == ExitOK, code == ExitRefused, code == ExitUsage && !hasRun: // a panic exits with 2 as well
 			return code
 		default:
 			fmt.Fprintf(log, "the worker exited with code %d\n", code)

@@ -16,22 +16,22 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 )
 
-// addConfigFlag gives a daemon the flag of its configuration file.
-func addConfigFlag(fs *pflag.FlagSet) {
-	fs.String(configFlag, "", "YAML `file` that sets flags by name, for example \"name: n1\"")
+// AddConfigFlag gives a daemon the flag of its configuration file.
+func AddConfigFlag(fs *pflag.FlagSet) {
+	fs.String(ConfigFlag, "", "YAML `file` that sets flags by name, for example \"name: n1\"")
 }
 
-const configFlag = "config"
+const ConfigFlag = "config"
 
-// loadSettings sets the flags that the command line did not set. It reads the
+// LoadSettings sets the flags that the command line did not set. It reads the
 // environment, where --data-dir is WEIR_DATA_DIR, and then the --config file, whose keys
 // are the flags' names. An unknown key is an error. Call it after the flags are parsed.
-func loadSettings(fs *pflag.FlagSet, environ []string) error {
-	checkValues(fs, os.Stderr) // for flags that did not come through Main
+func LoadSettings(fs *pflag.FlagSet, environ []string) error {
+	CheckValues(fs, os.Stderr) // for flags that did not come through Main
 	if err := loadEnvironment(fs, environ); err != nil {
 		return err
 	}
-	file := fs.Lookup(configFlag).Value.String()
+	file := fs.Lookup(ConfigFlag).Value.String()
 	if file == "" {
 		return nil
 	}
@@ -51,7 +51,7 @@ func loadEnvironment(fs *pflag.FlagSet, environ []string) (err error) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		name := envPrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 		if value, ok := values[name]; ok && !f.Changed && value != "null" {
-			if value == "[]" && isRepeatable(f.Value) {
+			if value == "[]" && IsRepeatable(f.Value) {
 				value = ""
 			}
 			if err := setFlag(fs, f, value); err != nil {
@@ -74,8 +74,8 @@ func setFlag(fs *pflag.FlagSet, f *pflag.Flag, text string) error {
 // clearList empties a list flag, even of its default. It leaves other flags alone. The list is not nil
 // afterwards, since for some flags nil means "not set" and allows everything.
 func clearList(f *pflag.Flag) error {
-	f.Changed = f.Changed || isRepeatable(f.Value)
-	if list, ok := unwrapValue(f.Value).(pflag.SliceValue); ok {
+	f.Changed = f.Changed || IsRepeatable(f.Value)
+	if list, ok := UnwrapValue(f.Value).(pflag.SliceValue); ok {
 		return list.Replace([]string{})
 	}
 	return nil
@@ -96,15 +96,15 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	pairs, err := readPairs(textfile.String(data))
+	pairs, err := ReadPairs(textfile.String(data))
 	if err != nil {
 		return fmt.Errorf("read configuration %s: %w", file, err)
 	}
-	return setFromPairs(fs, file, pairs)
+	return SetFromPairs(fs, file, pairs)
 }
 
-// setFromPairs is loadFile for the keys and values that readPairs has found in file.
-func setFromPairs(fs *pflag.FlagSet, file string, pairs []*yaml.Node) error {
+// SetFromPairs is loadFile for the keys and values that ReadPairs has found in file.
+func SetFromPairs(fs *pflag.FlagSet, file string, pairs []*yaml.Node) error {
 	const maxErrors = 20
 	var errs []error
 	seen := map[string]int{} // lines, by key
@@ -125,8 +125,8 @@ func setFromPairs(fs *pflag.FlagSet, file string, pairs []*yaml.Node) error {
 	return errors.Join(errs...)
 }
 
-// readPairs returns keys and values in turn, from all documents of a YAML text.
-func readPairs(text string) (pairs []*yaml.Node, err error) {
+// ReadPairs returns keys and values in turn, from all documents of a YAML text.
+func ReadPairs(text string) (pairs []*yaml.Node, err error) {
 	documents := yaml.NewDecoder(strings.NewReader(text))
 	for {
 		var document yaml.Node
@@ -136,7 +136,7 @@ func readPairs(text string) (pairs []*yaml.Node, err error) {
 			return nil, explainBackslash(err, text)
 		}
 		for _, top := range document.Content {
-			if top.Kind != yaml.MappingNode && !isNull(top) {
+			if top.Kind != yaml.MappingNode && !IsNull(top) {
 				return nil, fmt.Errorf("line %d: want lines like \"flag: value\"", top.Line)
 			}
 			pairs = append(pairs, top.Content...)
@@ -144,12 +144,12 @@ func readPairs(text string) (pairs []*yaml.Node, err error) {
 	}
 }
 
-func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
+func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
 // hasContent reports whether an item of a list is neither null nor the empty string.
 func hasContent(item *yaml.Node) bool {
 	item = cmp.Or(item.Alias, item)
-	return item.Kind != yaml.ScalarNode || (!isNull(item) && item.Value != "")
+	return item.Kind != yaml.ScalarNode || (!IsNull(item) && item.Value != "")
 }
 
 // offWhenEmpty are the flags whose default an empty string switches off. YAML takes a key with
@@ -163,7 +163,7 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 		return fmt.Errorf("unknown key %q: write %s", name, strings.ReplaceAll(name, "_", "-"))
 	case f == nil:
 		return fmt.Errorf("unknown key %q: use the name of a flag (%s)", name, flagNames(fs))
-	case name == configFlag && !isNull(value) && value.Value != "" && value.Value != f.Value.String():
+	case name == ConfigFlag && !IsNull(value) && value.Value != "" && value.Value != f.Value.String():
 		return fmt.Errorf("key %q: a configuration file cannot include another: join the two files", name)
 	case f.Changed:
 		return nil
@@ -171,7 +171,7 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	items := []*yaml.Node{cmp.Or(value.Alias, value)}
 	if items[0].Kind == yaml.SequenceNode {
 		items = items[0].Content
-		if len(items) == 0 || (isRepeatable(f.Value) && !slices.ContainsFunc(items, hasContent)) {
+		if len(items) == 0 || (IsRepeatable(f.Value) && !slices.ContainsFunc(items, hasContent)) {
 			return clearList(f)
 		}
 	}
@@ -180,7 +180,7 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 		if item.Kind != yaml.ScalarNode {
 			return fmt.Errorf("key %q needs a value or a list of values; put a value in quotes if it contains \": \"", name)
 		}
-		if (isNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name))) || (item.Value == "" && len(items) > 1 && isRepeatable(f.Value)) {
+		if (IsNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name))) || (item.Value == "" && len(items) > 1 && IsRepeatable(f.Value)) {
 			continue
 		}
 		if err := checkQuotedPath(name, item); err != nil {

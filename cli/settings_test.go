@@ -20,7 +20,7 @@ func settings(t *testing.T, file string, environ []string, args ...string) (sche
 	c := scheduler.Default()
 	fs := pflag.NewFlagSet("server", pflag.ContinueOnError)
 	c.AddFlags(fs)
-	addConfigFlag(fs)
+	AddConfigFlag(fs)
 	if file != "" {
 		path := filepath.Join(t.TempDir(), "weir.yaml")
 		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
@@ -31,7 +31,7 @@ func settings(t *testing.T, file string, environ []string, args ...string) (sche
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	err := loadSettings(fs, environ)
+	err := LoadSettings(fs, environ)
 	return c, err
 }
 
@@ -88,7 +88,7 @@ func TestListsOfAFile(t *testing.T) {
 	c := workerd.Default()
 	fs := pflag.NewFlagSet("worker", pflag.ContinueOnError)
 	c.AddFlags(fs)
-	addConfigFlag(fs)
+	AddConfigFlag(fs)
 	path := filepath.Join(t.TempDir(), "weir.yaml")
 	if err := os.WriteFile(path, []byte("label:\n  - os=linux\n  - arch=amd64\npass-env: [A, B]\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestListsOfAFile(t *testing.T) {
 	if err := fs.Parse([]string{"--config", path}); err != nil {
 		t.Fatal(err)
 	}
-	if err := loadSettings(fs, nil); err != nil {
+	if err := LoadSettings(fs, nil); err != nil {
 		t.Fatal(err)
 	}
 	if len(c.Labels) != 2 || c.Labels[1] != "arch=amd64" || len(c.PassEnv) != 2 {
@@ -108,12 +108,12 @@ func TestEmptyListClearsADefault(t *testing.T) {
 	for value, want := range map[string]int{`[]`: 0, `""`: 0, `["", ""]`: 0, `[null]`: 0, `null`: 2, `[x, ""]`: 1} {
 		fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 		kinds := fs.StringSlice("kinds", []string{"a", "b"}, "")
-		addConfigFlag(fs)
+		AddConfigFlag(fs)
 		path := filepath.Join(t.TempDir(), "weir.yaml")
 		if err := os.WriteFile(path, []byte("kinds: "+value), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := loadSettings(fs, []string{"WEIR_CONFIG=" + path}); err != nil || len(*kinds) != want {
+		if err := LoadSettings(fs, []string{"WEIR_CONFIG=" + path}); err != nil || len(*kinds) != want {
 			t.Errorf("%s gives %q, %v", value, *kinds, err)
 		}
 	}
@@ -128,7 +128,7 @@ func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
 	} {
 		c, fs := workerd.Default(), pflag.NewFlagSet("worker", pflag.ContinueOnError)
 		c.AddFlags(fs)
-		addConfigFlag(fs)
+		AddConfigFlag(fs)
 		environ := []string{setting}
 		if strings.HasPrefix(setting, key) {
 			path := filepath.Join(t.TempDir(), "weir.yaml")
@@ -137,7 +137,7 @@ func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
 			}
 			environ = []string{"WEIR_CONFIG=" + path}
 		}
-		if err := loadSettings(fs, environ); err != nil || len(c.GitClients) > 0 || (c.GitClients == nil) != wantAll {
+		if err := LoadSettings(fs, environ); err != nil || len(c.GitClients) > 0 || (c.GitClients == nil) != wantAll {
 			t.Errorf("%s gives %#v, %v", setting, c.GitClients, err)
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// describeIsolation says in one line whether a connected worker keeps clients apart.
-func describeIsolation(w *pb.Worker) string {
+// DescribeIsolation says in one line whether a connected worker keeps clients apart.
+func DescribeIsolation(w *pb.Worker) string {
 	switch {
 	case w.ClientIsolation == nil:
 		return "unknown: only newer workers and nodes say whether they are kept apart"
@@ -23,9 +23,9 @@ func describeIsolation(w *pb.Worker) string {
 	return "not kept apart: " + ui.Clean(strings.Join(w.ClientIsolation.Gaps, "; "))
 }
 
-// describeSharedPools returns a remark for each pool that has several clients, and workers that do not
+// DescribeSharedPools returns a remark for each pool that has several clients, and workers that do not
 // keep them apart. It leaves out what the caller may not see.
-func describeSharedPools(ctx context.Context, cl *client.Client, workers []*pb.Worker) (remarks []string) {
+func DescribeSharedPools(ctx context.Context, cl *client.Client, workers []*pb.Worker) (remarks []string) {
 	open := map[string][]string{} // workers, by pool
 	for _, w := range workers {
 		if len(w.ClientIsolation.GetGaps()) > 0 {
@@ -66,10 +66,10 @@ func listSubmitRights(ctx context.Context, cl *client.Client) (rights []*pb.Capa
 	return rights
 }
 
-// warnOfSharedPools prints the remarks of describeSharedPools for some pools; none: for all.
-func (e *env) warnOfSharedPools(ctx context.Context, cl *client.Client, pools []string) {
-	workers := slices.DeleteFunc(visibleWorkers(ctx, cl, true), func(w *pb.Worker) bool { return len(pools) > 0 && !slices.Contains(pools, w.Pool) })
-	for _, remark := range describeSharedPools(ctx, cl, workers) {
-		e.printStatus("warning: %s", remark)
+// WarnOfSharedPools prints the remarks of DescribeSharedPools for some pools; none: for all.
+func WarnOfSharedPools(ctx context.Context, e *Env, cl *client.Client, pools []string) {
+	workers := slices.DeleteFunc(VisibleWorkers(ctx, cl, true), func(w *pb.Worker) bool { return len(pools) > 0 && !slices.Contains(pools, w.Pool) })
+	for _, remark := range DescribeSharedPools(ctx, cl, workers) {
+		e.PrintStatus("warning: %s", remark)
 	}
 }

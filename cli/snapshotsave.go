@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// saveSnapshot writes a snapshot file of the cluster's state to w and checks it on the way.
-func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
+// Save writes a snapshot file of the cluster's state to w and checks it on the way.
+func Save(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if !stale {
@@ -40,9 +40,9 @@ func findNodeWithLeader(ctx context.Context, cl *client.Client) {
 	_, _ = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}) // the stream's error has better advice
 }
 
-// writeSnapshotFile writes a private file that gets its name only when it is complete and on disk. A name
+// WriteFile writes a private file that gets its name only when it is complete and on disk. A name
 // that cannot be used is the user's mistake.
-func writeSnapshotFile(file string, write func(*os.File) error) (size int64, err error) {
+func WriteFile(file string, write func(*os.File) error) (size int64, err error) {
 	isCreated := false
 	err = fsutil.WriteWith(file, 0o600, fsutil.Durable, func(f *os.File) (err error) {
 		isCreated = true
@@ -52,7 +52,7 @@ func writeSnapshotFile(file string, write func(*os.File) error) (size int64, err
 		return err
 	})
 	if _, notRenamed := errors.AsType[*os.LinkError](err); notRenamed || !isCreated {
-		return 0, usageError("write %s: %w", file, err)
+		return 0, UsageError("write %s: %w", file, err)
 	}
 	return size, err
 }

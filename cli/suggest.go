@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-const maxSuggestions = 3
+const MaxSuggestions = 3
 
 // unknownCommandError is the error for a word that is not a subcommand of c.
 func unknownCommandError(c *cobra.Command, word string) error {
@@ -19,7 +19,7 @@ func unknownCommandError(c *cobra.Command, word string) error {
 	for _, words := range suggestCommands(c, word) {
 		meant = append(meant, "`weir "+words+"`")
 	}
-	return usageError("unknown command %q for %q; %s", word, c.CommandPath(), adviseOnMistake(c, meant))
+	return UsageError("unknown command %q for %q; %s", word, c.CommandPath(), adviseOnMistake(c, meant))
 }
 
 // suggestCommands returns the subcommands of c that resemble a word, or else the commands elsewhere
@@ -33,13 +33,13 @@ func suggestCommands(c *cobra.Command, word string) (meant []string) {
 	}
 	prefix := strings.TrimLeft(commandWords(c)+" ", " ")
 	synonyms := slices.Concat(slices.Concat(synonymousVerbs...), slices.Sorted(maps.Keys(pluralCommands)))
-	for _, words := range slices.Sorted(maps.Keys(synonymousCommands)) {
+	for _, words := range slices.Sorted(maps.Keys(SynonymousCommands)) {
 		if name, ok := strings.CutPrefix(words, prefix); ok && !strings.Contains(name, " ") {
 			synonyms = append(synonyms, name)
 		}
 	}
 	names = append(names, slices.DeleteFunc(synonyms, func(name string) bool { return findSynonym(c, name, false) == "" })...)
-	for _, name := range findSimilar(word, names) {
+	for _, name := range FindSimilar(word, names) {
 		if findSubcommand(c, name) != nil {
 			name = prefix + name
 		} else {
@@ -52,7 +52,7 @@ func suggestCommands(c *cobra.Command, word string) (meant []string) {
 	if len(meant) > 0 {
 		return meant
 	}
-	visitCommands(c.Root(), func(other *cobra.Command) {
+	VisitCommands(c.Root(), func(other *cobra.Command) {
 		if other.Name() == word && other.IsAvailableCommand() && other.HasParent() {
 			meant = append(meant, commandWords(other))
 		}
@@ -60,11 +60,11 @@ func suggestCommands(c *cobra.Command, word string) (meant []string) {
 	return meant
 }
 
-// visitCommands calls visit with a command and with all commands below it.
-func visitCommands(c *cobra.Command, visit func(*cobra.Command)) {
+// VisitCommands calls visit with a command and with all commands below it.
+func VisitCommands(c *cobra.Command, visit func(*cobra.Command)) {
 	visit(c)
 	for _, sub := range c.Commands() {
-		visitCommands(sub, visit)
+		VisitCommands(sub, visit)
 	}
 }
 
@@ -75,8 +75,8 @@ var foreignFlags = map[string]string{
 	"queue": "pool", "workdir": "dir", "watch": "follow", "message": "reason",
 }
 
-// flagError is the error for a flag that cannot be parsed.
-func flagError(c *cobra.Command, err error) error {
+// FlagError is the error for a flag that cannot be parsed.
+func FlagError(c *cobra.Command, err error) error {
 	var meant []string
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		typed := unknown.GetSpecifiedName()
@@ -87,7 +87,7 @@ func flagError(c *cobra.Command, err error) error {
 			meant = append(meant, "--"+name)
 		}
 	}
-	return usageError("%w; %s", err, adviseOnMistake(c, meant))
+	return UsageError("%w; %s", err, adviseOnMistake(c, meant))
 }
 
 func suggestFlags(c *cobra.Command, typed string) []string {
@@ -100,19 +100,19 @@ func suggestFlags(c *cobra.Command, typed string) []string {
 			names = append(names, f.Name)
 		}
 	})
-	return findSimilar(typed, names)
+	return FindSimilar(typed, names)
 }
 
 func adviseOnMistake(c *cobra.Command, meant []string) string {
 	if len(meant) == 0 {
 		return fmt.Sprintf("see `%s --help`", c.CommandPath())
 	}
-	return fmt.Sprintf("see `%s --help`\nDid you mean %s?", c.CommandPath(), strings.Join(meant[:min(len(meant), maxSuggestions)], " or "))
+	return fmt.Sprintf("see `%s --help`\nDid you mean %s?", c.CommandPath(), strings.Join(meant[:min(len(meant), MaxSuggestions)], " or "))
 }
 
-// findSimilar returns the names that are the fewest slips away from a word, or else those that
+// FindSimilar returns the names that are the fewest slips away from a word, or else those that
 // contain the word or begin it.
-func findSimilar(word string, names []string) (similar []string) {
+func FindSimilar(word string, names []string) (similar []string) {
 	word = strings.ToLower(word)
 	fewest := min(len(word)/3, 2)
 	for _, name := range names {

@@ -20,12 +20,12 @@ func TestSynonymsNameRealCommands(t *testing.T) {
 		"version": "--version", "job --connect list show 1": "job --connect list show 1", "pool create ls": "pool create ls",
 		"submit --pool p ls": "submit --pool p ls", "run -- list": "run -- list", "help jobs": "help jobs", "worker --name ls": "worker --name ls",
 	} {
-		got, err := resolveSynonyms(Commands(), strings.Fields(typed))
+		got, err := ResolveSynonyms(Commands(), strings.Fields(typed))
 		if err != nil || strings.Join(got, " ") != want {
 			t.Errorf("weir %s: %q, %v; want %s", typed, got, err, want)
 		}
 	}
-	for typed, meant := range synonymousCommands {
+	for typed, meant := range SynonymousCommands {
 		if c, rest, _ := Commands().Find(strings.Fields(typed)); len(rest) == 0 {
 			t.Errorf("the synonym %q hides %s", typed, c.CommandPath())
 		}
@@ -36,7 +36,7 @@ func TestSynonymsNameRealCommands(t *testing.T) {
 }
 
 func TestMistakesGetAdvice(t *testing.T) {
-	t.Setenv(capabilityEnv, "")
+	t.Setenv(CapabilityEnv, "")
 	for line, says := range map[string]string{
 		"submt --pool p -- make": "Did you mean `weir submit`?",
 		"stauts":                 "Did you mean `weir status`?",
@@ -53,16 +53,16 @@ func TestMistakesGetAdvice(t *testing.T) {
 		"job show 1 2":           `unexpected argument "2"`,
 		"submit --pool p --link javascript:x true": "not an http or https URL",
 	} {
-		if code, _, said := run(t, strings.Fields(line)...); code != exitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, strings.Fields(line)...); code != ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %.60s: exit code %d, said %q; want %q", line, code, said, says)
 		}
 	}
 }
 
 func TestEarlyChecksKeepTheExitCodesOfTheCluster(t *testing.T) {
-	t.Setenv(capabilityEnv, "")
+	t.Setenv(CapabilityEnv, "")
 	code, _, said := run(t, "submit", "--pool", "p", "--repo", "https://x/y", "--commit", "main", "true")
-	if code != exitRefused || !strings.Contains(said, "give its full hash") {
+	if code != ExitRefused || !strings.Contains(said, "give its full hash") {
 		t.Errorf("a branch as --commit: exit code %d, said %q", code, said)
 	}
 	_, _, withoutReason := run(t, "job", "cancel", "1")
@@ -73,11 +73,11 @@ func TestEarlyChecksKeepTheExitCodesOfTheCluster(t *testing.T) {
 }
 
 func TestEveryMissingArgumentIsNamed(t *testing.T) {
-	visitCommands(Commands(), func(c *cobra.Command) {
+	VisitCommands(Commands(), func(c *cobra.Command) {
 		if c.Args == nil {
 			return
 		}
-		required := requiredArguments(c)
+		required := RequiredArguments(c)
 		for n := range 4 {
 			err := c.ValidateArgs(make([]string, n))
 			if n < len(required) && (err == nil || !strings.Contains(err.Error(), " missing") || !strings.Contains(err.Error(), required[n])) {
@@ -91,7 +91,7 @@ func TestEveryMissingArgumentIsNamed(t *testing.T) {
 }
 
 func TestHelpBeginsWithWhatPeopleNeed(t *testing.T) {
-	visitCommands(Commands(), func(c *cobra.Command) {
+	VisitCommands(Commands(), func(c *cobra.Command) {
 		var help strings.Builder
 		printHelp(&help, c, 80)
 		before, after, _ := strings.Cut(help.String(), "Exit codes:")

@@ -18,8 +18,8 @@ var synonymousVerbs = [][]string{
 	{"unpause", "resume"},
 }
 
-// synonymousCommands maps other obvious guesses to the commands that they mean. Help lists none of them.
-var synonymousCommands = map[string]string{
+// SynonymousCommands maps other obvious guesses to the commands that they mean. Help lists none of them.
+var SynonymousCommands = map[string]string{
 	"version": "--version", "log": "logs", "list": "jobs", "ls": "jobs", "ps": "jobs",
 	"show": "job show", "explain": "job explain", "wait": "job wait", "cancel": "job cancel", "rerun": "job rerun",
 	"retry": "job rerun", "artifacts": "job artifacts", "download": "job download", "drain": "worker drain",
@@ -34,10 +34,10 @@ var pluralCommands = map[string]string{
 	"workers": "worker", "pools": "pool", "clients": "client", "caps": "cap", "capabilities": "cap", "caches": "cache", "nodes": "raft",
 }
 
-// resolveSynonyms rewrites a command line so that it names a command that exists. The error for a
+// ResolveSynonyms rewrites a command line so that it names a command that exists. The error for a
 // word that names none suggests what was meant. It comes before errors about flags, which would
 // only follow from it.
-func resolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
+func ResolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
 		return args, nil
 	}
@@ -70,7 +70,7 @@ func resolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
 // findSynonym returns the command, without "weir", that a word after c stands for, or "".
 func findSynonym(c *cobra.Command, word string, hasMoreWords bool) string {
 	path := commandWords(c)
-	if meant, ok := synonymousCommands[strings.TrimSpace(path+" "+word)]; ok {
+	if meant, ok := SynonymousCommands[strings.TrimSpace(path+" "+word)]; ok {
 		return meant
 	}
 	if singular, ok := pluralCommands[word]; ok && path == "" {
@@ -80,7 +80,7 @@ func findSynonym(c *cobra.Command, word string, hasMoreWords bool) string {
 		return singular + " list"
 	}
 	if path == "job" || path == "jobs" {
-		if _, err := parseJobID(word); err == nil {
+		if _, err := ParseID(word); err == nil {
 			return "job show " + word
 		}
 	}

@@ -14,18 +14,18 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-const day = 24 * time.Hour
+const Day = 24 * time.Hour
 
 // The files of a node's TLS directory.
 const (
-	caFile      = "ca.pem"
-	caKeyFile   = "ca-key.pem"
-	nodeFile    = "node.pem"
-	nodeKeyFile = "node-key.pem"
-	gossipFile  = "gossip.key"
+	CAFile      = "ca.pem"
+	CAKeyFile   = "ca-key.pem"
+	NodeFile    = "node.pem"
+	NodeKeyFile = "node-key.pem"
+	GossipFile  = "gossip.key"
 )
 
-func createCA(dir, name string, valid time.Duration) error {
+func CreateCA(dir, name string, valid time.Duration) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
 	}
@@ -33,60 +33,60 @@ func createCA(dir, name string, valid time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if err := ca.Save(filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile)); err != nil {
+	if err := ca.Save(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile)); err != nil {
 		return err
 	}
-	return gossipkey.Create(filepath.Join(dir, gossipFile))
+	return gossipkey.Create(filepath.Join(dir, GossipFile))
 }
 
-func createCert(caDir, out string, r mtls.Request) error {
-	ca, err := loadCA(caDir)
+func CreateCert(caDir, out string, r mtls.Request) error {
+	ca, err := LoadCA(caDir)
 	if err != nil {
 		return err
 	}
 	pair, err := ca.Issue(r)
 	if err != nil {
-		return usageError("%w", err)
+		return UsageError("%w", err)
 	}
 	if err := os.MkdirAll(out, 0o700); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
 	}
-	if old := readCertificates(filepath.Join(out, nodeFile)); len(old) > 0 && readHistory(caDir).hasIssued(old[0]) {
-		recordIssuedCert(caDir, filepath.Join(out, nodeFile))
+	if old := readCertificates(filepath.Join(out, NodeFile)); len(old) > 0 && readHistory(caDir).hasIssued(old[0]) {
+		recordIssuedCert(caDir, filepath.Join(out, NodeFile))
 	}
-	defer recordIssuedCert(caDir, filepath.Join(out, nodeFile))
-	if err := pair.Save(filepath.Join(out, nodeFile), filepath.Join(out, nodeKeyFile)); err != nil {
+	defer recordIssuedCert(caDir, filepath.Join(out, NodeFile))
+	if err := pair.Save(filepath.Join(out, NodeFile), filepath.Join(out, NodeKeyFile)); err != nil {
 		return err
 	}
-	if err := mtls.CopyTrust(filepath.Join(caDir, caFile), filepath.Join(out, caFile)); err != nil {
+	if err := mtls.CopyTrust(filepath.Join(caDir, CAFile), filepath.Join(out, CAFile)); err != nil {
 		return err
 	}
-	key, err := smallfile.Read(filepath.Join(caDir, gossipFile))
+	key, err := smallfile.Read(filepath.Join(caDir, GossipFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("copy gossip key: %w", err)
 	}
-	return mtls.WriteSecret(filepath.Join(out, gossipFile), key)
+	return mtls.WriteSecret(filepath.Join(out, GossipFile), key)
 }
 
-func loadCA(dir string) (*mtls.Authority, error) {
-	ca, err := mtls.LoadAuthority(filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile))
+func LoadCA(dir string) (*mtls.Authority, error) {
+	ca, err := mtls.LoadAuthority(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile))
 	if err != nil {
-		return nil, usageError("%w", err)
+		return nil, UsageError("%w", err)
 	}
 	return ca, nil
 }
 
-// clientAsNode connects with a node's certificate instead of a capability.
-func (e *env) clientAsNode(tlsDir string, nodes []string, retryFor time.Duration) (*client.Client, error) {
+// ClientAsNode connects with a node's certificate instead of a capability.
+func ClientAsNode(e *Env, tlsDir string, nodes []string, retryFor time.Duration) (*client.Client, error) {
 	node, err := mtls.LoadNode(mtls.Files{
-		Cert: filepath.Join(tlsDir, nodeFile), Key: filepath.Join(tlsDir, nodeKeyFile), CA: filepath.Join(tlsDir, caFile),
+		Cert: filepath.Join(tlsDir, NodeFile), Key: filepath.Join(tlsDir, NodeKeyFile), CA: filepath.Join(tlsDir, CAFile),
 	}, nil)
 	if err != nil {
-		return nil, usageError("load the node certificate: %w", err)
+		return nil, UsageError("load the node certificate: %w", err)
 	}
-	o, err := e.completeOptions(client.Options{RetryFor: retryFor, Notice: e.printNotice})
+	o, err := e.CompleteOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice})
 	if err != nil {
 		return nil, err
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// awaitIdle waits until the workers run no jobs, and reports each change in their number. It
+// AwaitIdle waits until the workers run no jobs, and reports each change in their number. It
 // continues when the leader changes.
-func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, names []string, timeout time.Duration) error {
+func AwaitIdle(ctx context.Context, e *Env, cl *client.Client, pool string, names []string, timeout time.Duration) error {
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("jobs are still running after %v; the workers stay paused (to stop the jobs, use weir worker evict)", timeout))
@@ -23,8 +23,8 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 		wanted[name] = true
 	}
 	told := ""
-	defer e.endProgress()
-	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+	defer e.EndProgress()
+	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
 		list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 		if err != nil {
 			return false, err
@@ -42,13 +42,13 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 			line = "no jobs are running on " + names[0]
 		}
 		if len(busy) > 0 {
-			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), abbreviateNames(busy))
+			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), AbbreviateNames(busy))
 		}
 		if line != told {
-			e.printStatus("%s", line)
+			e.PrintStatus("%s", line)
 			told = line
 		}
-		e.showProgress("waiting for %s", ui.Count(jobs, "job", "jobs"))
+		e.ShowProgress("waiting for %s", ui.Count(jobs, "job", "jobs"))
 		return len(busy) == 0, nil
 	})
 }

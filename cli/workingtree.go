@@ -8,39 +8,39 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// workingTree is the repository in which weir run was started. Its directories are relative to top,
+// WorkingTree is the repository in which weir run was started. Its directories are relative to top,
 // with slashes.
-type workingTree struct {
-	top     string
-	current string
+type WorkingTree struct {
+	Top     string
+	Current string
 	jobDir  string // the job's working directory
 }
 
-// findWorkingTree looks for the nearest .git, as git does.
-func findWorkingTree() (*workingTree, error) {
+// FindWorkingTree looks for the nearest .git, as git does.
+func FindWorkingTree() (*WorkingTree, error) {
 	start, err := os.Getwd()
 	if err == nil {
 		start, err = filepath.EvalSymlinks(start)
 	}
 	if err != nil {
-		return nil, usageError("find the current directory: %w", err)
+		return nil, UsageError("find the current directory: %w", err)
 	}
 	for top, current := start, "."; ; top, current = filepath.Dir(top), path.Join(filepath.Base(top), current) {
 		if _, err := os.Lstat(filepath.Join(top, ".git")); err == nil {
-			if err := checkInTree(filepath.FromSlash(current)); err != nil {
-				return nil, usageError("cannot run a build in %s: %w", start, err)
+			if err := CheckInTree(filepath.FromSlash(current)); err != nil {
+				return nil, UsageError("cannot run a build in %s: %w", start, err)
 			}
-			return &workingTree{top: top, current: current, jobDir: "."}, nil
+			return &WorkingTree{Top: top, Current: current, jobDir: "."}, nil
 		}
 		if top == filepath.Dir(top) {
-			return nil, usageError("%s is not in a git repository: to send this directory anyway, use `weir submit --upload .`", start)
+			return nil, UsageError("%s is not in a git repository: to send this directory anyway, use `weir submit --upload .`", start)
 		}
 	}
 }
 
 // placeJob makes the spec's paths, which the user gave relative to the current directory, relative
 // to the tree. OBuilder and custom jobs have none, and start at the top.
-func (t *workingTree) placeJob(spec *pb.JobSpec) error {
+func (t *WorkingTree) placeJob(spec *pb.JobSpec) error {
 	var dir *string
 	switch kind := spec.Kind.(type) {
 	case *pb.JobSpec_Command:
@@ -65,14 +65,14 @@ func (t *workingTree) placeJob(spec *pb.JobSpec) error {
 	return err
 }
 
-func (t *workingTree) resolvePath(flag string, name *string) error {
-	inTree := path.Join(t.current, filepath.ToSlash(*name))
+func (t *WorkingTree) resolvePath(flag string, name *string) error {
+	inTree := path.Join(t.Current, filepath.ToSlash(*name))
 	if filepath.IsAbs(*name) || !filepath.IsLocal(inTree) {
-		return usageError("%s %q: give a relative path that stays in the working tree, %s", flag, *name, t.top)
+		return UsageError("%s %q: give a relative path that stays in the working tree, %s", flag, *name, t.Top)
 	}
 	*name = inTree
 	return nil
 }
 
-// projectFile holds a repository's defaults for weir run.
-const projectFile = ".weir.yaml"
+// ProjectFile holds a repository's defaults for weir run.
+const ProjectFile = ".weir.yaml"

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// describeZoneTolerance says which zone the cluster could not lose, and what to do.
-func describeZoneTolerance(z *pb.ZoneTolerance) []string {
+// DescribeZoneTolerance says which zone the cluster could not lose, and what to do.
+func DescribeZoneTolerance(z *pb.ZoneTolerance) []string {
 	switch {
 	case z == nil:
 		return nil
@@ -26,8 +26,8 @@ func describeZoneTolerance(z *pb.ZoneTolerance) []string {
 	return []string{ui.Clean(text + ". " + z.Advice)}
 }
 
-// fetchZoneTolerance returns nil if no node has a zone, or the leader does not tell.
-func fetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes) *pb.ZoneTolerance {
+// FetchZoneTolerance returns nil if no node has a zone, or the leader does not tell.
+func FetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes) *pb.ZoneTolerance {
 	hasZone := func(n *pb.StatusOfNode) bool { return n.Status.GetZone() != "" }
 	if !all.Quorum || !slices.ContainsFunc(all.Nodes, hasZone) {
 		return nil
