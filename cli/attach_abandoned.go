@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -141,7 +142,7 @@ func offerStoredChanges(ctx context.Context, e *Env, cl *client.Client, job *pb.
 	}
 	if len(names) > 0 {
 		e.PrintStatus("the changes of job %d to %s did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[3]s",
-			job.Id, ListNames(names), layers.ChangedFiles)
+			job.Id, ui.ListNames(names), layers.ChangedFiles)
 	}
 	if slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.DeletedList }) {
 		e.PrintStatus("the deletions and renames of job %d did not come back;\n  weir job download %[1]d DIR lists them in DIR/%[2]s", job.Id, layers.DeletedList)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -71,7 +72,7 @@ func describeMissingEdits(failure error, refused []bundle.Skipped) (lines []stri
 		names[s.Reason] = append(names[s.Reason], s.Name)
 	}
 	for _, reason := range reasons {
-		lines = append(lines, fmt.Sprintf("warning: left %s alone on the worker: %s", ListNames(names[reason]), reason))
+		lines = append(lines, fmt.Sprintf("warning: left %s alone on the worker: %s", ui.ListNames(names[reason]), reason))
 	}
 	return lines
 }

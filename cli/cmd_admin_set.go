@@ -30,7 +30,7 @@ func newAdminSet(e *Env) *cobra.Command {
 					req.WebUrl = new(strings.TrimRight(url, "/"))
 				}
 				r, err := clusterSettings(c.Context(), cl, req)
-				return PrintReply(out, r, err, func(t *ui.Table) { t.Row("web-url", OrDash(r.WebUrl)) })
+				return PrintReply(out, r, err, func(t *ui.Table) { t.Row("web-url", ui.OrDash(r.WebUrl)) })
 			})
 		},
 	}

@@ -102,7 +102,7 @@ func changeLine(c *pb.Change) string {
 	if c.Pool != "" && c.Pool != c.Target {
 		what += " " + c.Pool
 	}
-	line := []string{FormatDateTime(c.AtMs), who, c.From, strings.TrimSpace(what + " " + c.Target)}
+	line := []string{ui.FormatDateTime(c.AtMs), who, c.From, strings.TrimSpace(what + " " + c.Target)}
 	if c.Detail != "" {
 		line = append(line, "- "+ui.AuditDetail(c.Detail))
 	}

@@ -65,7 +65,7 @@ func listCaches(ctx context.Context, cl *client.Client, req *pb.ListCachesReques
 func showCaches(t *ui.Table, caches []*pb.SavedCache) {
 	var rows [][]string
 	for _, k := range caches {
-		rows = append(rows, []string{k.Pool, k.Scope, ui.Size(k.Bytes), FormatID(k.Job), t.Ago(k.SavedMs) + " ago", DisplayName(k.Name)})
+		rows = append(rows, []string{k.Pool, k.Scope, ui.Size(k.Bytes), FormatID(k.Job), t.Ago(k.SavedMs) + " ago", ui.DisplayName(k.Name)})
 	}
 	t.Columns([]ui.Column{
 		{Title: "POOL", Room: 12}, {Title: "OWNER", Room: 16}, {Title: "SIZE"}, {Title: "JOB"}, {Title: "SAVED"}, {Title: "NAME", Room: 30, KeepEnd: true},
@@ -91,7 +91,7 @@ func newCacheClear(e *Env) *cobra.Command {
 				if req.Name == "" {
 					return UsageError("the PATH is empty: leave it out to clear all caches")
 				}
-				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+DisplayName(req.Name) // both came with one level
+				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+ui.DisplayName(req.Name) // both came with one level
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				if err := checkSupported(c.Context(), cl, feature, what); err != nil {

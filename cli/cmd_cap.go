@@ -139,7 +139,7 @@ func newCapList(e *Env) *cobra.Command {
 				return out.Print(list, func(t *ui.Table) {
 					t.Row("ID", "KIND", "CLIENT", "POOLS", "AGE", "STATE", "NOTE")
 					for _, k := range list.Capabilities {
-						t.Row(k.Id, ui.CapabilityKind(k.Kind), OrDash(t.Clip(k.Client, 14)), OrDash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
+						t.Row(k.Id, ui.CapabilityKind(k.Kind), ui.OrDash(t.Clip(k.Client, 14)), ui.OrDash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
 					}
 				})
 			})

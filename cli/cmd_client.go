@@ -248,13 +248,13 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 	most := func(n int64) string { return formatJobLimit(n, "-") }
 	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")
 	for _, k := range clients {
-		caches := OrDash(t.Clip(k.CacheGroup, 12))
+		caches := ui.OrDash(t.Clip(k.CacheGroup, 12))
 		if k.ReadsCachesOf != "" {
 			caches += " (reads " + t.Clip(k.ReadsCachesOf, 12) + ")"
 		}
 		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
 		for _, p := range k.Pools {
-			t.Row("  in "+p.Pool, rateOrInherited(FormatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
+			t.Row("  in "+p.Pool, rateOrInherited(ui.FormatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
 		}
 	}
 	for _, k := range clients {
@@ -279,7 +279,7 @@ func newClientRemove(e *Env) *cobra.Command {
 					return err
 				}
 				return e.TextPrinter().Print(r, func(t *ui.Table) {
-					t.Line("removed client %s; revoked capabilities: %s", args[0], OrDash(strings.Join(r.Revoked, ", ")))
+					t.Line("removed client %s; revoked capabilities: %s", args[0], ui.OrDash(strings.Join(r.Revoked, ", ")))
 				})
 			})
 		},

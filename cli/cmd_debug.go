@@ -108,7 +108,7 @@ func (a *debugArchive) appendFile(file string, data []byte) {
 func (a *debugArchive) recordMissing(what string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, DescribeCallError(err)))
+	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, ui.DescribeCallError(err)))
 }
 
 func (a *debugArchive) collectAll(ctx context.Context, e *Env, cl *client.Client) error {
@@ -208,7 +208,7 @@ func (a *debugArchive) addMessage(name string, m proto.Message, text func(*ui.Ta
 
 // writeTarball packs all files, without secrets.
 func (a *debugArchive) writeTarball(w io.Writer) error {
-	summary := fmt.Sprintf("Made by weir %s at %s.\n", FormatVersion(Version, buildRevision()), a.now.UTC().Format(time.RFC3339))
+	summary := fmt.Sprintf("Made by weir %s at %s.\n", ui.FormatVersion(Version, buildRevision()), a.now.UTC().Format(time.RFC3339))
 	slices.Sort(a.missing)
 	for _, m := range a.missing {
 		summary += "Missing: " + m + "\n"

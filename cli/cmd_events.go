@@ -169,7 +169,7 @@ func endOfLog(ctx context.Context, cl *client.Client) (end uint64, err error) {
 }
 
 func eventLine(ev *pb.Event) string {
-	parts := []string{fmt.Sprintf("%d/%d", ev.Index, ev.Position), FormatTimeOfDay(ev.AtMs), ev.Kind}
+	parts := []string{fmt.Sprintf("%d/%d", ev.Index, ev.Position), ui.FormatTimeOfDay(ev.AtMs), ev.Kind}
 	if ev.Job != 0 {
 		parts = append(parts, fmt.Sprintf("job %d", ev.Job))
 	}

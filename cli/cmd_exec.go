@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
 	"github.com/weirbuild/weir/cli/internal/tty"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -180,7 +181,7 @@ func (o *execOptions) translatePaths(e *Env, spec *pb.JobSpec) {
 	switch {
 	case firstPath == "":
 	case !translates:
-		e.PrintStatus("%s is a path on this machine; --local-paths translates it for the command", DisplayName(firstPath))
+		e.PrintStatus("%s is a path on this machine; --local-paths translates it for the command", ui.DisplayName(firstPath))
 		return
 	case spec.GetSandbox() != nil:
 		command.Argv = localpaths.TranslateForContainer(command.Argv, top)
@@ -188,7 +189,7 @@ func (o *execOptions) translatePaths(e *Env, spec *pb.JobSpec) {
 		command.Argv = localpaths.TranslateForHost(command.Argv, top)
 	}
 	if hasOtherMention {
-		e.PrintStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", DisplayName(top))
+		e.PrintStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", ui.DisplayName(top))
 	}
 }
 

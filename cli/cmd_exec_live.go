@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -48,9 +49,9 @@ func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *Env, run *Job, j
 		e.PrintStatus("cannot tell whether the command has missed edits: %s", ErrorMessage(err))
 	case len(edited) == 0:
 	case o.IsAsked || o.IsShell:
-		e.PrintStatus("the command did not get your edits of %s", ListNames(edited))
+		e.PrintStatus("the command did not get your edits of %s", ui.ListNames(edited))
 	default:
-		e.PrintStatus("the command did not see your later edits of %s; --live sends them", ListNames(edited))
+		e.PrintStatus("the command did not see your later edits of %s; --live sends them", ui.ListNames(edited))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -106,14 +107,14 @@ func printApplied(e *Env, a *upload.Applied) {
 	var parts []string
 	for i, names := range [][]string{a.Changed, slices.Concat(a.Made, a.MadeDirs), a.Deleted} {
 		if len(names) > 0 {
-			parts = append(parts, []string{"changed ", "made ", "deleted "}[i]+ListNames(names))
+			parts = append(parts, []string{"changed ", "made ", "deleted "}[i]+ui.ListNames(names))
 		}
 	}
 	if a.BackupDir != "" {
 		parts = append(parts, describeBackups(a.BackupDir))
 	}
 	if names := a.ListBackdated(); len(names) > 0 {
-		parts = append(parts, "if you have run make here meanwhile, touch the sources, but no generated file, among those dated before your later edits: "+ListNames(names))
+		parts = append(parts, "if you have run make here meanwhile, touch the sources, but no generated file, among those dated before your later edits: "+ui.ListNames(names))
 	}
 	if len(parts) > 0 {
 		e.PrintStatus("%s", strings.Join(parts, "; "))

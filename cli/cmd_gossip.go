@@ -122,7 +122,7 @@ func newGossipList(e *Env) *cobra.Command {
 					if len(n.Ids) == 0 {
 						t.Row(n.Node, "no gossip", "-", "-")
 					} else {
-						t.Row(n.Node, n.Ids[0], OrDash(strings.Join(n.Ids[1:], " ")), OrDash(strings.Join(n.Sees, " ")))
+						t.Row(n.Node, n.Ids[0], ui.OrDash(strings.Join(n.Ids[1:], " ")), ui.OrDash(strings.Join(n.Sees, " ")))
 					}
 				}
 			})

@@ -158,9 +158,9 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Row("pool", j.Pool)
 	t.Row("client", j.Client)
 	t.Row("state", ui.State(j))
-	t.Row("submitted", FormatDateTime(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
+	t.Row("submitted", ui.FormatDateTime(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
 	if j.SettledMs != 0 {
-		t.Row("settled", FormatDateTime(j.SettledMs))
+		t.Row("settled", ui.FormatDateTime(j.SettledMs))
 	}
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))
@@ -189,7 +189,7 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Line("")
 	t.Row("ATTEMPT", "WORKER", "STARTED", "TOOK", "OUTCOME", "LOG")
 	for _, a := range j.Attempts {
-		t.Row(a.Number, t.Clip(a.Worker, 16), FormatTimeOfDay(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
+		t.Row(a.Number, t.Clip(a.Worker, 16), ui.FormatTimeOfDay(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
 	}
 	for _, a := range j.Attempts {
 		said := strings.Contains(j.GetOutcome().GetMessage(), a.GetOutcome().GetMessage())

@@ -60,11 +60,11 @@ func listArtifacts(ctx context.Context, cl *client.Client, job uint64) (listed [
 func showArtifacts(t *ui.Table, entries []bundle.Entry) {
 	t.Row("MODE", "SIZE", "NAME")
 	for _, entry := range entries {
-		switch name, mode := DisplayName(entry.Name), entry.Mode.Perm(); entry.Type {
+		switch name, mode := ui.DisplayName(entry.Name), entry.Mode.Perm(); entry.Type {
 		case bundle.Dir:
 			t.Row(mode|fs.ModeDir, "-", name+"/")
 		case bundle.Symlink:
-			t.Row("l"+mode.String()[1:], "-", name+" -> "+DisplayName(entry.Link))
+			t.Row("l"+mode.String()[1:], "-", name+" -> "+ui.DisplayName(entry.Link))
 		default:
 			t.Row(mode, ui.Size(entry.Size), name)
 		}

@@ -10,8 +10,8 @@ import (
 
 // showAbout prints what a job says about itself. A link stays whole, so that it can be opened.
 func showAbout(t *ui.Table, a *pb.JobAbout) {
-	ShowWrapped(t, "name", a.GetName())
-	ShowWrapped(t, "ref", a.GetRef())
+	ui.ShowWrapped(t, "name", a.GetName())
+	ui.ShowWrapped(t, "ref", a.GetRef())
 	if a.GetLink() != "" {
 		t.Row("link", ui.Clean(a.Link))
 	}
@@ -24,7 +24,7 @@ func showAbout(t *ui.Table, a *pb.JobAbout) {
 func showSpec(t *ui.Table, s *pb.JobSpec) {
 	for _, r := range jobspec.Describe(s) {
 		if r.Whole {
-			ShowWrapped(t, r.Title, r.Text)
+			ui.ShowWrapped(t, r.Title, r.Text)
 		} else {
 			t.Row(r.Title, t.Clip(r.Text, 64))
 		}

@@ -177,12 +177,12 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *Env, n *pb.StatusOfNod
 			return
 		}
 		if !o.follow || client.Refused(err) {
-			note("%s", DescribeCallError(err))
+			note("%s", ui.DescribeCallError(err))
 			to <- nodeLogEvent{err: err}
 			return
 		}
 		if !told {
-			note("%s; trying again every second", DescribeCallError(err))
+			note("%s; trying again every second", ui.DescribeCallError(err))
 		}
 		told = true
 		begun()

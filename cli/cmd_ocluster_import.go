@@ -81,7 +81,7 @@ func (o *takeoverOptions) readSetup(e *Env) (*takeover.Setup, error) {
 	if err != nil {
 		return nil, UsageError("%w", err)
 	}
-	e.PrintStatus("pools: %s", OrDash(strings.Join(s.Pools, ", ")))
+	e.PrintStatus("pools: %s", ui.OrDash(strings.Join(s.Pools, ", ")))
 	for _, c := range s.Clients {
 		rates := ""
 		if n := len(c.Rates); n > 0 {

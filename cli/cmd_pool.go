@@ -138,7 +138,7 @@ func newPoolList(e *Env) *cobra.Command {
 					}
 					t.Row("POOL", "QUEUED", "RUNNING", "FINISHED", "WORKERS", "FREE SLOTS")
 					for _, p := range list.Pools {
-						t.Row(p.Name, p.Queued, p.Running, p.Settled, FormatWorkerCount(p), fmt.Sprintf("%d of %d", p.FreeSlots, p.Slots))
+						t.Row(p.Name, p.Queued, p.Running, p.Settled, ui.FormatWorkerCount(p), fmt.Sprintf("%d of %d", p.FreeSlots, p.Slots))
 					}
 				})
 			})

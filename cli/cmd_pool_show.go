@@ -53,7 +53,7 @@ func newPoolShow(e *Env) *cobra.Command {
 
 func showPool(t *ui.Table, p *pb.Pool) {
 	t.Row("pool", p.Name)
-	ShowPause(t, p.Pause)
+	ui.ShowPause(t, p.Pause)
 	t.Row("jobs", fmt.Sprintf("%d queued, %d running, %d finished", p.Queued, p.Running, p.Settled))
 	switch {
 	case p.Unrunnable > 0 && p.WorkersKnown == 0:
@@ -61,7 +61,7 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	case p.Unrunnable > 0:
 		t.Row("problem", "no worker can run "+ui.Count(int(p.Unrunnable), "queued job", "queued jobs"))
 	}
-	t.Row("workers", FormatWorkerCount(p))
+	t.Row("workers", ui.FormatWorkerCount(p))
 	t.Row("slots", fmt.Sprintf("%d on connected workers, %d free", p.Slots, p.FreeSlots))
 	secrets := "not possible yet: make a key with weir pool rotate-key"
 	if r := p.Effective.GetRecipient(); r != "" {
@@ -69,8 +69,8 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	}
 	t.Row("secrets", secrets)
 	set, defaults := settingsText(p)
-	ShowWrapped(t, "settings", set)
-	ShowWrapped(t, "defaults", defaults)
+	ui.ShowWrapped(t, "settings", set)
+	ui.ShowWrapped(t, "defaults", defaults)
 }
 
 // showPoolView shows a whole pool within 80 columns. name returns a job's name.
@@ -107,7 +107,7 @@ func showShares(t *ui.Table, shares []*pb.ShareView) {
 	}
 	t.Row(titles...)
 	for _, h := range shares {
-		row := []any{t.Clip(h.Client, clientWidth), FormatRate(h.Rate), h.Waiting, h.Running}
+		row := []any{t.Clip(h.Client, clientWidth), ui.FormatRate(h.Rate), h.Waiting, h.Running}
 		for _, cell := range ui.ShareCells(h) {
 			row = append(row, cell)
 		}
@@ -144,7 +144,7 @@ func showRunningJobs(t *ui.Table, v *pb.PoolView, jobs map[uint64]*pb.Job) {
 func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[uint64]*pb.Job) {
 	t.Row("QUEUED", "CLIENT", "AGE", "SLOTS", "JOB, AND WHY IT WAITS")
 	for _, q := range v.Queue {
-		text := OrDash(q.Why)
+		text := ui.OrDash(q.Why)
 		if q.Urgent {
 			text = "urgent; " + text
 		}
@@ -185,7 +185,7 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 		if lines[0] == "" && len(lines) > 1 {
 			lines = lines[1:]
 		}
-		t.Row(t.Clip(w.Name, 16), t.Clip(DescribeWorkerState(w), 20), ui.WorkerLoad(w), v.ReservedJobs, lines[0])
+		t.Row(t.Clip(w.Name, 16), t.Clip(ui.DescribeWorkerState(w), 20), ui.WorkerLoad(w), v.ReservedJobs, lines[0])
 		for _, line := range lines[1:] {
 			t.Row("", "", "", "", line)
 		}

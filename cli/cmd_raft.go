@@ -78,7 +78,7 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 		if !led && health == "ok" { // gossip takes a while to declare a node dead
 			health = ""
 		}
-		row := []any{m.Name, m.Address, role, OrDash(health), heard, t.Clip(m.NodeId, 13), vote}
+		row := []any{m.Name, m.Address, role, ui.OrDash(health), heard, t.Clip(m.NodeId, 13), vote}
 		if i := slices.IndexFunc(list.StopChecks, func(c *pb.StopCheck) bool { return c.NodeId == m.NodeId }); i >= 0 {
 			row = append(row, list.StopChecks[i].Answer)
 		}

@@ -127,13 +127,13 @@ func listAutopilot(t *ui.Table, s *pb.AutopilotSettings) {
 	t.Row("stable-after", time.Duration(s.GetStableAfterMs())*time.Millisecond)
 	t.Row("remove-dead-after", dead)
 	t.Row("min-voters", s.GetMinVoters())
-	t.Row("leader-zone", OrDash(strings.Join(leaderZonesOf(s), ",")))
+	t.Row("leader-zone", ui.OrDash(strings.Join(leaderZonesOf(s), ",")))
 }
 
 func listHealth(t *ui.Table, s *pb.AutopilotStatus, width int) {
 	t.Row("NAME", "ZONE", "ROLE", "HEALTH", "FOR")
 	for _, m := range s.Members {
-		t.Row(m.Name, OrDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
+		t.Row(m.Name, ui.OrDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
 	}
 	if spare := int(s.GetFailureTolerance()); spare > 0 {
 		t.Line("\nThe cluster survives the loss of %s.", ui.Count(spare, "voter", "voters"))

@@ -68,13 +68,13 @@ func readProject(t *WorkingTree, e *Env) (*project, error) {
 		_, misnamedErr := os.Lstat(misnamed)
 		switch info, err := os.Lstat(file); {
 		case errors.Is(err, fs.ErrNotExist) && misnamedErr == nil:
-			return nil, UsageError("weir does not read %s: rename it to %s", DisplayName(misnamed), ProjectFile)
+			return nil, UsageError("weir does not read %s: rename it to %s", ui.DisplayName(misnamed), ProjectFile)
 		case errors.Is(err, fs.ErrNotExist) && dir == ".":
 			return &project{}, nil
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err == nil && !info.Mode().IsRegular():
-			return nil, UsageError("%s is a link or a directory: weir reads it only if it is a file", DisplayName(file))
+			return nil, UsageError("%s is a link or a directory: weir reads it only if it is a file", ui.DisplayName(file))
 		}
 		p, err := parseProject(e, file, filepath.FromSlash(dir))
 		if err != nil {

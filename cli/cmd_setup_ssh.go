@@ -213,7 +213,7 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 		}
 	}
 	if len(bare) > 0 {
-		s.PrintStatus("installing weir on %s", AbbreviateNames(bare))
+		s.PrintStatus("installing weir on %s", ui.AbbreviateNames(bare))
 	}
 	if err := s.runOnMachines(s.machines, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Install(m.workerName != "")

@@ -107,7 +107,7 @@ func (s *sshSetup) describeNewPool() string {
 	for _, p := range s.listedPools {
 		names = append(names, ui.Clean(p.Name))
 	}
-	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.Pool, AbbreviateNames(names))
+	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.Pool, ui.AbbreviateNames(names))
 }
 
 // confirmAtTerminal announces what may be a mistake, if anything. It asks only at a terminal, so that scripts go on.

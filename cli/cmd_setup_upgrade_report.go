@@ -106,7 +106,7 @@ func (u *upgrader) describeDowngrade() string {
 	if len(newer) == 0 {
 		return ""
 	}
-	return ui.Clean(fmt.Sprintf("This goes back to an older release, %s: %s.", u.target.Release(), AbbreviateNames(newer)))
+	return ui.Clean(fmt.Sprintf("This goes back to an older release, %s: %s.", u.target.Release(), ui.AbbreviateNames(newer)))
 }
 
 // describeOutage returns what the user must agree to, or "".

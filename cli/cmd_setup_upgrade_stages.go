@@ -43,7 +43,7 @@ func (u *upgrader) noteStage(changed *memberService, stage upgradeStage) {
 	text := "the upgrade to " + ui.Clean(u.target.Release()) + " is not finished"
 	for _, stage := range []upgradeStage{stageDone, stageStarting, stageDraining, stageWaiting} {
 		if len(titles[stage]) > 0 {
-			text += "\n  " + strings.Join(ui.Wrap(string(stage)+": "+AbbreviateNames(titles[stage]), 74), "\n    ")
+			text += "\n  " + strings.Join(ui.Wrap(string(stage)+": "+ui.AbbreviateNames(titles[stage]), 74), "\n    ")
 		}
 	}
 	u.noteState("%s", text)

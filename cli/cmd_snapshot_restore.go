@@ -101,7 +101,7 @@ func confirmRestore(e *Env, snapshot, now *pb.SnapshotFile, loss string) error {
 		row := func(what string, of func(*pb.SnapshotContent) int64) {
 			t.Row(what, of(snapshot.Content), of(now.Content))
 		}
-		t.Row("time", FormatDateTime(snapshot.SavedMs), FormatDateTime(now.SavedMs))
+		t.Row("time", ui.FormatDateTime(snapshot.SavedMs), ui.FormatDateTime(now.SavedMs))
 		row("pools", (*pb.SnapshotContent).GetPools)
 		row("clients", (*pb.SnapshotContent).GetClients)
 		row("capabilities", (*pb.SnapshotContent).GetCapabilities)

@@ -64,7 +64,7 @@ func whyIrreplaceable(file string, next *pb.SnapshotFile) string {
 	defer old.Close()
 	switch h := old.Header; {
 	case h.ClusterId != next.ClusterId:
-		return fmt.Sprintf("is a snapshot of another cluster, %s, saved at %s", ui.Clean(h.ClusterId), FormatDateTime(h.SavedMs))
+		return fmt.Sprintf("is a snapshot of another cluster, %s, saved at %s", ui.Clean(h.ClusterId), ui.FormatDateTime(h.SavedMs))
 	case h.Index > next.Index:
 		return fmt.Sprintf("is a newer snapshot: it has index %d, and the state to be saved has %d", h.Index, next.Index)
 	}

@@ -36,7 +36,7 @@ type versionGroup struct {
 func ListVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	var versions []*versionGroup
 	of := func(version string, r *pb.Revision) *versionGroup {
-		this := versionGroup{version: OrUnknown(version), commit: OrDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: OrDash(CommitDay(r))}
+		this := versionGroup{version: ui.OrUnknown(version), commit: ui.OrDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: ui.OrDash(ui.CommitDay(r))}
 		for _, v := range versions {
 			if v.version == this.version && (v.commit == this.commit || (r == nil && !all.Quorum)) { // only a leader knows the workers' commits
 				return v
@@ -67,6 +67,6 @@ func ListVersions(t *ui.Table, all *pb.StatusOfNodes) {
 		if len(v.workers) > 0 {
 			workers = fmt.Sprintf("%d: %s", len(v.workers), strings.Join(v.workers, " "))
 		}
-		t.Row(t.Clip(v.version, 14), ui.Clean(v.commit), v.day, t.Clip(OrDash(strings.Join(v.nodes, " ")), 18), t.Clip(workers, 20))
+		t.Row(t.Clip(v.version, 14), ui.Clean(v.commit), v.day, t.Clip(ui.OrDash(strings.Join(v.nodes, " ")), 18), t.Clip(workers, 20))
 	}
 }

@@ -31,7 +31,7 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *Env, cl *client.Clien
 		return nil
 	}
 	if file := filepath.Join(o.Upload, ProjectFile); o.Tree == nil && isRegularFile(file) {
-		e.PrintStatus("weir submit ignores %s: only weir run and weir exec read it", DisplayName(file))
+		e.PrintStatus("weir submit ignores %s: only weir run and weir exec read it", ui.DisplayName(file))
 	}
 	defer e.EndProgress()
 	isAnnounced := false
@@ -53,7 +53,7 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *Env, cl *client.Clien
 	})
 	if err == nil && len(o.sent.Grown) > 0 {
 		e.EndProgress()
-		e.PrintStatus("sent what keeps growing as it was at one moment: %s", ListNames(o.sent.Grown))
+		e.PrintStatus("sent what keeps growing as it was at one moment: %s", ui.ListNames(o.sent.Grown))
 	}
 	return err
 }
@@ -68,7 +68,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *Env, store *layerStore,
 	// A Dockerfile with --include-git has always run, and got no .git from an upload.
 	if o.IncludeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.Upload) {
 		o.IncludeGit = false
-		e.PrintStatus("warning: --include-git has no effect: %s is not the top of a git repository", DisplayName(o.Upload))
+		e.PrintStatus("warning: --include-git has no effect: %s is not the top of a git repository", ui.DisplayName(o.Upload))
 	}
 	needsLayers := o.ForWorkspace || (o.IncludeGit && req.Spec.GetDocker() == nil)
 	asking, stop := context.WithCancel(ctx)
@@ -208,7 +208,7 @@ const largeFileBytes = 50 << 20
 
 func (o *FileOptions) announceUpload(e *Env, s *bundle.Selection) error {
 	if len(s.Unmatched) > 0 {
-		return UsageError("--include %q matches no file in %s", s.Unmatched[0], DisplayName(o.Upload))
+		return UsageError("--include %q matches no file in %s", s.Unmatched[0], ui.DisplayName(o.Upload))
 	}
 	if t := o.Tree; t != nil && !o.ForWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
 		return entry.Name == t.jobDir || (entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/"))
@@ -233,9 +233,9 @@ func (o *FileOptions) printUploadSize(e *Env, s *bundle.Selection) {
 			largest = entry
 		}
 	}
-	e.PrintStatus("uploading %s: %s, %s", DisplayName(o.Upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	e.PrintStatus("uploading %s: %s, %s", ui.DisplayName(o.Upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
 	if largest.Size >= largeFileBytes && files > 1 {
-		e.PrintStatus("%s alone is %s; if the build does not need it, list it in .gitignore", DisplayName(largest.Name), ui.Size(largest.Size))
+		e.PrintStatus("%s alone is %s; if the build does not need it, list it in .gitignore", ui.DisplayName(largest.Name), ui.Size(largest.Size))
 	}
 }
 

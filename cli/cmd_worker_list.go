@@ -69,7 +69,7 @@ func listWorkers(t *ui.Table, workers []*pb.Worker) {
 		if w.Connected {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo)*time.Millisecond) + " ago"
 		}
-		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), DescribeWorkerState(w), ui.WorkerLoad(w), heard, t.Clip(w.Version, 12), formatKinds(t, w))
+		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), ui.DescribeWorkerState(w), ui.WorkerLoad(w), heard, t.Clip(w.Version, 12), formatKinds(t, w))
 	}
 }
 

@@ -47,15 +47,15 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	w := v.Worker
 	t.Row("worker", w.Name)
 	t.Row("pool", w.Pool)
-	t.Row("state", DescribeWorkerState(w))
-	ShowPause(t, w.Pause)
-	ShowWrapped(t, "why", w.Why)
+	t.Row("state", ui.DescribeWorkerState(w))
+	ui.ShowPause(t, w.Pause)
+	ui.ShowWrapped(t, "why", w.Why)
 	if w.Failing != nil {
-		ShowWrapped(t, "failing", "it "+ui.DescribeStreak(w.Failing))
+		ui.ShowWrapped(t, "failing", "it "+ui.DescribeStreak(w.Failing))
 	}
-	ShowWrapped(t, "takes", strings.Join(kindname.FormatAll(w.Kinds), " "))
+	ui.ShowWrapped(t, "takes", strings.Join(kindname.FormatAll(w.Kinds), " "))
 	for _, m := range w.Missing {
-		ShowWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
+		ui.ShowWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
 	}
 	if w.Connected {
 		t.Row("clients", DescribeIsolation(w))
@@ -66,7 +66,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	}
 	if r := w.Resources; r != nil {
 		t.Row("memory", fmt.Sprintf("%s for jobs, %s a slot", ui.Size(r.MemoryBytes), ui.Size(r.MemoryBytes/int64(max(w.Slots, 1)))))
-		ShowWrapped(t, "limits", describeStepLimits(r.StepLimits))
+		ui.ShowWrapped(t, "limits", describeStepLimits(r.StepLimits))
 	}
 	if v.ReservedJobs > 0 {
 		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))
@@ -81,9 +81,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	for _, l := range w.Labels {
 		labels = append(labels, l.Name+"="+l.Value)
 	}
-	ShowWrapped(t, "labels", strings.Join(labels, " "))
-	t.Row("version", t.Clip(FormatVersion(w.Version, w.Revision), 64))
-	t.Row("first seen", FormatDateTime(w.FirstSeenMs))
+	ui.ShowWrapped(t, "labels", strings.Join(labels, " "))
+	t.Row("version", t.Clip(ui.FormatVersion(w.Version, w.Revision), 64))
+	t.Row("first seen", ui.FormatDateTime(w.FirstSeenMs))
 	showWorkerJobs(t, "RUNNING", "FOR", v.Running, jobs, func(j *pb.JobView) string { return t.Ago(j.StartedMs) })
 	showWorkerJobs(t, "RESERVED", "AGE", v.Reserved, jobs, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
 	if more := int(v.ReservedJobs) - len(v.Reserved); more > 0 {

@@ -61,7 +61,7 @@ func DownloadArtifacts(ctx context.Context, e *Env, cl *client.Client, job uint6
 	if got.Unchanged > 0 {
 		unchanged = fmt.Sprintf("; %d had the same content already", got.Unchanged)
 	}
-	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), DisplayName(to.String()), unchanged)
+	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), ui.DisplayName(to.String()), unchanged)
 	return unmatchedError(job, got.Unmatched)
 }
 

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
 // Main runs one command and returns its exit code.
@@ -86,7 +88,7 @@ func newRoot(e *Env) *cobra.Command {
 		Args:          cobra.NoArgs,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	root.SetVersionTemplate("weir " + FormatVersion(Version, buildRevision()) + "\n")
+	root.SetVersionTemplate("weir " + ui.FormatVersion(Version, buildRevision()) + "\n")
 	root.SetFlagErrorFunc(FlagError)
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { printHelp(c.OutOrStdout(), c, helpWidth(e)) })
 	root.AddGroup(

@@ -27,21 +27,21 @@ var nodeColumns = []struct {
 		}
 		return "no"
 	}},
-	{"VERSION", func(n nodeCells) string { return ui.Clip(OrUnknown(n.Version), 14) }},
+	{"VERSION", func(n nodeCells) string { return ui.Clip(ui.OrUnknown(n.Version), 14) }},
 	{"LEVEL", func(n nodeCells) string { return fmt.Sprint(n.FeatureLevel) }},
 	{"TERM", func(n nodeCells) string { return fmt.Sprint(n.Term) }},
 	{"INDEX", func(n nodeCells) string { return fmt.Sprint(n.AppliedIndex) }},
 	{"LAG", func(n nodeCells) string { return fmt.Sprint(n.committed - min(n.AppliedIndex, n.committed)) }},
 	{"HEARD", nodeCells.lastContactCell},
-	{"ZONE", func(n nodeCells) string { return OrDash(ui.Clip(n.Zone, 20)) }},
-	{"DISK FREE", func(n nodeCells) string { return DashUnless(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
-	{"SNAPSHOT", func(n nodeCells) string { return DashUnless(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
-	{"BACKUP", func(n nodeCells) string { return DashUnless(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},
+	{"ZONE", func(n nodeCells) string { return ui.OrDash(ui.Clip(n.Zone, 20)) }},
+	{"DISK FREE", func(n nodeCells) string { return ui.DashUnless(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
+	{"SNAPSHOT", func(n nodeCells) string { return ui.DashUnless(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
+	{"BACKUP", func(n nodeCells) string { return ui.DashUnless(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},
 	{"CERT ENDS", func(n nodeCells) string {
-		return DashUnless(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
+		return ui.DashUnless(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
 	}},
 	{"CLOCK", func(n nodeCells) string { // releases that do not report disk space do not report skew either
-		return DashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
+		return ui.DashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
 	}},
 }
 
@@ -60,7 +60,7 @@ func (n nodeCells) roleCell() string {
 }
 
 func (n nodeCells) lastContactCell() string {
-	return DashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
+	return ui.DashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
 }
 
 // ListNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
@@ -199,7 +199,7 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 		all = append(all, s.Warning)
 	}
 	if s.FeatureLevel < newest && s.FeatureLevel > 0 {
-		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", OrUnknown(s.Version)))
+		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", ui.OrUnknown(s.Version)))
 	}
 	return all
 }

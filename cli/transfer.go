@@ -36,7 +36,7 @@ const maxWarnings = 20
 
 func (e *Env) PrintSkipped(skipped []bundle.Skipped) {
 	for _, s := range skipped[:min(len(skipped), maxWarnings)] {
-		e.PrintStatus("warning: skipped %s: %s", DisplayName(s.Name), ui.Clean(s.Reason))
+		e.PrintStatus("warning: skipped %s: %s", ui.DisplayName(s.Name), ui.Clean(s.Reason))
 	}
 	if more := len(skipped) - maxWarnings; more > 0 {
 		e.PrintStatus("warning: skipped %d more", more)

@@ -42,7 +42,7 @@ func AwaitIdle(ctx context.Context, e *Env, cl *client.Client, pool string, name
 			line = "no jobs are running on " + names[0]
 		}
 		if len(busy) > 0 {
-			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), AbbreviateNames(busy))
+			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), ui.AbbreviateNames(busy))
 		}
 		if line != told {
 			e.PrintStatus("%s", line)

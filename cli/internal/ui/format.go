@@ -1,4 +1,4 @@
-package cli
+package ui
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -48,27 +47,27 @@ func FormatWorkerCount(p *pb.Pool) string {
 
 // DescribeWorkerState is a worker's state in a few words.
 func DescribeWorkerState(w *pb.Worker) string {
-	state := ui.WorkerState(w)
+	state := WorkerState(w)
 	if w.Pause != nil && state != "paused" {
 		state += ", paused"
 	}
 	if w.RelayedBy != "" {
-		state += " via " + ui.Clip(w.RelayedBy, 12)
+		state += " via " + Clip(w.RelayedBy, 12)
 	}
 	return state
 }
 
 // ShowWrapped shows a text in as many rows as it needs, or none if it is empty.
-func ShowWrapped(t *ui.Table, title, text string) {
+func ShowWrapped(t *Table, title, text string) {
 	if text == "" {
 		return
 	}
-	for i, line := range ui.Wrap(text, 64) {
+	for i, line := range Wrap(text, 64) {
 		t.Row([]string{title, ""}[min(i, 1)], line)
 	}
 }
 
-func ShowPause(t *ui.Table, p *pb.Pause) {
+func ShowPause(t *Table, p *pb.Pause) {
 	if p == nil {
 		return
 	}
@@ -76,7 +75,7 @@ func ShowPause(t *ui.Table, p *pb.Pause) {
 	if p.Reason != "" {
 		text += ": " + p.Reason
 	}
-	for i, line := range ui.Wrap(text, 64) {
+	for i, line := range Wrap(text, 64) {
 		t.Row([]string{"paused", ""}[min(i, 1)], line)
 	}
 }
@@ -87,12 +86,12 @@ func DescribeCallError(err error) string {
 	if errors.As(err, &down) && len(down.Nodes) == 1 && down.Nodes[0].Err != nil {
 		err = down.Nodes[0].Err
 	}
-	return ui.Clean(client.Brief(err))
+	return Clean(client.Brief(err))
 }
 
 // FormatVersion formats a version with its commit and date.
 func FormatVersion(version string, r *pb.Revision) string {
-	return fmt.Sprintf("%s (commit %s, date %s)", OrUnknown(version), OrUnknown(ui.Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), OrUnknown(CommitDay(r)))
+	return fmt.Sprintf("%s (commit %s, date %s)", OrUnknown(version), OrUnknown(Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), OrUnknown(CommitDay(r)))
 }
 
 // CommitDay is the date of a commit.
@@ -106,7 +105,7 @@ func CommitDay(r *pb.Revision) string {
 // ListNames names the first files of a list, quoted where a shell would need that.
 func ListNames(names []string) string {
 	const most = 10
-	text := ui.Clean(ui.CommandLine(names[:min(most, len(names))]))
+	text := Clean(CommandLine(names[:min(most, len(names))]))
 	if len(names) > most {
 		text += fmt.Sprintf(" and %d more", len(names)-most)
 	}
