@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/fsm"
 )
 
@@ -18,7 +19,7 @@ func NameWrongArguments(c *cobra.Command) {
 	}
 	c.Args = func(c *cobra.Command, args []string) error {
 		err := check(c, args)
-		if _, isOwn := errors.AsType[*CodedError](err); err == nil || isOwn {
+		if _, isOwn := errors.AsType[*cmdenv.CodedError](err); err == nil || isOwn {
 			return err
 		}
 		if required := RequiredArguments(c); len(args) < len(required) {
@@ -26,7 +27,7 @@ func NameWrongArguments(c *cobra.Command) {
 		}
 		for n := len(args) - 1; n >= 0; n-- {
 			if check(c, args[:n]) == nil {
-				return UsageError("unexpected argument %q; %s", args[n], describeUsage(c))
+				return cmdenv.UsageError("unexpected argument %q; %s", args[n], describeUsage(c))
 			}
 		}
 		return err
@@ -60,7 +61,7 @@ func missingArgumentError(c *cobra.Command, names, args []string) error {
 	if last := len(args) - 1; last >= 0 {
 		text += fmt.Sprintf(" (%q was taken as %s)", args[last], names[last])
 	}
-	return UsageError("%s; %s", text, describeUsage(c))
+	return cmdenv.UsageError("%s; %s", text, describeUsage(c))
 }
 
 func describeUsage(c *cobra.Command) string {
@@ -71,14 +72,14 @@ func describeUsage(c *cobra.Command) string {
 // both or neither. Often the user has named a worker and left out its pool.
 func WorkerChoiceError(command string, args []string) error {
 	if len(args) > 1 {
-		return UsageError("name the workers, or give --all, but not both")
+		return cmdenv.UsageError("name the workers, or give --all, but not both")
 	}
-	return UsageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
+	return cmdenv.UsageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
 }
 
 // WarnOfLongReason says that the cluster will cut off a --reason. That is no cause to leave a job
 // running, or a worker unpaused.
-func WarnOfLongReason(e *Env, c *cobra.Command) {
+func WarnOfLongReason(e *cmdenv.Env, c *cobra.Command) {
 	if f := c.Flags().Lookup("reason"); f != nil && len(f.Value.String()) > fsm.MaxReasonLen {
 		e.PrintStatus("warning: --reason is %d bytes long; only the first %d are kept", len(f.Value.String()), fsm.MaxReasonLen)
 	}

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/client"
@@ -28,7 +29,7 @@ type Options struct {
 }
 
 // ChooseTerminal returns the terminal that the remote process gets; nil: it gets pipes.
-func (o *Options) ChooseTerminal(e *Env) *pb.Terminal {
+func (o *Options) ChooseTerminal(e *cmdenv.Env) *pb.Terminal {
 	keys := tty.File(e.Stdin)
 	isInteractive := keys != nil && !tty.IsBackground(keys) && tty.File(e.Stdout) != nil && tty.File(e.Stderr) != nil
 	if o.ForceTerminal || (isInteractive && !o.NoTerminal) {
@@ -52,7 +53,7 @@ type Job struct {
 }
 
 // ChooseStreams decides between pipes and a terminal, and says so in the spec.
-func (j *Job) ChooseStreams(e *Env) error {
+func (j *Job) ChooseStreams(e *cmdenv.Env) error {
 	spec := j.Request.Spec
 	spec.Streams, spec.Terminal, spec.JoinsErrors = true, nil, isSameOutput(e.Stdout, e.Stderr)
 	spec.ForwardsPorts = len(j.Console.Forwards) > 0
@@ -61,11 +62,11 @@ func (j *Job) ChooseStreams(e *Env) error {
 	case len(j.Secrets) == 0 || spec.AllowShell:
 		spec.Terminal = j.Console.ChooseTerminal(e)
 	case spec.ForwardsPorts:
-		return UsageError("no port is forwarded into a job with secrets: leave out --forward, or %s", remedy)
+		return cmdenv.UsageError("no port is forwarded into a job with secrets: leave out --forward, or %s", remedy)
 	case j.Console.ForceTerminal:
-		return UsageError("a job with secrets gets no terminal: leave out --tty, or %s", remedy)
+		return cmdenv.UsageError("a job with secrets gets no terminal: leave out --tty, or %s", remedy)
 	case hasPipedInput(e) && !j.SealWith.ReadsStdin():
-		return UsageError("a job with secrets gets no input: run it with <%s, or %s", os.DevNull, remedy)
+		return cmdenv.UsageError("a job with secrets gets no input: run it with <%s, or %s", os.DevNull, remedy)
 	case tty.File(e.Stdin) != nil && !j.SealWith.ReadsStdin():
 		e.PrintStatus("a job with secrets gets an empty input, not your keys: %s", remedy)
 	}
@@ -87,7 +88,7 @@ func isSameOutput(a, b io.Writer) bool {
 }
 
 // hasPipedInput reports whether standard input is a pipe or a file, and not a terminal or the null device.
-func hasPipedInput(e *Env) bool {
+func hasPipedInput(e *cmdenv.Env) bool {
 	f, ok := e.Stdin.(*os.File)
 	if !ok {
 		return false
@@ -98,7 +99,7 @@ func hasPipedInput(e *Env) bool {
 
 // NewClient returns a client for Run and JoinAsGuest. It keeps quiet about its retries while a
 // remote process has the output.
-func NewClient(e *Env, retryFor time.Duration) (*client.Client, error) {
+func NewClient(e *cmdenv.Env, retryFor time.Duration) (*client.Client, error) {
 	return e.NewClient(client.Options{RetryFor: retryFor, Notice: func(line string) {
 		if !e.IsAttached.Load() {
 			e.PrintNotice(line)
@@ -108,7 +109,7 @@ func NewClient(e *Env, retryFor time.Duration) (*client.Client, error) {
 
 // Run seals the secrets, submits the job, and connects its command to this process. Call
 // ChooseStreams first. It returns the job if that has finished, and the error that weir exits with.
-func Run(ctx context.Context, e *Env, cl *client.Client, j *Job) (*pb.Job, error) {
+func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job, error) {
 	forwarder, err := j.Console.listenForForwards()
 	if err != nil {
 		return nil, err
@@ -156,7 +157,7 @@ func Run(ctx context.Context, e *Env, cl *client.Client, j *Job) (*pb.Job, error
 
 // submitJob does without a terminal that the user has not asked for, if the pool forbids it, and
 // without a kept directory whose worker is away.
-func (j *Job) submitJob(ctx context.Context, e *Env, cl *client.Client) (*pb.SubmitReply, error) {
+func (j *Job) submitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client) (*pb.SubmitReply, error) {
 	if err := j.SealWith.Seal(ctx, e, cl, j.Request, j.Secrets); err != nil {
 		return nil, err
 	}
@@ -181,9 +182,9 @@ func (j *Job) submitJob(ctx context.Context, e *Env, cl *client.Client) (*pb.Sub
 
 // JoinAsGuest starts a second process in a running job, and connects it to this process. An empty argv is a
 // shell. It returns the error that weir exits with.
-func JoinAsGuest(ctx context.Context, e *Env, cl *client.Client, job *pb.Job, argv []string, o Options, localTop string) error {
+func JoinAsGuest(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job, argv []string, o Options, localTop string) error {
 	guest := &pb.GuestProcess{Argv: argv, Terminal: o.ChooseTerminal(e)}
-	if err := CheckText(guest); err != nil {
+	if err := cmdenv.CheckText(guest); err != nil {
 		return err
 	}
 	forwarder, err := o.listenForForwards()

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -36,7 +37,7 @@ type jobMarks struct {
 }
 
 // findJobMarks takes a workspace that may be nil. Only the capability that has submitted a job finds its mark.
-func findJobMarks(e *Env, workspace *pb.Workspace) jobMarks {
+func findJobMarks(e *cmdenv.Env, workspace *pb.Workspace) jobMarks {
 	cache, err := os.UserCacheDir()
 	capability, capabilityErr := e.LoadCapability()
 	if err != nil || capabilityErr != nil || workspace == nil {
@@ -68,7 +69,7 @@ func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(isSettle
 }
 
 // endAbandonedJobs cancels the jobs whose clients have gone, and waits until they have given back the workspace.
-func (m jobMarks) endAbandonedJobs(ctx context.Context, e *Env, cl *client.Client) {
+func (m jobMarks) endAbandonedJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, abandonedJobTimeout)
 	defer cancel()
 	entries, _ := os.ReadDir(m.dir)
@@ -91,7 +92,7 @@ func (m jobMarks) endAbandonedJobs(ctx context.Context, e *Env, cl *client.Clien
 }
 
 // endJob leaves the job alone unless it is that command of this workspace.
-func (m jobMarks) endJob(ctx context.Context, e *Env, cl *client.Client, id uint64, command string) error {
+func (m jobMarks) endJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, command string) error {
 	job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if its := job.GetSpec().GetWorkspace(); err != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {
 		return err
@@ -105,7 +106,7 @@ func (m jobMarks) endJob(ctx context.Context, e *Env, cl *client.Client, id uint
 }
 
 // cancelAbandonedJob returns the job once it has finished.
-func cancelAbandonedJob(ctx context.Context, e *Env, cl *client.Client, job *pb.Job) (*pb.Job, error) {
+func cancelAbandonedJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job) (*pb.Job, error) {
 	if !job.CancelRequested {
 		e.PrintStatus("ending job %d, whose weir exec has gone", job.Id)
 		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: job.Id, Reason: "its client has gone"}); err != nil {
@@ -122,7 +123,7 @@ func cancelAbandonedJob(ctx context.Context, e *Env, cl *client.Client, job *pb.
 }
 
 // offerStoredChanges says how to get the files that a finished job has written, if it has stored any.
-func offerStoredChanges(ctx context.Context, e *Env, cl *client.Client, job *pb.Job) error {
+func offerStoredChanges(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job) error {
 	if job.Artifacts.GetBundle() == "" {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/client"
 )
 
@@ -43,11 +44,11 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 			n, queue.err = keys.Read(buffer)
 			switch typed, isEarly := buffer[:n], !hasStarted.Load(); {
 			case isEarly && bytes.ContainsRune(typed, ctrlC):
-				exit := QuietExit(128 + int(syscall.SIGINT))
-				exit.Interrupts = InterruptGroup // as the terminal would have, if it had not been raw
+				exit := cmdenv.QuietExit(128 + int(syscall.SIGINT))
+				exit.Interrupts = cmdenv.InterruptGroup // as the terminal would have, if it had not been raw
 				a.requestStop(&stopRequest{exit: exit, isUrgent: true})
 			case isEarly && bytes.ContainsRune(typed, ctrlBackslash):
-				a.requestStop(&stopRequest{exit: QuietExit(128 + int(syscall.SIGQUIT)), isUrgent: true})
+				a.requestStop(&stopRequest{exit: cmdenv.QuietExit(128 + int(syscall.SIGQUIT)), isUrgent: true})
 			case isEarly && bytes.ContainsRune(typed, ctrlZ):
 				a.terminal.Suspend()
 			default:

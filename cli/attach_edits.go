@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -61,7 +62,7 @@ func (a *attachment) warnOfMissingEdits(failure error, refused []bundle.Skipped)
 // describeMissingEdits returns one line for each reason. failure may be nil.
 func describeMissingEdits(failure error, refused []bundle.Skipped) (lines []string) {
 	if failure != nil {
-		lines = append(lines, "warning: your edits do not reach the command: "+ErrorMessage(failure))
+		lines = append(lines, "warning: your edits do not reach the command: "+cmdenv.ErrorMessage(failure))
 	}
 	var reasons []string
 	names := map[string][]string{}

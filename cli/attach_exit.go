@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
@@ -27,11 +28,11 @@ func commandExitError(o *pb.Outcome) error {
 	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || code == 0:
 		return errors.New("the command " + describeEnd(o))
 	case code&0xff == 0: // of a worker on Windows; other systems keep only the last byte
-		return &CommandExit{Code: ExitOwnFailure, Err: errors.New(ui.Clean(o.Message))}
+		return &cmdenv.CommandExit{Code: ExitOwnFailure, Err: errors.New(ui.Clean(o.Message))}
 	case plainExit.MatchString(o.Message):
-		return QuietExit(code)
+		return cmdenv.QuietExit(code)
 	}
-	return &CommandExit{Code: code, Err: errors.New(ui.Clean(o.Message))}
+	return &cmdenv.CommandExit{Code: code, Err: errors.New(ui.Clean(o.Message))}
 }
 
 func describeEnd(o *pb.Outcome) string {

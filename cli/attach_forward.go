@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/forward"
@@ -35,7 +36,7 @@ const (
 // parseForwardedPorts reads the values of --forward.
 func parseForwardedPorts(values []string) ([]forward.Port, error) {
 	if len(values) > jobkind.MaxForwardedPorts {
-		return nil, UsageError("--forward is given %d times; the limit is %d", len(values), jobkind.MaxForwardedPorts)
+		return nil, cmdenv.UsageError("--forward is given %d times; the limit is %d", len(values), jobkind.MaxForwardedPorts)
 	}
 	var ports []forward.Port
 	for _, value := range values {
@@ -46,10 +47,10 @@ func parseForwardedPorts(values []string) ([]forward.Port, error) {
 		local, localErr := strconv.ParseUint(localText, 10, 16)
 		remote, remoteErr := strconv.ParseUint(remoteText, 10, 16)
 		if localErr != nil || remoteErr != nil || local == 0 || remote == 0 {
-			return nil, UsageError("--forward %q is not valid: write PORT or LOCAL:PORT, with numbers from 1 to 65535", value)
+			return nil, cmdenv.UsageError("--forward %q is not valid: write PORT or LOCAL:PORT, with numbers from 1 to 65535", value)
 		}
 		if slices.ContainsFunc(ports, func(p forward.Port) bool { return p.Local == uint16(local) }) {
-			return nil, UsageError("--forward names the local port %d twice: leave one out", local)
+			return nil, cmdenv.UsageError("--forward names the local port %d twice: leave one out", local)
 		}
 		ports = append(ports, forward.Port{Local: uint16(local), Remote: uint16(remote)})
 	}
@@ -100,7 +101,7 @@ func (f *portForwarder) startWithCommand(ctx context.Context, cl *client.Client,
 		}
 		err := f.keepRelayRunning(ctx, cl, job, notice)
 		if err != nil {
-			notice("no port is forwarded: " + ErrorMessage(err))
+			notice("no port is forwarded: " + cmdenv.ErrorMessage(err))
 		}
 		return err
 	})
@@ -114,7 +115,7 @@ func (f *portForwarder) startInRunningJob(ctx context.Context, cl *client.Client
 	f.runInBackground(ctx, func(ctx context.Context) error {
 		err := f.keepRelayRunning(ctx, cl, job, notice)
 		if err != nil && isClosedChannel(f.ready) {
-			notice("no port is forwarded: " + ErrorMessage(err))
+			notice("no port is forwarded: " + cmdenv.ErrorMessage(err))
 		}
 		return err
 	})
@@ -124,12 +125,12 @@ func (f *portForwarder) startInRunningJob(ctx context.Context, cl *client.Client
 	case <-f.ended:
 		return cmp.Or(f.err, fmt.Errorf("job %d has ended", job))
 	case <-interrupt:
-		return ErrInterrupted
+		return cmdenv.ErrInterrupted
 	}
 }
 
 // ForwardWithoutCommand forwards ports into a running job until that ends, or the user interrupts it.
-func ForwardWithoutCommand(ctx context.Context, e *Env, cl *client.Client, job *pb.Job, o Options) error {
+func ForwardWithoutCommand(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job, o Options) error {
 	f, err := o.listenForForwards()
 	if err != nil {
 		return err
@@ -146,13 +147,13 @@ func ForwardWithoutCommand(ctx context.Context, e *Env, cl *client.Client, job *
 	a.printLine(fmt.Sprintf("forwarding into job %d until it ends; Ctrl-C leaves it running", job.Id))
 	select {
 	case <-interrupt:
-		return a.endAttachment(nil, ErrInterrupted)
+		return a.endAttachment(nil, cmdenv.ErrInterrupted)
 	case <-f.ended:
 	}
 	if err := a.endAttachment(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil); err != nil || f.err == nil {
 		return err
 	}
-	return MarkReported(f.err) // the user has had a notice
+	return cmdenv.MarkReported(f.err) // the user has had a notice
 }
 
 // runInBackground lets run outlast ctx, so that stopForwarding can still tell the worker.
@@ -253,7 +254,7 @@ func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb
 	case tunnelErr != nil && !errors.Is(tunnelErr, io.ErrUnexpectedEOF):
 		return tunnelErr
 	case err != nil && jobkind.IsOldRefusalOfForward(client.Message(err)):
-		return RefusedError("job %d: its worker or the leader runs a release without --forward: upgrade them", job.Id)
+		return cmdenv.RefusedError("job %d: its worker or the leader runs a release without --forward: upgrade them", job.Id)
 	case err != nil, outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/console"
 )
 
@@ -35,7 +36,7 @@ func (in heldInput) Read(p []byte) (int, error) {
 	if err != io.EOF {
 		return n, err
 	}
-	AwaitPendingSignals()
+	cmdenv.AwaitPendingSignals()
 	if len(in.a.seenSignals) == 0 {
 		return n, err
 	}

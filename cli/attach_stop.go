@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/proto/console"
 )
@@ -37,11 +38,11 @@ type stopRequest struct {
 func stopForSignal(s os.Signal) *stopRequest {
 	number, _ := s.(syscall.Signal)
 	if number == syscall.SIGHUP {
-		return &stopRequest{why: "its client's terminal was closed", signal: number, exit: QuietExit(128 + int(number)), isUrgent: true}
+		return &stopRequest{why: "its client's terminal was closed", signal: number, exit: cmdenv.QuietExit(128 + int(number)), isUrgent: true}
 	}
-	exit := QuietExit(128 + int(number))
+	exit := cmdenv.QuietExit(128 + int(number))
 	if number == syscall.SIGINT {
-		exit.Interrupts = InterruptSelf
+		exit.Interrupts = cmdenv.InterruptSelf
 	}
 	return &stopRequest{why: CancelReason, signal: number, exit: exit}
 }
@@ -50,7 +51,7 @@ func stopForOutput(err error) *stopRequest {
 	const windowsBrokenPipe, windowsNoData = syscall.Errno(109), syscall.Errno(232)
 	r := &stopRequest{why: "its client's output was closed", exit: fmt.Errorf("write the command's output: %w", err), isUrgent: true}
 	if errors.Is(err, syscall.EPIPE) || (runtime.GOOS == "windows" && (errors.Is(err, windowsBrokenPipe) || errors.Is(err, windowsNoData))) {
-		r.exit = QuietExit(128 + int(syscall.SIGPIPE))
+		r.exit = cmdenv.QuietExit(128 + int(syscall.SIGPIPE))
 	}
 	return r
 }
@@ -77,7 +78,7 @@ func notifyStopSignals(to chan<- os.Signal) {
 
 // beginAttachment handles signals until the caller calls endAttachment. The context ends when weir no longer waits
 // for the process. stop is called once at most.
-func beginAttachment(ctx context.Context, e *Env, stop stopProcess) (context.Context, *attachment) {
+func beginAttachment(ctx context.Context, e *cmdenv.Env, stop stopProcess) (context.Context, *attachment) {
 	a := &attachment{env: e, terminal: tty.New(e.Stdin, e.Stdout), stops: make(chan *stopRequest, 1),
 		seenSignals: make(chan os.Signal, 1), signalled: make(chan struct{}), hurry: make(chan struct{})}
 	a.ctx, a.leave = context.WithCancelCause(ctx)
@@ -96,7 +97,7 @@ func beginAttachment(ctx context.Context, e *Env, stop stopProcess) (context.Con
 		case <-a.ctx.Done():
 			return
 		}
-		a.stopAndWait(stop, &Interrupts{Signals: signals, Last: time.Now()})
+		a.stopAndWait(stop, &cmdenv.Interrupts{Signals: signals, Last: time.Now()})
 	})
 	return a.ctx, a
 }
@@ -110,7 +111,7 @@ func (a *attachment) requestStop(r *stopRequest) {
 }
 
 // stopAndWait stops the process, and lets it finish unless there is another signal or the cluster does not answer.
-func (a *attachment) stopAndWait(stop stopProcess, again *Interrupts) {
+func (a *attachment) stopAndWait(stop stopProcess, again *cmdenv.Interrupts) {
 	a.helpers.Go(func() {
 		if again.AwaitNext(a.ctx.Done()) {
 			close(a.hurry)
@@ -138,7 +139,7 @@ func (a *attachment) stopAndWait(stop stopProcess, again *Interrupts) {
 			case <-a.ctx.Done():
 			}
 		}
-		a.leave(ErrInterrupted)
+		a.leave(cmdenv.ErrInterrupted)
 	}
 	<-a.ctx.Done()
 }
@@ -158,5 +159,5 @@ func (a *attachment) leaveSoon() {
 	case <-time.After(urgentStopTimeout):
 	case <-a.ctx.Done():
 	}
-	a.leave(ErrInterrupted)
+	a.leave(cmdenv.ErrInterrupted)
 }

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -24,7 +25,7 @@ const waitNoticeDelay = 10 * time.Second
 
 // attachment lends this process's streams, terminal and signals to a remote process.
 type attachment struct {
-	env      *Env
+	env      *cmdenv.Env
 	terminal *tty.Terminal
 	ctx      context.Context // ends when weir no longer waits for the process
 	leave    context.CancelCauseFunc
@@ -269,11 +270,11 @@ func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
 		if _, down := errors.AsType[*client.UnavailableError](err); down {
 			return err
 		}
-		return errors.New(ui.Clean(ErrorMessage(err))) // it may quote the worker
+		return errors.New(ui.Clean(cmdenv.ErrorMessage(err))) // it may quote the worker
 	}
 	err = commandExitError(outcome)
-	if exit, ok := errors.AsType[*CommandExit](err); ok && exit.Code == 128+int(syscall.SIGINT) && a.endsWithCtrlC.Load() {
-		exit.Interrupts = InterruptGroup // as the terminal would have, if it had not been raw
+	if exit, ok := errors.AsType[*cmdenv.CommandExit](err); ok && exit.Code == 128+int(syscall.SIGINT) && a.endsWithCtrlC.Load() {
+		exit.Interrupts = cmdenv.InterruptGroup // as the terminal would have, if it had not been raw
 	}
 	return err
 }

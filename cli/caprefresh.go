@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -28,14 +29,14 @@ type RefreshOptions struct {
 	NoBalancer    bool
 }
 
-func (o RefreshOptions) RefreshFile(ctx context.Context, e *Env, file string) error {
+func (o RefreshOptions) RefreshFile(ctx context.Context, e *cmdenv.Env, file string) error {
 	old, err := capability.Load(file)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	fresh, err := o.renewCapability(ctx, e, old)
-	if err != nil && IsUntrustedCA(ErrorMessage(err)) {
-		return WithExitCode(ExitCode(err), fmt.Errorf("refresh %s: %s\n%s", file, ErrorMessage(err), OutdatedAdminAdvice))
+	if err != nil && IsUntrustedCA(cmdenv.ErrorMessage(err)) {
+		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("refresh %s: %s\n%s", file, cmdenv.ErrorMessage(err), OutdatedAdminAdvice))
 	}
 	if err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
@@ -55,7 +56,7 @@ func (o RefreshOptions) RefreshFile(ctx context.Context, e *Env, file string) er
 }
 
 // renewCapability returns the capability with the cluster's current addresses and CAs.
-func (o RefreshOptions) renewCapability(ctx context.Context, e *Env, c capability.Capability) (capability.Capability, error) {
+func (o RefreshOptions) renewCapability(ctx context.Context, e *cmdenv.Env, c capability.Capability) (capability.Capability, error) {
 	c, err := o.Balancer.ApplyTo(c)
 	if err != nil {
 		return c, err
@@ -90,7 +91,7 @@ func (o RefreshOptions) renewCapability(ctx context.Context, e *Env, c capabilit
 
 // addAliases adds the capability's other addresses at which a member answers, such as a load
 // balancer's that was written into it by hand.
-func addAliases(ctx context.Context, e *Env, c capability.Capability, members []*pb.Member, addresses []string) ([]string, error) {
+func addAliases(ctx context.Context, e *cmdenv.Env, c capability.Capability, members []*pb.Member, addresses []string) ([]string, error) {
 	others := slices.DeleteFunc(c.Addrs(), func(a string) bool { return slices.Contains(addresses, a) })
 	if len(others) == 0 {
 		return addresses, nil
@@ -111,10 +112,10 @@ func addAliases(ctx context.Context, e *Env, c capability.Capability, members []
 }
 
 // ClientAt returns a client that uses only these addresses.
-func ClientAt(e *Env, c capability.Capability, addresses []string) (*client.Client, error) {
+func ClientAt(e *cmdenv.Env, c capability.Capability, addresses []string) (*client.Client, error) {
 	c, err := c.At(addresses, c.Pins())
 	if err != nil {
-		return nil, UsageError("--node: %w", err)
+		return nil, cmdenv.UsageError("--node: %w", err)
 	}
 	options, err := e.CompleteOptions(client.Options{FixedAddresses: true})
 	if err != nil {
@@ -125,7 +126,7 @@ func ClientAt(e *Env, c capability.Capability, addresses []string) (*client.Clie
 
 // ListMembers returns the leader's view. The answer comes from a node that the capability trusts
 // already. A new load balancer must deliver it, unless --node is given.
-func (o RefreshOptions) ListMembers(ctx context.Context, e *Env, c capability.Capability) (*pb.ListMembersReply, error) {
+func (o RefreshOptions) ListMembers(ctx context.Context, e *cmdenv.Env, c capability.Capability) (*pb.ListMembersReply, error) {
 	options, err := e.CompleteOptions(client.Options{})
 	var cl *client.Client
 	switch {
@@ -135,7 +136,7 @@ func (o RefreshOptions) ListMembers(ctx context.Context, e *Env, c capability.Ca
 	case len(o.Balancer) > 0:
 		cl, err = ClientAt(e, c, o.Balancer)
 	default:
-		cl, err = client.New(c, WithMemberCache(c, options))
+		cl, err = client.New(c, cmdenv.WithMemberCache(c, options))
 	}
 	if err != nil {
 		return nil, err

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -35,7 +36,7 @@ func run(t *testing.T, args ...string) (code int, stdout, stderr string) {
 }
 
 func TestWrongCommandLines(t *testing.T) {
-	t.Setenv(CapabilityEnv, "")
+	t.Setenv(cmdenv.CapabilityEnv, "")
 	for _, c := range []struct{ args, says string }{
 		{"jobs --nonsense", "see `weir jobs --help`"},
 		{"jobs", "no capability: give --connect FILE"},
@@ -60,8 +61,8 @@ func TestWrongCommandLines(t *testing.T) {
 		{"jobs --http-proxy socks5://p:1080 --connect x", "--http-proxy: a proxy with socks5:// is not supported"},
 	} {
 		code, _, said := run(t, strings.Fields(c.args)...)
-		if code != ExitUsage || !strings.Contains(said, c.says) {
-			t.Errorf("weir %s: exit code %d, said %q; want %d and %q", c.args, code, said, ExitUsage, c.says)
+		if code != cmdenv.ExitUsage || !strings.Contains(said, c.says) {
+			t.Errorf("weir %s: exit code %d, said %q; want %d and %q", c.args, code, said, cmdenv.ExitUsage, c.says)
 		}
 	}
 }
@@ -96,23 +97,23 @@ func TestHelpOfEveryCommand(t *testing.T) {
 }
 
 func TestExitCodes(t *testing.T) {
-	outcome := func(k pb.OutcomeKind) error { return OutcomeError(&pb.Outcome{Kind: k}) }
+	outcome := func(k pb.OutcomeKind) error { return cmdenv.OutcomeError(&pb.Outcome{Kind: k}) }
 	for _, c := range []struct {
 		err  error
 		want int
 	}{
-		{nil, ExitOK},
-		{outcome(pb.OutcomeKind_OUTCOME_SUCCEEDED), ExitOK},
-		{outcome(pb.OutcomeKind_OUTCOME_FAILED), ExitBuildFailed},
-		{outcome(pb.OutcomeKind_OUTCOME_TIMED_OUT), ExitBuildFailed},
-		{outcome(pb.OutcomeKind_OUTCOME_CANCELLED), ExitCancelled},
-		{outcome(pb.OutcomeKind_OUTCOME_LOST), ExitLost},
-		{outcome(pb.OutcomeKind_OUTCOME_WORKER_ERROR), ExitLost},
-		{UsageError("no"), ExitUsage},
-		{fmt.Errorf("list: %w", &client.UnavailableError{Cause: errors.New("x")}), ExitUnreachable},
-		{errors.New("disk"), ExitInternal},
+		{nil, cmdenv.ExitOK},
+		{outcome(pb.OutcomeKind_OUTCOME_SUCCEEDED), cmdenv.ExitOK},
+		{outcome(pb.OutcomeKind_OUTCOME_FAILED), cmdenv.ExitBuildFailed},
+		{outcome(pb.OutcomeKind_OUTCOME_TIMED_OUT), cmdenv.ExitBuildFailed},
+		{outcome(pb.OutcomeKind_OUTCOME_CANCELLED), cmdenv.ExitCancelled},
+		{outcome(pb.OutcomeKind_OUTCOME_LOST), cmdenv.ExitLost},
+		{outcome(pb.OutcomeKind_OUTCOME_WORKER_ERROR), cmdenv.ExitLost},
+		{cmdenv.UsageError("no"), cmdenv.ExitUsage},
+		{fmt.Errorf("list: %w", &client.UnavailableError{Cause: errors.New("x")}), cmdenv.ExitUnreachable},
+		{errors.New("disk"), cmdenv.ExitInternal},
 	} {
-		if got := ExitCode(c.err); got != c.want {
+		if got := cmdenv.ExitCode(c.err); got != c.want {
 			t.Errorf("%v: exit code %d, want %d", c.err, got, c.want)
 		}
 	}
@@ -120,10 +121,10 @@ func TestExitCodes(t *testing.T) {
 
 func TestTLSCommands(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tls")
-	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != ExitOK {
+	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != cmdenv.ExitOK {
 		t.Fatalf("tls ca create: %d, %s", code, said)
 	}
-	if code, _, said := run(t, "tls", "cert", "create", "--dir", dir, "--name", "n1", "--host", "127.0.0.1"); code != ExitOK {
+	if code, _, said := run(t, "tls", "cert", "create", "--dir", dir, "--name", "n1", "--host", "127.0.0.1"); code != cmdenv.ExitOK {
 		t.Fatalf("tls cert create: %d, %s", code, said)
 	}
 	for file, mode := range map[string]os.FileMode{
@@ -134,7 +135,7 @@ func TestTLSCommands(t *testing.T) {
 			t.Errorf("%s: %v, %v; want mode %o", file, info, err, mode)
 		}
 	}
-	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != ExitUsage || !strings.Contains(said, "choose another directory") {
+	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != cmdenv.ExitUsage || !strings.Contains(said, "choose another directory") {
 		t.Errorf("a second CA beside the first: %d, %s", code, said)
 	}
 }
@@ -145,7 +146,7 @@ func TestHelpHasFlagsInTheirOrder(t *testing.T) {
 	at := -1
 	for _, flag := range []string{"--data-dir", "--tls-dir", "--listen", "--bootstrap-expect", "--join", "--log-level"} {
 		next := strings.Index(help, "\n      "+flag+" ")
-		if code != ExitOK || next <= at {
+		if code != cmdenv.ExitOK || next <= at {
 			t.Errorf("%s is not after the flag before it:\n%s", flag, help)
 		}
 		at = next

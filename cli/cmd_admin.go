@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-func newAdmin(e *Env) *cobra.Command {
+func newAdmin(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "admin", Short: "Create the first admin capability, and set up the cluster", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	c.AddCommand(newAdminInit(e), newAdminSet(e))
@@ -27,7 +28,7 @@ type adminInitOptions struct {
 	balancer Balancers
 }
 
-func newAdminInit(e *Env) *cobra.Command {
+func newAdminInit(e *cmdenv.Env) *cobra.Command {
 	var o adminInitOptions
 	c := &cobra.Command{
 		Use: "init", Short: "Create the first admin capability, or replace a lost one",
@@ -52,7 +53,7 @@ func newAdminInit(e *Env) *cobra.Command {
 	return c
 }
 
-func runAdminInit(c *cobra.Command, e *Env, o adminInitOptions) error {
+func runAdminInit(c *cobra.Command, e *cmdenv.Env, o adminInitOptions) error {
 	cl, err := ClientAsNode(e, o.tlsDir, o.nodes, o.wait)
 	if err != nil {
 		return err

@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newAdminSet(e *Env) *cobra.Command {
+func newAdminSet(e *cmdenv.Env) *cobra.Command {
 	var url string
 	c := &cobra.Command{
 		Use: "set", Short: "Show or change settings of the whole cluster",
@@ -30,7 +31,7 @@ func newAdminSet(e *Env) *cobra.Command {
 					req.WebUrl = new(strings.TrimRight(url, "/"))
 				}
 				r, err := clusterSettings(c.Context(), cl, req)
-				return PrintReply(out, r, err, func(t *ui.Table) { t.Row("web-url", ui.OrDash(r.WebUrl)) })
+				return cmdenv.PrintReply(out, r, err, func(t *ui.Table) { t.Row("web-url", ui.OrDash(r.WebUrl)) })
 			})
 		},
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -24,7 +25,7 @@ const (
 	auditPollInterval = time.Second
 )
 
-func newAudit(e *Env) *cobra.Command {
+func newAudit(e *cmdenv.Env) *cobra.Command {
 	var o auditOptions
 	c := &cobra.Command{
 		Use: "audit", Short: "Show who changed what, when and from where",
@@ -44,11 +45,11 @@ func newAudit(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *auditOptions) run(ctx context.Context, e *Env) error {
+func (o *auditOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	if o.since < 0 || o.limit == 0 || o.limit > 1000 {
-		return UsageError("give --since a time above 0, and --limit a number from 1 to 1000")
+		return cmdenv.UsageError("give --since a time above 0, and --limit a number from 1 to 1000")
 	}
-	print, err := LinePrinter(e, changeLine)
+	print, err := cmdenv.LinePrinter(e, changeLine)
 	if err != nil {
 		return err
 	}
@@ -61,8 +62,8 @@ func (o *auditOptions) run(ctx context.Context, e *Env) error {
 		if err != nil || !o.follow {
 			return err
 		}
-		cl = cl.RetryFor(OutageTimeout)
-		return PollUntil(ctx, auditPollInterval, func() (bool, error) {
+		cl = cl.RetryFor(cmdenv.OutageTimeout)
+		return cmdenv.PollUntil(ctx, auditPollInterval, func() (bool, error) {
 			after, err = o.printChanges(ctx, e, cl, &pb.ListChangesRequest{After: after, Limit: auditPageSize}, print)
 			return false, err
 		})
@@ -70,7 +71,7 @@ func (o *auditOptions) run(ctx context.Context, e *Env) error {
 }
 
 // printChanges prints all pages of changes and returns the number of the last change.
-func (o *auditOptions) printChanges(ctx context.Context, e *Env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
+func (o *auditOptions) printChanges(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
 	last = req.After
 	for {
 		r, err := cl.Admin().ListChanges(ctx, req)

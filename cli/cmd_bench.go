@@ -15,10 +15,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/bench"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/raftnode"
 )
 
-func newBench(e *Env) *cobra.Command {
+func newBench(e *cmdenv.Env) *cobra.Command {
 	var o bench.Options
 	names, help := bench.Sections()
 	c := &cobra.Command{
@@ -97,7 +98,7 @@ func newBenchClients() *cobra.Command {
 	return c
 }
 
-func newBenchNode(e *Env) *cobra.Command {
+func newBenchNode(e *cmdenv.Env) *cobra.Command {
 	var o bench.NodeConfig
 	c := &cobra.Command{Use: "raw-node", Short: "A Raft member without weir's service",
 		RunE: runUntilSignal(func(ctx context.Context) error {

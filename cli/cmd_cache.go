@@ -5,13 +5,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newCache(e *Env) *cobra.Command {
+func newCache(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "cache", Short: "List and clear build caches", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.AddClientFlags(c)
@@ -19,7 +20,7 @@ func newCache(e *Env) *cobra.Command {
 	return c
 }
 
-func newCacheList(e *Env) *cobra.Command {
+func newCacheList(e *cmdenv.Env) *cobra.Command {
 	var req pb.ListCachesRequest
 	c := &cobra.Command{
 		Use: "list", Short: "List the caches that workers have saved in the cluster", Args: cobra.NoArgs,
@@ -32,7 +33,7 @@ func newCacheList(e *Env) *cobra.Command {
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				list, err := listCaches(c.Context(), cl, &req)
-				return PrintReply(out, list, err, func(t *ui.Table) { showCaches(t, list.Caches) })
+				return cmdenv.PrintReply(out, list, err, func(t *ui.Table) { showCaches(t, list.Caches) })
 			})
 		},
 	}
@@ -72,7 +73,7 @@ func showCaches(t *ui.Table, caches []*pb.SavedCache) {
 	}, rows)
 }
 
-func newCacheClear(e *Env) *cobra.Command {
+func newCacheClear(e *cmdenv.Env) *cobra.Command {
 	var req pb.ClearCachesRequest
 	c := &cobra.Command{
 		Use: "clear [PATH]", Short: "Clear a client's caches in a pool, or one of them", Args: cobra.MaximumNArgs(1),
@@ -89,7 +90,7 @@ func newCacheClear(e *Env) *cobra.Command {
 			if len(args) > 0 {
 				req.Name = args[0]
 				if req.Name == "" {
-					return UsageError("the PATH is empty: leave it out to clear all caches")
+					return cmdenv.UsageError("the PATH is empty: leave it out to clear all caches")
 				}
 				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+ui.DisplayName(req.Name) // both came with one level
 			}
@@ -118,5 +119,5 @@ func checkSupported(ctx context.Context, cl *client.Client, feature jobkind.Feat
 	if err != nil || lacking == 0 {
 		return err
 	}
-	return RefusedError("the cluster does not support %s: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", what, lacking.Level())
+	return cmdenv.RefusedError("the cluster does not support %s: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", what, lacking.Level())
 }

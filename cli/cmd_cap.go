@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -14,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newCap(e *Env) *cobra.Command {
+func newCap(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "cap", Short: "Create, refresh, list and revoke capabilities", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.AddClientFlags(c)
@@ -31,7 +32,7 @@ var capKinds = map[string]pb.CapabilityKind{
 	"backup":   pb.CapabilityKind_CAPABILITY_BACKUP,
 }
 
-func newCapCreate(e *Env) *cobra.Command {
+func newCapCreate(e *cmdenv.Env) *cobra.Command {
 	var req pb.CreateCapabilityRequest
 	var file, keysFrom string
 	var poolKeys []string
@@ -47,7 +48,7 @@ func newCapCreate(e *Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			kind, ok := capKinds[args[0]]
 			if !ok {
-				return UsageError("unknown kind %q: use admin, operator, worker, submit, read or backup", args[0])
+				return cmdenv.UsageError("unknown kind %q: use admin, operator, worker, submit, read or backup", args[0])
 			}
 			req.Kind = kind
 			return e.WithClient(func(cl *client.Client) error {
@@ -84,10 +85,10 @@ func newCapCreate(e *Env) *cobra.Command {
 
 // probeBalancers warns of each address at which a new capability reaches no node. That is not an
 // error: the load balancer may be set up later, or serve another network.
-func probeBalancers(ctx context.Context, e *Env, c capability.Capability, addresses []string) {
+func probeBalancers(ctx context.Context, e *cmdenv.Env, c capability.Capability, addresses []string) {
 	cl, err := ClientAt(e, c, addresses)
 	if err != nil {
-		e.PrintStatus("warning: could not check --balancer: %s", ErrorMessage(err))
+		e.PrintStatus("warning: could not check --balancer: %s", cmdenv.ErrorMessage(err))
 		return
 	}
 	defer cl.Close()
@@ -101,12 +102,12 @@ func probeBalancers(ctx context.Context, e *Env, c capability.Capability, addres
 }
 
 // finishCap adds the keys and key ids that the cluster must not choose.
-func finishCap(ctx context.Context, e *Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]Finisher, error) {
+func finishCap(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]Finisher, error) {
 	switch {
 	case keysFrom != "" && req.Kind != pb.CapabilityKind_CAPABILITY_WORKER:
-		return nil, UsageError("--keys-from is only for worker capabilities")
+		return nil, cmdenv.UsageError("--keys-from is only for worker capabilities")
 	case len(poolKeys) > 0 && req.Kind != pb.CapabilityKind_CAPABILITY_SUBMIT:
-		return nil, UsageError("--pool-key is only for submit capabilities")
+		return nil, cmdenv.UsageError("--pool-key is only for submit capabilities")
 	case keysFrom != "":
 		pool := ""
 		if len(req.Pools) == 1 {
@@ -121,7 +122,7 @@ func finishCap(ctx context.Context, e *Env, cl *client.Client, req *pb.CreateCap
 	return nil, nil
 }
 
-func newCapList(e *Env) *cobra.Command {
+func newCapList(e *cmdenv.Env) *cobra.Command {
 	var req pb.ListCapabilitiesRequest
 	c := &cobra.Command{
 		Use: "list", Short: "List capabilities, without their secrets", Args: cobra.NoArgs,
@@ -158,7 +159,7 @@ func capState(k *pb.Capability) string {
 	return "valid"
 }
 
-func newCapRevoke(e *Env) *cobra.Command {
+func newCapRevoke(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a capability; its connections end within a second",
 		Args: cobra.ExactArgs(1),
@@ -171,7 +172,7 @@ func newCapRevoke(e *Env) *cobra.Command {
 	}
 }
 
-func newCapRefresh(e *Env) *cobra.Command {
+func newCapRefresh(e *cmdenv.Env) *cobra.Command {
 	var o RefreshOptions
 	c := &cobra.Command{
 		Use: "refresh FILE...", Short: "Write the current addresses and CAs into capability files",
@@ -202,7 +203,7 @@ func addBalancerFlag(b *Balancers, c *cobra.Command) {
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if _, err := capability.New(capability.NewToken(), *b, []mtls.Pin{{}}); err != nil && len(*b) > 0 {
-			return UsageError("--balancer %s: %w", strings.Join(*b, ","), err)
+			return cmdenv.UsageError("--balancer %s: %w", strings.Join(*b, ","), err)
 		}
 		return run(c, args)
 	}

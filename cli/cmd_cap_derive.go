@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -18,7 +19,7 @@ type deriveOptions struct {
 	balancer Balancers
 }
 
-func newCapDerive(e *Env) *cobra.Command {
+func newCapDerive(e *cmdenv.Env) *cobra.Command {
 	var o deriveOptions
 	c := &cobra.Command{
 		Use: "derive FROM --file NEW", Short: "Make a changed copy of a capability, without the cluster",
@@ -41,10 +42,10 @@ func newCapDerive(e *Env) *cobra.Command {
 	return c
 }
 
-func deriveCapability(e *Env, from string, o deriveOptions) error {
+func deriveCapability(e *cmdenv.Env, from string, o deriveOptions) error {
 	c, err := capability.Load(from)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if o.keysFrom != "" || o.newest {
 		if c, err = deriveKeys(c, from, o); err != nil {
@@ -61,13 +62,13 @@ func deriveCapability(e *Env, from string, o deriveOptions) error {
 		}
 	}
 	if c, err = o.balancer.ApplyTo(c); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if _, err := os.Lstat(o.file); err == nil {
-		return UsageError("%s already exists: name a new file, or move that one away", o.file)
+		return cmdenv.UsageError("%s already exists: name a new file, or move that one away", o.file)
 	}
 	if err := mtls.CreateSecret(o.file, []byte(c.Reveal()+"\n")); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	e.PrintStatus("wrote %s (mode 0600)", o.file)
 	return nil
@@ -84,7 +85,7 @@ func deriveKeys(c capability.Capability, from string, o deriveOptions) (capabili
 		}
 	}
 	if len(keys) == 0 {
-		return c, UsageError("%s has no key of the pool: make one with weir pool rotate-key", strings.TrimSpace(from+" "+o.keysFrom))
+		return c, cmdenv.UsageError("%s has no key of the pool: make one with weir pool rotate-key", strings.TrimSpace(from+" "+o.keysFrom))
 	}
 	if o.newest {
 		keys = keys[:1]

@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-func newCapOCluster(e *Env) *cobra.Command {
+func newCapOCluster(e *cmdenv.Env) *cobra.Command {
 	var to, digest, file string
 	c := &cobra.Command{
 		Use: "ocluster FROM --gateway HOST:PORT --file NEW", Short: "Make a capability file for OCluster's programs",
@@ -25,20 +26,20 @@ func newCapOCluster(e *Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			from, err := capability.Load(args[0])
 			if err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			if _, _, err := net.SplitHostPort(to); err != nil {
-				return UsageError("--gateway: %w", err)
+				return cmdenv.UsageError("--gateway: %w", err)
 			}
 			asked := digest == ""
 			if asked {
 				if digest, err = identity.FetchDigest(c.Context(), to); err != nil {
-					return WithExitCode(ExitUnreachable, errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest")))
+					return cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest")))
 				}
 			}
 			uri := identity.URI{Digest: digest, Address: to, ID: gateway.ObjectID(from)}
 			if err := uri.Save(file); err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			e.PrintStatus("wrote %s (mode 0600)", file)
 			if asked {

@@ -6,13 +6,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newClient(e *Env) *cobra.Command {
+func newClient(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "client", Short: "Add, list and remove build clients, and set their rates and limits", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.AddClientFlags(c)
@@ -20,7 +21,7 @@ func newClient(e *Env) *cobra.Command {
 	return c
 }
 
-func newClientAdd(e *Env) *cobra.Command {
+func newClientAdd(e *cmdenv.Env) *cobra.Command {
 	var req pb.AddClientRequest
 	var file string
 	var noCap bool
@@ -65,7 +66,7 @@ func newClientAdd(e *Env) *cobra.Command {
 	return c
 }
 
-func newClientRate(e *Env) *cobra.Command {
+func newClientRate(e *cmdenv.Env) *cobra.Command {
 	var pool string
 	c := &cobra.Command{
 		Use: "set-rate NAME RATE", Short: "Change a client's rate, its weight in fair sharing",
@@ -75,7 +76,7 @@ func newClientRate(e *Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			rate, err := strconv.ParseFloat(args[1], 64)
 			if err != nil || rate < 0 || (rate == 0 && pool == "") {
-				return UsageError("rate %q is not a number above 0", args[1])
+				return cmdenv.UsageError("rate %q is not a number above 0", args[1])
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				if pool != "" {
@@ -99,7 +100,7 @@ func rateOrInherited(value string, same bool) string {
 	return value
 }
 
-func newClientLimit(e *Env) *cobra.Command {
+func newClientLimit(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-max-running NAME N", Short: "Limit how many of a client's jobs run at a time in each pool",
 		Long:    "Limit how many of a client's jobs run at a time in each pool. 0 restores the pool's own limit.",
@@ -108,7 +109,7 @@ func newClientLimit(e *Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			n, err := strconv.ParseUint(args[1], 10, 31)
 			if err != nil {
-				return UsageError("limit %q is not a number of jobs", args[1])
+				return cmdenv.UsageError("limit %q is not a number of jobs", args[1])
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				_, err := cl.Admin().SetClientLimit(c.Context(), &pb.SetClientLimitRequest{Name: args[0], MaxRunning: int64(n)})
@@ -118,7 +119,7 @@ func newClientLimit(e *Env) *cobra.Command {
 	}
 }
 
-func newClientLimits(e *Env) *cobra.Command {
+func newClientLimits(e *cmdenv.Env) *cobra.Command {
 	var pool string
 	var queued, running, urgent int64
 	c := &cobra.Command{
@@ -142,7 +143,7 @@ func newClientLimits(e *Env) *cobra.Command {
 				}
 			}
 			if req.MaxQueued == nil && req.MaxRunning == nil && req.MaxUrgentPerHour == nil {
-				return UsageError("say what to limit: --max-queued, --max-running or --max-urgent-per-hour")
+				return cmdenv.UsageError("say what to limit: --max-queued, --max-running or --max-urgent-per-hour")
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				k, err := cl.Admin().SetAllowance(c.Context(), req)
@@ -161,7 +162,7 @@ func newClientLimits(e *Env) *cobra.Command {
 	return c
 }
 
-func newClientCacheGroup(e *Env) *cobra.Command {
+func newClientCacheGroup(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-cache-group NAME [GROUP]", Short: "Let clients that trust each other share build caches",
 		Long: "Let the clients of a group share build caches. By default, each client has its own caches, because a build can " +
@@ -186,7 +187,7 @@ func newClientCacheGroup(e *Env) *cobra.Command {
 	}
 }
 
-func newClientCacheReader(e *Env) *cobra.Command {
+func newClientCacheReader(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-cache-reader NAME [OTHER]", Short: "Let a client start from another's caches without changing them",
 		Long: "Let the builds of client NAME start from the caches of client OTHER, or of its cache group. What they write " +
@@ -221,7 +222,7 @@ func formatJobLimit(n int64, none string) string {
 	return ui.Count(int(n), "job", "jobs")
 }
 
-func newClientList(e *Env) *cobra.Command {
+func newClientList(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List clients", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -268,7 +269,7 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 	}
 }
 
-func newClientRemove(e *Env) *cobra.Command {
+func newClientRemove(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a client and revoke its capabilities",
 		Args: cobra.ExactArgs(1),

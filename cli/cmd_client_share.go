@@ -9,13 +9,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newClientShare(e *Env) *cobra.Command {
+func newClientShare(e *cmdenv.Env) *cobra.Command {
 	var with, without []string
 	var sharesKept bool
 	c := &cobra.Command{
@@ -33,9 +34,9 @@ func newClientShare(e *Env) *cobra.Command {
 			req := &pb.ShareJobsRequest{Client: args[0], Viewers: with, Access: pb.JobAccess_JOB_ACCESS_JOBS}
 			switch {
 			case (len(with) == 0) == (len(without) == 0):
-				return UsageError("name the other clients with either --with or --without")
+				return cmdenv.UsageError("name the other clients with either --with or --without")
 			case len(without) > 0 && sharesKept:
-				return UsageError("--without takes both rights away: to take only kept directories, use --with and leave out --kept-directories")
+				return cmdenv.UsageError("--without takes both rights away: to take only kept directories, use --with and leave out --kept-directories")
 			case len(without) > 0:
 				req.Viewers, req.Access = without, pb.JobAccess_JOB_ACCESS_UNSPECIFIED
 			case sharesKept:
@@ -50,10 +51,10 @@ func newClientShare(e *Env) *cobra.Command {
 	return c
 }
 
-func shareJobs(ctx context.Context, e *Env, cl *client.Client, req *pb.ShareJobsRequest) error {
+func shareJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ShareJobsRequest) error {
 	reply, err := cl.Admin().ShareJobs(ctx, req)
 	if status.Code(err) == codes.Unimplemented {
-		return RefusedError("the cluster does not support sharing jobs: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", fsm.SharedJobsLevel)
+		return cmdenv.RefusedError("the cluster does not support sharing jobs: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", fsm.SharedJobsLevel)
 	}
 	if err != nil {
 		return err

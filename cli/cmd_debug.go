@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -29,7 +30,7 @@ const (
 	maxDebugChanges   = 200 // audit entries
 )
 
-func newDebug(e *Env) *cobra.Command {
+func newDebug(e *cmdenv.Env) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "debug", Short: "Collect logs, metrics and state of all nodes in one archive",
@@ -47,7 +48,7 @@ func newDebug(e *Env) *cobra.Command {
 	return c
 }
 
-func writeDebugArchive(ctx context.Context, e *Env, file string) error {
+func writeDebugArchive(ctx context.Context, e *cmdenv.Env, file string) error {
 	name := "weir-debug-" + e.Now().UTC().Format("20060102-150405")
 	if file == "" {
 		file = name + ".tar.gz"
@@ -111,7 +112,7 @@ func (a *debugArchive) recordMissing(what string, err error) {
 	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, ui.DescribeCallError(err)))
 }
 
-func (a *debugArchive) collectAll(ctx context.Context, e *Env, cl *client.Client) error {
+func (a *debugArchive) collectAll(ctx context.Context, e *cmdenv.Env, cl *client.Client) error {
 	all, err := StatusOfNodes(ctx, e, cl)
 	if err != nil {
 		return err
@@ -140,7 +141,7 @@ func (a *debugArchive) collectAll(ctx context.Context, e *Env, cl *client.Client
 }
 
 // collectNode adds the files of one node.
-func (a *debugArchive) collectNode(ctx context.Context, e *Env, n *pb.StatusOfNode) error {
+func (a *debugArchive) collectNode(ctx context.Context, e *cmdenv.Env, n *pb.StatusOfNode) error {
 	return e.WithClientAt([]string{n.Address}, func(cl *client.Client) error {
 		s, err := cl.Members().Diagnose(ctx, &pb.DiagnoseRequest{})
 		for err == nil {

@@ -10,12 +10,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/dev"
 )
 
 const startHere = "To try it, run `weir dev`: it starts three nodes and two workers on this machine and runs a build."
 
-func newDev(e *Env) *cobra.Command {
+func newDev(e *cmdenv.Env) *cobra.Command {
 	var o dev.Options
 	c := &cobra.Command{
 		Use: "dev", Short: "Run a cluster and a build on this machine, and kill the leader",

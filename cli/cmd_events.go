@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -34,7 +35,7 @@ var eventKinds = []string{
 	"worker-disconnected", "worker-forgotten", "worker-paused", "worker-pruned", "worker-registered",
 }
 
-func newEvents(e *Env) *cobra.Command {
+func newEvents(e *cmdenv.Env) *cobra.Command {
 	var o eventsOptions
 	c := &cobra.Command{
 		Use: "events", Short: "Show events of jobs, workers, pools and leaders",
@@ -65,15 +66,15 @@ func newEvents(e *Env) *cobra.Command {
 // errEndOfEvents ends a stream of events that is not followed.
 var errEndOfEvents = errors.New("that was all")
 
-func (o *eventsOptions) run(ctx context.Context, e *Env) error {
+func (o *eventsOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	switch {
 	case o.limit == 0:
-		return UsageError("--limit 0: want at least 1")
+		return cmdenv.UsageError("--limit 0: want at least 1")
 	case o.skip > 0 && o.from == 0:
-		return UsageError("--skip needs --from")
+		return cmdenv.UsageError("--skip needs --from")
 	}
 	var jobs map[uint64]*pb.Job // a stream has no time to look them up
-	print, err := LinePrinter(e, func(ev *pb.Event) string {
+	print, err := cmdenv.LinePrinter(e, func(ev *pb.Event) string {
 		if what := ui.DescribeJob(jobs[ev.Job], 40); what != "" {
 			return eventLine(ev) + ": " + what
 		}
@@ -108,7 +109,7 @@ func (o *eventsOptions) run(ctx context.Context, e *Env) error {
 // readEvents calls each with the events from one index of the log up to another.
 func (o *eventsOptions) readEvents(ctx context.Context, cl *client.Client, from, end uint64, each func(*pb.Event) error) error {
 	req := &pb.WatchEventsRequest{From: from, Skip: o.skip, Pool: o.pool, Kinds: o.kinds}
-	err := cl.RetryFor(OutageTimeout).Events(ctx, req, func(batch *pb.Events) error {
+	err := cl.RetryFor(cmdenv.OutageTimeout).Events(ctx, req, func(batch *pb.Events) error {
 		for _, event := range batch.Events {
 			if event.Index >= end {
 				return errEndOfEvents

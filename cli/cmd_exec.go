@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
 	"github.com/weirbuild/weir/cli/internal/tty"
@@ -26,7 +27,7 @@ type execOptions struct {
 	onlyForwards bool // into a running job, without a command
 }
 
-func newExec(e *Env) *cobra.Command {
+func newExec(e *cmdenv.Env) *cobra.Command {
 	var o execOptions
 	c := &cobra.Command{
 		Use:   "exec [flags] -- COMMAND [ARG...]",
@@ -53,7 +54,7 @@ func newExec(e *Env) *cobra.Command {
 }
 
 // addExecFlags adds what weir exec and weir shell share.
-func (o *execOptions) addExecFlags(c *cobra.Command, e *Env) {
+func (o *execOptions) addExecFlags(c *cobra.Command, e *cmdenv.Env) {
 	e.AddClientFlags(c)
 	o.gitLogin.addFlags(c.Flags())
 	c.Flag("git-credentials").Usage = "`file` with the git credentials for a finished job's repository, as for weir submit"
@@ -102,16 +103,16 @@ func keepKnownFlags(c *cobra.Command, names string) string {
 	return strings.Join(slices.DeleteFunc(strings.Fields(names), func(name string) bool { return c.Flag(name) == nil }), " ")
 }
 
-func runExec(c *cobra.Command, e *Env, o *execOptions, argv []string) error {
+func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) error {
 	o.onlyForwards = len(argv) == 0 && len(o.console.Forwards) > 0 && c.Flags().Changed("job")
 	if len(argv) == 0 && !o.onlyForwards {
-		return UsageError("nothing to run: give a command after --")
+		return cmdenv.UsageError("nothing to run: give a command after --")
 	}
 	if c.Flags().Changed("job") {
 		return o.runInJob(c, e, o.job, argv)
 	}
 	if c.Flags().Changed("git-credentials") || c.Flags().Changed("git-credentials-env") {
-		return UsageError("git credentials are only for a finished job: your working tree is uploaded")
+		return cmdenv.UsageError("git credentials are only for a finished job: your working tree is uploaded")
 	}
 	run, err := o.describeJob(c, e, argv)
 	if err != nil {
@@ -134,7 +135,7 @@ func runExec(c *cobra.Command, e *Env, o *execOptions, argv []string) error {
 }
 
 // describeJob turns the command line into a job, which still lacks its source.
-func (o *execOptions) describeJob(c *cobra.Command, e *Env, argv []string) (*Job, error) {
+func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string) (*Job, error) {
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
 	}
@@ -165,7 +166,7 @@ func (o *execOptions) describeJob(c *cobra.Command, e *Env, argv []string) (*Job
 
 // translatePaths lets the command find the arguments that are absolute paths into the working tree, if the user gets such
 // paths in the output too. Otherwise it says that they will not work.
-func (o *execOptions) translatePaths(e *Env, spec *pb.JobSpec) {
+func (o *execOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 	command, top := jobspec.CommandOf(spec), o.files.Tree.Top
 	var firstPath string
 	hasOtherMention := false

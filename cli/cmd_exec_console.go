@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even if the cluster does not answer."
@@ -49,10 +51,10 @@ func passExitCode(c *cobra.Command) {
 
 // exitCodeOf returns the exit code of a command of the command line.
 func exitCodeOf(c *cobra.Command, err error) int {
-	if own, ok := errors.AsType[*CommandExit](err); ok {
+	if own, ok := errors.AsType[*cmdenv.CommandExit](err); ok {
 		return own.Code
 	}
-	if code := ExitCode(err); code == ExitOK || code == ExitInterrupted || c.Annotations[passesExitCodeKey] == "" {
+	if code := cmdenv.ExitCode(err); code == cmdenv.ExitOK || code == cmdenv.ExitInterrupted || c.Annotations[passesExitCodeKey] == "" {
 		return code
 	}
 	return ExitOwnFailure

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/shellcmd"
@@ -26,13 +27,13 @@ const (
 )
 
 // runInJob runs a command beside a running job's, or in a new job like a finished one. An empty argv is a shell.
-func (o *execOptions) runInJob(c *cobra.Command, e *Env, idText string, argv []string) error {
+func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, argv []string) error {
 	id, err := ParseID(idText)
 	if err != nil {
 		return err
 	}
 	if name := findGivenFlagExcept(c.Flags(), finishedJobFlags); name != "" {
-		return UsageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
+		return cmdenv.UsageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
 	}
 	cl, err := NewClient(e, o.retryFor)
 	if err != nil {
@@ -44,16 +45,16 @@ func (o *execOptions) runInJob(c *cobra.Command, e *Env, idText string, argv []s
 	case err != nil:
 		return err
 	case jobspec.CommandOf(job.Spec) == nil:
-		return RefusedError("job %d is not a command: only jobs on the host and with --image have a shell", id)
+		return cmdenv.RefusedError("job %d is not a command: only jobs on the host and with --image have a shell", id)
 	case o.onlyForwards && (job.State == pb.JobState_JOB_STATE_SETTLED || jobspec.IsShared(job)):
-		return RefusedError("job %d has finished or is another client's: give a command after --, which runs in a new job like it", id)
+		return cmdenv.RefusedError("job %d has finished or is another client's: give a command after --, which runs in a new job like it", id)
 	case job.State == pb.JobState_JOB_STATE_SETTLED, jobspec.IsShared(job):
 		return o.reopenJob(c, e, cl, job, argv)
 	case job.State != pb.JobState_JOB_STATE_RUNNING:
-		return RefusedError("job %d is %s: try again when it runs or has finished (see `weir job explain %[1]d`)", id, ui.State(job))
+		return cmdenv.RefusedError("job %d is %s: try again when it runs or has finished (see `weir job explain %[1]d`)", id, ui.State(job))
 	}
 	if name := findGivenFlagExcept(c.Flags(), runningJobFlags); name != "" {
-		return UsageError("--%s does not work in job %d, which is still running: leave it out", name, id)
+		return cmdenv.UsageError("--%s does not work in job %d, which is still running: leave it out", name, id)
 	}
 	if o.onlyForwards {
 		return ForwardWithoutCommand(c.Context(), e, cl, job, o.console)
@@ -75,7 +76,7 @@ func findGivenFlagExcept(flags *pflag.FlagSet, names string) (found string) {
 }
 
 // reopenJob runs a command in a new job that is like a finished one, or like one of another client.
-func (o *execOptions) reopenJob(c *cobra.Command, e *Env, cl *client.Client, old *pb.Job, argv []string) error {
+func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Client, old *pb.Job, argv []string) error {
 	isShell := len(argv) == 0
 	if isShell {
 		argv = shellcmd.Unix()
@@ -91,12 +92,12 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *Env, cl *client.Client, old
 		return err
 	}
 	if len(secrets) > 0 && !o.allowShell { // a node could have changed the old job's spec, or its kept directory
-		return UsageError("secrets for a job that the cluster describes need --allow-shell, which trusts the nodes with them")
+		return cmdenv.UsageError("secrets for a job that the cluster describes need --allow-shell, which trusts the nodes with them")
 	}
 	req := &pb.SubmitRequest{Pool: old.Pool, Spec: spec, Key: client.NewRequestKey(e.Now()), UploadDetails: old.UploadDetails,
 		About: &pb.JobAbout{Name: fmt.Sprintf("a look into job %d", old.Id), Ref: old.About.GetRef()}}
 	run := &Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: findLocalTop(&o.console)}
-	if err := cmp.Or(run.ChooseStreams(e), CheckText(req)); err != nil {
+	if err := cmp.Or(run.ChooseStreams(e), cmdenv.CheckText(req)); err != nil {
 		return err
 	}
 	if isShell {
@@ -141,7 +142,7 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 }
 
 // introduceShell says what the finished job ran, and what its shell lacks.
-func introduceShell(e *Env, old *pb.Job, spec *pb.JobSpec, secrets map[string][]byte) {
+func introduceShell(e *cmdenv.Env, old *pb.Job, spec *pb.JobSpec, secrets map[string][]byte) {
 	command := ui.Clean(ui.CommandLine(jobspec.CommandOf(old.Spec).Argv))
 	if old.Outcome == nil {
 		e.PrintStatus("job %d is %s; its command is:\n  %s", old.Id, ui.State(old), command)
@@ -187,7 +188,7 @@ func explainFreshStart(old *pb.Job) string {
 }
 
 // showShellOffer names the command that gets into a job, if that would work.
-func showShellOffer(ctx context.Context, e *Env, cl *client.Client, t *ui.Table, j *pb.Job) {
+func showShellOffer(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
 	offer := jobspec.OfferShell(j, e.Now(), func() (*pb.Pool, error) {
 		return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: true})
 	})

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -20,13 +21,13 @@ type LiveOptions struct {
 // CheckSecrets refuses --live for a job that gets no input.
 func (o *LiveOptions) CheckSecrets(run *Job) error {
 	if o.IsAsked && len(run.Secrets) > 0 && !run.Request.Spec.AllowShell {
-		return UsageError("a job with secrets gets no edits: leave out --live, or add --allow-shell, which trusts the nodes with the secrets")
+		return cmdenv.UsageError("a job with secrets gets no edits: leave out --live, or add --allow-shell, which trusts the nodes with the secrets")
 	}
 	return nil
 }
 
 // AddToJob is called once the job has its source and its workspace. A job with --live waits for a worker that takes edits.
-func (o *LiveOptions) AddToJob(e *Env, run *Job, files *FileOptions) {
+func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *Job, files *FileOptions) {
 	switch {
 	case o.IsAsked, o.IsShell && files.pool.GetTakesEdits():
 		run.Request.Spec.Workspace.FollowsEdits = true
@@ -37,7 +38,7 @@ func (o *LiveOptions) AddToJob(e *Env, run *Job, files *FileOptions) {
 }
 
 // ReportUnseenEdits says which edits a finished command has not got. It must come before the write-back, whose files are no edits.
-func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *Env, run *Job, job *pb.Job, files *FileOptions) {
+func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *cmdenv.Env, run *Job, job *pb.Job, files *FileOptions) {
 	if job == nil || !run.HasStarted.Load() || job.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED {
 		return
 	}
@@ -46,7 +47,7 @@ func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *Env, run *Job, j
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		e.PrintStatus("cannot tell whether the command has missed edits: %s", ErrorMessage(err))
+		e.PrintStatus("cannot tell whether the command has missed edits: %s", cmdenv.ErrorMessage(err))
 	case len(edited) == 0:
 	case o.IsAsked || o.IsShell:
 		e.PrintStatus("the command did not get your edits of %s", ui.ListNames(edited))
@@ -56,7 +57,7 @@ func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *Env, run *Job, j
 }
 
 // isOwnOutput reports whether the output or the errors of this process go to a file.
-func isOwnOutput(e *Env, path string) bool {
+func isOwnOutput(e *cmdenv.Env, path string) bool {
 	info, err := os.Lstat(path)
 	return err == nil && slices.ContainsFunc([]io.Writer{e.Stdout, e.Stderr}, func(w io.Writer) bool {
 		file, isFile := w.(*os.File)

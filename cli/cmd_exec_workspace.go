@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -24,7 +25,7 @@ type WorkspaceOptions struct {
 }
 
 // AddToSpec names the workspace in the spec of a job that is about to be submitted.
-func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *Env, spec *pb.JobSpec, files *FileOptions) {
+func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, spec *pb.JobSpec, files *FileOptions) {
 	upload.RemoveOldBackups()
 	o.state = upload.FindWorkspace(files.Tree.Top)
 	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs) // another cluster may have the same name
@@ -40,7 +41,7 @@ func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *Env, spec *pb.JobSp
 
 // CollectResults brings back what a job has left for the user: its changes and its artifacts. job is nil unless it has
 // finished. It returns the error that weir exits with, which is result unless something new has failed.
-func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *Env, cl *client.Client, files *FileOptions, run *Job, job *pb.Job, result error) error {
+func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl *client.Client, files *FileOptions, run *Job, job *pb.Job, result error) error {
 	// If the state cannot be written, the next command warns more than it needs to.
 	request := run.Request.Spec.Workspace
 	if o.state != nil && !run.HasStarted.Load() {
@@ -88,8 +89,8 @@ func hasExited(job *pb.Job) bool {
 }
 
 // writeBack applies the changes among a job's artifacts, and returns the entries of all. applied is nil if there are no changes.
-func (o *FileOptions) writeBack(ctx context.Context, e *Env, cl *client.Client, job uint64) (applied *upload.Applied, entries []bundle.Entry, err error) {
-	err = RunTransfer(ctx, "it was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
+func (o *FileOptions) writeBack(ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64) (applied *upload.Applied, entries []bundle.Entry, err error) {
+	err = cmdenv.RunTransfer(ctx, "it was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err == nil {
 			entries, err = reader.Entries(ctx)
@@ -103,7 +104,7 @@ func (o *FileOptions) writeBack(ctx context.Context, e *Env, cl *client.Client, 
 	return applied, entries, err
 }
 
-func printApplied(e *Env, a *upload.Applied) {
+func printApplied(e *cmdenv.Env, a *upload.Applied) {
 	var parts []string
 	for i, names := range [][]string{a.Changed, slices.Concat(a.Made, a.MadeDirs), a.Deleted} {
 		if len(names) > 0 {

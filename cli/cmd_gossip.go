@@ -9,13 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newGossip(e *Env) *cobra.Command {
+func newGossip(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "gossip", Short: "Rotate the key that encrypts gossip", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.AddClientFlags(c)
@@ -47,7 +48,7 @@ func newGossip(e *Env) *cobra.Command {
 				case c.Name() == "add":
 					return files.AddFirstKey(args[0])
 				}
-				return WithExitCode(ExitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", GossipFile))
+				return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", GossipFile))
 			}}
 		addCADirFlag(command, &files.Dir)
 		keys.AddCommand(command)
@@ -65,7 +66,7 @@ type gossipNode struct {
 type gossipNodes []gossipNode
 
 // fetchGossipKeys asks every member for its keys.
-func fetchGossipKeys(ctx context.Context, e *Env) (nodes gossipNodes, err error) {
+func fetchGossipKeys(ctx context.Context, e *cmdenv.Env) (nodes gossipNodes, err error) {
 	var list *pb.ListMembersReply
 	if err := e.WithClient(func(cl *client.Client) (err error) {
 		list, err = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
@@ -90,7 +91,7 @@ func fetchGossipKeys(ctx context.Context, e *Env) (nodes gossipNodes, err error)
 	return nodes, nil
 }
 
-func changeGossipKeys(ctx context.Context, e *Env, nodes gossipNodes, req *pb.ChangeGossipKeysRequest) error {
+func changeGossipKeys(ctx context.Context, e *cmdenv.Env, nodes gossipNodes, req *pb.ChangeGossipKeysRequest) error {
 	for _, n := range nodes {
 		err := e.WithClientAt([]string{n.address}, func(cl *client.Client) error {
 			_, err := cl.Members().ChangeGossipKeys(ctx, req)
@@ -103,7 +104,7 @@ func changeGossipKeys(ctx context.Context, e *Env, nodes gossipNodes, req *pb.Ch
 	return nil
 }
 
-func newGossipList(e *Env) *cobra.Command {
+func newGossipList(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the ids of each node's keys", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -116,7 +117,7 @@ func newGossipList(e *Env) *cobra.Command {
 			for _, n := range nodes {
 				all.Nodes = append(all.Nodes, n.GossipKeys)
 			}
-			return PrintReply(out, all, err, func(t *ui.Table) {
+			return cmdenv.PrintReply(out, all, err, func(t *ui.Table) {
 				t.Row("NODE", "USES", "ALSO ACCEPTS", "SEES")
 				for _, n := range nodes {
 					if len(n.Ids) == 0 {
@@ -147,7 +148,7 @@ func addGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, file s
 func useGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id string) error {
 	for _, n := range nodes {
 		if !slices.Contains(n.Ids, id) {
-			return WithExitCode(ExitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node))
+			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node))
 		}
 	}
 	err := changeGossipKeys(ctx, g.Env, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
@@ -164,11 +165,11 @@ func useGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id str
 
 func removeGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id string) error {
 	if !slices.ContainsFunc(nodes, func(n gossipNode) bool { return slices.Contains(n.Ids, id) }) {
-		return WithExitCode(ExitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids"))
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids"))
 	}
 	for _, n := range nodes {
 		if n.Ids[0] == id {
-			return WithExitCode(ExitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id))
+			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id))
 		}
 	}
 	err := changeGossipKeys(ctx, g.Env, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})

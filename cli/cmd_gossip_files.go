@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -19,7 +20,7 @@ const spareGossipFile = "spare-gossip.key"
 
 // GossipFiles keeps the gossip keys in the CA's directory in sync with the nodes' keys.
 type GossipFiles struct {
-	*Env
+	*cmdenv.Env
 	Dir string
 }
 
@@ -111,7 +112,7 @@ func (g *GossipFiles) AddFirstKey(file string) error {
 	_, err := os.Lstat(own)
 	isMissing, isOfCluster := errors.Is(err, fs.ErrNotExist), g.isOfCluster()
 	if isOfCluster && !isMissing && realPath(file) != realPath(own) {
-		return WithExitCode(ExitRefused, fmt.Errorf("a key already exists, but "+next, own, GossipFile))
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("a key already exists, but "+next, own, GossipFile))
 	}
 	text, key, err := g.ReadOrCreateKey(file)
 	if err != nil {
@@ -128,12 +129,12 @@ func (g *GossipFiles) AddFirstKey(file string) error {
 func (g *GossipFiles) ReadOrCreateKey(file string) (text, key []byte, err error) {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		if err := gossipkey.Create(file); err != nil {
-			return nil, nil, UsageError("%w", err)
+			return nil, nil, cmdenv.UsageError("%w", err)
 		}
 		g.PrintStatus("wrote a new key to %s (mode 0600)", file)
 	}
 	if text, key, err = readGossipKey(file); err != nil {
-		return nil, nil, UsageError("%w", err)
+		return nil, nil, cmdenv.UsageError("%w", err)
 	}
 	return text, key, nil
 }

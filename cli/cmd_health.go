@@ -11,11 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/workerd"
 )
 
-func newHealth(e *Env) *cobra.Command {
+func newHealth(e *cmdenv.Env) *cobra.Command {
 	var live, container bool
 	c := &cobra.Command{
 		Use:   "health [ADDRESS]",
@@ -36,7 +37,7 @@ func newHealth(e *Env) *cobra.Command {
 			if len(args) > 0 {
 				own, err := LoopbackAddress(args[0])
 				if err != nil {
-					return UsageError("%w", err)
+					return cmdenv.UsageError("%w", err)
 				}
 				targets = []Page{{Address: own}}
 			} else if container {
@@ -45,7 +46,7 @@ func newHealth(e *Env) *cobra.Command {
 			}
 			says, err := CheckPage(c.Context(), targets, live)
 			if err != nil {
-				return WithExitCode(ExitBuildFailed, err)
+				return cmdenv.WithExitCode(cmdenv.ExitBuildFailed, err)
 			}
 			_, err = fmt.Fprintln(e.Stdout, says)
 			return err

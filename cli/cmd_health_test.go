@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 // A node answers over TLS and a worker without it: weir health finds out.
@@ -26,7 +28,7 @@ func TestHealth(t *testing.T) {
 	for _, s := range []*httptest.Server{node, worker} {
 		address := s.Listener.Addr().String()
 		ready = true
-		if code, out, said := run(t, "health", address); code != ExitOK || out != "ok\n" {
+		if code, out, said := run(t, "health", address); code != cmdenv.ExitOK || out != "ok\n" {
 			t.Errorf("%s, ready: exit code %d, %q, %q", s.URL, code, out, said)
 		}
 		ready = false
@@ -34,7 +36,7 @@ func TestHealth(t *testing.T) {
 		if code != 1 || out != "" || !strings.Contains(said, "not ready: copying logs\nnot ready:  [2Jlate\n") {
 			t.Errorf("%s, not ready: exit code %d, %q, %q", s.URL, code, out, said)
 		}
-		if code, _, said := run(t, "health", "--live", address); code != ExitOK {
+		if code, _, said := run(t, "health", "--live", address); code != cmdenv.ExitOK {
 			t.Errorf("%s, live: exit code %d, %q", s.URL, code, said)
 		}
 		s.Close()
@@ -67,7 +69,7 @@ func TestHealthOfContainer(t *testing.T) {
 		"weir ocluster serve":                                      "[]",
 		"/bin/sh /start":                                           "[{127.0.0.1:7001 false} {127.0.0.1:7002 false} {127.0.0.1:7003 false} {127.0.0.1:7080 true}]",
 	} {
-		if got := fmt.Sprint(containerTargets(newRoot(&Env{}), strings.Fields(line))); got != want {
+		if got := fmt.Sprint(containerTargets(newRoot(&cmdenv.Env{}), strings.Fields(line))); got != want {
 			t.Errorf("%s: it asks %s, want %s", line, got, want)
 		}
 	}

@@ -8,13 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/phasetext"
 )
 
-func newJob(e *Env) *cobra.Command {
+func newJob(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "job", Short: "Show, wait for, cancel and rerun jobs, and get their artifacts", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.AddClientFlags(c)
@@ -22,7 +23,7 @@ func newJob(e *Env) *cobra.Command {
 	return c
 }
 
-func newJobShow(e *Env) *cobra.Command {
+func newJobShow(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show ID", Short: "Show a job and its attempts",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
@@ -52,7 +53,7 @@ func newJobShow(e *Env) *cobra.Command {
 }
 
 // showWhyWaiting adds why a job waits, if the leader says so soon.
-func showWhyWaiting(ctx context.Context, e *Env, cl *client.Client, t *ui.Table, j *pb.Job) {
+func showWhyWaiting(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
 	if !IsWaiting(j) {
 		return
 	}
@@ -67,7 +68,7 @@ func showWhyWaiting(ctx context.Context, e *Env, cl *client.Client, t *ui.Table,
 	t.Line("`weir job explain %d` says in detail why it waits", j.Id)
 }
 
-func newJobExplain(e *Env) *cobra.Command {
+func newJobExplain(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "explain ID", Short: "Say why a job waits, or where it runs",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
@@ -92,7 +93,7 @@ func newJobExplain(e *Env) *cobra.Command {
 	return c
 }
 
-func newJobCancel(e *Env) *cobra.Command {
+func newJobCancel(e *cmdenv.Env) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
 		Use: "cancel ID...", Short: "Cancel jobs",
@@ -121,14 +122,14 @@ func cancelState(j *pb.Job) string {
 }
 
 // onJob is the common part of the commands that take one job.
-func onJob(e *Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
+func onJob(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
 	return onJobs(e, f)
 }
 
 // onJobs is the common part of the commands that take several jobs. It checks all ids
 // first. If the cluster refuses one job, the others still follow; any other error ends the
 // command, because it would affect them too.
-func onJobs(e *Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
+func onJobs(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		ids, err := ParseIDs(args)
 		if err != nil {

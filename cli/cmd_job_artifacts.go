@@ -15,12 +15,13 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 )
 
-func newJobArtifacts(e *Env) *cobra.Command {
+func newJobArtifacts(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "artifacts ID", Short: "List a job's artifacts",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),

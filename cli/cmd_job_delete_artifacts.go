@@ -3,13 +3,14 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newJobDeleteArtifacts(e *Env) *cobra.Command {
+func newJobDeleteArtifacts(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete-artifacts ID", Short: "Delete a job's artifacts",
 		Long: "Delete the artifacts of a finished job, to make room or because they contain a secret. The job and its log stay, " +

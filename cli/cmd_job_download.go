@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-func newJobDownload(e *Env) *cobra.Command {
+func newJobDownload(e *cmdenv.Env) *cobra.Command {
 	var retryFor time.Duration
 	c := &cobra.Command{
 		Use: "download ID DIR [PATTERN...]", Short: "Download a job's artifacts",
@@ -38,7 +39,7 @@ func newJobDownload(e *Env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().DurationVar(&retryFor, "retry-for", OutageTimeout, "longest `time` to wait for a cluster that does not answer")
+	c.Flags().DurationVar(&retryFor, "retry-for", cmdenv.OutageTimeout, "longest `time` to wait for a cluster that does not answer")
 	return c
 }
 
@@ -47,10 +48,10 @@ func parsePatterns(args []string) (patterns []string, err error) {
 	for _, text := range args {
 		text = kinds.RelativePattern(text)
 		if err := bundle.CheckPattern(text); err != nil {
-			return nil, UsageError("%w", err)
+			return nil, cmdenv.UsageError("%w", err)
 		}
 		if err := bundle.CheckWindowsPattern(text); err != nil && runtime.GOOS == "windows" {
-			return nil, UsageError("%w", err)
+			return nil, cmdenv.UsageError("%w", err)
 		}
 		patterns = append(patterns, text)
 	}

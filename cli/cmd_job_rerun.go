@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/rerun"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -28,7 +29,7 @@ type rerunOptions struct {
 	changes        *pb.JobAbout // from about
 }
 
-func newJobRerun(e *Env) *cobra.Command {
+func newJobRerun(e *cmdenv.Env) *cobra.Command {
 	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}}
 	c := &cobra.Command{
 		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit finished jobs again",
@@ -57,12 +58,12 @@ func newJobRerun(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *rerunOptions) run(ctx context.Context, e *Env, args []string) error {
+func (o *rerunOptions) run(ctx context.Context, e *cmdenv.Env, args []string) error {
 	switch {
 	case o.failed == (len(args) > 0):
-		return UsageError("name jobs, or give --failed --since TIME")
+		return cmdenv.UsageError("name jobs, or give --failed --since TIME")
 	case o.failed && o.since <= 0:
-		return UsageError("--failed needs --since, such as --since 1h")
+		return cmdenv.UsageError("--failed needs --since, such as --since 1h")
 	}
 	ids, err := ParseIDs(args)
 	if err != nil {
@@ -84,7 +85,7 @@ func (o *rerunOptions) run(ctx context.Context, e *Env, args []string) error {
 
 // findFailedJobs lists the failed jobs that match the flags, oldest first. A job may have failed long
 // after it was submitted, so all pages are searched.
-func (o *rerunOptions) findFailedJobs(ctx context.Context, e *Env, cl *client.Client) (ids []uint64, err error) {
+func (o *rerunOptions) findFailedJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client) (ids []uint64, err error) {
 	req, err := o.filter.buildRequest(e)
 	if err != nil {
 		return nil, err
@@ -119,7 +120,7 @@ func (o *rerunOptions) matchesOutcome(out *pb.Outcome) bool {
 }
 
 // requestKey is the request key for submitting a job in this run; nil if each run makes a new job.
-func (o *rerunOptions) requestKey(e *Env, j *pb.Job) *pb.RequestKey {
+func (o *rerunOptions) requestKey(e *cmdenv.Env, j *pb.Job) *pb.RequestKey {
 	if !o.failed && o.name == "" {
 		return nil
 	}
@@ -129,18 +130,18 @@ func (o *rerunOptions) requestKey(e *Env, j *pb.Job) *pb.RequestKey {
 
 // rerunJobs submits each job again and reports the result. If the cluster refuses one job, the
 // others still follow.
-func (o *rerunOptions) rerunJobs(ctx context.Context, e *Env, cl *client.Client, ids []uint64) error {
+func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, ids []uint64) error {
 	again, before, skipped, refused := 0, 0, 0, 0
 	for _, id := range ids {
 		r, whySkipped, err := o.resubmitJob(ctx, e, cl, id)
 		switch {
 		case err != nil && len(ids) == 1:
 			return err
-		case err != nil && ExitCode(err) != ExitRefused:
+		case err != nil && cmdenv.ExitCode(err) != cmdenv.ExitRefused:
 			return fmt.Errorf("%w (%s before it)", err, ui.Count(again, "job was submitted again", "jobs were submitted again"))
 		case err != nil:
 			refused++
-			fmt.Fprintf(e.Stdout, "%d skipped: %s\n", id, ErrorMessage(err))
+			fmt.Fprintf(e.Stdout, "%d skipped: %s\n", id, cmdenv.ErrorMessage(err))
 		case whySkipped != nil:
 			skipped++
 			fmt.Fprintf(e.Stdout, "%d skipped: %v\n", id, whySkipped)
@@ -156,22 +157,22 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *Env, cl *client.Client,
 		e.PrintStatus("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
 	}
 	if refused > 0 {
-		return WithExitCode(ExitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids)))
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids)))
 	}
 	return nil
 }
 
 // resubmitJob submits a job again, unless it had secrets or input.
-func (o *rerunOptions) resubmitJob(ctx context.Context, e *Env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
+func (o *rerunOptions) resubmitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
 	r, err = rerun.SubmitAs(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) }, o.changes)
 	if errors.Is(err, rerun.ErrSecrets) || errors.Is(err, rerun.ErrStreams) {
 		return nil, err, nil
 	}
 	if running, ok := errors.AsType[*rerun.RunningError](err); ok {
-		return nil, nil, WithExitCode(ExitRefused, running)
+		return nil, nil, cmdenv.WithExitCode(cmdenv.ExitRefused, running)
 	}
 	if shared, ok := errors.AsType[*rerun.SharedError](err); ok {
-		return nil, nil, WithExitCode(ExitRefused, shared)
+		return nil, nil, cmdenv.WithExitCode(cmdenv.ExitRefused, shared)
 	}
 	return r, nil, err
 }

@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newJobWait(e *Env) *cobra.Command {
+func newJobWait(e *cmdenv.Env) *cobra.Command {
 	var retryFor time.Duration
 	c := &cobra.Command{
 		Use: "wait ID...", Short: "Wait until jobs have finished",
@@ -30,16 +31,16 @@ func newJobWait(e *Env) *cobra.Command {
 				return err
 			}
 			return e.WithClientOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice}, func(cl *client.Client) error {
-				return RunInterruptibly(c.Context(), "interrupted; no job was cancelled", func(ctx context.Context) error { return waitForJobs(ctx, e, cl, out, ids) })
+				return cmdenv.RunInterruptibly(c.Context(), "interrupted; no job was cancelled", func(ctx context.Context) error { return waitForJobs(ctx, e, cl, out, ids) })
 			})
 		},
 	}
-	c.Flags().DurationVar(&retryFor, "retry-for", DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
+	c.Flags().DurationVar(&retryFor, "retry-for", cmdenv.DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
 	e.AddOutputFlag(c, &pb.Job{})
 	return c
 }
 
-func waitForJobs(ctx context.Context, e *Env, cl *client.Client, out ui.Printer, ids []uint64) (worst error) {
+func waitForJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, out ui.Printer, ids []uint64) (worst error) {
 	for _, id := range ids {
 		var job *pb.Job
 		result := cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
@@ -54,8 +55,8 @@ func waitForJobs(ctx context.Context, e *Env, cl *client.Client, out ui.Printer,
 		e.EndProgress()
 		switch {
 		case client.Refused(result):
-			PrintError(e.Stderr, result)
-			result = WithExitCode(ExitRefused, MarkReported(result))
+			cmdenv.PrintError(e.Stderr, result)
+			result = cmdenv.WithExitCode(cmdenv.ExitRefused, cmdenv.MarkReported(result))
 		case result != nil:
 			return result
 		default:
@@ -63,9 +64,9 @@ func waitForJobs(ctx context.Context, e *Env, cl *client.Client, out ui.Printer,
 			if err := out.Print(job, func(t *ui.Table) { t.Line("%s", DescribeResult(job)) }); err != nil {
 				return err
 			}
-			result = OutcomeError(job.Outcome)
+			result = cmdenv.OutcomeError(job.Outcome)
 		}
-		if ExitCode(result) > ExitCode(worst) {
+		if cmdenv.ExitCode(result) > cmdenv.ExitCode(worst) {
 			worst = result
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -25,7 +26,7 @@ type jobsOptions struct {
 	before       uint64
 }
 
-func newJobs(e *Env) *cobra.Command {
+func newJobs(e *cmdenv.Env) *cobra.Command {
 	var o jobsOptions
 	c := &cobra.Command{
 		Use:   "jobs",
@@ -63,21 +64,21 @@ func newJobs(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *jobsOptions) buildRequest(e *Env) (*pb.ListJobsRequest, error) {
+func (o *jobsOptions) buildRequest(e *cmdenv.Env) (*pb.ListJobsRequest, error) {
 	req := &pb.ListJobsRequest{
 		Pool: o.pool, Client: o.client, CacheHint: o.hint, Repository: o.repo, Commit: o.commit, MaxAgeMs: o.since.Milliseconds(),
 		Limit: o.limit, Before: o.before, Stale: e.Stale, Search: o.search, Name: o.name, Ref: o.ref, Worker: o.worker,
 	}
 	switch {
 	case o.limit == 0:
-		return nil, UsageError("--limit 0: want at least 1")
+		return nil, cmdenv.UsageError("--limit 0: want at least 1")
 	case o.since < 0:
-		return nil, UsageError("--since %v: want a time above 0, e.g. 2h", o.since)
+		return nil, cmdenv.UsageError("--since %v: want a time above 0, e.g. 2h", o.since)
 	}
 	return req, selectState(req, o.state)
 }
 
-func runJobs(c *cobra.Command, e *Env, o jobsOptions) error {
+func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 	req, err := o.buildRequest(e)
 	if err != nil {
 		return err
@@ -92,10 +93,10 @@ func runJobs(c *cobra.Command, e *Env, o jobsOptions) error {
 		if err != nil {
 			return err
 		}
-		if len(list.SharedClients) > 0 && o.client == "" && TerminalWidth(e.Stderr) > 0 {
+		if len(list.SharedClients) > 0 && o.client == "" && cmdenv.TerminalWidth(e.Stderr) > 0 {
 			defer e.PrintStatus("for the jobs that are shared with you, add --client %s", strings.Join(list.SharedClients, " or "))
 		}
-		if len(list.Jobs) == 0 && TerminalWidth(e.Stderr) > 0 {
+		if len(list.Jobs) == 0 && cmdenv.TerminalWidth(e.Stderr) > 0 {
 			defer e.PrintStatus("%s", o.describeEmptyList()) // below the heading
 		}
 		return out.Print(list, func(t *ui.Table) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -67,5 +68,5 @@ func unknownStateError(text string) error {
 	if meant := FindSimilar(text, jobStateNames); len(meant) > 0 {
 		lines = append(lines, "Did you mean "+strings.Join(meant[:min(len(meant), MaxSuggestions)], " or ")+"?")
 	}
-	return UsageError("%s", strings.Join(lines, "\n"))
+	return cmdenv.UsageError("%s", strings.Join(lines, "\n"))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -24,7 +25,7 @@ type logsOptions struct {
 	retryFor time.Duration
 }
 
-func newLogs(e *Env) *cobra.Command {
+func newLogs(e *cmdenv.Env) *cobra.Command {
 	var o logsOptions
 	c := &cobra.Command{
 		Use:   "logs ID",
@@ -43,23 +44,23 @@ func newLogs(e *Env) *cobra.Command {
 	c.Flags().IntVarP(&o.tail, "tail", "n", 0, "start this many `lines` before the end (default: print all)")
 	c.Flags().BoolVarP(&o.times, "timestamps", "t", false, "begin each line with the time at which it was written")
 	c.Flags().Int64Var(&o.from, "from", 0, "start at this `byte`; a negative number counts from the end")
-	c.Flags().DurationVar(&o.retryFor, "retry-for", DefaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
+	c.Flags().DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
 	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "`number` of the attempt (default: the latest with a log)")
 	e.AddStaleFlag(c)
 	return c
 }
 
-func runLogs(c *cobra.Command, e *Env, o logsOptions, arg string) error {
+func runLogs(c *cobra.Command, e *cmdenv.Env, o logsOptions, arg string) error {
 	id, err := ParseID(arg)
 	if err != nil {
 		return err
 	}
 	hasTail := c.Flags().Changed("tail")
 	if o.tail < 0 {
-		return UsageError("--tail %d: give a number of lines, or leave the flag out for the whole log", o.tail)
+		return cmdenv.UsageError("--tail %d: give a number of lines, or leave the flag out for the whole log", o.tail)
 	}
 	if hasTail && c.Flags().Changed("from") {
-		return UsageError("--tail and --from both say where to start: give one of them")
+		return cmdenv.UsageError("--tail and --from both say where to start: give one of them")
 	}
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -88,15 +89,15 @@ func runLogs(c *cobra.Command, e *Env, o logsOptions, arg string) error {
 		}
 		switch {
 		case ctx.Err() != nil:
-			return WithExitCode(ExitInterrupted, MarkReported(ctx.Err()))
+			return cmdenv.WithExitCode(cmdenv.ExitInterrupted, cmdenv.MarkReported(ctx.Err()))
 		case err != nil:
 			return err
 		case req.Attempt > attempt: // the attempt ended without finishing the job
 			req.Offset = 0
 		case why != "" && attempt == 0:
-			return WithExitCode(ExitIncomplete, errors.New(why))
+			return cmdenv.WithExitCode(cmdenv.ExitIncomplete, errors.New(why))
 		case why != "":
-			return WithExitCode(ExitIncomplete, fmt.Errorf("the log is incomplete: %s", why))
+			return cmdenv.WithExitCode(cmdenv.ExitIncomplete, fmt.Errorf("the log is incomplete: %s", why))
 		default:
 			return nil
 		}
@@ -107,7 +108,7 @@ func runLogs(c *cobra.Command, e *Env, o logsOptions, arg string) error {
 }
 
 // logWriter returns a function that prints the data of a log, with or without times.
-func logWriter(e *Env, times bool) func(*pb.LogData) error {
+func logWriter(e *cmdenv.Env, times bool) func(*pb.LogData) error {
 	if times {
 		warn := func() {
 			e.PrintStatus("no times are known for some or all lines: an older weir ran the job, or its worker is away")
@@ -121,7 +122,7 @@ func logWriter(e *Env, times bool) func(*pb.LogData) error {
 }
 
 // printLog prints the log of one attempt. It returns the attempt's number and, for an incomplete log, the reason.
-func printLog(ctx context.Context, e *Env, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error) (attempt uint32, why string, err error) {
+func printLog(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error) (attempt uint32, why string, err error) {
 	err = cl.Tail(ctx, req, func(d *pb.LogData) error {
 		attempt, why = d.Attempt, d.IncompleteWhy
 		if d.Note != "" {
@@ -133,7 +134,7 @@ func printLog(ctx context.Context, e *Env, cl *client.Client, req *pb.ReadLogReq
 }
 
 // nextAttempt waits until a job has an attempt after the given one. It returns 0 if the job finishes instead.
-func nextAttempt(ctx context.Context, e *Env, cl *client.Client, id uint64, last uint32) (next uint32, err error) {
+func nextAttempt(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, last uint32) (next uint32, err error) {
 	// A finished job never changes, so a stale read is enough and works without a leader.
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: true})
 	finished := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && LastAttempt(j).GetNumber() <= last

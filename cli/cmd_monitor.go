@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -27,7 +28,7 @@ type monitorOptions struct {
 	follow bool
 }
 
-func newMonitor(e *Env) *cobra.Command {
+func newMonitor(e *cmdenv.Env) *cobra.Command {
 	var o monitorOptions
 	c := &cobra.Command{
 		Use: "monitor [NODE...]", Short: "Show the logs of the nodes themselves",
@@ -46,11 +47,11 @@ func newMonitor(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *monitorOptions) run(ctx context.Context, e *Env, names []string) error {
+func (o *monitorOptions) run(ctx context.Context, e *cmdenv.Env, names []string) error {
 	if o.level != "" && !slices.Contains(logLevels, o.level) {
-		return UsageError("--level %q is unknown: use one of %s", o.level, strings.Join(logLevels, ", "))
+		return cmdenv.UsageError("--level %q is unknown: use one of %s", o.level, strings.Join(logLevels, ", "))
 	}
-	print, err := LinePrinter(e, nodeLogLine)
+	print, err := cmdenv.LinePrinter(e, nodeLogLine)
 	if err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfN
 	for _, name := range names {
 		i := slices.IndexFunc(all, func(n *pb.StatusOfNode) bool { return NodeName(n) == name || n.Address == name })
 		if i < 0 {
-			return nil, WithExitCode(ExitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", ")))
+			return nil, cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", ")))
 		}
 		chosen = append(chosen, all[i])
 	}
@@ -95,7 +96,7 @@ type nodeLogEvent struct {
 }
 
 // printLogs prints the recent lines of all nodes by time, then new ones as they come.
-func (o *monitorOptions) printLogs(ctx context.Context, e *Env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
+func (o *monitorOptions) printLogs(ctx context.Context, e *cmdenv.Env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	all, reading := make(chan nodeLogEvent), sync.WaitGroup{}
 	for _, n := range nodes {
@@ -113,7 +114,7 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *Env, nodes []*pb.Stat
 		h, open := <-all
 		switch {
 		case !open && len(failed) == len(nodes):
-			return WithExitCode(ExitCode(failed[0]), MarkReported(failed[0]))
+			return cmdenv.WithExitCode(cmdenv.ExitCode(failed[0]), cmdenv.MarkReported(failed[0]))
 		case !open:
 			return nil
 		case h.note != "":
@@ -143,7 +144,7 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *Env, nodes []*pb.Stat
 const monitorRetryInterval = time.Second
 
 // tailNode sends a node's recent log lines and, with --follow, new ones until ctx ends.
-func (o *monitorOptions) tailNode(ctx context.Context, e *Env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
+func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
 	note := func(format string, args ...any) {
 		to <- nodeLogEvent{note: "node " + NodeName(n) + ": " + fmt.Sprintf(format, args...)}
 	}
@@ -151,7 +152,7 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *Env, n *pb.StatusOfNod
 	defer begun()
 	if n.Status == nil && !o.follow {
 		note("it does not answer: %s", ui.Clean(n.Error))
-		to <- nodeLogEvent{err: WithExitCode(ExitUnreachable, errors.New(n.Error))}
+		to <- nodeLogEvent{err: cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New(n.Error))}
 		return
 	}
 	last, told := int64(0), false
@@ -195,7 +196,7 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *Env, n *pb.StatusOfNod
 }
 
 // readNodeLog reads the log of the node at an address.
-func (o *monitorOptions) readNodeLog(ctx context.Context, e *Env, address string, each func(*pb.NodeLog)) error {
+func (o *monitorOptions) readNodeLog(ctx context.Context, e *cmdenv.Env, address string, each func(*pb.NodeLog)) error {
 	return e.WithClientAt([]string{address}, func(cl *client.Client) error {
 		s, err := cl.Members().ReadNodeLog(ctx, &pb.ReadNodeLogRequest{Level: o.level, Follow: o.follow})
 		for err == nil {

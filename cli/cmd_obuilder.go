@@ -8,12 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-func newOBuilder(e *Env) *cobra.Command {
+func newOBuilder(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "obuilder",
 		Short: "Check, format, translate and build OBuilder specs locally",
@@ -24,7 +25,7 @@ func newOBuilder(e *Env) *cobra.Command {
 	return c
 }
 
-func newOBuilderCheck(e *Env) *cobra.Command {
+func newOBuilderCheck(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check FILE...",
 		Short: "Check specs",
@@ -37,14 +38,14 @@ func newOBuilderCheck(e *Env) *cobra.Command {
 				all = errors.Join(all, err)
 			}
 			if all != nil {
-				return WithExitCode(ExitUsage, all)
+				return cmdenv.WithExitCode(cmdenv.ExitUsage, all)
 			}
 			return nil
 		},
 	}
 }
 
-func newOBuilderFmt(e *Env) *cobra.Command {
+func newOBuilderFmt(e *cmdenv.Env) *cobra.Command {
 	var write bool
 	c := &cobra.Command{
 		Use:   "fmt FILE",
@@ -65,7 +66,7 @@ func newOBuilderFmt(e *Env) *cobra.Command {
 				return err
 			}
 			if args[0] == "-" {
-				return UsageError("--write needs a file, not standard input")
+				return cmdenv.UsageError("--write needs a file, not standard input")
 			}
 			if formatted == text {
 				return nil
@@ -77,7 +78,7 @@ func newOBuilderFmt(e *Env) *cobra.Command {
 	return c
 }
 
-func newOBuilderDockerfile(e *Env) *cobra.Command {
+func newOBuilderDockerfile(e *cmdenv.Env) *cobra.Command {
 	var buildKit bool
 	c := &cobra.Command{
 		Use:   "dockerfile FILE",
@@ -97,7 +98,7 @@ func newOBuilderDockerfile(e *Env) *cobra.Command {
 			}
 			text, err := s.Dockerfile(buildKit)
 			if err != nil {
-				return UsageError("%w", kinds.SpecError(args[0], err))
+				return cmdenv.UsageError("%w", kinds.SpecError(args[0], err))
 			}
 			_, err = io.WriteString(e.Stdout, text)
 			return err
@@ -108,10 +109,10 @@ func newOBuilderDockerfile(e *Env) *cobra.Command {
 }
 
 // readSpec reads and checks a spec. Its errors begin with FILE:LINE:COLUMN.
-func readSpec(e *Env, file string) (string, *spec.Spec, error) {
+func readSpec(e *cmdenv.Env, file string) (string, *spec.Spec, error) {
 	text, s, err := kinds.ReadSpec(file, e.Stdin)
 	if err != nil {
-		err = UsageError("%w", err)
+		err = cmdenv.UsageError("%w", err)
 	}
 	return text, s, err
 }

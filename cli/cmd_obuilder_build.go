@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/engines"
@@ -27,7 +28,7 @@ type obuilderBuildOptions struct {
 	pull     bool
 }
 
-func newOBuilderBuild(e *Env) *cobra.Command {
+func newOBuilderBuild(e *cmdenv.Env) *cobra.Command {
 	var o obuilderBuildOptions
 	c := &cobra.Command{
 		Use:   "build FILE [CONTEXT]",
@@ -59,7 +60,7 @@ func newOBuilderBuild(e *Env) *cobra.Command {
 	return c
 }
 
-func runOBuilderBuild(ctx context.Context, e *Env, o obuilderBuildOptions, args []string) (err error) {
+func runOBuilderBuild(ctx context.Context, e *cmdenv.Env, o obuilderBuildOptions, args []string) (err error) {
 	_, s, err := readSpec(e, args[0])
 	if err != nil {
 		return err
@@ -77,7 +78,7 @@ func runOBuilderBuild(ctx context.Context, e *Env, o obuilderBuildOptions, args 
 	defer stop()
 	engine, err := engines.OpenLocal(ctx, o.engine)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
 	if engine.FallbackReason != nil {
@@ -87,11 +88,11 @@ func runOBuilderBuild(ctx context.Context, e *Env, o obuilderBuildOptions, args 
 	var failure *engines.BuildFailure
 	switch {
 	case errors.As(err, &failure):
-		return WithExitCode(ExitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err))
+		return cmdenv.WithExitCode(cmdenv.ExitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err))
 	case err != nil && ctx.Err() != nil:
-		return WithExitCode(ExitCancelled, errors.New("build cancelled"))
+		return cmdenv.WithExitCode(cmdenv.ExitCancelled, errors.New("build cancelled"))
 	case err != nil:
-		return WithExitCode(ExitInternal, err)
+		return cmdenv.WithExitCode(cmdenv.ExitInternal, err)
 	}
 	e.PrintStatus("built %s", id)
 	return nil
@@ -101,18 +102,18 @@ func (o *obuilderBuildOptions) buildRequest(s *spec.Spec, context []string) (eng
 	r := engines.BuildRequest{Spec: s, Secrets: map[string][]byte{}, Options: engines.BuildOptions{Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}}
 	for _, dir := range context {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			return r, UsageError("the context %s is not a directory", dir)
+			return r, cmdenv.UsageError("the context %s is not a directory", dir)
 		}
 		r.Context = dir
 	}
 	for _, text := range o.secrets {
 		id, file, ok := strings.Cut(text, ":")
 		if !ok {
-			return r, UsageError("--secret %q: want ID:FILE", text)
+			return r, cmdenv.UsageError("--secret %q: want ID:FILE", text)
 		}
 		value, err := os.ReadFile(file)
 		if err != nil {
-			return r, UsageError("read the secret %s: %w", id, err)
+			return r, cmdenv.UsageError("read the secret %s: %w", id, err)
 		}
 		r.Secrets[id] = value
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 func writeSpec(t *testing.T, text string) string {
@@ -21,16 +23,16 @@ func writeSpec(t *testing.T, text string) string {
 
 func TestOBuilderCheck(t *testing.T) {
 	good, bad := writeSpec(t, "((from a))"), writeSpec(t, "((from a)\n (rnu (shell b)))")
-	if code, out, said := run(t, "obuilder", "check", good); code != ExitOK || out+said != "" {
+	if code, out, said := run(t, "obuilder", "check", good); code != cmdenv.ExitOK || out+said != "" {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 	code, _, said := run(t, "obuilder", "check", bad, good, bad+"x")
-	if code != ExitUsage || !strings.Contains(said, bad+":2:2: unknown operation rnu: did you mean run?") || !strings.Contains(said, bad+"x: no such file") {
+	if code != cmdenv.ExitUsage || !strings.Contains(said, bad+":2:2: unknown operation rnu: did you mean run?") || !strings.Contains(said, bad+"x: no such file") {
 		t.Errorf("exit code %d, %q", code, said)
 	}
 	var errOut bytes.Buffer
 	code = Main(t.Context(), []string{"obuilder", "check", "-"}, strings.NewReader("(from a)"), &bytes.Buffer{}, &errOut)
-	if code != ExitUsage || !strings.Contains(errOut.String(), "standard input:1:1: this is a single operation") {
+	if code != cmdenv.ExitUsage || !strings.Contains(errOut.String(), "standard input:1:1: this is a single operation") {
 		t.Errorf("exit code %d, %q", code, errOut.String())
 	}
 }
@@ -38,11 +40,11 @@ func TestOBuilderCheck(t *testing.T) {
 func TestOBuilderFmt(t *testing.T) {
 	const want = "((from a) ; why\n (run (shell \"b c\"))\n)\n"
 	file := writeSpec(t, "((from a) ; why\n(run(shell \"b c\")))")
-	if code, out, said := run(t, "obuilder", "fmt", file); code != ExitOK || out != want {
+	if code, out, said := run(t, "obuilder", "fmt", file); code != cmdenv.ExitOK || out != want {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 	for range 2 {
-		if code, out, said := run(t, "obuilder", "fmt", "-w", file); code != ExitOK || out+said != "" {
+		if code, out, said := run(t, "obuilder", "fmt", "-w", file); code != cmdenv.ExitOK || out+said != "" {
 			t.Errorf("exit code %d, %q, %q", code, out, said)
 		}
 		text, err := os.ReadFile(file)
@@ -60,15 +62,15 @@ func TestOBuilderFmt(t *testing.T) {
 
 func TestOBuilderDockerfile(t *testing.T) {
 	file := writeSpec(t, "((from a) (run (cache (c (target /c))) (shell b)))")
-	if code, out, said := run(t, "obuilder", "dockerfile", file); code != ExitOK || out != "FROM a\nRUN b\n" {
+	if code, out, said := run(t, "obuilder", "dockerfile", file); code != cmdenv.ExitOK || out != "FROM a\nRUN b\n" {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 	const want = "FROM a\nRUN --mount=type=cache,id=c,target=/c,uid=0 b\n"
-	if code, out, said := run(t, "obuilder", "dockerfile", "--buildkit", file); code != ExitOK || out != want {
+	if code, out, said := run(t, "obuilder", "dockerfile", "--buildkit", file); code != cmdenv.ExitOK || out != want {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 	file = writeSpec(t, "((from a) (env B \"c\\nd\"))")
-	if code, out, said := run(t, "obuilder", "dockerfile", file); code != ExitUsage || out != "" || !strings.Contains(said, file+":1:11: a Dockerfile cannot express") {
+	if code, out, said := run(t, "obuilder", "dockerfile", file); code != cmdenv.ExitUsage || out != "" || !strings.Contains(said, file+":1:11: a Dockerfile cannot express") {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 }

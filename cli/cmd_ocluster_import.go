@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
 	"github.com/weirbuild/weir/cli/internal/ocluster/takeover"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -30,7 +31,7 @@ func (o *takeoverOptions) addFlags(c *cobra.Command) {
 	_ = c.MarkFlagRequired("database")
 }
 
-func newOClusterCheck(e *Env) *cobra.Command {
+func newOClusterCheck(e *cmdenv.Env) *cobra.Command {
 	var o takeoverOptions
 	c := &cobra.Command{
 		Use: "check --database FILE", Short: "Check whether weir can take over an OCluster scheduler",
@@ -50,7 +51,7 @@ func newOClusterCheck(e *Env) *cobra.Command {
 	return c
 }
 
-func newOClusterImport(e *Env) *cobra.Command {
+func newOClusterImport(e *cmdenv.Env) *cobra.Command {
 	var o takeoverOptions
 	c := &cobra.Command{
 		Use: "import --database FILE --scheduler-key FILE --ids NEW", Short: "Take over the clients and capabilities of an OCluster scheduler",
@@ -76,10 +77,10 @@ func newOClusterImport(e *Env) *cobra.Command {
 }
 
 // readSetup reads and summarizes the scheduler's database. It fails if anything cannot be imported.
-func (o *takeoverOptions) readSetup(e *Env) (*takeover.Setup, error) {
+func (o *takeoverOptions) readSetup(e *cmdenv.Env) (*takeover.Setup, error) {
 	s, err := takeover.Read(o.database, o.pools)
 	if err != nil {
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	e.PrintStatus("pools: %s", ui.OrDash(strings.Join(s.Pools, ", ")))
 	for _, c := range s.Clients {
@@ -101,14 +102,14 @@ func (o *takeoverOptions) readSetup(e *Env) (*takeover.Setup, error) {
 		}
 	}
 	if len(problems) > 0 {
-		return nil, UsageError("%s not fit; nothing was changed:\n%w\n"+
+		return nil, cmdenv.UsageError("%s not fit; nothing was changed:\n%w\n"+
 			"Change them in OCluster first; ocluster-admin forget and remove-client remove old names",
 			ui.Count(len(problems), "thing does", "things do"), errors.Join(problems...))
 	}
 	return s, nil
 }
 
-func (o *takeoverOptions) run(c *cobra.Command, e *Env) error {
+func (o *takeoverOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	s, err := o.readSetup(e)
 	if err != nil {
 		return err
@@ -119,10 +120,10 @@ func (o *takeoverOptions) run(c *cobra.Command, e *Env) error {
 	}
 	m := takeover.Import{Setup: s, Logf: e.PrintStatus}
 	if m.Key, err = identity.Read(o.key); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if m.IDs, err = takeover.LoadIDs(o.ids); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if m.Home, err = e.LoadCapability(); err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ocluster/bridge"
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
@@ -40,7 +41,7 @@ type oclusterOptions struct {
 	logJSON   bool
 }
 
-func newOClusterServe(e *Env) *cobra.Command {
+func newOClusterServe(e *cmdenv.Env) *cobra.Command {
 	var o oclusterOptions
 	c := &cobra.Command{
 		Use: "serve --connect CAP --key FILE", Short: "Run the gateway that OCluster's programs connect to",
@@ -54,7 +55,7 @@ func newOClusterServe(e *Env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			return o.serve(c, e)
 		},
@@ -81,18 +82,18 @@ func newOClusterServe(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *oclusterOptions) gatewayConfig(e *Env) (c gateway.Config, err error) {
+func (o *oclusterOptions) gatewayConfig(e *cmdenv.Env) (c gateway.Config, err error) {
 	if o.key == "" {
-		return c, UsageError("--key is missing: name a file for the gateway's private key")
+		return c, cmdenv.UsageError("--key is missing: name a file for the gateway's private key")
 	}
 	if hclog.LevelFromString(o.logLevel) == hclog.NoLevel {
-		return c, UsageError("--log-level %q is unknown: use trace, debug, info, warn or error", o.logLevel)
+		return c, cmdenv.UsageError("--log-level %q is unknown: use trace, debug, info, warn or error", o.logLevel)
 	}
 	if o.timeLimit < time.Second || o.timeLimit > scheduler.MaxTimeLimit {
-		return c, UsageError("--time-limit %v: want 1s to %v", o.timeLimit, scheduler.MaxTimeLimit)
+		return c, cmdenv.UsageError("--time-limit %v: want 1s to %v", o.timeLimit, scheduler.MaxTimeLimit)
 	}
 	if err := o.loadIdentity(&c); err != nil {
-		return c, UsageError("%w", err)
+		return c, cmdenv.UsageError("%w", err)
 	}
 	if c.Home, err = e.LoadCapability(); err != nil {
 		return c, err
@@ -105,7 +106,7 @@ func (o *oclusterOptions) gatewayConfig(e *Env) (c gateway.Config, err error) {
 		c.Advertise = o.listen
 	}
 	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" || net.ParseIP(host).IsUnspecified() {
-		return c, UsageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
+		return c, cmdenv.UsageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
 	}
 	c.TimeLimit, c.Agent = o.timeLimit, "weir-ocluster/"+Version
 	host, err := os.Hostname()
@@ -148,14 +149,14 @@ func (o *oclusterOptions) loadIdentity(c *gateway.Config) (err error) {
 	return nil
 }
 
-func (o *oclusterOptions) serve(c *cobra.Command, e *Env) error {
+func (o *oclusterOptions) serve(c *cobra.Command, e *cmdenv.Env) error {
 	config, err := o.gatewayConfig(e)
 	if err != nil {
 		return err
 	}
 	if o.stateDir != "" {
 		if err := jobkind.Check(o.kinds); err != nil {
-			return UsageError("--worker-kinds: %w", err)
+			return cmdenv.UsageError("--worker-kinds: %w", err)
 		}
 		for _, kind := range o.kinds {
 			if err := bridge.CheckKind(kind); err != nil {
@@ -168,7 +169,7 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *Env) error {
 	}
 	l, err := vat.Listen(o.listen)
 	if err != nil {
-		return UsageError("--listen: %w", err)
+		return cmdenv.UsageError("--listen: %w", err)
 	}
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()

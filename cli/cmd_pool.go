@@ -8,13 +8,14 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newPool(e *Env) *cobra.Command {
+func newPool(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "pool", Short: "Create, list, show, change, pause and delete pools", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.AddClientFlags(c)
@@ -64,7 +65,7 @@ func (m *millis) Set(s string) error {
 	return err
 }
 
-func newPoolCreate(e *Env) *cobra.Command {
+func newPoolCreate(e *cmdenv.Env) *cobra.Command {
 	var config pb.PoolConfig
 	var capFile string
 	var noCap bool
@@ -117,7 +118,7 @@ func newPoolCreate(e *Env) *cobra.Command {
 	return c
 }
 
-func newPoolList(e *Env) *cobra.Command {
+func newPoolList(e *cmdenv.Env) *cobra.Command {
 	var quiet bool
 	c := &cobra.Command{
 		Use: "list", Short: "List pools", Args: cobra.NoArgs,
@@ -133,7 +134,7 @@ func newPoolList(e *Env) *cobra.Command {
 				}
 				return out.Print(list, func(t *ui.Table) {
 					if quiet {
-						PrintNames(t, list.Pools)
+						cmdenv.PrintNames(t, list.Pools)
 						return
 					}
 					t.Row("POOL", "QUEUED", "RUNNING", "FINISHED", "WORKERS", "FREE SLOTS")
@@ -144,7 +145,7 @@ func newPoolList(e *Env) *cobra.Command {
 			})
 		},
 	}
-	AddQuietFlag(c, &quiet)
+	cmdenv.AddQuietFlag(c, &quiet)
 	e.AddOutputFlag(c, &pb.ListPoolsReply{})
 	e.AddStaleFlag(c)
 	return c
@@ -152,7 +153,7 @@ func newPoolList(e *Env) *cobra.Command {
 
 func onOffWord(s pb.Switch) string { return (*onOff)(&s).String() }
 
-func newPoolSet(e *Env) *cobra.Command {
+func newPoolSet(e *cmdenv.Env) *cobra.Command {
 	var config pb.PoolConfig
 	var reset []string
 	c := &cobra.Command{
@@ -170,15 +171,15 @@ func newPoolSet(e *Env) *cobra.Command {
 				return err
 			}
 			if len(fields) == 0 && proto.Size(&config) == 0 {
-				return UsageError("nothing to change; see `weir pool set --help`")
+				return cmdenv.UsageError("nothing to change; see `weir pool set --help`")
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				p, err := cl.Admin().UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: args[0], Config: &config, ToDefault: fields})
 				if err == nil && isShareRuleIgnored(&config, p) {
-					return RefusedError("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
+					return cmdenv.RefusedError("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
 				}
 				if flag := findIgnoredSwitch(&config, p); err == nil && flag != "" {
-					return RefusedError("pool %s ignores --%s, which needs all nodes to be upgraded first", args[0], flag)
+					return cmdenv.RefusedError("pool %s ignores --%s, which needs all nodes to be upgraded first", args[0], flag)
 				}
 				return e.ReportSuccess(err, "changed pool %s", args[0])
 			})
@@ -207,7 +208,7 @@ func findIgnoredSwitch(asked *pb.PoolConfig, got *pb.Pool) string {
 	return ""
 }
 
-func newPoolDelete(e *Env) *cobra.Command {
+func newPoolDelete(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a pool that has no waiting or running job",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),

@@ -5,11 +5,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newPoolPause(e *Env) *cobra.Command {
+func newPoolPause(e *cmdenv.Env) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
 		Use: "pause NAME", Short: "Stop starting jobs of a pool",
@@ -21,7 +22,7 @@ func newPoolPause(e *Env) *cobra.Command {
 	return c
 }
 
-func newPoolUnpause(e *Env) *cobra.Command {
+func newPoolUnpause(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "unpause NAME", Short: "Start jobs of a paused pool again",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
@@ -29,7 +30,7 @@ func newPoolUnpause(e *Env) *cobra.Command {
 	}
 }
 
-func pausePool(ctx context.Context, e *Env, name string, resume bool, reason string) error {
+func pausePool(ctx context.Context, e *cmdenv.Env, name string, resume bool, reason string) error {
 	return e.WithClient(func(cl *client.Client) error {
 		_, err := cl.Admin().PausePool(ctx, &pb.PausePoolRequest{Name: name, Resume: resume, Reason: reason})
 		if resume {

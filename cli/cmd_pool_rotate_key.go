@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -16,7 +17,7 @@ import (
 // jobs that were submitted before a rotation.
 const maxKeys = 8
 
-func newPoolRotateKey(e *Env) *cobra.Command {
+func newPoolRotateKey(e *cmdenv.Env) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "rotate-key NAME --worker-cap FILE", Short: "Make a new key for the secrets of a pool's jobs",
@@ -45,7 +46,7 @@ func newPoolRotateKey(e *Env) *cobra.Command {
 	return c
 }
 
-func rotateKey(e *Env, c *cobra.Command, cl *client.Client, pool, file string) error {
+func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file string) error {
 	card, keys, err := LoadWorkerCapability("--worker-cap", file, pool)
 	if err != nil {
 		return err
@@ -70,7 +71,7 @@ func rotateKey(e *Env, c *cobra.Command, cl *client.Client, pool, file string) e
 	}
 	target, err := fsutil.FindTarget(file)
 	if err != nil {
-		return UsageError("--worker-cap: %w", err)
+		return cmdenv.UsageError("--worker-cap: %w", err)
 	}
 	if err := card.Save(target); err != nil {
 		return err

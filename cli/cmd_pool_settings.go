@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
@@ -187,7 +188,7 @@ func settingsGivenAsZero(fs *pflag.FlagSet) (lifted []string, err error) {
 		case s.defaultsToUnlimited():
 			lifted = append(lifted, f.Name)
 		default:
-			return nil, UsageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`", f.Name, f.Name)
+			return nil, cmdenv.UsageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`", f.Name, f.Name)
 		}
 	}
 	return lifted, nil
@@ -207,7 +208,7 @@ func poolFields(flags []string) (fields []string, err error) {
 	for _, flag := range flags {
 		i := slices.Index(names, flag)
 		if i < 0 {
-			return nil, UsageError("--reset %s: there is no such setting; use any of %s", flag, strings.Join(names, ", "))
+			return nil, cmdenv.UsageError("--reset %s: there is no such setting; use any of %s", flag, strings.Join(names, ", "))
 		}
 		fields = append(fields, string(all[i].Field))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -16,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-func newPoolShow(e *Env) *cobra.Command {
+func newPoolShow(e *cmdenv.Env) *cobra.Command {
 	var limit uint32
 	c := &cobra.Command{
 		Use: "show NAME", Short: "Show a pool's settings, queue, workers and clients",
@@ -34,14 +35,14 @@ func newPoolShow(e *Env) *cobra.Command {
 				if !e.Stale {
 					view, err := cl.Admin().ShowPool(c.Context(), &pb.ShowPoolRequest{Name: args[0], Limit: limit})
 					if client.Reason(err) != reason.Denied {
-						return PrintReply(out, view, err, func(t *ui.Table) {
+						return cmdenv.PrintReply(out, view, err, func(t *ui.Table) {
 							ids := joblookup.IDs(view.Queue, runningJobs(view, int(limit)))
 							showPoolWithJobs(t, view, FormatID, joblookup.ByID(c.Context(), cl.Jobs(), ids))
 						})
 					}
 				}
 				p, err := cl.Admin().GetPool(c.Context(), &pb.GetPoolRequest{Name: args[0], Stale: e.Stale})
-				return PrintReply(out, p, err, func(t *ui.Table) { showPool(t, p) })
+				return cmdenv.PrintReply(out, p, err, func(t *ui.Table) { showPool(t, p) })
 			})
 		},
 	}

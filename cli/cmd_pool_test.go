@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -29,13 +30,13 @@ func TestPoolSettingsCanAllBeReset(t *testing.T) {
 		t.Errorf("%d flags are for %d fields: %v", len(fields), known.Len(), fields)
 	}
 	code, _, said := run(t, "pool", "set", "p", "--reset", "max-queued,queue", "--connect", "x")
-	if code != ExitUsage || !strings.Contains(said, "--reset queue: there is no such setting; use any of") || !strings.Contains(said, "keep-for") {
+	if code != cmdenv.ExitUsage || !strings.Contains(said, "--reset queue: there is no such setting; use any of") || !strings.Contains(said, "keep-for") {
 		t.Errorf("an unknown choice: exit code %d, %s", code, said)
 	}
-	if code, _, said := run(t, "pool", "set", "p", "--cached-cost", "-1s", "--connect", "x"); code != ExitUsage || !strings.Contains(said, `"-1s" is negative`) {
+	if code, _, said := run(t, "pool", "set", "p", "--cached-cost", "-1s", "--connect", "x"); code != cmdenv.ExitUsage || !strings.Contains(said, `"-1s" is negative`) {
 		t.Errorf("a cost below 0: exit code %d, %s", code, said)
 	}
-	if code, _, said := run(t, "pool", "set", "p", "--connect", "x"); code != ExitUsage || !strings.Contains(said, "nothing to change") {
+	if code, _, said := run(t, "pool", "set", "p", "--connect", "x"); code != cmdenv.ExitUsage || !strings.Contains(said, "nothing to change") {
 		t.Errorf("no choice: exit code %d, %s", code, said)
 	}
 }
@@ -44,7 +45,7 @@ func TestPoolSettingsCanAllBeReset(t *testing.T) {
 func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 	for _, args := range [][]string{{"set", "p", "--attempts", "4"}, {"create", "p"}} {
 		args = append(append([]string{"pool"}, args...), "--keep-jobs", "0", "--connect", "x")
-		if code, _, said := run(t, args...); code != ExitUsage || !strings.Contains(said, "--keep-jobs 0: want a value above 0") || !strings.Contains(said, "--reset keep-jobs") {
+		if code, _, said := run(t, args...); code != cmdenv.ExitUsage || !strings.Contains(said, "--keep-jobs 0: want a value above 0") || !strings.Contains(said, "--reset keep-jobs") {
 			t.Errorf("%v: exit code %d, %s", args, code, said)
 		}
 	}

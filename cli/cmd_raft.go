@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newRaft(e *Env) *cobra.Command {
+func newRaft(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "raft", Short: "List and change the cluster's nodes", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.AddClientFlags(c)
@@ -20,7 +21,7 @@ func newRaft(e *Env) *cobra.Command {
 	return c
 }
 
-func newRaftList(e *Env) *cobra.Command {
+func newRaftList(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the nodes, their roles and their health", Args: cobra.NoArgs,
 		Long: "List the nodes, their roles and their health. The column MAY STOP has the answers of weir raft may-stop, which also says why.",
@@ -86,7 +87,7 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 	}
 }
 
-func newRaftAdd(e *Env) *cobra.Command {
+func newRaftAdd(e *cmdenv.Env) *cobra.Command {
 	var req pb.AddMemberRequest
 	c := &cobra.Command{
 		Use: "add NODE-ID ADDRESS --name NAME", Short: "Add a node by hand",
@@ -115,7 +116,7 @@ func newRaftAdd(e *Env) *cobra.Command {
 	return c
 }
 
-func newRaftRemove(e *Env) *cobra.Command {
+func newRaftRemove(e *cmdenv.Env) *cobra.Command {
 	var req pb.RemoveMemberRequest
 	c := &cobra.Command{
 		Use: "remove NAME|NODE-ID", Short: "Remove a node, unless that would break the quorum or lose build logs or artifacts",
@@ -132,7 +133,7 @@ func newRaftRemove(e *Env) *cobra.Command {
 	return c
 }
 
-func newRaftTransfer(e *Env) *cobra.Command {
+func newRaftTransfer(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "transfer [NAME|NODE-ID]", Short: "Hand leadership over to another node",
 		Long: "Hand leadership over to the named node, or to the node that is the most up to date.",

@@ -11,12 +11,13 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newAutopilot(e *Env) *cobra.Command {
+func newAutopilot(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "autopilot", Short: "Show and change how the cluster manages its nodes", Args: cobra.NoArgs,
 		Long: "The leader's autopilot gives new nodes a vote once they are stable, keeps one working voter in each zone, " +
 			"and removes dead nodes.",
@@ -36,7 +37,7 @@ func newAutopilot(e *Env) *cobra.Command {
 }
 
 // autopilotCommand makes one call and prints its answer.
-func autopilotCommand[M proto.Message](e *Env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error)) *cobra.Command {
+func autopilotCommand[M proto.Message](e *cmdenv.Env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error)) *cobra.Command {
 	c := &cobra.Command{
 		Use: name, Short: short, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -46,7 +47,7 @@ func autopilotCommand[M proto.Message](e *Env, name, short string, text func(*ui
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				answer, err := call(c.Context(), cl.Members())
-				return PrintReply(out, answer, err, func(t *ui.Table) { text(t, answer) })
+				return cmdenv.PrintReply(out, answer, err, func(t *ui.Table) { text(t, answer) })
 			})
 		},
 	}
@@ -55,12 +56,12 @@ func autopilotCommand[M proto.Message](e *Env, name, short string, text func(*ui
 	return c
 }
 
-func newAutopilotSet(e *Env) *cobra.Command {
+func newAutopilotSet(e *cmdenv.Env) *cobra.Command {
 	var req pb.AutopilotSettings
 	c := autopilotCommand(e, "set", "Change settings", listAutopilot,
 		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotSettings, error) {
 			if proto.Size(&req) == 0 {
-				return nil, UsageError("nothing to change: `weir raft autopilot set --help` lists the settings")
+				return nil, cmdenv.UsageError("nothing to change: `weir raft autopilot set --help` lists the settings")
 			}
 			settings, err := m.SetAutopilot(ctx, &req)
 			switch {
@@ -107,7 +108,7 @@ func leaderZonesOf(s *pb.AutopilotSettings) []string {
 }
 
 // warnOfEmptyZones only warns, because a zone's nodes may be added later.
-func warnOfEmptyZones(ctx context.Context, e *Env, m pb.MembershipClient, zones []string) {
+func warnOfEmptyZones(ctx context.Context, e *cmdenv.Env, m pb.MembershipClient, zones []string) {
 	report, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 	if err != nil {
 		return
@@ -157,7 +158,7 @@ func roleOf(m *pb.MemberHealth) string {
 	return "no vote"
 }
 
-func newRaftPromote(e *Env) *cobra.Command {
+func newRaftPromote(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "promote NAME|NODE-ID", Short: "Give a node a vote", Args: cobra.ExactArgs(1),
 		Long: "Give a node a vote. For a node with a zone, this undoes weir raft demote: autopilot decides which node of a zone votes.",
@@ -167,7 +168,7 @@ func newRaftPromote(e *Env) *cobra.Command {
 	}
 }
 
-func newRaftDemote(e *Env) *cobra.Command {
+func newRaftDemote(e *cmdenv.Env) *cobra.Command {
 	force := false
 	c := &cobra.Command{
 		Use: "demote NAME|NODE-ID", Short: "Take a node's vote, unless that would break the quorum", Args: cobra.ExactArgs(1),
@@ -180,7 +181,7 @@ func newRaftDemote(e *Env) *cobra.Command {
 	return c
 }
 
-func setVote(ctx context.Context, e *Env, req *pb.SetVoteRequest) error {
+func setVote(ctx context.Context, e *cmdenv.Env, req *pb.SetVoteRequest) error {
 	return e.WithClient(func(cl *client.Client) error {
 		m, err := cl.Members().SetVote(ctx, req)
 		switch {

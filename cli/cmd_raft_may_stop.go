@@ -3,6 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -20,14 +21,14 @@ Exit codes:
   4  no: votes, logs or files depend on the node, or it refuses its TLS files
   7  unknown: the leader's release cannot count logs; see --votes-only`
 
-func newRaftMayStop(e *Env) *cobra.Command {
+func newRaftMayStop(e *cmdenv.Env) *cobra.Command {
 	var o MayStopOptions
 	c := &cobra.Command{
 		Use: "may-stop NAME|NODE-ID", Short: "Say whether a node may be taken down now", Long: mayStopHelp, Args: cobra.ExactArgs(1),
 		Example: "  weir raft may-stop n2 --wait 10m",
 		RunE: func(c *cobra.Command, args []string) error {
 			if o.Wait < 0 {
-				return UsageError("--wait %v is negative", o.Wait)
+				return cmdenv.UsageError("--wait %v is negative", o.Wait)
 			}
 			if o.JSON {
 				e.Output = "json=v2"

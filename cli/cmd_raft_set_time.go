@@ -5,12 +5,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newRaftSetTime(e *Env) *cobra.Command {
+func newRaftSetTime(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-time", Short: "Set the cluster's time back if it is ahead of the nodes' clocks",
 		Long: "Set the cluster's time back to the time that most nodes' clocks show. weir status warns when the cluster's time " +

@@ -9,9 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
-func newRun(e *Env) *cobra.Command {
+func newRun(e *cmdenv.Env) *cobra.Command {
 	var o submitOptions
 	c := &cobra.Command{
 		Use:   "run [flags] [-- COMMAND [ARG...]]",
@@ -38,7 +40,7 @@ func newRun(e *Env) *cobra.Command {
 }
 
 // useWorkingTree turns the options into those of a submit that uploads the working tree.
-func (o *submitOptions) useWorkingTree(e *Env, f *pflag.FlagSet) error {
+func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	tree, err := FindWorkingTree()
 	if err != nil {
 		return err
@@ -50,7 +52,7 @@ func (o *submitOptions) useWorkingTree(e *Env, f *pflag.FlagSet) error {
 	}
 	o.pool = cmp.Or(o.pool, os.Getenv(poolEnv), project.pool)
 	if o.pool == "" {
-		return UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.Top, ProjectFile))
+		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.Top, ProjectFile))
 	}
 	if !f.Changed("timeout") {
 		o.timeout = project.timeout

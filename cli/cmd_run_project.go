@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/smallfile"
@@ -61,20 +62,20 @@ func (p *project) newFlags() *pflag.FlagSet {
 }
 
 // readProject reads the nearest ProjectFile between the current directory and the top, if there is one.
-func readProject(t *WorkingTree, e *Env) (*project, error) {
+func readProject(t *WorkingTree, e *cmdenv.Env) (*project, error) {
 	for dir := t.Current; ; dir = path.Dir(dir) {
 		file := filepath.Join(t.Top, dir, ProjectFile)
 		misnamed := strings.TrimSuffix(file, ".yaml") + ".yml"
 		_, misnamedErr := os.Lstat(misnamed)
 		switch info, err := os.Lstat(file); {
 		case errors.Is(err, fs.ErrNotExist) && misnamedErr == nil:
-			return nil, UsageError("weir does not read %s: rename it to %s", ui.DisplayName(misnamed), ProjectFile)
+			return nil, cmdenv.UsageError("weir does not read %s: rename it to %s", ui.DisplayName(misnamed), ProjectFile)
 		case errors.Is(err, fs.ErrNotExist) && dir == ".":
 			return &project{}, nil
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err == nil && !info.Mode().IsRegular():
-			return nil, UsageError("%s is a link or a directory: weir reads it only if it is a file", ui.DisplayName(file))
+			return nil, cmdenv.UsageError("%s is a link or a directory: weir reads it only if it is a file", ui.DisplayName(file))
 		}
 		p, err := parseProject(e, file, filepath.FromSlash(dir))
 		if err != nil {
@@ -82,14 +83,14 @@ func readProject(t *WorkingTree, e *Env) (*project, error) {
 			for i := range lines {
 				lines[i] = ui.Clean(lines[i])
 			}
-			return nil, UsageError("%s", strings.Join(lines, "\n"))
+			return nil, cmdenv.UsageError("%s", strings.Join(lines, "\n"))
 		}
 		return p, nil
 	}
 }
 
 // parseProject reads the file in the tree's directory dir.
-func parseProject(e *Env, file, dir string) (*project, error) {
+func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 	data, err := smallfile.Read(file)
 	if err != nil {
 		return nil, err

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -23,7 +24,7 @@ import (
 // enterTree makes a working tree with a directory sub, and a link to its .git and one to its parent.
 func enterTree(t *testing.T) (top string) {
 	t.Helper()
-	t.Setenv(CapabilityEnv, "")
+	t.Setenv(cmdenv.CapabilityEnv, "")
 	t.Setenv(poolEnv, "p")
 	t.Setenv("HOME", "/home/me")
 	top = t.TempDir()
@@ -69,14 +70,14 @@ func TestWrongFileFlags(t *testing.T) {
 		"submit --artifact x --download /proc -- true":                                "cannot download",
 		"job wait 1 x": "is not a job id",
 	} {
-		if code, _, said := run(t, strings.Fields(args)...); code != ExitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, strings.Fields(args)...); code != cmdenv.ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
 		}
 	}
 	t.Setenv(poolEnv, "")
 	t.Chdir(".git")
 	for args, says := range map[string]string{"submit -- true": "no pool", "cache clear": "no pool", "run -- true": "it is in .git"} {
-		if code, _, said := run(t, strings.Fields(args)...); code != ExitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, strings.Fields(args)...); code != cmdenv.ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
 		}
 	}
@@ -119,7 +120,7 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if code, _, said := run(t, "run", "--artifact", "x", "--", "true"); code != ExitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, "run", "--artifact", "x", "--", "true"); code != cmdenv.ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("%q: exit code %d, said %q; want %q", text, code, said, says)
 		}
 	}
@@ -149,7 +150,7 @@ func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 		"--dockerfile Dockerfile": "2 0 0 true",
 	} {
 		var o submitOptions
-		c, e := &cobra.Command{}, &Env{Now: time.Now}
+		c, e := &cobra.Command{}, &cmdenv.Env{Now: time.Now}
 		o.addFlags(c)
 		CheckValues(c.Flags(), io.Discard)
 		if err := cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())); err != nil {
@@ -183,7 +184,7 @@ func TestArtifactNamesStayText(t *testing.T) {
 }
 
 func TestRunHelpNamesEveryProjectKey(t *testing.T) {
-	_, keys, _ := strings.Cut(newRun(&Env{}).Long, "which may set")
+	_, keys, _ := strings.Cut(newRun(&cmdenv.Env{}).Long, "which may set")
 	keys, _, _ = strings.Cut(keys, "(")
 	new(project).newFlags().VisitAll(func(key *pflag.Flag) {
 		if !slices.Contains(strings.Fields(strings.ReplaceAll(keys, ",", "")), key.Name) {

@@ -7,6 +7,7 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
@@ -27,7 +28,7 @@ const schemaHelp = `Print the JSON Schema for the -o json=v2 output of a command
 
 Later versions may add fields and words, but will not change existing ones. -o json prints an older form, which stays as it is.`
 
-func newSchema(e *Env) *cobra.Command {
+func newSchema(e *cmdenv.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "schema [COMMAND]", Short: "Print the JSON Schema for -o json=v2", Long: schemaHelp,
 		Example: "  weir schema job show\n  weir jobs -o json=v2 | jq '.jobs[] | select(.state == \"running\") | .id'",
@@ -45,7 +46,7 @@ func newSchema(e *Env) *cobra.Command {
 }
 
 // buildSchema describes the JSON of a command, or of all commands if name is "".
-func buildSchema(e *Env, name string) (*jsonschema.Schema, error) {
+func buildSchema(e *cmdenv.Env, name string) (*jsonschema.Schema, error) {
 	s := &jsonschema.Schema{Schema: "https://json-schema.org/draft/2020-12/schema", Defs: map[string]*jsonschema.Schema{}}
 	var names []string
 	for _, a := range e.JSONOutputs {
@@ -69,7 +70,7 @@ func buildSchema(e *Env, name string) (*jsonschema.Schema, error) {
 		}
 	}
 	if len(s.AnyOf) == 0 {
-		return nil, UsageError("no command %q prints JSON; use one of: %s", name, strings.Join(names, ", "))
+		return nil, cmdenv.UsageError("no command %q prints JSON; use one of: %s", name, strings.Join(names, ", "))
 	}
 	return s, nil
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/weirbuild/weir/cli/internal/bench"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -91,7 +92,7 @@ func TestJSONStaysAsReleased(t *testing.T) {
 	if err := json.Unmarshal(text, &released); err != nil {
 		t.Fatal(err)
 	}
-	e := &Env{}
+	e := &cmdenv.Env{}
 	newRoot(e)
 	now := map[string][]proto.Message{}
 	for _, a := range e.JSONOutputs {
@@ -145,7 +146,7 @@ func checkJSONSubset(t *testing.T, at string, want, got any) {
 
 // What weir schema prints is true of what commands print, and names every field.
 func TestSchemaIsTrue(t *testing.T) {
-	e := &Env{}
+	e := &cmdenv.Env{}
 	newRoot(e)
 	for _, a := range e.JSONOutputs {
 		path := a.Command.CommandPath()

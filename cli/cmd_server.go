@@ -10,11 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
 
-func newServer(e *Env) *cobra.Command {
+func newServer(e *cmdenv.Env) *cobra.Command {
 	cfg := scheduler.Default()
 	cfg.Version, cfg.Revision = Version, buildRevision()
 	var check bool
@@ -31,31 +32,31 @@ func newServer(e *Env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			if check {
 				if err := cfg.Check(); err != nil {
-					return UsageError("%w", err)
+					return cmdenv.UsageError("%w", err)
 				}
 				e.PrintStatus("the configuration is valid")
 				return nil
 			}
 			if err := cfg.Validate(); err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			log := cfg.NewLogger(e.Stderr)
-			defer IgnoreSIGHUP(func() {
+			defer cmdenv.IgnoreSIGHUP(func() {
 				log.Info("ignored SIGHUP: the node reads renewed certificates without it, and other settings need a restart")
 			})()
 			cfg.Unreadable = func(err error) { // at once: the state would differ from the other nodes'
-				PrintError(e.Stderr, err)
-				os.Exit(ExitUsage)
+				cmdenv.PrintError(e.Stderr, err)
+				os.Exit(cmdenv.ExitUsage)
 			}
 			err := scheduler.Run(ctx, cfg, log)
 			if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
-				err = WithExitCode(ExitUsage, err)
+				err = cmdenv.WithExitCode(cmdenv.ExitUsage, err)
 			}
 			return adviseOnlyNode(cfg, err)
 		},

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler"
@@ -26,7 +27,7 @@ type recoverOptions struct {
 	force   bool
 }
 
-func newServerRecover(e *Env) *cobra.Command {
+func newServerRecover(e *cmdenv.Env) *cobra.Command {
 	var o recoverOptions
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover a cluster that has permanently lost most of its nodes",
@@ -63,13 +64,13 @@ func newServerRecover(e *Env) *cobra.Command {
 	return c
 }
 
-func runRecover(ctx context.Context, e *Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
+func runRecover(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	if len(o.members) > 0 && !slices.Contains(o.members, s.Name) {
-		return UsageError("this is node %s, which --member does not list: add it, or run the command on %s", s.Name, o.members[0])
+		return cmdenv.UsageError("this is node %s, which --member does not list: add it, or run the command on %s", s.Name, o.members[0])
 	}
 	for _, name := range o.members {
 		if name != s.Name && s.Member(name) == nil {
-			return UsageError("--member: %s knows no member %q: run the command without --member to see the members", s.Name, name)
+			return cmdenv.UsageError("--member: %s knows no member %q: run the command without --member to see the members", s.Name, name)
 		}
 	}
 	if len(o.members) > 0 && o.members[0] != s.Name {
@@ -83,7 +84,7 @@ func runRecover(ctx context.Context, e *Env, out ui.Printer, s *scheduler.Surviv
 		})
 	}
 	if better != nil && !o.force {
-		return WithExitCode(ExitRefused, fmt.Errorf("%w (to recover %s anyway, use --force)", better, s.Name))
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%w (to recover %s anyway, use --force)", better, s.Name))
 	}
 	if !o.yes {
 		report := ui.Text{W: e.Stderr, Now: e.Now()}
@@ -111,7 +112,7 @@ func runRecover(ctx context.Context, e *Env, out ui.Printer, s *scheduler.Surviv
 }
 
 // followSurvivor prepares a survivor to join the first one.
-func followSurvivor(ctx context.Context, e *Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
+func followSurvivor(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	first := s.Member(o.members[0])
 	refusal := s.MayFollow(first)
 	plan := fmt.Sprintf("%s copies the state from %s. Its build logs are kept if --member listed it there. Its artifacts and other stored files are kept.", s.Name, first.Name)
@@ -125,7 +126,7 @@ func followSurvivor(ctx context.Context, e *Env, out ui.Printer, s *scheduler.Su
 		})
 	}
 	if refusal != nil {
-		return WithExitCode(ExitRefused, refusal)
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, refusal)
 	}
 	if err := e.AskConfirmation(o.yes, plan+" Continue?"); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -19,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-func newServerReset(e *Env) *cobra.Command {
+func newServerReset(e *cmdenv.Env) *cobra.Command {
 	var yes, force, remove bool
 	c := &cobra.Command{
 		Use: "reset", Short: "Empty a stopped node, so that it copies its data from the others",
@@ -44,7 +45,7 @@ func newServerReset(e *Env) *cobra.Command {
 		}
 		warning, refusal := scheduler.MayReset(c.Context(), *cfg)
 		if refusal != nil && !force {
-			return WithExitCode(ExitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal))
+			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal))
 		} else if refusal != nil {
 			e.PrintStatus("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
 		}
@@ -53,7 +54,7 @@ func newServerReset(e *Env) *cobra.Command {
 		}
 		risk := describeOnlyCopies(scheduler.CountOnlyCopies(c.Context(), *cfg))
 		if risk != "" && remove && !force {
-			return WithExitCode(ExitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
+			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
 				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk))
 
 		} else if risk != "" {
@@ -151,5 +152,5 @@ func adviseOnlyNode(cfg scheduler.Config, err error) error {
 	if !found {
 		return err
 	}
-	return WithExitCode(ExitCode(err), errors.New(problem+"run 'weir server reset --force', start the node, and "+restoreAdvice))
+	return cmdenv.WithExitCode(cmdenv.ExitCode(err), errors.New(problem+"run 'weir server reset --force', start the node, and "+restoreAdvice))
 }

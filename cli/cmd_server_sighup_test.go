@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/freeport"
 )
 
@@ -19,7 +20,7 @@ import (
 func TestServerSurvivesSIGHUP(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range []string{"ca create", "cert create --host 127.0.0.1 --name n1"} {
-		if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != ExitOK {
+		if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != cmdenv.ExitOK {
 			t.Fatal(said)
 		}
 	}
@@ -50,7 +51,7 @@ func TestServerSurvivesSIGHUP(t *testing.T) {
 			stop()
 		}
 	}
-	if code := <-ended; code != ExitOK || !ignored {
+	if code := <-ended; code != cmdenv.ExitOK || !ignored {
 		t.Errorf("exit code %d; SIGHUP was ignored: %v", code, ignored)
 	}
 }

@@ -4,11 +4,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
 
-func newSetup(e *Env) *cobra.Command {
+func newSetup(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "setup", Short: "Set up, extend and upgrade a cluster",
 		Long: "Set up a cluster on machines with systemd: in one command over ssh, or in three steps with weir's package. " +
@@ -28,7 +30,7 @@ func newSetup(e *Env) *cobra.Command {
 	return c
 }
 
-func newSetupPlan(e *Env) *cobra.Command {
+func newSetupPlan(e *cmdenv.Env) *cobra.Command {
 	var o PlanOptions
 	c := &cobra.Command{
 		Use: "plan HOST...", Short: "Write the files for the machines of a new cluster",
@@ -53,7 +55,7 @@ func addPlanFlags(c *cobra.Command, pool, profile *string) {
 	c.Flags().StringVar(profile, "profile", "wan", "`network` between the nodes: wan suits any; with round trips of up to 10 ms, default and local fail over sooner")
 }
 
-func newSetupFinish(e *Env) *cobra.Command {
+func newSetupFinish(e *cmdenv.Env) *cobra.Command {
 	var o FinishOptions
 	c := &cobra.Command{
 		Use: "finish", Short: "Create the pool and a client, and run a test build",
@@ -71,7 +73,7 @@ func newSetupFinish(e *Env) *cobra.Command {
 	return c
 }
 
-func newSetupSSH(e *Env) *cobra.Command {
+func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 	var o InstallOptions
 	c := &cobra.Command{
 		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",

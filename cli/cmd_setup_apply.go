@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/textfile"
@@ -32,7 +33,7 @@ type ApplyOptions struct {
 }
 
 // AdviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
-func AdviseOnAppliedFile(e *Env, name string) {
+func AdviseOnAppliedFile(e *cmdenv.Env, name string) {
 	dir := clusterDir(filepath.Dir(name))
 	if _, err := os.Stat(dir.joinPath("tls", CAKeyFile)); err == nil {
 		e.PrintStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
@@ -46,36 +47,36 @@ func isSameFile(file os.FileInfo, path string) bool {
 	return err == nil && os.SameFile(file, other)
 }
 
-func ApplyFile(ctx context.Context, e *Env, file string, o ApplyOptions) error {
+func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) error {
 	if strings.Contains(file, "://") {
-		return UsageError("give the name of a file, not a capability itself, which other users can see in ps")
+		return cmdenv.UsageError("give the name of a file, not a capability itself, which other users can see in ps")
 	}
 	data, err := mtls.ReadSecret(file)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	text := strings.TrimSpace(textfile.String(data))
 	if strings.HasPrefix(text, "weir://") {
 		if o.Worker.Capability, err = capability.Parse(text); err != nil {
-			return UsageError("%s: %w", file, err)
+			return cmdenv.UsageError("%s: %w", file, err)
 		}
 		if kind := o.Worker.Capability.Param(capability.ParamKind); kind != "worker" {
-			return UsageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
+			return cmdenv.UsageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
 		}
 		return applyWorker(ctx, e, o)
 	}
 	f, err := setup.ParseNodeFile([]byte(text))
 	if err != nil {
-		return UsageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
+		return cmdenv.UsageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
 	}
 	if o.HasWorkerFlags {
-		return UsageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
+		return cmdenv.UsageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
 	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
 	return applyNode(ctx, e, f, o)
 }
 
-func applyNode(ctx context.Context, e *Env, f setup.NodeFile, o ApplyOptions) error {
+func applyNode(ctx context.Context, e *cmdenv.Env, f setup.NodeFile, o ApplyOptions) error {
 	service := setup.NodeService
 	m, err := service.OpenMachine(ctx)
 	if err == nil {
@@ -86,7 +87,7 @@ func applyNode(ctx context.Context, e *Env, f setup.NodeFile, o ApplyOptions) er
 		err = m.InstallNode(f)
 	}
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if err := startService(ctx, service, nodeHealthPage.findAddress(m), o.Wait); err != nil {
 		return err
@@ -95,7 +96,7 @@ func applyNode(ctx context.Context, e *Env, f setup.NodeFile, o ApplyOptions) er
 	return nil
 }
 
-func applyWorker(ctx context.Context, e *Env, o ApplyOptions) error {
+func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 	service, w := setup.WorkerService, o.Worker
 	m, err := service.OpenMachine(ctx)
 	m.Notify = e.PrintStatus
@@ -107,14 +108,14 @@ func applyWorker(ctx context.Context, e *Env, o ApplyOptions) error {
 		err = installWorker(ctx, e, m, w)
 	}
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	address := workerHealthPage.findAddress(m)
 	began := time.Now()
 	if err := startService(ctx, service, address, o.Wait); err != nil {
 		return err
 	}
-	pool, unreached := w.Capability.Param(capability.ParamPool), reachAnyNode(ctx, e, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(ProxyEnv)))
+	pool, unreached := w.Capability.Param(capability.ParamPool), reachAnyNode(ctx, e, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(cmdenv.ProxyEnv)))
 	switch isPending := w.Capability.Param(capability.ParamPending) != ""; {
 	case isPending:
 		if unreached != nil {
@@ -123,7 +124,7 @@ func applyWorker(ctx context.Context, e *Env, o ApplyOptions) error {
 		fmt.Fprintf(e.Stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n", service.Unit, pool)
 		return nil
 	case unreached != nil && !wasRunning:
-		return WithExitCode(ExitUnreachable, unreached)
+		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, unreached)
 	}
 	if err := service.Await(ctx, began, o.Wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
 		return errors.Join(err, unreached)
@@ -136,7 +137,7 @@ func applyWorker(ctx context.Context, e *Env, o ApplyOptions) error {
 }
 
 // installWorker configures a worker for all that the machine can isolate.
-func installWorker(ctx context.Context, e *Env, m setup.Machine, w setup.Worker) error {
+func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.Worker) error {
 	if _, err := m.CheckWorker(w); err != nil { // before anything is tried on another cluster's machine
 		return err
 	}
@@ -249,7 +250,7 @@ func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 }
 
 // reachAnyNode says why no node of a worker's capability answers. It needs no valid token.
-func reachAnyNode(ctx context.Context, e *Env, c capability.Capability, proxy string) error {
+func reachAnyNode(ctx context.Context, e *cmdenv.Env, c capability.Capability, proxy string) error {
 	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + e.Version, Proxy: proxy})
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/workerd"
@@ -44,7 +45,7 @@ func (p healthPage) checkPort(m setup.Machine) error {
 }
 
 // checkNodeMachine refuses a machine on which a node could not work.
-func checkNodeMachine(ctx context.Context, e *Env, m setup.Machine, f setup.NodeFile, isBehindNAT bool) error {
+func checkNodeMachine(ctx context.Context, e *cmdenv.Env, m setup.Machine, f setup.NodeFile, isBehindNAT bool) error {
 	err := errors.Join(f.CheckHosts(ctx, isBehindNAT), f.CheckClock(e.Now()))
 	if err == nil && !setup.NodeService.IsRunning(ctx) {
 		err = errors.Join(f.Node().CheckPort(), nodeHealthPage.checkPort(m))
@@ -52,7 +53,7 @@ func checkNodeMachine(ctx context.Context, e *Env, m setup.Machine, f setup.Node
 	return err
 }
 
-func warnOfGossip(ctx context.Context, e *Env, m setup.Machine, f setup.NodeFile) {
+func warnOfGossip(ctx context.Context, e *cmdenv.Env, m setup.Machine, f setup.NodeFile) {
 	if err := m.CheckGossip(ctx, f.Node(), setup.NodeService.IsRunning(ctx)); err != nil {
 		e.PrintStatus("warning: %v. The node works without gossip", err)
 	}
@@ -85,7 +86,7 @@ func checkJobPrograms(ctx context.Context, m setup.Machine) error {
 }
 
 // installProxy gives a new worker the machine's proxy, or says how to. It returns the worker's further settings.
-func installProxy(ctx context.Context, e *Env, m setup.Machine, w setup.Worker) (settings string, err error) {
+func installProxy(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.Worker) (settings string, err error) {
 	proxy := m.FindProxy()
 	if proxy.URL == "" || (setup.WorkerService.HasOwnVariables(ctx) && (m.IsWorker() || !m.HasProxyFile())) {
 		return w.Settings, nil

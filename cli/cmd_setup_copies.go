@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -19,7 +20,7 @@ const copyProofTime = 3 * time.Second
 
 // checkRunsMember refuses a machine that has only a copy of a node's files, as after a move or in a cloned virtual
 // machine. Such a machine's service is down although the member answers, or not ready although the member is.
-func checkRunsMember(ctx context.Context, e *Env, admin *client.Client, remote *setup.Remote, member *pb.Member) error {
+func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin *client.Client, remote *setup.Remote, member *pb.Member) error {
 	isActive, err := remote.IsServiceActive(setup.NodeService)
 	if err != nil {
 		return err
@@ -32,7 +33,7 @@ func checkRunsMember(ctx context.Context, e *Env, admin *client.Client, remote *
 		return err
 	}
 	var deadline time.Time // from the first disagreement, since a node may become ready during one slow survey
-	return PollUntil(ctx, machinePollInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		if isUnready, err := remote.IsNodeUnready(); err != nil || !isUnready {
 			return true, err
 		}
@@ -52,7 +53,7 @@ func checkRunsMember(ctx context.Context, e *Env, admin *client.Client, remote *
 }
 
 // findAnsweringNode returns nil if the member does not answer.
-func findAnsweringNode(ctx context.Context, e *Env, admin *client.Client, member *pb.Member) (*pb.StatusOfNode, error) {
+func findAnsweringNode(ctx context.Context, e *cmdenv.Env, admin *client.Client, member *pb.Member) (*pb.StatusOfNode, error) {
 	all, err := StatusOfNodes(ctx, e, admin)
 	for _, n := range all.GetNodes() {
 		if n.Status != nil && n.Status.NodeId == member.NodeId {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/smallfile"
@@ -123,13 +124,13 @@ type openedCluster struct {
 
 // openCluster finds and locks the directory of a finished cluster, and reads its plan. Calls to the cluster are
 // repeated for retryFor. The caller must call Close.
-func openCluster(ctx context.Context, e *Env, dirFlag string, retryFor time.Duration) (_ *openedCluster, err error) {
+func openCluster(ctx context.Context, e *cmdenv.Env, dirFlag string, retryFor time.Duration) (_ *openedCluster, err error) {
 	c := &openedCluster{dir: findClusterDir(dirFlag)}
 	if _, err := os.Stat(c.dir.planFile()); errors.Is(err, fs.ErrNotExist) {
-		return nil, UsageError("there is no cluster in %s: run this command in or beside the directory that weir setup wrote, or name it with --dir", c.dir)
+		return nil, cmdenv.UsageError("there is no cluster in %s: run this command in or beside the directory that weir setup wrote, or name it with --dir", c.dir)
 	}
 	if c.unlock, err = c.dir.lockDir(ctx); err != nil {
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	defer func() {
 		if err != nil {
@@ -137,11 +138,11 @@ func openCluster(ctx context.Context, e *Env, dirFlag string, retryFor time.Dura
 		}
 	}()
 	if c.plan, err = c.dir.readPlan(); err != nil {
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	admin, err := capability.Load(c.dir.adminFile())
 	if err != nil {
-		return nil, UsageError("%w; copy the admin capability there, or finish setting up the cluster", err)
+		return nil, cmdenv.UsageError("%w; copy the admin capability there, or finish setting up the cluster", err)
 	}
 	c.pins = admin.Pins()
 	e.Connect = c.dir.adminFile() // StatusOfNodes needs it for members that the capability lacks

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
@@ -32,7 +33,7 @@ type FinishOptions struct {
 
 // setupFinisher takes the steps of weir setup finish.
 type setupFinisher struct {
-	*Env
+	*cmdenv.Env
 	dir       clusterDir
 	plan      setup.Plan
 	pool      string // of the workers and the test build
@@ -44,16 +45,16 @@ type setupFinisher struct {
 	isRepeat  bool          // an earlier run has made the admin capability
 }
 
-func Finish(ctx context.Context, e *Env, o FinishOptions) (err error) {
+func Finish(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err error) {
 	f := setupFinisher{Env: e, dir: findClusterDir(o.Dir), client: o.Client, wait: o.Wait, buildWait: max(o.Wait, time.Minute)}
 	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
-		return UsageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.Dir)
+		return cmdenv.UsageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.Dir)
 	}
 	if err = cmp.Or(err, fsm.ValidateName("client", o.Client)); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if name := strings.ToLower(o.Client); name == "admin" || name == "worker" {
-		return UsageError("--client %s: %s.cap is another capability's file; choose another name", o.Client, name)
+		return cmdenv.UsageError("--client %s: %s.cap is another capability's file; choose another name", o.Client, name)
 	}
 	f.nodes, f.again = f.plan.AllNodes(), "`"+f.dir.finishCommand()+"`"
 	f.pool, f.isRepeat = f.plan.Pool, hasFile(f.adminFile())
@@ -87,7 +88,7 @@ func (f setupFinisher) clientFile() string { return f.dir.joinPath(f.client + ".
 func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 	c, err := capability.Load(file)
 	if err != nil {
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	o, err := f.CompleteOptions(client.Options{RetryFor: f.wait, Notice: f.PrintNotice})
 	if err != nil {
@@ -137,7 +138,7 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 		}
 		text := "\n  " + strings.Join(list, "\n  ")
 		if f.Now().Sub(began) >= f.wait {
-			return WithExitCode(ExitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
+			return cmdenv.WithExitCode(cmdenv.ExitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
 		}
 		if text != told && f.Now().Sub(toldAt) > 10*time.Second {
 			f.PrintStatus("waiting for %s:%s", what, text)
@@ -243,14 +244,14 @@ func explainUnreachable(r client.NodeReport) string {
 func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) error {
 	file := f.dir.findPoolFile(f.plan, f.pool)
 	if !hasFile(file) {
-		return UsageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
+		return cmdenv.UsageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
 	}
 	c, keys, err := LoadWorkerCapability("the workers' file", file, f.pool)
 	if err != nil || c.Param(capability.ParamPending) == "" {
 		return err
 	}
 	if len(keys) == 0 {
-		return UsageError("%s has lost the pool's key: copy it back from a worker", file)
+		return cmdenv.UsageError("%s has lost the pool's key: copy it back from a worker", file)
 	}
 	made, err := admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{
 		Name: f.pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}, WorkerTokenSha256: client.TokenHash(c.Token()),
@@ -331,7 +332,7 @@ func (f setupFinisher) submitTestBuild(ctx context.Context, waitLimit time.Durat
 		where = " on worker " + job.Attempts[len(job.Attempts)-1].Worker
 	}
 	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return job, WithExitCode(ExitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String()))
+		return job, cmdenv.WithExitCode(cmdenv.ExitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String()))
 	}
 	f.PrintStatus("the test build, job %d, succeeded%s", job.Id, where)
 	return job, nil

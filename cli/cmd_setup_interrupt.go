@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 // interruptNote is what a command of weir setup says of the cluster's state if it is interrupted.
@@ -28,7 +30,7 @@ func (n *interruptNote) describeInterruption() string {
 
 // explainInterrupts has Ctrl-C and SIGTERM print a note before they end the process, until stop is called. It does not
 // unwind the command: that may be waiting for a password, and it leaves nothing to undo.
-func explainInterrupts(e *Env, note *interruptNote) (stop func()) {
+func explainInterrupts(e *cmdenv.Env, note *interruptNote) (stop func()) {
 	if e.Stdin != os.Stdin { // weir is not the whole process
 		return func() {}
 	}
@@ -45,17 +47,17 @@ func explainInterrupts(e *Env, note *interruptNote) (stop func()) {
 			return
 		}
 		e.EndProgress()
-		if TerminalWidth(e.Stderr) > 0 { // after ^C
+		if cmdenv.TerminalWidth(e.Stderr) > 0 { // after ^C
 			fmt.Fprintln(e.Stderr)
 		}
 		e.PrintStatus("%s", note.describeInterruption())
 		if s == syscall.SIGINT {
-			DieOfInterrupt(InterruptSelf)
+			cmdenv.DieOfInterrupt(cmdenv.InterruptSelf)
 		}
-		os.Exit(ExitInterrupted)
+		os.Exit(cmdenv.ExitInterrupted)
 	})
 	return func() {
-		AwaitPendingSignals() // Ctrl-C also ends ssh, and the command may have noticed that first
+		cmdenv.AwaitPendingSignals() // Ctrl-C also ends ssh, and the command may have noticed that first
 		signal.Stop(signals)
 		close(signals)
 		watching.Wait()

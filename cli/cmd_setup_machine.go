@@ -10,10 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 )
 
-func newSetupApply(e *Env) *cobra.Command {
+func newSetupApply(e *cmdenv.Env) *cobra.Command {
 	var o ApplyOptions
 	c := &cobra.Command{
 		Use: "apply FILE", Short: "Make this machine a node or a worker, and start it",
@@ -43,7 +44,7 @@ func newSetupApply(e *Env) *cobra.Command {
 }
 
 // newSetupRemote is the part of weir setup ssh that runs on the other machine.
-func newSetupRemote(e *Env) *cobra.Command {
+func newSetupRemote(e *cmdenv.Env) *cobra.Command {
 	var showProtocol bool
 	c := &cobra.Command{
 		Use: "remote", Short: "Take a step of weir setup ssh on this machine", Hidden: true, Args: cobra.NoArgs,
@@ -54,7 +55,7 @@ func newSetupRemote(e *Env) *cobra.Command {
 			}
 			var req setup.Request
 			if json.NewDecoder(io.LimitReader(e.Stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
-				return UsageError("this command is only for weir setup ssh")
+				return cmdenv.UsageError("this command is only for weir setup ssh")
 			}
 			return TakeStep(c.Context(), e, req)
 		},

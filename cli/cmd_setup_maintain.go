@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 const setupUpgradeHelp = "Take a package, or else this program, to every machine of the cluster over ssh. Run it in or beside the " +
@@ -20,14 +22,14 @@ Exit codes:
   3  the cluster cannot be reached
   7  the upgrade has stopped, or has left out the machines that it names`
 
-func newSetupUpgrade(e *Env) *cobra.Command {
+func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
 	var o UpgradeOptions
 	var shared MaintenanceOptions
 	c := &cobra.Command{
 		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return UsageError("unexpected argument %q: the command upgrades all machines, and takes a package with --package", args[0])
+				return cmdenv.UsageError("unexpected argument %q: the command upgrades all machines, and takes a package with --package", args[0])
 			}
 			return nil
 		},
@@ -45,7 +47,7 @@ func newSetupUpgrade(e *Env) *cobra.Command {
 	return c
 }
 
-func newSetupRenew(e *Env) *cobra.Command {
+func newSetupRenew(e *cmdenv.Env) *cobra.Command {
 	var o MaintenanceOptions
 	c := &cobra.Command{
 		Use: "renew", Short: "Give the nodes new certificates over ssh",
@@ -63,7 +65,7 @@ func newSetupRenew(e *Env) *cobra.Command {
 	return c
 }
 
-func addMaintenanceFlags(o *MaintenanceOptions, e *Env, c *cobra.Command, waitHelp string) {
+func addMaintenanceFlags(o *MaintenanceOptions, e *cmdenv.Env, c *cobra.Command, waitHelp string) {
 	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask")
 	c.Flags().StringArrayVar(&o.Logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
 	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` with the cluster's keys and files")
@@ -71,7 +73,7 @@ func addMaintenanceFlags(o *MaintenanceOptions, e *Env, c *cobra.Command, waitHe
 	e.AddProxyFlag(c.Flags())
 }
 
-func newSetupRemove(e *Env) *cobra.Command {
+func newSetupRemove(e *cmdenv.Env) *cobra.Command {
 	var o RemoveOptions
 	c := &cobra.Command{
 		Use: "remove HOST", Short: "Take a node or a worker out of the cluster, and stop its service",

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/capability"
@@ -25,10 +26,10 @@ type PlanOptions struct {
 }
 
 // PlanCluster writes the files for the machines of a new cluster.
-func PlanCluster(ctx context.Context, e *Env, hosts []string, o PlanOptions) error {
+func PlanCluster(ctx context.Context, e *cmdenv.Env, hosts []string, o PlanOptions) error {
 	plan, err := setup.NewPlan(hosts, o.Pool, o.Profile)
 	if err != nil {
-		return UsageError("%w; see `weir setup plan --help`", err)
+		return cmdenv.UsageError("%w; see `weir setup plan --help`", err)
 	}
 	d := findClusterDir(o.Dir)
 	if err := d.writePlan(plan); err != nil {
@@ -57,9 +58,9 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 			return err
 		}
 	case err != nil:
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	case !old.Equal(plan):
-		return UsageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
+		return cmdenv.UsageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
 			d, strings.Join(old.Addresses(), ", "), old.Pool, old.Profile)
 	default:
 		plan = old // with the nodes that were added since
@@ -83,7 +84,7 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 	for _, name := range setup.TLSFiles {
 		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
 		if err != nil {
-			return f, UsageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.joinPath("tls"), n.Name, n.Host)
+			return f, cmdenv.UsageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.joinPath("tls"), n.Name, n.Host)
 		}
 		f.TLS[name] = string(text)
 	}
@@ -94,7 +95,7 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 func (d clusterDir) checkIsEmpty() error {
 	entries, _ := os.ReadDir(string(d)) // it need not exist
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != clusterLockFile }) {
-		return UsageError("%s is not empty, and has no plan: name a new directory with --dir", d)
+		return cmdenv.UsageError("%s is not empty, and has no plan: name a new directory with --dir", d)
 	}
 	return nil
 }
@@ -111,7 +112,7 @@ func (d clusterDir) lostWorkerFileAdvice(pool string) string {
 }
 
 // restoreWorkerFile replaces a lost worker.cap, as long as no cluster can know the old one.
-func restoreWorkerFile(e *Env, d clusterDir, plan setup.Plan) error {
+func restoreWorkerFile(e *cmdenv.Env, d clusterDir, plan setup.Plan) error {
 	switch {
 	case hasFile(d.workerFile()):
 		return nil
@@ -183,7 +184,7 @@ func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capabili
 }
 
 // warnOfUnknownHosts points out typing errors while they are cheap. The machines may not exist yet.
-func warnOfUnknownHosts(ctx context.Context, e *Env, plan setup.Plan) {
+func warnOfUnknownHosts(ctx context.Context, e *cmdenv.Env, plan setup.Plan) {
 	errs := make([]error, len(plan.Nodes))
 	var lookups sync.WaitGroup
 	for i, n := range plan.Nodes {
@@ -197,7 +198,7 @@ func warnOfUnknownHosts(ctx context.Context, e *Env, plan setup.Plan) {
 	}
 }
 
-func printNextSteps(e *Env, d clusterDir, plan setup.Plan, isFinishing bool) {
+func printNextSteps(e *cmdenv.Env, d clusterDir, plan setup.Plan, isFinishing bool) {
 	fmt.Fprintf(e.Stdout, "Wrote %s. Keep it, and keep it private: it has the cluster's keys.\n\n", d)
 	fmt.Fprintf(e.Stdout, "Install weir's package on each machine, copy its file there, and run as root:\n\n")
 	for _, n := range plan.Nodes {

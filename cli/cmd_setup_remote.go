@@ -9,12 +9,13 @@ import (
 	"os/exec"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-func TakeStep(ctx context.Context, e *Env, req setup.Request) (err error) {
+func TakeStep(ctx context.Context, e *cmdenv.Env, req setup.Request) (err error) {
 	m := setup.Machine{Root: "/"}
 	o := ApplyOptions{Worker: setup.Worker{Teams: req.Teams, Settings: req.Settings}, BehindNAT: req.BehindNAT, Wait: req.Wait}
 	switch {

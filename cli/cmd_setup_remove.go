@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -26,7 +27,7 @@ type RemoveOptions struct {
 }
 
 // RemoveHost takes a machine out of the cluster, and stops its services.
-func RemoveHost(ctx context.Context, e *Env, name string, o RemoveOptions) error {
+func RemoveHost(ctx context.Context, e *cmdenv.Env, name string, o RemoveOptions) error {
 	cluster, err := openCluster(ctx, e, o.Dir, o.Wait)
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func RemoveHost(ctx context.Context, e *Env, name string, o RemoveOptions) error
 // hostRemoval is one run of weir setup remove. Each step first looks whether it is done, and the plan changes last,
 // so that a repeat finds the machine and goes on.
 type hostRemoval struct {
-	*Env
+	*cmdenv.Env
 	RemoveOptions
 	interruptNote
 	cluster *openedCluster
@@ -100,7 +101,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	}
 	majority, isVoter := voters/2+1, m.Suffrage == "voter"
 	if isVoter && working < majority {
-		return WithExitCode(ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
 			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
 
 	}
@@ -118,7 +119,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 			return err
 		}
 		if check.Answer == stopcheck.StopNo || (check.Answer != stopcheck.StopYes && losesSpare) {
-			return WithExitCode(ExitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; "))))
+			return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; "))))
 		}
 	}
 	r.noteState("node %s still runs, and may have left the cluster\nSee `weir raft list`.", m.Name)
@@ -139,7 +140,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 // repeatWhileRefused repeats a removal for as long as --wait allows. What is gone already counts as removed.
 func (r *hostRemoval) repeatWhileRefused(ctx context.Context, remove func() error) error {
 	deadline := r.Now().Add(r.Wait)
-	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		switch err := remove(); {
 		case err == nil, client.Reason(err) == reason.NotFound:
 			return true, nil
@@ -189,7 +190,7 @@ func (r *hostRemoval) drainWorkers(ctx context.Context) error {
 			return fmt.Errorf("pause worker %s: %w", w.Name, err)
 		}
 		r.PrintStatus("paused worker %s; if you stop here, `weir worker unpause %s %[1]s` undoes that", w.Name, w.Pool)
-		if err := AwaitIdle(ctx, r.Env, r.cluster.admin.RetryFor(OutageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
+		if err := AwaitIdle(ctx, r.Env, r.cluster.admin.RetryFor(cmdenv.OutageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -22,7 +23,7 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 	}
 	named, err := findNamedHost(hosts, r.name)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	for _, login := range listLoginsToTry(r.cluster.plan, named, r.name) {
 		r.PrintStatus("logging in to %s", ui.Clean(login))
@@ -36,10 +37,10 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 		r.whyNoLogin = errors.Join(r.whyNoLogin, m.describeError(err))
 	}
 	if named == nil {
-		return UsageError("%w\nThe cluster and its plan have no machine called %s: `weir raft list` and `weir worker list` show the names", r.whyNoLogin, ui.Clean(r.name))
+		return cmdenv.UsageError("%w\nThe cluster and its plan have no machine called %s: `weir raft list` and `weir worker list` show the names", r.whyNoLogin, ui.Clean(r.name))
 	}
 	if r.DeleteData {
-		return UsageError("%w\nSo its data cannot be deleted, and nothing has been changed. If the machine is dead, leave out --delete-data", r.whyNoLogin)
+		return cmdenv.UsageError("%w\nSo its data cannot be deleted, and nothing has been changed. If the machine is dead, leave out --delete-data", r.whyNoLogin)
 	}
 	return r.awaitSilence(ctx)
 }
@@ -214,7 +215,7 @@ const silenceTimeout = 30 * time.Second
 // awaitSilence refuses a machine that ssh does not reach, but that still works: its services could not be stopped.
 func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 	deadline, hasTold := r.Now().Add(min(r.Wait, silenceTimeout)), false
-	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		hosts, err := r.cluster.listHosts(ctx)
 		if err != nil {
 			return false, err
@@ -229,7 +230,7 @@ func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 			r.PrintStatus("ssh and the cluster do not reach it, so it counts as dead; its builds, if any, run again elsewhere")
 			return true, nil
 		case r.Now().After(deadline):
-			return false, UsageError("%w\nThe cluster still hears from %s, so nothing has been changed. Name the machine as you would for ssh, "+
+			return false, cmdenv.UsageError("%w\nThe cluster still hears from %s, so nothing has been changed. Name the machine as you would for ssh, "+
 				"or stop weir there yourself and run the command again", r.whyNoLogin, describeRoles(r.host))
 		case !hasTold:
 			r.PrintStatus("ssh does not lead to %s; waiting to see whether it is dead", describeRoles(r.host))

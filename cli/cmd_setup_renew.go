@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/smallfile"
@@ -28,7 +29,7 @@ const (
 )
 
 // RenewCertificates gives each node a new key and certificate.
-func RenewCertificates(ctx context.Context, e *Env, o MaintenanceOptions) error {
+func RenewCertificates(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) error {
 	s, err := beginMaintenance(ctx, e, o)
 	if err != nil {
 		return err
@@ -48,7 +49,7 @@ type renewal struct {
 func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	ca, err := s.loadRenewingCA()
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	all, err := StatusOfNodes(ctx, s.Env, s.admin)
 	if err != nil {
@@ -76,11 +77,11 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 		if errors.Is(err, errNodeIsDown) {
 			leftOut = append(leftOut, r.describeError(err))
 		} else if err != nil {
-			return WithExitCode(ExitInternal, withRepeatAdvice(r.describeError(err)))
+			return cmdenv.WithExitCode(cmdenv.ExitInternal, withRepeatAdvice(r.describeError(err)))
 		}
 	}
 	if len(leftOut) > 0 {
-		return WithExitCode(ExitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
+		return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
 	}
 	if err := s.checkNoOtherMembers(ctx); err != nil {
 		return err
@@ -145,7 +146,7 @@ func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return nil, UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+		return nil, cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
 	if slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
 		return renewals, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
@@ -237,7 +238,7 @@ func (s *maintenance) rewriteNodeFile(n setup.Node) error {
 // awaitCertificate waits until the node presents a certificate at its address.
 func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
 	deadline := time.Now().Add(s.Wait)
-	return PollUntil(ctx, machinePollInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		served, err := fetchCertificate(ctx, s.Env, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
 		switch {
 		case err == nil && served.Equal(want):
@@ -256,7 +257,7 @@ func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, 
 }
 
 // fetchCertificate returns the certificate that a client would get from an address, if that client would accept it.
-func fetchCertificate(ctx context.Context, e *Env, address string, pins []mtls.Pin) (*x509.Certificate, error) {
+func fetchCertificate(ctx context.Context, e *cmdenv.Env, address string, pins []mtls.Pin) (*x509.Certificate, error) {
 	text, err := e.ProxyURL()
 	if err != nil {
 		return nil, err
@@ -285,7 +286,7 @@ func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
 	defer cl.Close()
 	for _, m := range KnownMembers(cl.Survey(ctx)) {
 		if !s.hasFoundNode(m.Name) {
-			return WithExitCode(ExitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
+			return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
 		}
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/charmbracelet/x/term"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -31,25 +32,25 @@ type InstallOptions struct {
 }
 
 // InstallOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
-func InstallOverSSH(ctx context.Context, e *Env, nodes []string, o InstallOptions, isGiven func(flag string) bool) error {
+func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o InstallOptions, isGiven func(flag string) bool) error {
 	s := &sshSetup{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
 	defer s.logOut()
 	defer explainInterrupts(e, &s.interruptNote)()
 	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
 		return err
 	}
 	if err := s.checkMachines(ctx); err != nil {
-		return UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
 	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
 		return err
 	}
 	wrongProfile, err := s.measureRoundTrips()
 	if err != nil {
-		return UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
 	if err := s.confirmAtTerminal(wrongProfile); err != nil {
 		return err
@@ -60,7 +61,7 @@ func InstallOverSSH(ctx context.Context, e *Env, nodes []string, o InstallOption
 
 // sshSetup is one run of weir setup ssh.
 type sshSetup struct {
-	*Env
+	*cmdenv.Env
 	InstallOptions
 	interruptNote
 	dir clusterDir

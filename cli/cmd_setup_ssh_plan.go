@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/fsm"
@@ -242,10 +243,10 @@ func (s *sshSetup) writeNewPlan(ctx context.Context) (err error) {
 		return err
 	}
 	if s.unlock, err = s.dir.lockDir(ctx); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if hasFile(s.dir.planFile()) {
-		return UsageError("another weir setup has just written %s: run the command again", s.dir)
+		return cmdenv.UsageError("another weir setup has just written %s: run the command again", s.dir)
 	}
 	return s.dir.writePlan(s.plan)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/charmbracelet/x/term"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
@@ -45,7 +46,7 @@ func (d clusterDir) listCapabilityFiles() (files []string) {
 
 // refreshCapabilities writes the present nodes into the capabilities that set-up has made, also those of pools that
 // have no workers now.
-func refreshCapabilities(ctx context.Context, e *Env, d clusterDir, plan setup.Plan) {
+func refreshCapabilities(ctx context.Context, e *cmdenv.Env, d clusterDir, plan setup.Plan) {
 	files := []string{d.adminFile(), d.joinPath(DefaultClient + ".cap"), d.workerFile()}
 	files = append(files, GlobIn(string(d), "worker-*.cap")...)
 	for _, w := range plan.Workers {
@@ -60,7 +61,7 @@ func refreshCapabilities(ctx context.Context, e *Env, d clusterDir, plan setup.P
 		case client.Reason(err) == reason.Unauthenticated:
 			e.PrintStatus("skipped %s, which was revoked, or whose pool or client was deleted", file)
 		case err != nil:
-			e.PrintStatus("warning: %s", ErrorMessage(err))
+			e.PrintStatus("warning: %s", cmdenv.ErrorMessage(err))
 		}
 	}
 	e.PrintStatus("run `weir cap refresh` on your other capability files too")
@@ -117,8 +118,8 @@ func (s *sshSetup) confirmAtTerminal(doubt string) error {
 	}
 	s.AnnounceRisk(doubt)
 	in, isFile := s.Stdin.(*os.File)
-	if isFile && term.IsTerminal(in.Fd()) && TerminalWidth(s.Stderr) > 0 && !s.AskToGoOn() {
-		return UsageError("nothing has been changed: the answer was not yes")
+	if isFile && term.IsTerminal(in.Fd()) && cmdenv.TerminalWidth(s.Stderr) > 0 && !s.AskToGoOn() {
+		return cmdenv.UsageError("nothing has been changed: the answer was not yes")
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -24,7 +25,7 @@ type UpgradeOptions struct {
 }
 
 // Upgrade takes a new weir to all nodes and workers.
-func Upgrade(ctx context.Context, e *Env, o UpgradeOptions, shared MaintenanceOptions) error {
+func Upgrade(ctx context.Context, e *cmdenv.Env, o UpgradeOptions, shared MaintenanceOptions) error {
 	if err := o.checkFlags(); err != nil {
 		return err
 	}
@@ -39,14 +40,14 @@ func Upgrade(ctx context.Context, e *Env, o UpgradeOptions, shared MaintenanceOp
 
 func (o UpgradeOptions) checkFlags() error {
 	if o.Parallel < 1 {
-		return UsageError("--parallel %d: at least 1", o.Parallel)
+		return cmdenv.UsageError("--parallel %d: at least 1", o.Parallel)
 	}
 	for _, file := range o.Packages {
 		if _, err := os.Stat(file); err != nil {
-			return UsageError("--package: %w", err)
+			return cmdenv.UsageError("--package: %w", err)
 		}
 		if ending := filepath.Ext(file); ending != ".deb" && ending != ".rpm" {
-			return UsageError("--package %s: give a .deb or .rpm file", file)
+			return cmdenv.UsageError("--package %s: give a .deb or .rpm file", file)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -30,23 +31,23 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 		return err
 	}
 	if len(u.copies) > 0 {
-		return UsageError("%w\nNothing has been changed. Fix this and run the command again", errors.Join(u.copies...))
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", errors.Join(u.copies...))
 	}
 	u.leftOut = append(u.leftOut, missingWorkers...)
 	if len(missingNodes) > 0 {
-		return UsageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
+		return cmdenv.UsageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
 	}
 	if err := u.lockNodes(ctx); err != nil {
-		return UsageError("%w\nNothing has been changed", err)
+		return cmdenv.UsageError("%w\nNothing has been changed", err)
 	}
 	u.PrintStatus("checking %s", ui.Count(len(u.machines), "machine", "machines"))
 	for _, check := range []func() error{u.stageOnMachines, u.checkOneRelease, u.checkFeatureLevel, u.checkCertificates} {
 		if err := check(); err != nil {
-			return UsageError("%w\nNothing has been changed", err)
+			return cmdenv.UsageError("%w\nNothing has been changed", err)
 		}
 	}
 	if !u.before.Quorum && !slices.ContainsFunc(u.nodes, u.isNodeDown) {
-		return WithExitCode(ExitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
+		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
 	}
 	return nil
 }
@@ -56,7 +57,7 @@ func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err e
 	timed, cancel := context.WithTimeout(ctx, min(u.Wait, leaderTimeout))
 	defer cancel()
 	list, listErr := u.admin.Admin().ListWorkers(timed, &pb.ListWorkersRequest{})
-	if listErr != nil && timed.Err() == nil && ExitCode(listErr) != ExitUnreachable {
+	if listErr != nil && timed.Err() == nil && cmdenv.ExitCode(listErr) != cmdenv.ExitUnreachable {
 		return nil, listErr
 	}
 	if u.before, err = StatusOfNodes(ctx, u.Env, u.admin); err != nil {
@@ -97,7 +98,7 @@ func (u *upgrader) lockNodes(ctx context.Context) error {
 // awaitUpgradeLock waits, because the shell of an interrupted run first finishes its step.
 func (u *upgrader) awaitUpgradeLock(ctx context.Context, m *memberMachine) error {
 	deadline, hasTold := time.Now().Add(u.Wait), false
-	return PollUntil(ctx, machinePollInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		holder, err := m.remote.TryUpgradeLock()
 		switch {
 		case err != nil || holder == "":

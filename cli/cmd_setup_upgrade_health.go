@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -41,7 +42,7 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 		u.PrintStatus("watching %s, which has just started", v.title)
 	}
 	deadline, pid := time.Now().Add(u.Wait+settle), 0
-	err = PollUntil(ctx, machinePollInterval, func() (bool, error) {
+	err = cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		p, err := v.readProcess()
 		if err != nil {
 			return false, v.describeError(err)
@@ -59,7 +60,7 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 			problem = findProblem(ctx, v)
 		}
 		if problem != nil && time.Now().After(deadline) {
-			return false, v.explainFailure(fmt.Sprintf("is not healthy after %v: %s", u.Wait, ErrorMessage(problem)))
+			return false, v.explainFailure(fmt.Sprintf("is not healthy after %v: %s", u.Wait, cmdenv.ErrorMessage(problem)))
 		}
 		return problem == nil, nil
 	})

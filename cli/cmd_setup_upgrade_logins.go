@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -26,7 +27,7 @@ type MaintenanceOptions struct {
 
 // maintenance is one run of weir setup upgrade or renew: a cluster, and root shells on its machines.
 type maintenance struct {
-	*Env
+	*cmdenv.Env
 	*openedCluster
 	MaintenanceOptions
 	interruptNote
@@ -44,9 +45,9 @@ type memberMachine struct {
 }
 
 // beginMaintenance opens the cluster. The caller must call endMaintenance.
-func beginMaintenance(ctx context.Context, e *Env, o MaintenanceOptions) (*maintenance, error) {
+func beginMaintenance(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) (*maintenance, error) {
 	if o.Wait <= 0 {
-		return nil, UsageError("--wait %v: give a time above 0", o.Wait)
+		return nil, cmdenv.UsageError("--wait %v: give a time above 0", o.Wait)
 	}
 	c, err := openCluster(ctx, e, o.Dir, o.Wait)
 	if err != nil {
@@ -89,7 +90,7 @@ func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worke
 func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
 	for _, login := range s.Logins {
 		if err := s.logInToMachine(ctx, login, hosts); err != nil {
-			return nil, nil, UsageError("--login %w", err)
+			return nil, nil, cmdenv.UsageError("--login %w", err)
 		}
 	}
 	failures := make([]error, len(hosts))
@@ -218,7 +219,7 @@ func nameWorker(w *pb.Worker) string { return ui.Clean("worker " + w.Pool + "/" 
 func (s *maintenance) confirmRisk(risk string) error {
 	s.AnnounceRisk(risk)
 	if !s.Yes && !s.AskToGoOn() {
-		return UsageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
+		return cmdenv.UsageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
 	}
 	return nil
 }
@@ -226,7 +227,7 @@ func (s *maintenance) confirmRisk(risk string) error {
 // listErrors puts errors below a heading, one to a paragraph.
 func listErrors(heading string, errs []error) string {
 	for _, err := range errs {
-		heading += "\n  " + strings.ReplaceAll(ErrorMessage(err), "\n", "\n  ")
+		heading += "\n  " + strings.ReplaceAll(cmdenv.ErrorMessage(err), "\n", "\n  ")
 	}
 	return heading
 }

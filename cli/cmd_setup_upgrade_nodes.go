@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
@@ -199,7 +200,7 @@ func (u *upgrader) nameSnapshot() string {
 // never can, the user has accepted the outage, and it waits until all other voters are ready.
 func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 	deadline, said := time.Now().Add(u.Wait), ""
-	return PollUntil(ctx, StopCheckInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, StopCheckInterval, func() (bool, error) {
 		if err := u.recheckUpgraded(); err != nil {
 			return false, err
 		}
@@ -207,11 +208,11 @@ func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 		if err == nil {
 			return true, nil
 		}
-		lacksOnlyOwnVote := ExitCode(err) == ExitRefused && len(check.GetReasons()) == 1 && int(check.VotesLeft) == u.countVoters()-1
+		lacksOnlyOwnVote := cmdenv.ExitCode(err) == cmdenv.ExitRefused && len(check.GetReasons()) == 1 && int(check.VotesLeft) == u.countVoters()-1
 		if lacksOnlyOwnVote && u.needsOutage(v) {
 			return true, nil
 		}
-		why := ui.Clean(ErrorMessage(err))
+		why := ui.Clean(cmdenv.ErrorMessage(err))
 		if time.Now().After(deadline) {
 			return false, fmt.Errorf("%s may not be stopped after %v: %s", v.title, u.Wait, why)
 		}

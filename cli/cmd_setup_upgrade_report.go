@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -142,13 +143,13 @@ func (u *upgrader) reportLeftOut(heading string) error {
 	if len(u.leftOut) == 0 {
 		return nil
 	}
-	return WithExitCode(ExitInternal, fmt.Errorf("%s\n%s", listErrors(heading, u.leftOut), u.adviseOnRepeat()))
+	return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\n%s", listErrors(heading, u.leftOut), u.adviseOnRepeat()))
 }
 
 // reportStop returns an error that says what has failed, what state each service is in, and how to go on or back.
 func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "the upgrade has stopped: %s\n\n", ErrorMessage(cause))
+	fmt.Fprintf(&text, "the upgrade has stopped: %s\n\n", cmdenv.ErrorMessage(cause))
 	_ = ui.Text{W: &text, Whole: true}.Print(nil, func(t *ui.Table) { // a strings.Builder cannot fail
 		t.Row("MACHINE", "SERVICE", "STATE")
 		for _, v := range slices.Concat(u.nodes, u.workers) {
@@ -160,7 +161,7 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	}
 	all, _ := StatusOfNodes(ctx, u.Env, u.admin) // without it, the advice is less certain
 	fmt.Fprintf(&text, "\nTo go on, fix the cause and run the command again.\n%s", strings.Join(ui.Wrap(u.describeWayBack(all), 78), "\n"))
-	return WithExitCode(ExitInternal, errors.New(text.String()))
+	return cmdenv.WithExitCode(cmdenv.ExitInternal, errors.New(text.String()))
 }
 
 func (v *memberService) describeState() string {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
@@ -33,7 +34,7 @@ func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
 		"the last one may have run it": {[]setup.Build{newBuild, {}}, 7 * Day, false},
 	} {
 		dir := clusterDir(t.TempDir())
-		u := &upgrader{maintenance: &maintenance{Env: &Env{Now: func() time.Time { return time.Now().Add(c.age) }}, openedCluster: &openedCluster{dir: dir}},
+		u := &upgrader{maintenance: &maintenance{Env: &cmdenv.Env{Now: func() time.Time { return time.Now().Add(c.age) }}, openedCluster: &openedCluster{dir: dir}},
 			target: newBuild, before: &pb.StatusOfNodes{Quorum: true}}
 		for _, b := range c.nodes {
 			u.nodes = append(u.nodes, serviceRunning(b, nil))

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -206,7 +207,7 @@ func (u *upgrader) upgradeWorker(ctx context.Context, v *memberService) error {
 // new weir, also if this command has been interrupted. The signal is repeated, as a starting worker misses it.
 func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) error {
 	deadline, said := time.Now().Add(u.Wait), -1
-	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		v.mu.Lock()
 		err := v.remote.DrainProcess(pid)
 		v.mu.Unlock()

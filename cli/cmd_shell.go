@@ -3,10 +3,11 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/shellcmd"
 )
 
-func newShell(e *Env) *cobra.Command {
+func newShell(e *cmdenv.Env) *cobra.Command {
 	var o execOptions
 	c := &cobra.Command{
 		Use:   "shell [flags] [JOB]",
@@ -24,7 +25,7 @@ func newShell(e *Env) *cobra.Command {
 			// A shell that got pipes in place of the user's terminal would show no prompt.
 			o.console.ForceTerminal = o.console.ChooseTerminal(e) != nil
 			if len(o.secrets.Files) > 0 && !o.allowShell {
-				return UsageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
+				return cmdenv.UsageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
 			}
 			if len(args) == 0 {
 				o.live.IsShell = true

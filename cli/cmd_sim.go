@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/sim"
@@ -39,7 +40,7 @@ The output lists the scheduler's decisions: "start JOB WORKER", "end JOB OUTCOME
 
 With --workload, weir simulates a generated load under two policies and compares the results. Without --policy, these are OCluster's, with fixed job times, and the default policy.`
 
-func newSim(e *Env) *cobra.Command {
+func newSim(e *cmdenv.Env) *cobra.Command {
 	var times bool
 	var load WorkloadOptions
 	c := &cobra.Command{
@@ -47,7 +48,7 @@ func newSim(e *Env) *cobra.Command {
 		Example: "  weir sim --times morning.sim\n  weir sim --workload examples/sim/opam-ci.json --seeds 3 --chart ci.svg",
 		Args: func(c *cobra.Command, args []string) error {
 			if load.File != "" && len(args) > 0 {
-				return UsageError("give a script (%s) or --workload, not both", args[0])
+				return cmdenv.UsageError("give a script (%s) or --workload, not both", args[0])
 			}
 			if load.File != "" {
 				return nil
@@ -69,7 +70,7 @@ func newSim(e *Env) *cobra.Command {
 	return c
 }
 
-func runScript(e *Env, r io.Reader, times bool) error {
+func runScript(e *cmdenv.Env, r io.Reader, times bool) error {
 	s, err := sim.NewScript()
 	if err != nil {
 		return err
@@ -90,7 +91,7 @@ func runScript(e *Env, r io.Reader, times bool) error {
 		return flushErr
 	}
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/go-analyze/charts"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/scheduler/sim"
 )
@@ -28,7 +29,7 @@ func chartFormat(file string) (string, error) {
 	case ".png":
 		return charts.ChartOutputPNG, nil
 	}
-	return "", UsageError("--chart %s: want a file name that ends in .svg or .png", file)
+	return "", cmdenv.UsageError("--chart %s: want a file name that ends in .svg or .png", file)
 }
 
 // writeChart draws the queue and the busy slots over time, a line for each policy.

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/scheduler/sim"
 )
@@ -33,20 +34,20 @@ func (o WorkloadOptions) parsePolicies() ([]sim.Policy, error) {
 		return []sim.Policy{sim.Fixed, sim.Default}, nil
 	case 1, 2:
 	default:
-		return nil, UsageError("give --policy once or twice")
+		return nil, cmdenv.UsageError("give --policy once or twice")
 	}
 	var parsed []sim.Policy
 	for _, text := range o.Policies {
 		p, err := sim.ParsePolicy(text)
 		if err != nil {
-			return nil, UsageError("%w", err)
+			return nil, cmdenv.UsageError("%w", err)
 		}
 		parsed = append(parsed, p)
 	}
 	return parsed, nil
 }
 
-func Compare(e *Env, o WorkloadOptions) error {
+func Compare(e *cmdenv.Env, o WorkloadOptions) error {
 	policies, err := o.parsePolicies()
 	if err != nil {
 		return err
@@ -62,7 +63,7 @@ func Compare(e *Env, o WorkloadOptions) error {
 		return err
 	})
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if o.Seeds > 0 && o.Seeds < len(w.Seeds) {
 		w.Seeds = w.Seeds[:o.Seeds]

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 func runSim(t *testing.T, script string, flags ...string) (code int, stdout, stderr string) {
@@ -37,7 +39,7 @@ start c w1
 end c succeeded
 start b w1
 `
-	if code != ExitOK || out != want || said != "" {
+	if code != cmdenv.ExitOK || out != want || said != "" {
 		t.Errorf("exit code %d, printed\n%s%s; want\n%s", code, out, said, want)
 	}
 }
@@ -63,13 +65,13 @@ func TestSimShowsThePool(t *testing.T) {
 
 func TestSimNamesTheLineOfAnError(t *testing.T) {
 	code, out, said := runSim(t, "worker w1\nsubmit a client=c\nsubmitt b client=c\n")
-	if code != ExitUsage || !strings.Contains(said, `test.sim: line 3: unknown word "submitt"`) {
+	if code != cmdenv.ExitUsage || !strings.Contains(said, `test.sim: line 3: unknown word "submitt"`) {
 		t.Errorf("exit code %d, said %q", code, said)
 	}
 	if out != "start a w1\n" {
 		t.Errorf("printed %q; what was decided before the error is to be seen", out)
 	}
-	if code, _, said := run(t, "sim", "no such file"); code != ExitUsage || !strings.Contains(said, "no such file") {
+	if code, _, said := run(t, "sim", "no such file"); code != cmdenv.ExitUsage || !strings.Contains(said, "no such file") {
 		t.Errorf("exit code %d, said %q", code, said)
 	}
 }
@@ -77,7 +79,7 @@ func TestSimNamesTheLineOfAnError(t *testing.T) {
 func TestSimReadsStandardInput(t *testing.T) {
 	var out, errOut bytes.Buffer
 	code := Main(t.Context(), []string{"sim", "-"}, strings.NewReader("worker w1\nsubmit a client=c\n"), &out, &errOut)
-	if code != ExitOK || out.String() != "start a w1\n" {
+	if code != cmdenv.ExitOK || out.String() != "start a w1\n" {
 		t.Errorf("exit code %d, printed %q, said %q", code, out.String(), errOut.String())
 	}
 }
@@ -98,12 +100,12 @@ func TestSimComparesPolicies(t *testing.T) {
 	}
 	code, out, said := run(t, "sim", "--workload", file, "--seeds", "2")
 	for _, want := range []string{"2 seeds", "CHANGE", "jobs", "54", "utilisation", "short p95", "+0.00 %"} {
-		if code != ExitOK || !strings.Contains(out, want) {
+		if code != cmdenv.ExitOK || !strings.Contains(out, want) {
 			t.Fatalf("exit code %d, printed\n%s%s\nwithout %q", code, out, said, want)
 		}
 	}
 	picture := filepath.Join(t.TempDir(), "load.svg")
-	if code, _, said := run(t, "sim", "--workload", file, "--seeds", "1", "--chart", picture); code != ExitOK {
+	if code, _, said := run(t, "sim", "--workload", file, "--seeds", "1", "--chart", picture); code != cmdenv.ExitOK {
 		t.Fatalf("exit code %d, said %q", code, said)
 	}
 	drawn, err := os.ReadFile(picture)
@@ -113,7 +115,7 @@ func TestSimComparesPolicies(t *testing.T) {
 		}
 	}
 	picture = filepath.Join(t.TempDir(), "load.png")
-	if code, _, said := run(t, "sim", "--workload", file, "--seeds", "1", "--chart", picture); code != ExitOK {
+	if code, _, said := run(t, "sim", "--workload", file, "--seeds", "1", "--chart", picture); code != cmdenv.ExitOK {
 		t.Fatalf("exit code %d, said %q", code, said)
 	}
 	checkPNG(t, picture)
@@ -125,7 +127,7 @@ func TestSimComparesPolicies(t *testing.T) {
 		"--chart load.gif": "ends in .svg or .png", "--policy lern=on": `unknown word "lern=on"`, "--workload nowhere.json": "nowhere.json", "extra": "not both",
 	} {
 		code, _, said := run(t, append([]string{"sim", "--workload", file}, strings.Fields(args)...)...)
-		if code != ExitUsage || !strings.Contains(said, says) {
+		if code != cmdenv.ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("%s: exit code %d, said %q; want %q", args, code, said, says)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/client"
@@ -16,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-func newSnapshot(e *Env) *cobra.Command {
+func newSnapshot(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "snapshot", Short: "Back up and restore the cluster's state",
 		Long: "Back up and restore the cluster's state: pools, clients, capabilities, workers, jobs and the audit. " +
@@ -29,7 +30,7 @@ func newSnapshot(e *Env) *cobra.Command {
 	return c
 }
 
-func newSnapshotSave(e *Env) *cobra.Command {
+func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "save FILE|-", Short: "Save the cluster's state to a file, or to standard output",
@@ -40,7 +41,7 @@ func newSnapshotSave(e *Env) *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.WithNotifyingClient(func(cl *client.Client) error {
-				progress := &ProgressCounter{Env: e, Phase: "saving the snapshot"}
+				progress := &cmdenv.ProgressCounter{Env: e, Phase: "saving the snapshot"}
 				defer e.EndProgress()
 				if args[0] == "-" {
 					_, err := Save(c.Context(), cl, e.Stale, io.MultiWriter(e.Stdout, progress))
@@ -48,7 +49,7 @@ func newSnapshotSave(e *Env) *cobra.Command {
 				}
 				file, err := fsutil.FindTarget(args[0])
 				if err != nil {
-					return UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
+					return cmdenv.UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
 				}
 				var header *pb.SnapshotFile
 				size, err := WriteFile(file, func(w *os.File) (err error) {
@@ -67,7 +68,7 @@ func newSnapshotSave(e *Env) *cobra.Command {
 	return c
 }
 
-func newSnapshotInspect(e *Env) *cobra.Command {
+func newSnapshotInspect(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "inspect FILE|-", Short: "Show what is in a snapshot, and whether it is intact",
 		Long: "Read a whole snapshot, from a file or from standard input (-), and show where and when it was saved and what is in it. " +
@@ -89,19 +90,19 @@ func newSnapshotInspect(e *Env) *cobra.Command {
 	return c
 }
 
-func inspectSnapshot(e *Env, file string) (*pb.SnapshotFile, error) {
+func inspectSnapshot(e *cmdenv.Env, file string) (*pb.SnapshotFile, error) {
 	in := e.Stdin
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
-			return nil, UsageError("read snapshot: %w", err)
+			return nil, cmdenv.UsageError("read snapshot: %w", err)
 		}
 		defer f.Close()
 		in = f
 	}
 	s, err := backup.Inspect(in)
 	if err != nil {
-		return nil, UsageError("read snapshot %s: %w", file, err)
+		return nil, cmdenv.UsageError("read snapshot %s: %w", file, err)
 	}
 	return s, nil
 }
@@ -122,7 +123,7 @@ func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 	t.Line("The snapshot is whole.")
 }
 
-func newSnapshotRestore(e *Env) *cobra.Command {
+func newSnapshotRestore(e *cmdenv.Env) *cobra.Command {
 	var o RestoreOptions
 	c := &cobra.Command{
 		Use: "restore FILE|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/backups"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -32,7 +33,7 @@ type agentOptions struct {
 	listen string
 }
 
-func newSnapshotAgent(e *Env) *cobra.Command {
+func newSnapshotAgent(e *cmdenv.Env) *cobra.Command {
 	var o agentOptions
 	c := &cobra.Command{
 		Use: "agent --to DIR|s3://BUCKET/PREFIX", Short: "Store a snapshot every hour, and remove old ones",
@@ -47,7 +48,7 @@ func newSnapshotAgent(e *Env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
@@ -64,18 +65,18 @@ func newSnapshotAgent(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *agentOptions) run(ctx context.Context, e *Env) error {
+func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	switch {
 	case o.to == "":
-		return UsageError("--to is missing: name a directory or s3://BUCKET/PREFIX")
+		return cmdenv.UsageError("--to is missing: name a directory or s3://BUCKET/PREFIX")
 	case o.every < time.Minute:
-		return UsageError("--every %v is too short: use at least 1m", o.every)
+		return cmdenv.UsageError("--every %v is too short: use at least 1m", o.every)
 	case o.keep < 1:
-		return UsageError("--keep %d is too few: keep at least one snapshot", o.keep)
+		return cmdenv.UsageError("--keep %d is too few: keep at least one snapshot", o.keep)
 	}
 	store, err := o.openStore()
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	cl, err := e.NewClient(client.Options{RetryFor: time.Minute})
 	if err != nil {
@@ -111,7 +112,7 @@ func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.R
 	}
 	host, _, err := net.SplitHostPort(o.listen)
 	if ip := net.ParseIP(host); err != nil || (host != "localhost" && (ip == nil || !ip.IsLoopback())) {
-		return nil, UsageError("--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7003", o.listen)
+		return nil, cmdenv.UsageError("--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7003", o.listen)
 	}
 	port, err := net.Listen("tcp", o.listen)
 	if err != nil {

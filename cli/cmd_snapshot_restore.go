@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/s3"
@@ -28,9 +29,9 @@ type RestoreOptions struct {
 	S3           s3.Options
 }
 
-func (o *RestoreOptions) Run(ctx context.Context, e *Env, source string) error {
+func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) error {
 	if source == "-" && !o.Yes {
-		return UsageError("the snapshot is on standard input, so weir cannot ask: use --yes")
+		return cmdenv.UsageError("the snapshot is on standard input, so weir cannot ask: use --yes")
 	}
 	f, release, err := openSnapshot(ctx, e, source, o.S3)
 	if err != nil {
@@ -42,7 +43,7 @@ func (o *RestoreOptions) Run(ctx context.Context, e *Env, source string) error {
 		_, err = f.Seek(0, io.SeekStart)
 	}
 	if err != nil {
-		return UsageError("read snapshot %s: %w", source, err)
+		return cmdenv.UsageError("read snapshot %s: %w", source, err)
 	}
 	cl, err := o.newClient(e)
 	if err != nil {
@@ -50,7 +51,7 @@ func (o *RestoreOptions) Run(ctx context.Context, e *Env, source string) error {
 	}
 	defer cl.Close()
 	if !o.Yes {
-		header, now, err := loadClusterState(ctx, cl, &ProgressCounter{Env: e, Phase: "reading the present state"})
+		header, now, err := loadClusterState(ctx, cl, &cmdenv.ProgressCounter{Env: e, Phase: "reading the present state"})
 		e.EndProgress()
 		if err != nil {
 			return err
@@ -64,7 +65,7 @@ func (o *RestoreOptions) Run(ctx context.Context, e *Env, source string) error {
 }
 
 // replaceState saves the cluster's state, and then restores a snapshot file whose state is next.
-func (o *RestoreOptions) replaceState(ctx context.Context, e *Env, cl *client.Client, file io.Reader, next *fsm.State) error {
+func (o *RestoreOptions) replaceState(ctx context.Context, e *cmdenv.Env, cl *client.Client, file io.Reader, next *fsm.State) error {
 	e.ShowProgress("saving the present state")
 	defer e.EndProgress()
 	undoFile, now, err := o.saveUndoFile(ctx, e, cl) // after the question, which may have been open for long
@@ -72,7 +73,7 @@ func (o *RestoreOptions) replaceState(ctx context.Context, e *Env, cl *client.Cl
 		return err
 	}
 	e.PrintStatus("saved the present state to %s", undoFile)
-	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &ProgressCounter{Env: e, Phase: "restoring the snapshot"}), o.OtherCluster)
+	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &cmdenv.ProgressCounter{Env: e, Phase: "restoring the snapshot"}), o.OtherCluster)
 	if err != nil {
 		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
 			e.PrintStatus("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))
@@ -87,7 +88,7 @@ func (o *RestoreOptions) replaceState(ctx context.Context, e *Env, cl *client.Cl
 		describeLoss(now, next)+describeWorkerRestarts(now, next), o.undoCommand(e, undoFile))
 }
 
-func (o *RestoreOptions) newClient(e *Env) (*client.Client, error) {
+func (o *RestoreOptions) newClient(e *cmdenv.Env) (*client.Client, error) {
 	if o.TLSDir == "" {
 		return e.NewClient(client.Options{Notice: e.PrintNotice})
 	}
@@ -95,7 +96,7 @@ func (o *RestoreOptions) newClient(e *Env) (*client.Client, error) {
 }
 
 // confirmRestore compares the snapshot with the cluster's state, and asks.
-func confirmRestore(e *Env, snapshot, now *pb.SnapshotFile, loss string) error {
+func confirmRestore(e *cmdenv.Env, snapshot, now *pb.SnapshotFile, loss string) error {
 	err := ui.Text{W: e.Stderr, Now: e.Now()}.Print(nil, func(t *ui.Table) {
 		t.Row("", "SNAPSHOT", "CLUSTER NOW")
 		row := func(what string, of func(*pb.SnapshotContent) int64) {
@@ -124,7 +125,7 @@ func confirmRestore(e *Env, snapshot, now *pb.SnapshotFile, loss string) error {
 		return fmt.Errorf("read the answer: %w", err)
 	}
 	if strings.TrimSpace(answer) != "yes" {
-		return UsageError("nothing was restored: the answer was not yes; --yes restores without asking")
+		return cmdenv.UsageError("nothing was restored: the answer was not yes; --yes restores without asking")
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/dial"
@@ -34,7 +35,7 @@ func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.
 }
 
 // saveUndoFile saves the cluster's state to a new file, and returns the file's name and the state.
-func (o *RestoreOptions) saveUndoFile(ctx context.Context, e *Env, cl *client.Client) (file string, now *fsm.State, err error) {
+func (o *RestoreOptions) saveUndoFile(ctx context.Context, e *cmdenv.Env, cl *client.Client) (file string, now *fsm.State, err error) {
 	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.Now().UTC().Format(FileTimeLayout), os.Getpid())))
 	if err == nil {
 		_, err = WriteFile(file, func(w *os.File) (err error) {
@@ -65,7 +66,7 @@ func (o *RestoreOptions) undoDirectory() string {
 }
 
 // undoCommand returns the command that restores file with the same connection flags as this restore.
-func (o *RestoreOptions) undoCommand(e *Env, file string) string {
+func (o *RestoreOptions) undoCommand(e *cmdenv.Env, file string) string {
 	args := []string{"weir", "snapshot", "restore", file}
 	if o.Yes {
 		args = append(args, "--yes")

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protodelim"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -21,15 +22,15 @@ const FileTimeLayout = "20060102T150405.000Z"
 // ProtectFile refuses to overwrite a file with a snapshot if data would be lost. With force, it
 // renames the file instead. It always renames a snapshot from before a restore or recovery, since the
 // new one, which content reads, does not continue it.
-func ProtectFile(e *Env, file string, next *pb.SnapshotFile, content io.Reader, force bool) error {
+func ProtectFile(e *cmdenv.Env, file string, next *pb.SnapshotFile, content io.Reader, force bool) error {
 	info, err := os.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return UsageError("write %s: %w", file, err)
+		return cmdenv.UsageError("write %s: %w", file, err)
 	case !info.Mode().IsRegular():
-		return UsageError("%s is not a regular file: name one, or - for standard output", file)
+		return cmdenv.UsageError("%s is not a regular file: name one, or - for standard output", file)
 	case info.Size() == 0:
 		return nil
 	}
@@ -40,11 +41,11 @@ func ProtectFile(e *Env, file string, next *pb.SnapshotFile, content io.Reader, 
 			return nil
 		}
 	} else if !force {
-		return UsageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
+		return cmdenv.UsageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
 	}
 	kept := file + ".replaced-" + e.Now().UTC().Format(FileTimeLayout)
 	if err := os.Rename(file, kept); err != nil {
-		return UsageError("keep the old %s: %w", file, err)
+		return cmdenv.UsageError("keep the old %s: %w", file, err)
 	}
 	return e.ReportSuccess(nil, "the old %s %s; it is kept as %s", file, why, kept)
 }

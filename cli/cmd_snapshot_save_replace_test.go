@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -23,7 +24,7 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 		}
 		return b.String()
 	}
-	e, next := &Env{Stderr: io.Discard, Now: time.Now}, &pb.SnapshotFile{ClusterId: "own", Index: 10}
+	e, next := &cmdenv.Env{Stderr: io.Discard, Now: time.Now}, &pb.SnapshotFile{ClusterId: "own", Index: 10}
 	for content, refusal := range map[string]string{
 		"": "", snapshot("own", 9): "", snapshot("own", 10): "",
 		snapshot("own", 11): "newer snapshot", snapshot("other", 1): "another cluster", "my notes": "not a snapshot",
@@ -56,7 +57,7 @@ func TestSnapshotSaveKeepsFileFromBeforeRestore(t *testing.T) {
 	if err := errors.Join(backup.Write(&after, header, state), os.WriteFile(file, before.Bytes(), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	err := ProtectFile((&Env{Stderr: &said, Now: time.Now}), file, header, &after, false)
+	err := ProtectFile((&cmdenv.Env{Stderr: &said, Now: time.Now}), file, header, &after, false)
 	kept, _ := filepath.Glob(file + ".replaced-*")
 	if err != nil || len(kept) != 1 || !strings.Contains(said.String(), "restored or recovered; it is kept as "+kept[0]) {
 		t.Fatalf("kept %v, said %q: %v", kept, &said, err)

@@ -8,11 +8,12 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/backups"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/s3"
 )
 
 // readSnapshot copies a snapshot to w from a file, from standard input (-) or from S3.
-func readSnapshot(ctx context.Context, e *Env, source string, access s3.Options, w io.Writer) error {
+func readSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.Options, w io.Writer) error {
 	if strings.HasPrefix(source, s3.Scheme) {
 		slash := strings.LastIndex(source, "/")
 		if slash < len(s3.Scheme) || slash == len(source)-1 {
@@ -42,15 +43,15 @@ func readSnapshot(ctx context.Context, e *Env, source string, access s3.Options,
 
 // openSnapshot opens a snapshot so that it can be read twice. Anything but a regular file is copied
 // to a temporary one first.
-func openSnapshot(ctx context.Context, e *Env, source string, access s3.Options) (f *os.File, release func(), err error) {
+func openSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.Options) (f *os.File, release func(), err error) {
 	if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() && source != "-" && access == (s3.Options{}) {
 		if f, err = os.Open(source); err != nil {
-			return nil, nil, UsageError("read snapshot: %w", err)
+			return nil, nil, cmdenv.UsageError("read snapshot: %w", err)
 		}
 		return f, func() { _ = f.Close() }, nil
 	}
 	if f, err = os.CreateTemp("", "weir-*.snap"); err != nil {
-		return nil, nil, UsageError("read snapshot %s: %w", source, err)
+		return nil, nil, cmdenv.UsageError("read snapshot %s: %w", source, err)
 	}
 	_ = os.Remove(f.Name()) // at once where an open file can be removed, so that a signal leaves nothing
 	release = func() { _, _ = f.Close(), os.Remove(f.Name()) }
@@ -59,7 +60,7 @@ func openSnapshot(ctx context.Context, e *Env, source string, access s3.Options)
 	}
 	if err != nil {
 		release()
-		return nil, nil, UsageError("read snapshot %s: %w", source, err)
+		return nil, nil, cmdenv.UsageError("read snapshot %s: %w", source, err)
 	}
 	return f, release, nil
 }

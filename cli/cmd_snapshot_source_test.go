@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/s3"
 )
 
@@ -36,7 +37,7 @@ func TestSnapshotFromS3(t *testing.T) {
 		"s3://backups/a.snap": "", "s3://backups/ci/a.snap": "",
 		"s3://backups/b.snap": "does not exist", "s3://backups": "name an object", "s3://backups/ci/": "name an object", ca: "in a bucket",
 	} {
-		f, release, err := openSnapshot(t.Context(), new(Env), source, s3.Options{Endpoint: server.URL})
+		f, release, err := openSnapshot(t.Context(), new(cmdenv.Env), source, s3.Options{Endpoint: server.URL})
 		if err != nil {
 			if refusal == "" || !strings.Contains(err.Error(), refusal) {
 				t.Errorf("%s: %v", source, err)

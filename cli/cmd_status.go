@@ -6,12 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newStatus(e *Env) *cobra.Command {
+func newStatus(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
 		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, workers that keep failing, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
@@ -43,7 +44,7 @@ func newStatus(e *Env) *cobra.Command {
 					ListVersions(t, all)
 				})
 				if err == nil && !ready {
-					err = WithExitCode(ExitUnreachable, MarkReported(errors.New("no node is ready")))
+					err = cmdenv.WithExitCode(cmdenv.ExitUnreachable, cmdenv.MarkReported(errors.New("no node is ready")))
 				}
 				return err
 			})

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/gitaddress"
@@ -55,7 +56,7 @@ type submitOptions struct {
 	usedSecrets []string // ids of the secrets that the build uses; nil: any
 }
 
-func newSubmit(e *Env) *cobra.Command {
+func newSubmit(e *cmdenv.Env) *cobra.Command {
 	var o submitOptions
 	c := &cobra.Command{
 		Use:   "submit [flags] [-- COMMAND [ARG...]]",
@@ -64,7 +65,7 @@ func newSubmit(e *Env) *cobra.Command {
 			"--dockerfile or --kind names. A command runs on the worker, or in a container with --image. It starts in " +
 			"the checkout of --repo or in a copy of --upload, with a minimal environment (see docs/jobs.md and docs/files.md).\n\n" +
 			"The build's log goes to standard output, messages from weir go to standard error. Ctrl-C and SIGTERM cancel " +
-			"the build; losing the connection does not.\n\n" + ExitHelp,
+			"the build; losing the connection does not.\n\n" + cmdenv.ExitHelp,
 		Example: "  weir submit --pool linux -- make test\n\n" +
 			"  export REPO=https://example.org/app.git\n" +
 			"  weir submit --pool linux --repo $REPO --commit $SHA -- make\n" +
@@ -88,7 +89,7 @@ func newSubmit(e *Env) *cobra.Command {
 }
 
 // addToCommand adds what weir submit and weir run share. sections group the flags that the command has already.
-func (o *submitOptions) addToCommand(c *cobra.Command, e *Env, sections ...string) {
+func (o *submitOptions) addToCommand(c *cobra.Command, e *cmdenv.Env, sections ...string) {
 	e.AddClientFlags(c)
 	e.AddOutputFlag(c, &pb.SubmitReply{})
 	o.addFlags(c)
@@ -106,7 +107,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *Env, sections ...strin
 	})...)
 	_ = c.Flags().SetAnnotation("memory", CheckedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
-	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(CINames, cobra.ShellCompDirectiveNoFileComp))
+	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(cmdenv.CINames, cobra.ShellCompDirectiveNoFileComp))
 	c.Flags().SetInterspersed(false)
 }
 
@@ -131,14 +132,14 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	f.Var((*bytesize.Size)(&o.logLimit), "log-limit", "log `size` to keep, e.g. 1GiB (default: the pool's limit)")
 	f.BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
 	f.BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
-	f.DurationVar(&o.retryFor, "retry-for", DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
+	f.DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
 	f.StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
 	f.StringVar(&o.ciStep, "ci-step", "", "`id` that all tries of a CI step share: a retry follows the step's build, but builds again if that has failed or was cancelled")
 	f.StringVar(&o.ci, "ci", "none", "format the log for a CI `system`, and take --name, --ref and --link from it: auto, github, gitlab, buildkite or none (see examples/ci)")
 	f.StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
 }
 
-func (o *submitOptions) buildRequest(e *Env, argv []string) (*pb.SubmitRequest, error) {
+func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest, error) {
 	spec := &pb.JobSpec{
 		CacheHint: o.hint, Urgent: o.urgent, Slots: o.slots, Priority: o.priority,
 		TimeLimitMs: o.timeout.Milliseconds(), WaitLimitMs: o.wait.Milliseconds(), LogLimitBytes: o.logLimit,
@@ -151,7 +152,7 @@ func (o *submitOptions) buildRequest(e *Env, argv []string) (*pb.SubmitRequest, 
 		if errors.As(err, &unread) {
 			return nil, err
 		}
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	o.usedSecrets = job.Secrets
 	if err := o.addConcurrencyAndRetries(spec); err != nil {
@@ -160,26 +161,26 @@ func (o *submitOptions) buildRequest(e *Env, argv []string) (*pb.SubmitRequest, 
 	for _, text := range o.labels {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok {
-			return nil, UsageError("--label %q: want NAME=VALUE", text)
+			return nil, cmdenv.UsageError("--label %q: want NAME=VALUE", text)
 		}
 		spec.Labels = append(spec.Labels, &pb.Label{Name: name, Value: value})
 	}
 	slices.SortFunc(spec.Labels, func(a, b *pb.Label) int { return strings.Compare(a.Name, b.Name) })
 	switch {
 	case o.detach && o.disconnect:
-		return nil, UsageError("--cancel-on-disconnect has no effect with --detach: nobody stays connected")
+		return nil, cmdenv.UsageError("--cancel-on-disconnect has no effect with --detach: nobody stays connected")
 	case o.timeout != 0 && o.timeout < time.Second:
-		return nil, UsageError("--timeout %v: want at least 1s", o.timeout)
+		return nil, cmdenv.UsageError("--timeout %v: want at least 1s", o.timeout)
 	case o.keepFailed != 0 && o.keepFailed < time.Second:
-		return nil, UsageError("--keep-failed %v: want at least 1s", o.keepFailed)
+		return nil, cmdenv.UsageError("--keep-failed %v: want at least 1s", o.keepFailed)
 	case o.wait < 0 || (o.wait > 0 && o.wait < time.Second):
-		return nil, UsageError("--wait-limit %v: want at least 1s", o.wait)
+		return nil, cmdenv.UsageError("--wait-limit %v: want at least 1s", o.wait)
 	case o.repo != "" && len(o.commits) == 0:
-		return nil, UsageError("--repo needs --commit: name the exact commit to build")
+		return nil, cmdenv.UsageError("--repo needs --commit: name the exact commit to build")
 	case o.repo == "" && len(o.commits) > 0:
-		return nil, UsageError("--commit needs --repo")
+		return nil, cmdenv.UsageError("--commit needs --repo")
 	case o.repo == "" && o.noHistory:
-		return nil, UsageError("--no-history needs --repo")
+		return nil, cmdenv.UsageError("--no-history needs --repo")
 	case o.repo != "":
 		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory}
 		if spec.Git.Url != o.repo { // the user may be a token
@@ -195,17 +196,17 @@ func (o *submitOptions) buildRequest(e *Env, argv []string) (*pb.SubmitRequest, 
 	}
 	if spec.Git != nil {
 		if spec.Git.Commits, err = gitaddress.ParseCommits(o.commits); err != nil {
-			return nil, RefusedError("%w", err) // as the cluster would; scripts know that exit code
+			return nil, cmdenv.RefusedError("%w", err) // as the cluster would; scripts know that exit code
 		}
 	}
 	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, About: about, Key: client.NewRequestKey(e.Now()), Client: o.onBehalf}
 	req.Key.Id = cmp.Or(o.requestKey, req.Key.Id)
-	return req, CheckText(req)
+	return req, cmdenv.CheckText(req)
 }
 
 // completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
 // CI step and the sealing of secrets, which both depend on the spec.
-func (o *submitOptions) completeRequest(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest) (err error) {
+func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (err error) {
 	WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
@@ -227,7 +228,7 @@ func choosePool(flag string) (string, error) {
 	if pool := cmp.Or(flag, os.Getenv(poolEnv)); pool != "" {
 		return pool, nil
 	}
-	return "", UsageError("no pool: give --pool or set %s (`weir pool list` shows the pools)", poolEnv)
+	return "", cmdenv.UsageError("no pool: give --pool or set %s (`weir pool list` shows the pools)", poolEnv)
 }
 
 // addConcurrencyAndRetries adds the concurrency limit and the exit codes to retry.
@@ -236,13 +237,13 @@ func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 		cut := strings.LastIndexByte(o.concurrency, '=')
 		most, err := strconv.ParseUint(o.concurrency[cut+1:], 10, 32)
 		if cut < 1 || err != nil || most == 0 {
-			return UsageError("--concurrency %q: want KEY=N, for example deploy=1", o.concurrency)
+			return cmdenv.UsageError("--concurrency %q: want KEY=N, for example deploy=1", o.concurrency)
 		}
 		spec.Concurrency = &pb.Concurrency{Key: o.concurrency[:cut], Most: uint32(most)}
 	}
 	for _, code := range o.retryExits {
 		if code < 1 || code > 255 {
-			return UsageError("--retry-exit-codes %d: want exit codes from 1 to 255", code)
+			return cmdenv.UsageError("--retry-exit-codes %d: want exit codes from 1 to 255", code)
 		}
 		spec.RetryExitCodes = append(spec.RetryExitCodes, int32(code))
 	}
@@ -254,21 +255,21 @@ func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 // switchValues are values that users mistakenly put after a boolean flag, as in docker's --pull always.
 var switchValues = []string{"always", "missing", "never", "true", "false", "no", "on", "off"}
 
-func runSubmit(c *cobra.Command, e *Env, o submitOptions, argv []string) (err error) {
+func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) (err error) {
 	if _, err := e.OutputPrinter(); err != nil {
 		return err
 	}
 	if e.Output != "text" && !o.detach {
-		return UsageError("-o %s: want --detach; without it, the output is the build's log", e.Output)
+		return cmdenv.UsageError("-o %s: want --detach; without it, the output is the build's log", e.Output)
 	}
 	if dash := slices.Index(argv, "--"); c.ArgsLenAtDash() < 0 && dash > 0 && slices.Contains(switchValues, argv[0]) {
-		return UsageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
+		return cmdenv.UsageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
 	if slices.Index(argv, "--") > 0 && c.ArgsLenAtDash() < 0 && c.Flags().Changed("artifact") && isLocalFile(argv[0]) {
-		return UsageError("%q comes before --, and would become the command: put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
+		return cmdenv.UsageError("%q comes before --, and would become the command: put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
 	}
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
-		return UsageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
+		return cmdenv.UsageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
 	}
 	if err := o.files.CheckFlags(c.Flags(), o.detach); err != nil {
 		return err
@@ -315,8 +316,8 @@ func isLocalFile(word string) bool {
 	return err == nil && !filepath.IsAbs(word) && !strings.HasPrefix(word, "./")
 }
 
-func (o *submitOptions) submitAndFollow(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
-	interrupts := NotifyInterrupts()
+func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+	interrupts := cmdenv.NotifyInterrupts()
 	defer interrupts.Stop()
 
 	ctx, giveUp := context.WithCancelCause(ctx)
@@ -349,7 +350,7 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *Env, cl *client.
 }
 
 // submitOrInterrupt submits the job, or gives up at a signal.
-func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, interrupts *Interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
+func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, interrupts *cmdenv.Interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
 	var err error
 	answered := make(chan struct{})
@@ -364,7 +365,7 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *Env, cl *clien
 	if !interrupts.AwaitNext(answered) {
 		return reply, err
 	}
-	giveUp(ErrInterrupted)
+	giveUp(cmdenv.ErrInterrupted)
 	<-answered
 	if err != nil {
 		// The cluster may have the job already. Submitting the same key again finds or
@@ -373,7 +374,7 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *Env, cl *clien
 		reply, err = cl.Submit(context.WithoutCancel(ctx), req)
 	}
 	if err != nil {
-		return nil, WithExitCode(ExitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
+		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
 			"check with `weir jobs` whether it has the job: %w", err))
 
 	}
@@ -382,10 +383,10 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *Env, cl *clien
 
 func cancelSubmitted(cl *client.Client, r *pb.SubmitReply) (*pb.SubmitReply, error) {
 	_, err := cl.RetryFor(client.DefaultRetryFor).Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: r.Job, Reason: "interrupted"})
-	return nil, WithExitCode(ExitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err))
+	return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err))
 }
 
-func printSubmitted(e *Env, r *pb.SubmitReply) error {
+func printSubmitted(e *cmdenv.Env, r *pb.SubmitReply) error {
 	out, err := e.OutputPrinter()
 	if err != nil {
 		return err
@@ -393,7 +394,7 @@ func printSubmitted(e *Env, r *pb.SubmitReply) error {
 	return out.Print(r, func(t *ui.Table) { t.Line("%d", r.Job) })
 }
 
-func printJobID(e *Env, r *pb.SubmitReply) {
+func printJobID(e *cmdenv.Env, r *pb.SubmitReply) {
 	switch {
 	case r.Repeat:
 		e.PrintStatus("job %d (already submitted with this request key)", r.Job)

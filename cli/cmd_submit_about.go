@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/fsm"
@@ -32,7 +33,7 @@ func (o *aboutOptions) addFlags(f *pflag.FlagSet, defaults string) {
 func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 	about := fsm.KnownAbout(&pb.JobAbout{Name: o.name, Ref: o.ref, Link: o.link})
 	if err := fsm.ValidateAbout(about); err != nil {
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	return about, nil
 }
@@ -86,7 +87,7 @@ var buildkiteEmoji = lazyregexp.New(`(^|\s)(:[a-z0-9_+-]+:)+`)
 // aboutFromCI reads the variables of the system that --ci names.
 func aboutFromCI(ci string, get func(string) string) *pb.JobAbout {
 	runsIn := func(system string) bool {
-		return ci == system || (ci == "auto" && get(CISystems[system].Variable) == "true")
+		return ci == system || (ci == "auto" && get(cmdenv.CISystems[system].Variable) == "true")
 	}
 	switch {
 	case runsIn("github"):

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
@@ -50,7 +51,7 @@ const variablesAdvice = "the step's variables reach the job only with --env NAME
 // Submit returns the job of a CI step, whose StepKey is in req. Builds with different names are
 // separate, except that a retry under a new name finds the step's only build. A build with secrets
 // is found only under its own name: the values may differ, as between staging and production.
-func Submit(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
+func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
 	step, name := req.Key.Id, req.About.GetName()
 	req.Key.Id = entryKey(step, name)
 	if !isFirstAttempt() {
@@ -84,7 +85,7 @@ func Submit(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitReques
 }
 
 // warnOfTwin says that the step has already submitted the same build as twin.
-func warnOfTwin(e *Env, twin *pb.Job, name string) {
+func warnOfTwin(e *cmdenv.Env, twin *pb.Job, name string) {
 	text := fmt.Sprintf("This step has already submitted the same build, as job %d", twin.Id)
 	if other := twin.About.GetName(); other != name {
 		text += fmt.Sprintf(" with the name %q", other)
@@ -126,7 +127,7 @@ func onlyEntryKey(jobs []*pb.Job) (only string) {
 }
 
 // NoteOldResult says so if the job that a request key has found is over, so that nothing will be built.
-func NoteOldResult(ctx context.Context, e *Env, cl *client.Client, id uint64) {
+func NoteOldResult(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if err != nil || j.State != pb.JobState_JOB_STATE_SETTLED { // following the job reports the error
 		return
@@ -137,7 +138,7 @@ func NoteOldResult(ctx context.Context, e *Env, cl *client.Client, id uint64) {
 
 // submitOrReplace returns an earlier try's job if it is unfinished or has succeeded, otherwise a new
 // one. It leaves the last key that it used in req.
-func submitOrReplace(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+func submitOrReplace(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	first := req.Key.Id
 	for {
 		reply, err := cl.Submit(ctx, req)
@@ -157,7 +158,7 @@ func submitOrReplace(ctx context.Context, e *Env, cl *client.Client, req *pb.Sub
 
 // needsReplacing reports whether a job has finished and is not known to have succeeded. If the job is being
 // cancelled, it waits for it to finish, so that two builds of a step never run at the same time.
-func needsReplacing(ctx context.Context, e *Env, cl *client.Client, id uint64) (bool, error) {
+func needsReplacing(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) (bool, error) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if err == nil && j.CancelRequested && j.State != pb.JobState_JOB_STATE_SETTLED {
 		e.PrintStatus("waiting until this step's earlier build has stopped")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -42,40 +43,40 @@ type FileOptions struct {
 func (o *FileOptions) CheckFlags(f *pflag.FlagSet, detach bool) error {
 	for _, name := range []string{"upload", "download"} {
 		if f.Changed(name) && f.Lookup(name).Value.String() == "" {
-			return UsageError("--%s needs a directory, but its value is empty", name)
+			return cmdenv.UsageError("--%s needs a directory, but its value is empty", name)
 		}
 	}
 	switch {
 	case f.Changed("download") && detach:
-		return UsageError("--download has no effect with --detach: use `weir job wait` and `weir job download` later")
+		return cmdenv.UsageError("--download has no effect with --detach: use `weir job wait` and `weir job download` later")
 	case f.Changed("download") && len(o.Artifacts) == 0:
-		return UsageError("--download needs --artifact: say which files to keep")
+		return cmdenv.UsageError("--download needs --artifact: say which files to keep")
 	case o.Upload == "" && len(o.Includes) > 0:
-		return UsageError("--include needs --upload: a checkout has no ignored files")
+		return cmdenv.UsageError("--include needs --upload: a checkout has no ignored files")
 	case o.Upload == "":
 		return nil
 	}
 	for _, text := range o.listIncludes() {
 		if err := bundle.CheckPattern(text); err != nil {
-			return UsageError("--include: %w", err)
+			return cmdenv.UsageError("--include: %w", err)
 		}
 	}
 	info, err := os.Stat(o.Upload)
 	if err != nil {
-		return UsageError("--upload: %w", err)
+		return cmdenv.UsageError("--upload: %w", err)
 	}
 	if !info.IsDir() {
-		return UsageError("--upload %s: it is not a directory", o.Upload)
+		return cmdenv.UsageError("--upload %s: it is not a directory", o.Upload)
 	}
 	return nil
 }
 
 // AddToSpec completes a spec that has its kind and repository. It finds mistakes before a long upload.
-func (o *FileOptions) AddToSpec(e *Env, spec *pb.JobSpec) (err error) {
+func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 	spec.Artifacts, spec.RequireArtifacts, spec.Caches = o.Artifacts, o.RequireArtifacts, o.Caches
 	spec.CacheKey = o.CacheKey
 	if spec.Inputs, err = ParseIDs(o.Inputs); err != nil {
-		return UsageError("--input: %w", err)
+		return cmdenv.UsageError("--input: %w", err)
 	}
 	if o.Tree != nil {
 		if err := o.Tree.placeJob(spec); err != nil {
@@ -83,7 +84,7 @@ func (o *FileOptions) AddToSpec(e *Env, spec *pb.JobSpec) (err error) {
 		}
 	}
 	if i := slices.IndexFunc(o.Caches, func(name string) bool { return strings.ContainsAny(name, "$*?,") }); i >= 0 {
-		return UsageError("--cache %q: give one directory for each --cache, without variables or wildcards; ~/ stands for the job's home", o.Caches[i])
+		return cmdenv.UsageError("--cache %q: give one directory for each --cache, without variables or wildcards; ~/ stands for the job's home", o.Caches[i])
 	}
 	if err := checkExpandedHome(e, spec); err != nil {
 		return err
@@ -98,7 +99,7 @@ func (o *FileOptions) AddToSpec(e *Env, spec *pb.JobSpec) (err error) {
 		spec.Upload, check = bundle.Digest(&pb.Manifest{}), kinds.Check // until UploadSource knows the real one
 	}
 	if err := check(spec); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	return nil
 }
@@ -116,7 +117,7 @@ func (o *FileOptions) ChooseDestination(detach bool) error {
 }
 
 // checkExpandedHome notices a ~ that the caller's shell has replaced with the caller's own home.
-func checkExpandedHome(e *Env, spec *pb.JobSpec) error {
+func checkExpandedHome(e *cmdenv.Env, spec *pb.JobSpec) error {
 	home, err := os.UserHomeDir()
 	if err != nil || kinds.Of(spec).OwnCaches != "" {
 		return nil
@@ -126,7 +127,7 @@ func checkExpandedHome(e *Env, spec *pb.JobSpec) error {
 		switch rest, inHome := strings.CutPrefix(name, home+"/"); {
 		case !inHome:
 		case spec.GetSandbox() == nil:
-			return UsageError("--cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
+			return cmdenv.UsageError("--cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
 		case home != "/root": // most images have that home too
 			e.PrintStatus("warning: --cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
 		}
@@ -136,7 +137,7 @@ func checkExpandedHome(e *Env, spec *pb.JobSpec) error {
 
 // WarnOfFailedInputs says which inputs come from builds that have not succeeded. The submit reports
 // any other trouble with them.
-func WarnOfFailedInputs(ctx context.Context, e *Env, cl *client.Client, inputs []uint64) {
+func WarnOfFailedInputs(ctx context.Context, e *cmdenv.Env, cl *client.Client, inputs []uint64) {
 	for _, id := range inputs {
 		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 		if err == nil && job.Artifacts != nil && job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
@@ -147,7 +148,7 @@ func WarnOfFailedInputs(ctx context.Context, e *Env, cl *client.Client, inputs [
 
 // DownloadResult downloads the artifacts of a finished job, if the user has asked for that. It
 // returns the command's error, which is the build's if that has failed.
-func (o *FileOptions) DownloadResult(ctx context.Context, e *Env, cl *client.Client, job *pb.Job, result error) error {
+func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job, result error) error {
 	if o.Download.Dir == "" || job == nil {
 		return result
 	}
@@ -169,7 +170,7 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *Env, cl *client.Cli
 	if err == nil {
 		return result
 	}
-	e.PrintStatus("%s", ErrorMessage(err))
+	e.PrintStatus("%s", cmdenv.ErrorMessage(err))
 	if !errors.Is(err, errBadNames) {
 		e.PrintStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", FormatID(job.Id), o.Download.String()}))
 	}
@@ -177,13 +178,13 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *Env, cl *client.Cli
 		return result
 	}
 	if e.CI != nil {
-		e.CI.Cause = ErrorMessage(err)
+		e.CI.Cause = cmdenv.ErrorMessage(err)
 	}
-	return WithExitCode(ExitCode(err), MarkReported(err))
+	return cmdenv.WithExitCode(cmdenv.ExitCode(err), cmdenv.MarkReported(err))
 }
 
 // adaptWindowsPaths deals with the paths of a job that was typed on Windows, and may run anywhere.
-func adaptWindowsPaths(e *Env, spec *pb.JobSpec) error {
+func adaptWindowsPaths(e *cmdenv.Env, spec *pb.JobSpec) error {
 	toSlash := func(name *string) { *name = strings.ReplaceAll(*name, `\`, "/") }
 	switch kind := spec.Kind.(type) {
 	case *pb.JobSpec_Command:
@@ -198,7 +199,7 @@ func adaptWindowsPaths(e *Env, spec *pb.JobSpec) error {
 	}
 	for _, text := range spec.Artifacts {
 		if err := bundle.CheckWindowsPattern(text); err != nil {
-			return UsageError("--artifact: %w", err)
+			return cmdenv.UsageError("--artifact: %w", err)
 		}
 		if strings.Contains(text, `\`) {
 			e.PrintStatus("warning: --artifact %q: %s", text, bundle.SlashAdvice)
@@ -206,7 +207,7 @@ func adaptWindowsPaths(e *Env, spec *pb.JobSpec) error {
 	}
 	for _, name := range spec.Caches {
 		if err := bundle.CheckWindowsCache(name); err != nil {
-			return UsageError("--cache %q %w", name, err)
+			return cmdenv.UsageError("--cache %q %w", name, err)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/gitlogin"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
@@ -28,38 +29,38 @@ func (o *gitCredentialOptions) addFlags(f *pflag.FlagSet) {
 }
 
 // AddToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
-func (o *gitCredentialOptions) addToJob(e *Env, f *pflag.FlagSet, spec *pb.JobSpec, secrets map[string][]byte) error {
+func (o *gitCredentialOptions) addToJob(e *cmdenv.Env, f *pflag.FlagSet, spec *pb.JobSpec, secrets map[string][]byte) error {
 	fromFile, fromVariable := f.Changed("git-credentials"), f.Changed("git-credentials-env")
 	value := []byte(os.Getenv(o.variable))
 	switch {
 	case !fromFile && !fromVariable:
 		return nil
 	case fromFile && fromVariable:
-		return UsageError("give either --git-credentials or --git-credentials-env")
+		return cmdenv.UsageError("give either --git-credentials or --git-credentials-env")
 	case spec.Git == nil:
-		return UsageError("git credentials need --repo")
+		return cmdenv.UsageError("git credentials need --repo")
 	case secrets[gitCredentialsID] != nil:
-		return UsageError("--secret %s: the git credentials have this id: choose another", gitCredentialsID)
+		return cmdenv.UsageError("--secret %s: the git credentials have this id: choose another", gitCredentialsID)
 	case fromVariable && len(value) == 0:
-		return UsageError("--git-credentials-env: the variable is empty or not exported: give its name, without $")
+		return cmdenv.UsageError("--git-credentials-env: the variable is empty or not exported: give its name, without $")
 	case fromFile:
 		var err error
 		if value, err = ReadFile(e, o.file); err != nil {
 			if failed, ok := errors.AsType[*fs.PathError](err); ok {
 				err = failed.Err
 			}
-			return UsageError("--git-credentials: cannot read the file: %w", err)
+			return cmdenv.UsageError("--git-credentials: cannot read the file: %w", err)
 		}
 	}
 	if _, err := gitlogin.Parse(value, spec.Git.Url); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if strings.HasPrefix(spec.Git.Url, "http://") {
 		e.PrintStatus("warning: --repo is http://, so the worker sends the git credentials unencrypted")
 	}
 	spec.Git.CredentialsSecret, secrets[gitCredentialsID] = gitCredentialsID, value
 	if err := seal.Check(secrets); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	return nil
 }

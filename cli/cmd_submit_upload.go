@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -26,7 +27,7 @@ import (
 
 // UploadSource sends the directory of --upload, if there is one, and names it in the request. isKeyed means that
 // the cluster has to recognise a repetition of the request.
-func (o *FileOptions) UploadSource(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, isKeyed bool) error {
+func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, isKeyed bool) error {
 	if o.Upload == "" {
 		return nil
 	}
@@ -48,7 +49,7 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *Env, cl *client.Clien
 		Packing: e.TransferReporter("packing"),
 		Sending: e.TransferReporter("sending"),
 	}
-	err := RunTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
+	err := cmdenv.RunTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
 		return o.sendSource(ctx, e, &layerStore{cl, req}, options, isKeyed)
 	})
 	if err == nil && len(o.sent.Grown) > 0 {
@@ -63,7 +64,7 @@ func isRegularFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-func (o *FileOptions) sendSource(ctx context.Context, e *Env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
+func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
 	cl, req := store.cl, store.req
 	// A Dockerfile with --include-git has always run, and got no .git from an upload.
 	if o.IncludeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.Upload) {
@@ -95,7 +96,7 @@ func (o *FileOptions) sendSource(ctx context.Context, e *Env, store *layerStore,
 	return err
 }
 
-func warnOfMissingGit(e *Env, why string) {
+func warnOfMissingGit(e *cmdenv.Env, why string) {
 	e.EndProgress()
 	e.PrintStatus("warning: the job gets no .git, so what asks git may fail or check nothing: %s", ui.Clean(why))
 }
@@ -110,7 +111,7 @@ func (o *FileOptions) askAboutPool(ctx context.Context, store *layerStore, needs
 	asks.Go(func() error {
 		lacking, err := store.cl.Unsupported(ctx, jobkind.Layers)
 		if err == nil && lacking != 0 && needsLayers {
-			return RefusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
+			return cmdenv.RefusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
 		}
 		return err
 	})
@@ -132,7 +133,7 @@ func (o *FileOptions) listIncludes() (patterns []string) {
 	return patterns
 }
 
-func (o *FileOptions) uploadLayers(ctx context.Context, e *Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool) error {
+func (o *FileOptions) uploadLayers(ctx context.Context, e *cmdenv.Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool) error {
 	capability, err := e.LoadCapability()
 	if err != nil {
 		return err
@@ -159,7 +160,7 @@ func (o *FileOptions) uploadLayers(ctx context.Context, e *Env, store *layerStor
 		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.Upload, req.Pool))
 	}
 	if o.sent.GitError != nil {
-		why, _, _ := strings.Cut(ErrorMessage(client.ExplainUploadError(o.sent.GitError, o.Upload, req.Pool)), "\n")
+		why, _, _ := strings.Cut(cmdenv.ErrorMessage(client.ExplainUploadError(o.sent.GitError, o.Upload, req.Pool)), "\n")
 		warnOfMissingGit(e, why)
 	}
 	spec := req.Spec
@@ -194,7 +195,7 @@ func (s *layerStore) Renew(ctx context.Context, m *pb.Manifest) (bool, error) {
 }
 
 // ExplainFailedStart names the settings of git that may have kept a script from starting.
-func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *Env, job *pb.Job) {
+func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *cmdenv.Env, job *pb.Job) {
 	if code := job.GetOutcome().GetExitCode(); o.Upload == "" || (code != 126 && code != 127) {
 		return
 	}
@@ -206,14 +207,14 @@ func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *Env, job *pb.Jo
 // largeFileBytes is the size from which the largest file of an upload is named.
 const largeFileBytes = 50 << 20
 
-func (o *FileOptions) announceUpload(e *Env, s *bundle.Selection) error {
+func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 	if len(s.Unmatched) > 0 {
-		return UsageError("--include %q matches no file in %s", s.Unmatched[0], ui.DisplayName(o.Upload))
+		return cmdenv.UsageError("--include %q matches no file in %s", s.Unmatched[0], ui.DisplayName(o.Upload))
 	}
 	if t := o.Tree; t != nil && !o.ForWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
 		return entry.Name == t.jobDir || (entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/"))
 	}) {
-		return UsageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
+		return cmdenv.UsageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
 	}
 	if !o.Quiet {
 		o.printUploadSize(e, s)
@@ -223,7 +224,7 @@ func (o *FileOptions) announceUpload(e *Env, s *bundle.Selection) error {
 	return nil
 }
 
-func (o *FileOptions) printUploadSize(e *Env, s *bundle.Selection) {
+func (o *FileOptions) printUploadSize(e *cmdenv.Env, s *bundle.Selection) {
 	files, largest := 0, bundle.Entry{}
 	for _, entry := range s.Entries {
 		if entry.Type != bundle.Dir {
@@ -240,7 +241,7 @@ func (o *FileOptions) printUploadSize(e *Env, s *bundle.Selection) {
 }
 
 // reportLeftOut names what is in the directory, but will be missing in the job.
-func (o *FileOptions) reportLeftOut(e *Env, s *bundle.Selection) {
+func (o *FileOptions) reportLeftOut(e *cmdenv.Env, s *bundle.Selection) {
 	if len(s.Ignored) > 0 {
 		e.PrintStatus("left out what git ignores: %s", owndir.List(s.Ignored))
 	}

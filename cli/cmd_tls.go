@@ -8,10 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-func newTLS(e *Env) *cobra.Command {
+func newTLS(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{Use: "tls", Short: "Create the cluster's CA and node certificates", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	ca := &cobra.Command{Use: "ca", Short: "Create and rotate the certificate authority (CA)", Args: cobra.NoArgs,
@@ -24,7 +25,7 @@ func newTLS(e *Env) *cobra.Command {
 	return c
 }
 
-func newCACreate(e *Env) *cobra.Command {
+func newCACreate(e *cmdenv.Env) *cobra.Command {
 	dir, name, valid := "", "weir", 10*365*Day
 	c := &cobra.Command{
 		Use: "create", Short: "Create the cluster's CA and gossip key",
@@ -34,7 +35,7 @@ func newCACreate(e *Env) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			switch err := CreateCA(dir, name, valid); {
 			case errors.Is(err, fs.ErrExist):
-				return WithExitCode(ExitUsage, err)
+				return cmdenv.WithExitCode(cmdenv.ExitUsage, err)
 			case err != nil:
 				return err
 			}
@@ -48,7 +49,7 @@ func newCACreate(e *Env) *cobra.Command {
 	return c
 }
 
-func newCertCreate(e *Env) *cobra.Command {
+func newCertCreate(e *cmdenv.Env) *cobra.Command {
 	dir, out := "", ""
 	r := mtls.Request{Role: mtls.RoleNode, Valid: 365 * Day}
 	c := &cobra.Command{
@@ -86,7 +87,7 @@ func addCADirFlag(c *cobra.Command, dir *string) {
 	c.Flags().StringVar(dir, "dir", "tls", "`directory` with the CA, from weir tls ca create")
 }
 
-func newCARotate(e *Env) *cobra.Command {
+func newCARotate(e *cmdenv.Env) *cobra.Command {
 	dir, valid := "", 10*365*Day
 	c := &cobra.Command{
 		Use: "rotate", Short: "Create a new CA, and keep trusting the old one",
@@ -102,7 +103,7 @@ func newCARotate(e *Env) *cobra.Command {
 	return c
 }
 
-func newCARetire(e *Env) *cobra.Command {
+func newCARetire(e *cmdenv.Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
 		Use: "retire", Short: "Stop trusting the old CA after a rotation", Args: cobra.NoArgs,
@@ -114,7 +115,7 @@ func newCARetire(e *Env) *cobra.Command {
 	return c
 }
 
-func newCertRevoke(e *Env) *cobra.Command {
+func newCertRevoke(e *cmdenv.Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
 		Use: "revoke FILE", Short: "Revoke a node's certificate, for example after its key was stolen",
@@ -131,7 +132,7 @@ func newCertRevoke(e *Env) *cobra.Command {
 	return c
 }
 
-func newTLSSync(e *Env) *cobra.Command {
+func newTLSSync(e *cmdenv.Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
 		Use: "sync", Short: "Copy " + CAFile + " and " + GossipFile + " to the nodes' directories here",

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -35,14 +36,14 @@ capability must have been refreshed since the rotation. If not:
 `
 
 // RotateCA makes a new CA, and keeps trusting the old one.
-func RotateCA(e *Env, dir string, valid time.Duration) error {
+func RotateCA(e *cmdenv.Env, dir string, valid time.Duration) error {
 	old, err := LoadCA(dir)
 	if err != nil {
 		return err
 	}
 	ca, err := mtls.NewAuthority(old.Cert.Subject.CommonName, valid)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	nodes, err := findNodeDirs(dir)
 	if err != nil {
@@ -50,7 +51,7 @@ func RotateCA(e *Env, dir string, valid time.Duration) error {
 	}
 	trusted, key := filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile)
 	if err := os.Link(key, filepath.Join(dir, oldKeyFile)); errors.Is(err, fs.ErrExist) {
-		return UsageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
+		return cmdenv.UsageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
 	} else if err != nil {
 		return fmt.Errorf("keep the old CA key: %w", err)
 	}
@@ -63,7 +64,7 @@ func RotateCA(e *Env, dir string, valid time.Duration) error {
 }
 
 // RetireCA stops trusting the old CA after a rotation.
-func RetireCA(e *Env, dir string) error {
+func RetireCA(e *cmdenv.Env, dir string) error {
 	ca, err := LoadCA(dir)
 	if err != nil {
 		return err
@@ -76,7 +77,7 @@ func RetireCA(e *Env, dir string) error {
 	_, err = os.Stat(filepath.Join(dir, oldKeyFile))
 	isRotating := err == nil || len(readCertificates(trusted)) > 1
 	if err := ca.RetireOthers(trusted, certificatesInUse(ca, nodes)); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if err := os.Remove(filepath.Join(dir, oldKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the old CA key: %w", err)
@@ -110,7 +111,7 @@ func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
 }
 
 // RevokeCertificates revokes those of the node whose certificate is in a file, and updates the nodes' directories.
-func RevokeCertificates(e *Env, dir, file string) error {
+func RevokeCertificates(e *cmdenv.Env, dir, file string) error {
 	nodes, err := findNodeDirs(dir)
 	if err != nil {
 		return err
@@ -122,7 +123,7 @@ func RevokeCertificates(e *Env, dir, file string) error {
 	}
 	name, count, err := revokeNode(dir, file)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	synced := syncCAFiles(e, dir, nodes)
 	for _, n := range nodes {

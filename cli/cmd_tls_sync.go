@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -34,9 +35,9 @@ type nodeDir struct {
 }
 
 // SyncNodeDirs copies the trusted CAs and the gossip key to the nodes' directories.
-func SyncNodeDirs(e *Env, dir string) error {
+func SyncNodeDirs(e *cmdenv.Env, dir string) error {
 	if len(readCertificates(filepath.Join(dir, CAFile))) == 0 {
-		return UsageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, CAFile)
+		return cmdenv.UsageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, CAFile)
 	}
 	nodes, err := findNodeDirs(dir)
 	if err != nil {
@@ -169,7 +170,7 @@ func (h caHistory) wroteCAFile(file string) bool {
 }
 
 // syncCAFiles copies the CAs and revocation lists to the nodes' directories.
-func syncCAFiles(e *Env, caDir string, nodes []nodeDir) error {
+func syncCAFiles(e *cmdenv.Env, caDir string, nodes []nodeDir) error {
 	from := filepath.Join(caDir, CAFile)
 	text, err := mtls.ReadTrust(from)
 	if err != nil {
@@ -182,7 +183,7 @@ func syncCAFiles(e *Env, caDir string, nodes []nodeDir) error {
 }
 
 // syncGossipKeys copies the gossip key, if there is one, to the nodes' directories.
-func syncGossipKeys(e *Env, caDir string, nodes []nodeDir) error {
+func syncGossipKeys(e *cmdenv.Env, caDir string, nodes []nodeDir) error {
 	from := filepath.Join(caDir, GossipFile)
 	text, err := smallfile.Read(from)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -191,7 +192,7 @@ func syncGossipKeys(e *Env, caDir string, nodes []nodeDir) error {
 		return fmt.Errorf("copy gossip key: %w", err)
 	}
 	if _, err := gossipkey.Parse(from, text); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	for _, n := range nodes {
 		err = errors.Join(err, syncFile(e, from, filepath.Join(n.path, GossipFile), text, n.isWritten))
@@ -201,7 +202,7 @@ func syncGossipKeys(e *Env, caDir string, nodes []nodeDir) error {
 
 // syncFile updates one copy, or warns that it is out of date. It overwrites the file in place to
 // keep its owner and mode, because a node may be reading it.
-func syncFile(e *Env, from, to string, text []byte, isOwn bool) error {
+func syncFile(e *cmdenv.Env, from, to string, text []byte, isOwn bool) error {
 	if old, err := smallfile.Read(to); err == nil && bytes.Equal(old, text) {
 		return nil
 	}

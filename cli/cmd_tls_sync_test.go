@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
@@ -52,7 +54,7 @@ func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
 	checkCopies(CAFile, tls(0, "ca rotate"))
 	tls(0, "cert create --host localhost --name n1")
 	tls(0, "cert create --host localhost --name edited")
-	if said := tls(ExitUsage, "ca retire"); !strings.Contains(said, "elsewhere") {
+	if said := tls(cmdenv.ExitUsage, "ca retire"); !strings.Contains(said, "elsewhere") {
 		t.Errorf("retire with a certificate of the old CA: %s", said)
 	}
 	tls(0, "cert create --host localhost --name n3")

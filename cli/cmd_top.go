@@ -7,11 +7,12 @@ import (
 	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/top"
 	"github.com/weirbuild/weir/proto/client"
 )
 
-func newTop(e *Env) *cobra.Command {
+func newTop(e *cmdenv.Env) *cobra.Command {
 	var o top.Options
 	c := &cobra.Command{
 		Use: "top", Short: "Watch pools, workers and queues live",
@@ -21,7 +22,7 @@ func newTop(e *Env) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.Interval < 0 || (o.Interval > 0 && o.Interval < 100*time.Millisecond) {
-				return UsageError("--interval %v: at least 100ms", o.Interval)
+				return cmdenv.UsageError("--interval %v: at least 100ms", o.Interval)
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				out, ok := e.Stdout.(*os.File)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/web"
 )
 
@@ -26,7 +27,7 @@ type webOptions struct {
 	keyFile   string
 }
 
-func newWeb(e *Env) *cobra.Command {
+func newWeb(e *cmdenv.Env) *cobra.Command {
 	var o webOptions
 	c := &cobra.Command{
 		Use: "web", Short: "Show the cluster and its logs in a browser",
@@ -70,29 +71,29 @@ func newWeb(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *webOptions) run(c *cobra.Command, e *Env) error {
+func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	if err := LoadSettings(c.Flags(), webEnvironment(os.Environ(), c.Flags().Changed(ConfigFlag))); err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	host, _, err := net.SplitHostPort(o.listen)
 	ip, _ := netip.ParseAddr(host)
 	local := host == "localhost" || ip.IsLoopback()
 	switch {
 	case err != nil:
-		return UsageError("--listen %q: want host:port", o.listen)
+		return cmdenv.UsageError("--listen %q: want host:port", o.listen)
 	case (o.cert == "") != (o.key == ""):
-		return UsageError("--tls-cert and --tls-key must be given together")
+		return cmdenv.UsageError("--tls-cert and --tls-key must be given together")
 	case o.Public && o.PublicJobs:
-		return UsageError("--public publishes everything, and --public-jobs only jobs: give one of them")
+		return cmdenv.UsageError("--public publishes everything, and --public-jobs only jobs: give one of them")
 	case o.BaseURL == "" && (!local || o.Public || o.PublicJobs || o.UserHeader != "" || o.cert != ""):
-		return UsageError("to serve others, also give --base-url: the address at which they find the pages")
+		return cmdenv.UsageError("to serve others, also give --base-url: the address at which they find the pages")
 	case !local && o.cert == "":
-		return UsageError("--listen %s can be reached from other machines: give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
+		return cmdenv.UsageError("--listen %s can be reached from other machines: give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
 	}
 	for _, text := range o.proxies {
 		n, err := netip.ParsePrefix(text)
 		if err != nil {
-			return UsageError("--proxy %q: want a network such as 10.0.0.0/8", text)
+			return cmdenv.UsageError("--proxy %q: want a network such as 10.0.0.0/8", text)
 		}
 		o.Proxies = append(o.Proxies, n)
 	}
@@ -110,13 +111,13 @@ func (o *webOptions) run(c *cobra.Command, e *Env) error {
 	o.Warn = func(err error) { e.PrintStatus("warning: %v", err) }
 	s, err := web.New(o.Options)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	defer s.Close()
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if c.Flags().Changed(ConfigFlag) { // otherwise it ends with its terminal
-		defer IgnoreSIGHUP(func() { e.PrintStatus("ignored SIGHUP: restart weir web to apply changed settings") })()
+		defer cmdenv.IgnoreSIGHUP(func() { e.PrintStatus("ignored SIGHUP: restart weir web to apply changed settings") })()
 	}
 	l, err := net.Listen("tcp", o.listen)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/web/signins"
 	"github.com/weirbuild/weir/proto/capability"
 )
@@ -58,7 +59,7 @@ func (o *webOptions) openSignIns() (warnings []error, err error) {
 	}
 	switch {
 	case o.keyFile != "" && errors.Is(err, signins.ErrShortKey):
-		return nil, UsageError("--session-key-file: %w", err)
+		return nil, cmdenv.UsageError("--session-key-file: %w", err)
 	case err != nil:
 		warnings = append(warnings, fmt.Errorf("a restart will sign everybody out: %w; name a writable place with --session-key-file", err))
 	}

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -27,7 +28,7 @@ func TestWebServesTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv(CapabilityEnv, nowhere.Reveal())
+	t.Setenv(cmdenv.CapabilityEnv, nowhere.Reveal())
 	t.Setenv("STATE_DIRECTORY", t.TempDir())
 	for _, c := range []struct{ args, says string }{
 		{"--tls-cert x", "must be given together"},
@@ -40,7 +41,7 @@ func TestWebServesTLS(t *testing.T) {
 		{"--base-url https://ci.example.org --proxy 10.0.0.1", "want a network"},
 		{"--base-url ci.example.org", "want one like https://"},
 	} {
-		if code, _, said := run(t, append([]string{"web"}, strings.Fields(c.args)...)...); code != ExitUsage || !strings.Contains(said, c.says) {
+		if code, _, said := run(t, append([]string{"web"}, strings.Fields(c.args)...)...); code != cmdenv.ExitUsage || !strings.Contains(said, c.says) {
 			t.Errorf("weir web %s: exit code %d, said %q; want %q", c.args, code, said, c.says)
 		}
 	}
@@ -80,7 +81,7 @@ func TestWebServesTLS(t *testing.T) {
 		t.Errorf("the answer is %s", reply.Status)
 	}
 	stop()
-	if code := <-ended; code != ExitOK {
+	if code := <-ended; code != cmdenv.ExitOK {
 		t.Errorf("exit code %d", code)
 	}
 }
@@ -103,7 +104,7 @@ func TestWebReadsConfigurationAndWarns(t *testing.T) {
 	var said strings.Builder
 	code := Main(ctx, []string{"web", "--config", config}, strings.NewReader(""), io.Discard, &said)
 	for _, want := range []string{"serving https://ci.example.org", "warning: a restart will sign everybody out", "warning: --public shows", "the audit"} {
-		if code != ExitOK || !strings.Contains(said.String(), want) {
+		if code != cmdenv.ExitOK || !strings.Contains(said.String(), want) {
 			t.Errorf("exit code %d, said %q; want %q", code, said.String(), want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
@@ -18,7 +19,7 @@ import (
 )
 
 // newWorker is the worker itself, with the commands that manage workers below it.
-func newWorker(e *Env) *cobra.Command {
+func newWorker(e *cmdenv.Env) *cobra.Command {
 	cfg := workerd.Default()
 	cfg.Version, cfg.Revision = Version, buildRevision()
 	var x *engines.Engines
@@ -46,7 +47,7 @@ func newWorker(e *Env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			again, err := ThisProgram()
 			if err != nil {
@@ -56,7 +57,7 @@ func newWorker(e *Env) *cobra.Command {
 			wrong := errors.Join(cfg.Complete(), x.ApplyTeams(&cfg, c.Flags()),
 				checkClientNames("git-credentials-for", cfg.GitClients), checkClientNames("registry-logins-for", cfg.RegistryClients))
 			if err := errors.Join(wrong, x.Check(cfg)); err != nil {
-				return UsageError("%w", err)
+				return cmdenv.UsageError("%w", err)
 			}
 			restart, err := runWorker(c, e, cfg, x)
 			if err == nil && restart {
@@ -99,17 +100,17 @@ func checkClientNames(flag string, names []string) error {
 
 // runWorker runs the worker until it has stopped. restart is true if it should be started
 // again.
-func runWorker(c *cobra.Command, e *Env, cfg workerd.Config, x *engines.Engines) (restart bool, err error) {
+func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.Engines) (restart bool, err error) {
 	log := cfg.NewLogger(e.Stderr)
 	w, err := workerd.Open(cfg, x.Build, log)
 	if err != nil {
 		x.Close()
 		if misconfig.Is(err) {
-			err = UsageError("%w", err)
+			err = cmdenv.UsageError("%w", err)
 		}
 		return false, err
 	}
-	interrupts := NotifyInterrupts()
+	interrupts := cmdenv.NotifyInterrupts()
 	defer interrupts.Stop() // last, so that no signal ends the worker before everything is closed
 	defer x.Close()
 	upkeep, endUpkeep := context.WithCancel(c.Context())
@@ -133,7 +134,7 @@ func runWorker(c *cobra.Command, e *Env, cfg workerd.Config, x *engines.Engines)
 	<-listened
 	var refused *workerd.RefusedError
 	if errors.As(err, &refused) {
-		return false, WithExitCode(ExitRefused, err)
+		return false, cmdenv.WithExitCode(cmdenv.ExitRefused, err)
 	}
 	return w.Restart(), err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
@@ -20,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-func newWorkerCheck(e *Env) *cobra.Command {
+func newWorkerCheck(e *cmdenv.Env) *cobra.Command {
 	c := machine.Config{Dir: UsualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
 	var names []string
 	for _, k := range machine.Kinds() {
@@ -41,7 +42,7 @@ func newWorkerCheck(e *Env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, kinds []string) error {
 			for _, name := range kinds {
 				if !slices.Contains(names, kindname.Format(name)) {
-					return UsageError("unknown kind of job %q: use %s", name, joinWithConjunction(names, "or"))
+					return cmdenv.UsageError("unknown kind of job %q: use %s", name, joinWithConjunction(names, "or"))
 				}
 				c.Kinds = append(c.Kinds, kindname.Parse(name))
 			}
@@ -110,7 +111,7 @@ func printMachineReport(w io.Writer, r *machine.Report) error {
 	}
 	fmt.Fprintf(w, "\n%s\n", strings.Join(ui.Wrap(ui.Clean(describeTeamsGaps(r.Teams)), 80), "\n"))
 	if len(cannot) > 0 {
-		return WithExitCode(ExitBuildFailed, MarkReported(fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))))
+		return cmdenv.WithExitCode(cmdenv.ExitBuildFailed, cmdenv.MarkReported(fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -20,7 +21,7 @@ func TestMachineReport(t *testing.T) {
 		Working: jobkind.PrivateNetwork,
 	}
 	var out bytes.Buffer
-	if err := printMachineReport(&out, r); ExitCode(err) != 1 {
+	if err := printMachineReport(&out, r); cmdenv.ExitCode(err) != 1 {
 		t.Errorf("%v, want exit code 1", err)
 	}
 	want := "git        ok       git version 2.39\nrunc       missing  not found\n           to fix:  install runc\n\n" +
@@ -32,8 +33,8 @@ func TestMachineReport(t *testing.T) {
 }
 
 func TestMachineReportRefusesUnknownKinds(t *testing.T) {
-	c := newWorkerCheck(&Env{})
-	if err := c.RunE(c, []string{"command", "nosuch"}); ExitCode(err) != ExitUsage {
+	c := newWorkerCheck(&cmdenv.Env{})
+	if err := c.RunE(c, []string{"command", "nosuch"}); cmdenv.ExitCode(err) != cmdenv.ExitUsage {
 		t.Errorf("got %v", err)
 	}
 }
@@ -60,7 +61,7 @@ func TestMachineReportOnTeams(t *testing.T) {
 }
 
 func TestMachineReportKnowsBothNamesOfContainerJobs(t *testing.T) {
-	c := newWorkerCheck(&Env{})
+	c := newWorkerCheck(&cmdenv.Env{})
 	err := c.RunE(c, []string{"container", "sandbox", "nosuch"})
 	if err == nil || !strings.Contains(err.Error(), `"nosuch"`) || strings.Contains(err.Error(), "sandbox") {
 		t.Errorf("got %v", err)

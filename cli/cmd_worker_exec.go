@@ -8,11 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newWorkerExec(e *Env) *cobra.Command {
+func newWorkerExec(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "exec POOL -- CMD [ARG...]", Short: "Run a local command once for each worker of a pool",
 		Long: "Run a command on this machine once for each worker of a pool, one worker after the other. {} in the command " +
@@ -40,7 +41,7 @@ func newWorkerExec(e *Env) *cobra.Command {
 }
 
 // execEach runs a command for each name.
-func execEach(ctx context.Context, e *Env, names, argv []string) error {
+func execEach(ctx context.Context, e *cmdenv.Env, names, argv []string) error {
 	var failed []string
 	for _, name := range names {
 		own := make([]string, len(argv))

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 // The command runs for every worker even if it fails for one, and the error names that one.
 func TestExecRunsForEachWorker(t *testing.T) {
 	var out, said bytes.Buffer
-	e := &Env{Stdout: &out, Stderr: &said}
+	e := &cmdenv.Env{Stdout: &out, Stderr: &said}
 	script := `echo $1 on $2; [ $2 != w2 ]`
 	err := execEach(t.Context(), e, []string{"w1", "w2", "w3"}, []string{"sh", "-c", script, "sh", "uname", "{}"})
 	if err == nil || !strings.HasSuffix(err.Error(), "failed for 1 of 3 workers: w2") || out.String() != "uname on w1\nuname on w2\nuname on w3\n" {

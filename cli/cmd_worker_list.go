@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/client"
@@ -16,23 +17,23 @@ import (
 )
 
 // workerCommands are the commands that manage workers.
-func workerCommands(e *Env) []*cobra.Command {
+func workerCommands(e *cmdenv.Env) []*cobra.Command {
 	return []*cobra.Command{newWorkerList(e), newWorkerShow(e), newWorkerPause(e), newWorkerUnpause(e), newWorkerDrain(e),
 		newWorkerUpdate(e), newWorkerEvict(e), newWorkerExec(e), newWorkerForget(e)}
 }
 
-func newWorkerList(e *Env) *cobra.Command {
+func newWorkerList(e *cmdenv.Env) *cobra.Command {
 	var pool string
 	var quiet bool
 	c := &cobra.Command{
 		Use: "list [POOL]", Short: "List workers", Args: cobra.MaximumNArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && pool != "" {
-				return UsageError("two pools: give either %s or --pool", args[0])
+				return cmdenv.UsageError("two pools: give either %s or --pool", args[0])
 			}
 			pool = cmp.Or(pool, strings.Join(args, ""))
 			if quiet && pool == "" {
-				return UsageError("--quiet needs a pool: worker names are unique only within a pool")
+				return cmdenv.UsageError("--quiet needs a pool: worker names are unique only within a pool")
 			}
 			out, err := e.OutputPrinter()
 			if err != nil {
@@ -45,7 +46,7 @@ func newWorkerList(e *Env) *cobra.Command {
 				}
 				return out.Print(list, func(t *ui.Table) {
 					if quiet {
-						PrintNames(t, list.Workers)
+						cmdenv.PrintNames(t, list.Workers)
 						return
 					}
 					listWorkers(t, list.Workers)
@@ -54,7 +55,7 @@ func newWorkerList(e *Env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&pool, "pool", "", "only workers of this `pool`")
-	AddQuietFlag(c, &quiet)
+	cmdenv.AddQuietFlag(c, &quiet)
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	e.AddClientFlags(c)
 	e.AddOutputFlag(c, &pb.ListWorkersReply{})
@@ -95,7 +96,7 @@ func formatKinds(t *ui.Table, w *pb.Worker) string {
 	return said
 }
 
-func newWorkerForget(e *Env) *cobra.Command {
+func newWorkerForget(e *cmdenv.Env) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "forget POOL [NAME...]", Short: "Remove stopped workers from the list",
@@ -125,29 +126,29 @@ func newWorkerForget(e *Env) *cobra.Command {
 }
 
 // forgetWorkers forgets the workers that the cluster allows, and lists the others at the end.
-func forgetWorkers(ctx context.Context, e *Env, cl *client.Client, pool string, names []string) error {
+func forgetWorkers(ctx context.Context, e *cmdenv.Env, cl *client.Client, pool string, names []string) error {
 	var kept []string
 	for _, name := range names {
 		_, err := cl.Admin().ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: pool, Name: name})
 		switch {
 		case err == nil:
 			e.PrintStatus("removed worker %s of pool %s", name, pool)
-		case len(names) == 1 || ExitCode(err) != ExitRefused:
+		case len(names) == 1 || cmdenv.ExitCode(err) != cmdenv.ExitRefused:
 			return err
 		default:
-			e.PrintStatus("%s", ErrorMessage(err))
+			e.PrintStatus("%s", cmdenv.ErrorMessage(err))
 			kept = append(kept, name)
 		}
 	}
 	if len(kept) > 0 {
-		return WithExitCode(ExitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " ")))
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " ")))
 	}
 	return nil
 }
 
 // forgettableWorkers lists the workers that can be forgotten. It leaves out paused workers, because
 // their operator expects them back.
-func forgettableWorkers(ctx context.Context, e *Env, cl *client.Client, pool string) (names []string, err error) {
+func forgettableWorkers(ctx context.Context, e *cmdenv.Env, cl *client.Client, pool string) (names []string, err error) {
 	list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -19,7 +20,7 @@ type pauseOptions struct {
 	timeout time.Duration
 }
 
-func newWorkerPause(e *Env) *cobra.Command {
+func newWorkerPause(e *cmdenv.Env) *cobra.Command {
 	var o pauseOptions
 	c := &cobra.Command{
 		Use: "pause POOL [NAME...]", Short: "Stop giving new jobs to workers",
@@ -34,7 +35,7 @@ func newWorkerPause(e *Env) *cobra.Command {
 	return c
 }
 
-func newWorkerDrain(e *Env) *cobra.Command {
+func newWorkerDrain(e *cmdenv.Env) *cobra.Command {
 	o := pauseOptions{wait: true}
 	c := &cobra.Command{
 		Use: "drain POOL [NAME...]", Short: "Pause workers and wait until their jobs have finished",
@@ -48,7 +49,7 @@ func newWorkerDrain(e *Env) *cobra.Command {
 	return c
 }
 
-func newWorkerUnpause(e *Env) *cobra.Command {
+func newWorkerUnpause(e *cmdenv.Env) *cobra.Command {
 	var o pauseOptions
 	c := &cobra.Command{
 		Use: "unpause POOL [NAME...]", Short: "Give new jobs to paused workers again",
@@ -66,7 +67,7 @@ func addAutoCreate(c *cobra.Command, create *bool) {
 	c.Flags().BoolVar(create, "auto-create", false, "also accept names of workers that have never connected")
 }
 
-func (o *pauseOptions) addFlags(e *Env, c *cobra.Command) {
+func (o *pauseOptions) addFlags(e *cmdenv.Env, c *cobra.Command) {
 	e.AddClientFlags(c)
 	c.Flags().BoolVar(&o.all, "all", false, "all workers of the pool")
 	addAutoCreate(c, &o.create)
@@ -74,7 +75,7 @@ func (o *pauseOptions) addFlags(e *Env, c *cobra.Command) {
 	c.Flags().DurationVar(&o.timeout, "timeout", 0, "longest `time` to wait (default: no limit)")
 }
 
-func (o *pauseOptions) run(c *cobra.Command, e *Env, args []string, resume bool) error {
+func (o *pauseOptions) run(c *cobra.Command, e *cmdenv.Env, args []string, resume bool) error {
 	ctx, pool, names := c.Context(), args[0], args[1:]
 	if o.all == (len(names) > 0) {
 		return WorkerChoiceError(c.Name(), args)
@@ -93,6 +94,6 @@ func (o *pauseOptions) run(c *cobra.Command, e *Env, args []string, resume bool)
 		if !o.wait {
 			return nil
 		}
-		return AwaitIdle(ctx, e, cl.RetryFor(OutageTimeout), pool, r.Workers, o.timeout)
+		return AwaitIdle(ctx, e, cl.RetryFor(cmdenv.OutageTimeout), pool, r.Workers, o.timeout)
 	})
 }

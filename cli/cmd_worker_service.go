@@ -1,8 +1,12 @@
 package cli
 
-import "github.com/spf13/cobra"
+import (
+	"github.com/spf13/cobra"
 
-func newWorkerService(e *Env) *cobra.Command {
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+)
+
+func newWorkerService(e *cmdenv.Env) *cobra.Command {
 	s := &Service{}
 	install := &cobra.Command{
 		Use:   "install --config FILE",

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
@@ -19,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func newWorkerShow(e *Env) *cobra.Command {
+func newWorkerShow(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show POOL NAME", Short: "Show a worker, with its running, reserved and past jobs",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: completeWorkers(e),
@@ -30,7 +31,7 @@ func newWorkerShow(e *Env) *cobra.Command {
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				v, err := cl.Admin().ShowWorker(c.Context(), &pb.ShowWorkerRequest{Pool: args[0], Name: args[1]})
-				return PrintReply(out, v, err, func(t *ui.Table) {
+				return cmdenv.PrintReply(out, v, err, func(t *ui.Table) {
 					ids := joblookup.IDs(v.Running, v.Reserved)
 					showWorker(t, v, joblookup.ByID(c.Context(), cl.Jobs(), ids))
 					showPastJobs(c.Context(), t, cl, v.Worker)
@@ -112,7 +113,7 @@ const shownPastJobs = 10
 func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Worker) {
 	list, err := Find(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
 	if err != nil {
-		PrintRemarks(t, []string{"Its past jobs cannot be listed: " + ErrorMessage(err)}, 80)
+		PrintRemarks(t, []string{"Its past jobs cannot be listed: " + cmdenv.ErrorMessage(err)}, 80)
 		return
 	}
 	var rows [][]string
@@ -136,7 +137,7 @@ func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Wor
 	}
 }
 
-func newWorkerEvict(e *Env) *cobra.Command {
+func newWorkerEvict(e *cmdenv.Env) *cobra.Command {
 	var why string
 	c := &cobra.Command{
 		Use: "evict POOL NAME [JOB...]", Short: "Move running jobs from a worker back to the queue",

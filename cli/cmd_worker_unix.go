@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/workerd"
 )
 
@@ -63,4 +64,4 @@ func (Service) Install(io.Writer) error                 { return errNoServices }
 func (Service) Remove(context.Context, io.Writer) error { return errNoServices }
 func (Service) Run() error                              { return errNoServices }
 
-var errNoServices = UsageError("weir worker service is for Windows; for systemd, launchd and rc, see examples/ in weir's source")
+var errNoServices = cmdenv.UsageError("weir worker service is for Windows; for systemd, launchd and rc, see examples/ in weir's source")

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -29,7 +30,7 @@ type updateOptions struct {
 	timeout  time.Duration
 }
 
-func newWorkerUpdate(e *Env) *cobra.Command {
+func newWorkerUpdate(e *cmdenv.Env) *cobra.Command {
 	var o updateOptions
 	c := &cobra.Command{
 		Use: "update POOL [NAME...]", Short: "Update workers, one first and then the others",
@@ -49,14 +50,14 @@ func newWorkerUpdate(e *Env) *cobra.Command {
 	return c
 }
 
-func (o *updateOptions) run(ctx context.Context, e *Env, pool string, names []string) error {
+func (o *updateOptions) run(ctx context.Context, e *cmdenv.Env, pool string, names []string) error {
 	switch {
 	case o.all && len(names) > 0:
-		return UsageError("name the workers, or give --all, but not both")
+		return cmdenv.UsageError("name the workers, or give --all, but not both")
 	case o.parallel < 1:
-		return UsageError("--parallel %d: at least 1", o.parallel)
+		return cmdenv.UsageError("--parallel %d: at least 1", o.parallel)
 	case o.timeout <= 0:
-		return UsageError("--timeout %v: give a time above 0", o.timeout)
+		return cmdenv.UsageError("--timeout %v: give a time above 0", o.timeout)
 	}
 	return e.WithNotifyingClient(func(cl *client.Client) error {
 		u := &rollout{updateOptions: o, env: e, cl: cl, pool: pool}
@@ -64,7 +65,7 @@ func (o *updateOptions) run(ctx context.Context, e *Env, pool string, names []st
 		if err != nil {
 			return err
 		}
-		u.cl = cl.RetryFor(OutageTimeout)
+		u.cl = cl.RetryFor(cmdenv.OutageTimeout)
 		if !o.wait {
 			return u.requestAllUpdates(ctx, targets)
 		}
@@ -75,7 +76,7 @@ func (o *updateOptions) run(ctx context.Context, e *Env, pool string, names []st
 // rollout is one rolling update.
 type rollout struct {
 	*updateOptions
-	env  *Env
+	env  *cmdenv.Env
 	cl   *client.Client
 	pool string
 }
@@ -93,18 +94,18 @@ func (u *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Work
 		case len(names) > 0 && !named:
 			continue
 		case named && !w.Connected:
-			return nil, RefusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, u.pool)
+			return nil, cmdenv.RefusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, u.pool)
 		case !w.Connected:
 			u.env.PrintStatus("skipping %s: it is not connected", w.Name)
 			continue
 		case !w.Updates:
-			return nil, RefusedError("worker %s of pool %s has no update command: start it with --update-command, or name only workers that have one", w.Name, u.pool)
+			return nil, cmdenv.RefusedError("worker %s of pool %s has no update command: start it with --update-command, or name only workers that have one", w.Name, u.pool)
 		}
 		chosen = append(chosen, w)
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(chosen, func(w *pb.Worker) bool { return w.Name == name }) {
-			return nil, RefusedError("pool %s has no worker %q: see weir worker list", u.pool, name)
+			return nil, cmdenv.RefusedError("pool %s has no worker %q: see weir worker list", u.pool, name)
 		}
 	}
 	slices.SortStableFunc(chosen, func(a, b *pb.Worker) int { return cmp.Compare(a.Running, b.Running) })
@@ -181,7 +182,7 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 	line := ""
 	u.env.ShowProgress("updating the workers of pool %s", u.pool)
 	defer u.env.EndProgress()
-	return PollUntil(ctx, WorkerPollInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		now, err := u.findWorker(ctx, w.Name)
 		if err != nil {
 			return false, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/workerd"
 )
 
@@ -62,7 +63,7 @@ func Control(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
 func (p program) ExecSelf() error {
 	code := exitRestart
 	if os.Getenv(childVariable) == "" {
-		defer NotifyInterrupts().Stop() // Ctrl-C reaches the child too, which knows what to do
+		defer cmdenv.NotifyInterrupts().Stop() // Ctrl-C reaches the child too, which knows what to do
 		for code == exitRestart {
 			var err error
 			if code, err = p.runChild(nil, os.Stderr); err != nil {
@@ -73,7 +74,7 @@ func (p program) ExecSelf() error {
 	if code == 0 {
 		return nil
 	}
-	return WithExitCode(code, MarkReported(fmt.Errorf("the worker exited with code %d", code)))
+	return cmdenv.WithExitCode(code, cmdenv.MarkReported(fmt.Errorf("the worker exited with code %d", code)))
 }
 
 // runChild runs the program as a worker that obeys this process, and returns its exit code.

@@ -5,12 +5,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func completePools(e *Env) cobra.CompletionFunc {
+func completePools(e *cmdenv.Env) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return completeFromCluster(e, func(cl *client.Client) ([]string, error) {
 			list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: true})
@@ -23,7 +24,7 @@ func completePools(e *Env) cobra.CompletionFunc {
 	}
 }
 
-func completeJobs(e *Env) cobra.CompletionFunc {
+func completeJobs(e *cmdenv.Env) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -40,7 +41,7 @@ func completeJobs(e *Env) cobra.CompletionFunc {
 }
 
 // completeWorkers completes a pool, then the names of its workers.
-func completeWorkers(e *Env) cobra.CompletionFunc {
+func completeWorkers(e *cmdenv.Env) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			return completePools(e)(c, args, word)
@@ -56,7 +57,7 @@ func completeWorkers(e *Env) cobra.CompletionFunc {
 }
 
 // completeFromCluster asks the cluster with a short timeout, because a shell waits for the answer.
-func completeFromCluster(e *Env, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
+func completeFromCluster(e *cmdenv.Env, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	var words []string
 	err := e.WithClient(func(cl *client.Client) error {
 		var err error

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 var (
@@ -74,7 +76,7 @@ func expandAlternatives(line string) []string {
 // checkCommandExists says what is wrong with a command line. One that only names a command or a
 // flag may lack the arguments.
 func checkCommandExists(line string) error {
-	root := newRoot(&Env{Stdout: io.Discard, Stderr: io.Discard})
+	root := newRoot(&cmdenv.Env{Stdout: io.Discard, Stderr: io.Discard})
 	root.InitDefaultCompletionCmd()
 	c, args, err := root.Find(strings.Fields(line))
 	if err != nil {

@@ -12,17 +12,18 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 )
 
-func DownloadArtifacts(ctx context.Context, e *Env, cl *client.Client, job uint64, to Destination, patterns []string) error {
+func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64, to Destination, patterns []string) error {
 	var got *bundle.Unpacked
 	var bad *bundle.NameError
 	var backupDir string
-	err := RunTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
+	err := cmdenv.RunTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err != nil {
 			return err
@@ -50,7 +51,7 @@ func DownloadArtifacts(ctx context.Context, e *Env, cl *client.Client, job uint6
 	}
 	if bad != nil {
 		command := slices.Concat([]string{"weir", "job", "download", FormatID(job), to.String()}, patterns)
-		return WithExitCode(ExitCode(err), fmt.Errorf("%s; %w; %s", ErrorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
+		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("%s; %w; %s", cmdenv.ErrorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
 	}
 	if err != nil {
 		return err
@@ -97,7 +98,7 @@ func unmatchedError(job uint64, patterns []string) error {
 	if strings.Contains(strings.Join(patterns, ""), `\`) {
 		list += ": " + bundle.SlashAdvice
 	}
-	return RefusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, list)
+	return cmdenv.RefusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, list)
 }
 
 // Destination is the directory of a download.
@@ -122,19 +123,19 @@ func (d Destination) Check() error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		return UsageError("cannot download to %q: %w", d.Dir, err)
+		return cmdenv.UsageError("cannot download to %q: %w", d.Dir, err)
 	}
 	switch info, err := os.Stat(d.Dir); {
 	case d.Dir == "":
-		return UsageError("the directory to download to is empty: write . for the current one")
+		return cmdenv.UsageError("the directory to download to is empty: write . for the current one")
 	case err == nil && !info.IsDir():
-		return UsageError("cannot download to %s: it is not a directory", d.Dir)
+		return cmdenv.UsageError("cannot download to %s: it is not a directory", d.Dir)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return UsageError("cannot download to %s: %w", d.Dir, err)
+		return cmdenv.UsageError("cannot download to %s: %w", d.Dir, err)
 	case err == nil:
 		probe, err := os.CreateTemp(d.Dir, ".weir-*.tmp")
 		if err != nil {
-			return UsageError("cannot download to %s: %w", d.Dir, errors.Unwrap(err))
+			return cmdenv.UsageError("cannot download to %s: %w", d.Dir, errors.Unwrap(err))
 		}
 		return errors.Join(probe.Close(), os.Remove(probe.Name()))
 	}

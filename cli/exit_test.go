@@ -8,13 +8,15 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 // The manual has every exit code that the help lists, in the same words.
 func TestManualHasTheExitCodes(t *testing.T) {
 	section := pageSection(t, "../docs/ci.md", "Exit codes")
 	codes := 0
-	for line := range strings.Lines(ExitHelp) {
+	for line := range strings.Lines(cmdenv.ExitHelp) {
 		code, meaning, ok := strings.Cut(strings.TrimSpace(line), "  ")
 		if !ok {
 			continue
@@ -46,7 +48,7 @@ func TestMisconfiguredServerExitsWithTwo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			for _, args := range []string{"ca create", "cert create --host 127.0.0.1 --name n1", "cert create --host 127.0.0.1 --name n2"} {
-				if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != ExitOK {
+				if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != cmdenv.ExitOK {
 					t.Fatal(said)
 				}
 			}
@@ -56,7 +58,7 @@ func TestMisconfiguredServerExitsWithTwo(t *testing.T) {
 			args := []string{"server", "--data-dir", dir + "/data", "--tls-dir", dir + "/tls/n1", "--listen", "127.0.0.1:0",
 				"--advertise", "127.0.0.1:7000", "--http-listen", ""}
 			for _, args := range [][]string{append(args, "--check"), args} {
-				if code, _, said := run(t, args...); code != ExitUsage || !strings.Contains(said, test.says) {
+				if code, _, said := run(t, args...); code != cmdenv.ExitUsage || !strings.Contains(said, test.says) {
 					t.Errorf("%q: exit code %d: %s", args, code, said)
 				}
 			}

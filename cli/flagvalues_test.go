@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
@@ -57,7 +59,7 @@ func TestCommandLineValues(t *testing.T) {
 		"submit --pool p --image i --pull always -- make": "would become the command",
 		"server --gossip=maybe":                           "write true",
 	} {
-		if code, _, said := run(t, strings.Fields(line)...); code != ExitUsage || !strings.Contains(said, want) {
+		if code, _, said := run(t, strings.Fields(line)...); code != cmdenv.ExitUsage || !strings.Contains(said, want) {
 			t.Errorf("weir %s ends with %d and says %q, want %q", line, code, said, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -17,7 +18,7 @@ const CancelReason = "interrupted by the submitter"
 
 // Follow shows a job until it finishes, and returns it with its outcome as an error. The first
 // signal cancels the job; the second stops waiting for it.
-func Follow(ctx context.Context, e *Env, cl *client.Client, id uint64, disconnect bool, interrupts *Interrupts) (*pb.Job, error) {
+func Follow(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, disconnect bool, interrupts *cmdenv.Interrupts) (*pb.Job, error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	ended := make(chan struct{})
@@ -33,10 +34,10 @@ func Follow(ctx context.Context, e *Env, cl *client.Client, id uint64, disconnec
 	close(ended)
 	<-listened
 	switch {
-	case errors.Is(err, ErrInterrupted) && cancelled:
-		return nil, WithExitCode(ExitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
-	case errors.Is(err, ErrInterrupted):
-		return nil, WithExitCode(ExitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id))
+	case errors.Is(err, cmdenv.ErrInterrupted) && cancelled:
+		return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
+	case errors.Is(err, cmdenv.ErrInterrupted):
+		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id))
 	}
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
 		e.PrintStatus("job %d %s", id, describeUnfollowedJob(id, disconnect))
@@ -50,7 +51,7 @@ func Follow(ctx context.Context, e *Env, cl *client.Client, id uint64, disconnec
 	}
 	FillOutput(ctx, e, cl, job)
 	shown.printOutcome(job)
-	return job, OutcomeError(job.Outcome)
+	return job, cmdenv.OutcomeError(job.Outcome)
 }
 
 // describeUnfollowedJob says what happens to a job that this command no longer follows.
@@ -62,7 +63,7 @@ func describeUnfollowedJob(id uint64, disconnect bool) string {
 }
 
 // cancelOnSignal cancels the job at the first signal and reports whether the cluster accepted the request.
-func cancelOnSignal(ctx context.Context, e *Env, cl *client.Client, id uint64, interrupts *Interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
+func cancelOnSignal(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, interrupts *cmdenv.Interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
 	if !interrupts.AwaitNext(ended) {
 		return false
 	}
@@ -74,11 +75,11 @@ func cancelOnSignal(ctx context.Context, e *Env, cl *client.Client, id uint64, i
 		_, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: CancelReason})
 		cancelled = err == nil
 		if !cancelled && ctx.Err() == nil {
-			e.PrintStatus("cancel job %d: %s", id, ErrorMessage(err))
+			e.PrintStatus("cancel job %d: %s", id, cmdenv.ErrorMessage(err))
 		}
 	}()
 	if interrupts.AwaitNext(ended) {
-		leave(ErrInterrupted)
+		leave(cmdenv.ErrInterrupted)
 	}
 	stop()
 	<-asked
@@ -88,7 +89,7 @@ func cancelOnSignal(ctx context.Context, e *Env, cl *client.Client, id uint64, i
 // ProgressPrinter prints a job's log to standard output and its status changes, each once, to
 // standard error.
 type ProgressPrinter struct {
-	Env      *Env
+	Env      *cmdenv.Env
 	Reported map[string]bool // lines printed since its last attempt
 	Attempt  uint32
 	midLine  bool // the log ended in the middle of a line

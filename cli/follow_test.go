@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -16,7 +17,7 @@ import (
 // that is not known yet is left out, and an outcome is not said twice.
 func TestFollowPrintsEachStatusOnce(t *testing.T) {
 	var out bytes.Buffer
-	p := &ProgressPrinter{Env: &Env{Stderr: &out}, Reported: map[string]bool{}}
+	p := &ProgressPrinter{Env: &cmdenv.Env{Stderr: &out}, Reported: map[string]bool{}}
 	queued, resting := pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF
 	ended := []*pb.Attempt{{Number: 1, Worker: "w1", Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, Message: "worker restarted"}}}
 	for _, ev := range []*pb.JobEvent{
@@ -54,10 +55,10 @@ func TestFollowDescribesUnreachableJob(t *testing.T) {
 		true:  "weir: job 7 should be cancelled now; check with `weir job show 7`\n",
 	} {
 		var out bytes.Buffer
-		interrupts := NotifyInterrupts()
-		_, err := Follow(t.Context(), (&Env{Stderr: &out}), cl, 7, disconnect, interrupts)
+		interrupts := cmdenv.NotifyInterrupts()
+		_, err := Follow(t.Context(), (&cmdenv.Env{Stderr: &out}), cl, 7, disconnect, interrupts)
 		interrupts.Stop()
-		if ExitCode(err) != ExitUnreachable || !strings.Contains(out.String(), want) {
+		if cmdenv.ExitCode(err) != cmdenv.ExitUnreachable || !strings.Contains(out.String(), want) {
 			t.Errorf("it says %q, then %v; want %q", out.String(), err, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
@@ -81,8 +82,8 @@ func newFlagSet() *pflag.FlagSet {
 }
 
 // helpWidth returns the terminal's width, clamped to a readable range, or 80 for a pipe.
-func helpWidth(e *Env) int {
-	if width := TerminalWidth(e.Stdout); width > 0 {
+func helpWidth(e *cmdenv.Env) int {
+	if width := cmdenv.TerminalWidth(e.Stdout); width > 0 {
 		return min(max(width, 60), 120)
 	}
 	return 80

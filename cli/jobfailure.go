@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -20,7 +21,7 @@ const failureTimeout = 10 * time.Second
 
 // ShowFailure adds why a job failed: the first error in its log, and the failed tests in its reports.
 // The rest of `weir job show` is useful without them, so it only notes what it cannot read.
-func ShowFailure(ctx context.Context, e *Env, cl *client.Client, t *ui.Table, j *pb.Job) {
+func ShowFailure(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
 	if hasLogOfFailure(j) {
 		excerpt, err := readExcerpt(ctx, e, cl, j)
 		switch {
@@ -49,7 +50,7 @@ func ShowFailure(ctx context.Context, e *Env, cl *client.Client, t *ui.Table, j 
 }
 
 // FillFirstError adds the first error in its log to a failed job, for JSON.
-func FillFirstError(ctx context.Context, e *Env, cl *client.Client, j *pb.Job) {
+func FillFirstError(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *pb.Job) {
 	if !hasLogOfFailure(j) {
 		return
 	}
@@ -73,7 +74,7 @@ func hasLogOfFailure(j *pb.Job) bool {
 }
 
 // readExcerpt searches the log of a job's last attempt.
-func readExcerpt(ctx context.Context, e *Env, cl *client.Client, j *pb.Job) (failure.Excerpt, error) {
+func readExcerpt(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *pb.Job) (failure.Excerpt, error) {
 	req := &pb.ReadLogRequest{Job: j.Id, Attempt: LastAttempt(j).Number, Stale: e.Stale}
 	ctx, cancel := context.WithTimeout(ctx, failureTimeout)
 	defer cancel()
@@ -123,7 +124,7 @@ func showReport(t *ui.Table, r *failure.Report) {
 
 // AdviseShell explains a command that was not found because it is meant for a shell: a whole line, as ssh
 // takes one, or a command after variables.
-func AdviseShell(e *Env, spec *pb.JobSpec, job *pb.Job) {
+func AdviseShell(e *cmdenv.Env, spec *pb.JobSpec, job *pb.Job) {
 	argv := jobspec.CommandOf(spec).GetArgv()
 	outcome := job.GetOutcome()
 	if len(argv) == 0 || outcome.GetExitCode() != 127 {

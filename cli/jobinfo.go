@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -16,7 +17,7 @@ import (
 func ParseID(text string) (uint64, error) {
 	id, err := strconv.ParseUint(strings.TrimPrefix(text, "#"), 10, 64)
 	if err != nil || id == 0 {
-		return 0, UsageError("%q is not a job id: want a number, as in `weir jobs`", text)
+		return 0, cmdenv.UsageError("%q is not a job id: want a number, as in `weir jobs`", text)
 	}
 	return id, nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/longoutput"
@@ -17,7 +18,7 @@ const outputTimeout = 10 * time.Second
 
 // FillOutput puts a long output, which is kept with the job's log, into the job in place of the
 // reference to it.
-func FillOutput(ctx context.Context, e *Env, cl *client.Client, j *pb.Job) {
+func FillOutput(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *pb.Job) {
 	short := j.GetOutcome().GetOutput()
 	if _, long := longoutput.Parse(short); !long {
 		return
@@ -26,7 +27,7 @@ func FillOutput(ctx context.Context, e *Env, cl *client.Client, j *pb.Job) {
 	defer cancel()
 	whole, err := cl.Output(ctx, j)
 	if err != nil {
-		e.PrintStatus("%s", ErrorMessage(err))
+		e.PrintStatus("%s", cmdenv.ErrorMessage(err))
 		return
 	}
 	j.Outcome.Output = whole

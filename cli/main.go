@@ -14,12 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
 // Main runs one command and returns its exit code.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	e := &Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, Now: time.Now, Version: Version}
+	e := &cmdenv.Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, Now: time.Now, Version: Version}
 	root := newRoot(e)
 	CheckAllValues(root, stderr)
 	root.SetIn(stdin)
@@ -27,8 +28,8 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	root.SetErr(stderr)
 	resolved, err := ResolveSynonyms(root, args)
 	if err != nil {
-		PrintError(stderr, err)
-		return ExitCode(err)
+		cmdenv.PrintError(stderr, err)
+		return cmdenv.ExitCode(err)
 	}
 	root.SetArgs(resolved)
 	c, err := root.ExecuteContextC(ctx)
@@ -37,28 +38,28 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 		err = wrongCommandLine(c, err)
 	}
 	if err != nil {
-		PrintError(stderr, err)
+		cmdenv.PrintError(stderr, err)
 	}
-	if exitCodeOf(c, err) == ExitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
+	if exitCodeOf(c, err) == cmdenv.ExitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
 		e.PrintStatus("the command was taken as `%s`", c.CommandPath())
 	}
-	if exit, ok := errors.AsType[*CommandExit](err); ok && exit.Interrupts != 0 && stdin == os.Stdin { // then weir is the whole process
-		DieOfInterrupt(exit.Interrupts)
+	if exit, ok := errors.AsType[*cmdenv.CommandExit](err); ok && exit.Interrupts != 0 && stdin == os.Stdin { // then weir is the whole process
+		cmdenv.DieOfInterrupt(exit.Interrupts)
 	}
 	return exitCodeOf(c, err)
 }
 
 // wrongCommandLine is the error for an invalid command line.
 func wrongCommandLine(c *cobra.Command, err error) error {
-	var coded *CodedError
+	var coded *cmdenv.CodedError
 	if errors.As(err, &coded) {
 		return err
 	}
-	return UsageError("%w; see `%s --help`", err, c.CommandPath())
+	return cmdenv.UsageError("%w; see `%s --help`", err, c.CommandPath())
 }
 
 // trackCommandStart makes every command record that its command line was valid.
-func trackCommandStart(e *Env, c *cobra.Command) {
+func trackCommandStart(e *cmdenv.Env, c *cobra.Command) {
 	c.Flags().SortFlags = false // related flags stay together
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
@@ -72,12 +73,12 @@ func trackCommandStart(e *Env, c *cobra.Command) {
 	}
 }
 
-func newRoot(e *Env) *cobra.Command {
+func newRoot(e *cmdenv.Env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weir",
 		Short: "A highly available build cluster",
 		Long: "weir runs builds on a cluster that keeps working when any one of its machines fails.\n\n" +
-			startHere + "\n\n" + ExitHelp,
+			startHere + "\n\n" + cmdenv.ExitHelp,
 		Example: "  weir exec -- make test    # on a worker, as if it ran here\n" +
 			"  weir run -- make test     # a clean build of your working tree\n" +
 			"  weir shell 42             # look at job 42, which has failed\n" +

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,15 +27,15 @@ type MayStopOptions struct {
 }
 
 // AwaitYes repeats CheckStop while the answer may still become yes.
-func (o *MayStopOptions) AwaitYes(ctx context.Context, e *Env, cl *client.Client, node string) (*pb.StopCheck, error) {
+func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl *client.Client, node string) (*pb.StopCheck, error) {
 	deadline, said := time.Now().Add(o.Wait), ""
 	for {
 		check, err := o.CheckStop(ctx, e, cl, node)
-		mayChange := check.GetAnswer() == stopcheck.StopNo || ExitCode(err) == ExitUnreachable
+		mayChange := check.GetAnswer() == stopcheck.StopNo || cmdenv.ExitCode(err) == cmdenv.ExitUnreachable
 		if !mayChange || !time.Now().Before(deadline) {
 			return check, err
 		}
-		if why := ErrorMessage(err); why != said {
+		if why := cmdenv.ErrorMessage(err); why != said {
 			e.PrintStatus("waiting: %s", ui.Clean(why))
 			said = why
 		}
@@ -47,7 +48,7 @@ func (o *MayStopOptions) AwaitYes(ctx context.Context, e *Env, cl *client.Client
 }
 
 // CheckStop returns the answer for a node, if there is one. Unless it is yes, the error has the exit code.
-func (o *MayStopOptions) CheckStop(ctx context.Context, e *Env, cl *client.Client, node string) (*pb.StopCheck, error) {
+func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl *client.Client, node string) (*pb.StopCheck, error) {
 	all, err := StatusOfNodes(ctx, e, cl)
 	if err != nil {
 		return nil, err
@@ -56,20 +57,20 @@ func (o *MayStopOptions) CheckStop(ctx context.Context, e *Env, cl *client.Clien
 	i := slices.IndexFunc(all.StopChecks, func(c *pb.StopCheck) bool { return c.Name == node || c.NodeId == node })
 	switch {
 	case i < 0 && all.Quorum:
-		return nil, UsageError("the cluster has no node %q: 'weir raft list' shows the nodes", node)
+		return nil, cmdenv.UsageError("the cluster has no node %q: 'weir raft list' shows the nodes", node)
 	case i < 0:
 		return nil, err
 	}
-	check, code := all.StopChecks[i], ExitRefused
+	check, code := all.StopChecks[i], cmdenv.ExitRefused
 	switch {
 	case check.Answer == stopcheck.StopYes:
 		return check, nil
 	case !all.Quorum:
-		code = ExitUnreachable
+		code = cmdenv.ExitUnreachable
 	case check.Answer != stopcheck.StopNo:
-		code = ExitInternal
+		code = cmdenv.ExitInternal
 	}
-	return check, WithExitCode(code, MarkReported(errors.New(strings.Join(check.Reasons, "; "))))
+	return check, cmdenv.WithExitCode(code, cmdenv.MarkReported(errors.New(strings.Join(check.Reasons, "; "))))
 }
 
 // AddStopChecks adds whether there is a quorum, and which nodes may be stopped. The error says why
@@ -78,7 +79,7 @@ func AddStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes
 	facts := StopFactsOf(all, votesOnly)
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetLeaderName() != "" }) && len(facts.Members) > 0 {
 		all.StopChecks = facts.CheckStops()
-		return WithExitCode(ExitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do"))
+		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do"))
 	}
 	list, err := askForStopChecks(ctx, cl, votesOnly)
 	all.Quorum = err == nil
@@ -97,7 +98,7 @@ func askForStopChecks(ctx context.Context, cl *client.Client, votesOnly bool) (*
 	defer cancel()
 	list, err := cl.Members().ListMembers(timed, &pb.ListMembersRequest{CheckStop: true, VotesOnly: votesOnly})
 	if err != nil && timed.Err() != nil && ctx.Err() == nil {
-		err = WithExitCode(ExitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do", StopCheckTimeout))
+		err = cmdenv.WithExitCode(cmdenv.ExitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do", StopCheckTimeout))
 	}
 	return list, err
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -16,7 +17,7 @@ import (
 // Mint makes a capability. For a file, it first writes the secret to FILE.pending. If it is
 // interrupted, the same command then makes the same capability. finish adds parameters
 // that the cluster must not, or need not, know.
-func Mint(e *Env, file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...Finisher) error {
+func Mint(e *cmdenv.Env, file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...Finisher) error {
 	if file == "" {
 		t := capability.NewToken()
 		made, err := ask(client.TokenHash(t))
@@ -48,21 +49,21 @@ func Mint(e *Env, file string, ask func(hash []byte) (*pb.NewCapability, error),
 // pendingToken returns the secret of an earlier attempt, or writes a new one.
 func pendingToken(file, pending string) (t capability.Token, earlier bool, err error) {
 	if _, err := os.Lstat(file); err == nil {
-		return t, false, UsageError("%s already exists: name a new file, or move that one away", file)
+		return t, false, cmdenv.UsageError("%s already exists: name a new file, or move that one away", file)
 	}
 	text, err := mtls.ReadSecret(pending)
 	if errors.Is(err, fs.ErrNotExist) {
 		t = capability.NewToken()
 		if err := mtls.CreateSecret(pending, []byte(t.Reveal()+"\n")); err != nil {
-			return t, false, UsageError("keep the capability's secret: %w", err)
+			return t, false, cmdenv.UsageError("keep the capability's secret: %w", err)
 		}
 		return t, false, nil
 	}
 	if err != nil {
-		return t, false, UsageError("read the secret of an earlier attempt: %w", err)
+		return t, false, cmdenv.UsageError("read the secret of an earlier attempt: %w", err)
 	}
 	if t, err = capability.ParseToken(strings.TrimSpace(string(text))); err != nil {
-		return t, false, UsageError("%s does not contain the secret of an earlier attempt: move it away", pending)
+		return t, false, cmdenv.UsageError("%s does not contain the secret of an earlier attempt: move it away", pending)
 	}
 	return t, true, nil
 }
@@ -80,7 +81,7 @@ func Assemble(made *pb.NewCapability, t capability.Token, finish []Finisher) (ca
 	return c, err
 }
 
-func printCapability(e *Env, made *pb.NewCapability, t capability.Token, finish []Finisher) error {
+func printCapability(e *cmdenv.Env, made *pb.NewCapability, t capability.Token, finish []Finisher) error {
 	c, err := Assemble(made, t, finish)
 	if err != nil {
 		return err
@@ -89,7 +90,7 @@ func printCapability(e *Env, made *pb.NewCapability, t capability.Token, finish 
 	return err
 }
 
-func saveCapability(e *Env, made *pb.NewCapability, t capability.Token, file string, finish []Finisher) error {
+func saveCapability(e *cmdenv.Env, made *pb.NewCapability, t capability.Token, file string, finish []Finisher) error {
 	c, err := Assemble(made, t, finish)
 	if err != nil {
 		return err

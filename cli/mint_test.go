@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -23,7 +24,7 @@ import (
 // survive whatever happens between the cluster's answer and the file.
 func TestMintResumesAfterInterruption(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "admin.cap")
-	e := &Env{Stdout: io.Discard, Stderr: io.Discard}
+	e := &cmdenv.Env{Stdout: io.Discard, Stderr: io.Discard}
 	var asked [][]byte
 	answer := func(err error, do func()) func([]byte) (*pb.NewCapability, error) {
 		return func(hash []byte) (*pb.NewCapability, error) {
@@ -63,7 +64,7 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 			t.Errorf("try %d asked for another secret than the one in the file", i+1)
 		}
 	}
-	if err := Mint(e, file, answer(nil, nothing)); ExitCode(err) != ExitUsage || len(asked) != 3 {
+	if err := Mint(e, file, answer(nil, nothing)); cmdenv.ExitCode(err) != cmdenv.ExitUsage || len(asked) != 3 {
 		t.Errorf("over a file that is there: %v, %d calls", err, len(asked))
 	}
 	expectFiles(t, filepath.Dir(file), "admin.cap")
@@ -71,10 +72,10 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 
 func TestMintForgetsARefusedSecret(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "admin.cap")
-	e := &Env{Stdout: io.Discard, Stderr: io.Discard}
+	e := &cmdenv.Env{Stdout: io.Discard, Stderr: io.Discard}
 	refused := statusError(t, codes.FailedPrecondition, reason.Refused)
 	err := Mint(e, file, func([]byte) (*pb.NewCapability, error) { return nil, refused })
-	if ExitCode(err) != ExitRefused {
+	if cmdenv.ExitCode(err) != cmdenv.ExitRefused {
 		t.Errorf("a refusal: %v", err)
 	}
 	expectFiles(t, filepath.Dir(file))
@@ -84,7 +85,7 @@ func TestMintForgetsARefusedSecret(t *testing.T) {
 // which may ask for something else, does not tell.
 func TestMintKeepsSecretIfOutcomeIsUnknown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "worker.cap")
-	e := &Env{Stdout: io.Discard, Stderr: io.Discard}
+	e := &cmdenv.Env{Stdout: io.Discard, Stderr: io.Discard}
 	for _, why := range []error{statusError(t, codes.Unavailable, reason.UnknownOutcome), statusError(t, codes.AlreadyExists, reason.Conflict)} {
 		_, forget, err := PendingKey(file)
 		if err != nil {

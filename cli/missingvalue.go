@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 // checkMissingValues refuses a command line on which a flag would take "--" or another flag as its
@@ -20,7 +22,7 @@ func checkMissingValues(c *cobra.Command, rest []string) error {
 		// The parser knows best whether the word before is a flag, a value or part of the job's command.
 		err := c.Flags().ParseAll(rest[:i], func(*pflag.Flag, string) error { return nil })
 		if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && !takesAnyValue(c, missing.GetFlag().Name) {
-			return UsageError("--%s needs a value, but is followed by %s\nIf that is the value, write --%[1]s=%[2]s",
+			return cmdenv.UsageError("--%s needs a value, but is followed by %s\nIf that is the value, write --%[1]s=%[2]s",
 				missing.GetFlag().Name, hideFlagValue(rest[i]))
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
@@ -14,7 +16,7 @@ func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
 	} {
 		var said strings.Builder
 		code := Main(t.Context(), strings.Fields(line), strings.NewReader(""), io.Discard, &said)
-		if code != ExitUsage || !strings.Contains(said.String(), flag+" needs a value") {
+		if code != cmdenv.ExitUsage || !strings.Contains(said.String(), flag+" needs a value") {
 			t.Errorf("weir %s: exit code %d, said %q", line, code, said.String())
 		}
 	}

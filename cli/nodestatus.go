@@ -6,13 +6,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // StatusOfNodes asks the nodes in the capability, then the other members.
-func StatusOfNodes(ctx context.Context, e *Env, cl *client.Client) (*pb.StatusOfNodes, error) {
+func StatusOfNodes(ctx context.Context, e *cmdenv.Env, cl *client.Client) (*pb.StatusOfNodes, error) {
 	reports := cl.Survey(ctx)
 	members := KnownMembers(reports)
 	var others []string
@@ -55,7 +56,7 @@ func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.Statu
 	return all
 }
 
-func surveyAt(ctx context.Context, e *Env, addresses []string) (reports []client.NodeReport, err error) {
+func surveyAt(ctx context.Context, e *cmdenv.Env, addresses []string) (reports []client.NodeReport, err error) {
 	err = e.WithClientAt(addresses, func(cl *client.Client) error {
 		reports = cl.Survey(ctx)
 		return nil

@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -143,7 +144,7 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 }
 
 // RemarkWidth returns the width of a terminal. Elsewhere each node and each remark is on one line, however long.
-func RemarkWidth(w io.Writer) int { return cmp.Or(TerminalWidth(w), math.MaxInt) }
+func RemarkWidth(w io.Writer) int { return cmp.Or(cmdenv.TerminalWidth(w), math.MaxInt) }
 
 // PrintRemarks prints a paragraph of remarks, each on lines of its own.
 func PrintRemarks(t *ui.Table, remarks []string, width int) {

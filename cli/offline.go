@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -33,10 +34,10 @@ func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, 
 	c.Flags().AddFlagSet(fs)
 	return &own, func() error {
 		if err := LoadSettings(fs, os.Environ()); err != nil {
-			return UsageError("%w", err)
+			return cmdenv.UsageError("%w", err)
 		}
 		if own.DataDir == "" {
-			return UsageError("--data-dir is missing: give the node's --config file, or its data directory")
+			return cmdenv.UsageError("--data-dir is missing: give the node's --config file, or its data directory")
 		}
 		return actAsOwner(own.DataDir)
 	}
@@ -45,7 +46,7 @@ func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, 
 func actAsOwner(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {
-		return UsageError("--data-dir: %w", err)
+		return cmdenv.UsageError("--data-dir: %w", err)
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if !ok || os.Geteuid() != 0 || owner.Uid == 0 {
@@ -61,7 +62,7 @@ func actAsOwner(dir string) error {
 // offlineError gives configuration errors the exit code for invalid usage.
 func offlineError(err error) error {
 	if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
-		return WithExitCode(ExitUsage, err)
+		return cmdenv.WithExitCode(cmdenv.ExitUsage, err)
 	}
 	return err
 }

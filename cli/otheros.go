@@ -7,6 +7,8 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 const startHere = "This program has the worker, and the commands for users and operators. Nodes need Linux."
@@ -18,17 +20,17 @@ func needsLinux(use string) *cobra.Command {
 }
 
 func linuxOnly(c *cobra.Command) error {
-	return UsageError("%s needs Linux; for the commands available on %s, see `weir --help`", c.CommandPath(), runtime.GOOS)
+	return cmdenv.UsageError("%s needs Linux; for the commands available on %s, see `weir --help`", c.CommandPath(), runtime.GOOS)
 }
 
-func newServer(*Env) *cobra.Command        { return needsLinux("server") }
-func newHealth(*Env) *cobra.Command        { return needsLinux("health") }
-func newDev(*Env) *cobra.Command           { return needsLinux("dev") }
-func newBench(*Env) *cobra.Command         { return needsLinux("bench") }
-func newSetupRemote(*Env) *cobra.Command   { return needsLinux("remote") }
-func newSetupApply(*Env) *cobra.Command    { return needsLinux("apply") }
-func newOClusterServe(*Env) *cobra.Command { return needsLinux("serve") }
-func newOBuilderBuild(*Env) *cobra.Command { return needsLinux("build") }
+func newServer(*cmdenv.Env) *cobra.Command        { return needsLinux("server") }
+func newHealth(*cmdenv.Env) *cobra.Command        { return needsLinux("health") }
+func newDev(*cmdenv.Env) *cobra.Command           { return needsLinux("dev") }
+func newBench(*cmdenv.Env) *cobra.Command         { return needsLinux("bench") }
+func newSetupRemote(*cmdenv.Env) *cobra.Command   { return needsLinux("remote") }
+func newSetupApply(*cmdenv.Env) *cobra.Command    { return needsLinux("apply") }
+func newOClusterServe(*cmdenv.Env) *cobra.Command { return needsLinux("serve") }
+func newOBuilderBuild(*cmdenv.Env) *cobra.Command { return needsLinux("build") }
 
 // figuresSchema is unused here: only weir bench prints figures.
 func figuresSchema() (*jsonschema.Schema, error) { return &jsonschema.Schema{}, nil }

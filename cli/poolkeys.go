@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -42,17 +43,17 @@ func keysIn(c capability.Capability) (keys []seal.Key, err error) {
 func LoadWorkerCapability(flag, file, pool string) (capability.Capability, []seal.Key, error) {
 	c, err := capability.Load(file)
 	if err != nil {
-		return c, nil, UsageError("%s: %w", flag, err)
+		return c, nil, cmdenv.UsageError("%s: %w", flag, err)
 	}
 	if kind := c.Param(capability.ParamKind); kind != "worker" {
-		return c, nil, UsageError("%s %s: this is a capability of kind %q; want a worker capability", flag, file, kind)
+		return c, nil, cmdenv.UsageError("%s %s: this is a capability of kind %q; want a worker capability", flag, file, kind)
 	}
 	if of := c.Param(capability.ParamPool); pool != "" && of != pool {
-		return c, nil, UsageError("%s %s: this capability is for pool %q, not for %q", flag, file, of, pool)
+		return c, nil, cmdenv.UsageError("%s %s: this capability is for pool %q, not for %q", flag, file, of, pool)
 	}
 	keys, err := keysIn(c)
 	if err != nil {
-		return c, nil, UsageError("%s %s: %w", flag, file, err)
+		return c, nil, cmdenv.UsageError("%s %s: %w", flag, file, err)
 	}
 	return c, keys, nil
 }
@@ -65,10 +66,10 @@ func ParsePoolKeys(pairs []string) (pins []pin, err error) {
 	for _, text := range pairs {
 		pool, id, ok := strings.Cut(text, "=")
 		if !ok || pool == "" {
-			return nil, UsageError("--pool-key %q: want POOL=ID", text)
+			return nil, cmdenv.UsageError("--pool-key %q: want POOL=ID", text)
 		}
 		if err := seal.CheckKeyID(id); err != nil {
-			return nil, UsageError("--pool-key %s: %w", pool, err)
+			return nil, cmdenv.UsageError("--pool-key %s: %w", pool, err)
 		}
 		pins = append(pins, pin{pool, id})
 	}
@@ -105,7 +106,7 @@ func WithPins(pins []pin) Finisher {
 
 // PinPools adds the ids of its pools' keys to a new submit capability. The user's ids take
 // precedence over the cluster's.
-func PinPools(ctx context.Context, e *Env, cl *client.Client, pools, named []string) (Finisher, error) {
+func PinPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools, named []string) (Finisher, error) {
 	pins, err := ParsePoolKeys(named)
 	if err != nil {
 		return nil, err
@@ -146,7 +147,7 @@ func PendingKey(file string) (k seal.Key, forget func(made error) error, err err
 		return k, none, err
 	}
 	if _, err := os.Lstat(file); err == nil {
-		return k, none, UsageError("%s already exists: name a new file, or move that one away", file)
+		return k, none, cmdenv.UsageError("%s already exists: name a new file, or move that one away", file)
 	}
 	pending := file + ".pending-key"
 	text, err := mtls.ReadSecret(pending)
@@ -162,7 +163,7 @@ func PendingKey(file string) (k seal.Key, forget func(made error) error, err err
 			return k, none, err
 		}
 		if err = mtls.CreateSecret(pending, []byte(k.Reveal()+"\n")); err != nil {
-			return k, none, UsageError("keep the pool's key: %w", err)
+			return k, none, cmdenv.UsageError("keep the pool's key: %w", err)
 		}
 		return k, forget, nil
 	}
@@ -170,7 +171,7 @@ func PendingKey(file string) (k seal.Key, forget func(made error) error, err err
 		k, err = seal.ParseKey(strings.TrimSpace(string(text)))
 	}
 	if err != nil {
-		return k, none, UsageError("read the key of an earlier attempt, %s: %w", pending, err)
+		return k, none, cmdenv.UsageError("read the key of an earlier attempt, %s: %w", pending, err)
 	}
 	return k, forget, nil
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -36,37 +37,37 @@ func (o *Secrets) ReadsStdin() bool {
 }
 
 // Read reads the secrets' values.
-func (o *Secrets) Read(e *Env) (map[string][]byte, error) {
+func (o *Secrets) Read(e *cmdenv.Env) (map[string][]byte, error) {
 	if o.Key != "" {
 		if err := seal.CheckKeyID(o.Key); err != nil {
-			return nil, UsageError("--pool-key: %w", err)
+			return nil, cmdenv.UsageError("--pool-key: %w", err)
 		}
 	}
 	secrets := map[string][]byte{}
 	for _, text := range o.Files {
 		id, file, ok := strings.Cut(text, ":")
 		if !ok || file == "" {
-			return nil, UsageError("--secret: want ID:FILE")
+			return nil, cmdenv.UsageError("--secret: want ID:FILE")
 		}
 		if err := seal.CheckID(id); err != nil {
-			return nil, UsageError("--secret: %w", err)
+			return nil, cmdenv.UsageError("--secret: %w", err)
 		}
 		if _, twice := secrets[id]; twice {
-			return nil, UsageError("--secret %s is given twice", id)
+			return nil, cmdenv.UsageError("--secret %s is given twice", id)
 		}
 		value, err := ReadFile(e, file)
 		if err != nil {
-			return nil, UsageError("read the secret %s: %w", id, err)
+			return nil, cmdenv.UsageError("read the secret %s: %w", id, err)
 		}
 		secrets[id] = value
 	}
 	if err := seal.Check(secrets); err != nil {
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	return secrets, nil
 }
 
-func ReadFile(e *Env, file string) ([]byte, error) {
+func ReadFile(e *cmdenv.Env, file string) ([]byte, error) {
 	from := e.Stdin
 	if file != "-" {
 		f, err := os.Open(file)
@@ -90,12 +91,12 @@ func CheckUsed(uses []string, secrets map[string][]byte) error {
 	}
 	for _, id := range uses {
 		if _, ok := secrets[id]; !ok {
-			return UsageError("the spec needs secret %s: add --secret %s:FILE", id, id)
+			return cmdenv.UsageError("the spec needs secret %s: add --secret %s:FILE", id, id)
 		}
 	}
 	for id := range secrets {
 		if id != seal.DockerConfig && !slices.Contains(uses, id) {
-			return UsageError("--secret %s: the spec uses no secret with this id", id)
+			return cmdenv.UsageError("--secret %s: the spec uses no secret with this id", id)
 		}
 	}
 	return nil
@@ -103,7 +104,7 @@ func CheckUsed(uses []string, secrets map[string][]byte) error {
 
 // Seal encrypts the secrets to the pool's key and adds them to the request. It uses the
 // key that the cluster names only if the caller trusts that key.
-func (o *Secrets) Seal(ctx context.Context, e *Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+func (o *Secrets) Seal(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	if len(secrets) == 0 {
 		return nil
 	}
@@ -117,7 +118,7 @@ func (o *Secrets) Seal(ctx context.Context, e *Env, cl *client.Client, req *pb.S
 	}
 	recipient := p.Config.GetRecipient()
 	if recipient == "" {
-		return UsageError("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", req.Pool)
+		return cmdenv.UsageError("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", req.Pool)
 	}
 	if err := o.checkKeyTrusted(card, req.Pool, seal.KeyID(recipient)); err != nil {
 		return err
@@ -142,10 +143,10 @@ func (o *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) 
 	case slices.Contains(known, key):
 		return nil
 	case len(known) == 0:
-		return UsageError("the capability has no key id for the secrets of pool %s, and weir does not trust the cluster alone. Nothing was sent.\n"+
+		return cmdenv.UsageError("the capability has no key id for the secrets of pool %s, and weir does not trust the cluster alone. Nothing was sent.\n"+
 			"The cluster says %s. Ask the pool's operator whether that is right, then add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW", pool, key, pool, key)
 	}
-	return UsageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
+	return cmdenv.UsageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
 		"Either the key was rotated or a node is compromised. Ask the pool's operator; if the new key is right, add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW",
 		key, pool, strings.Join(known, ", "), pool, key)
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/windows/svc"
 	"golang.org/x/sys/windows/svc/mgr"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -36,11 +37,11 @@ const startupTime = 3 * time.Second
 // Install creates the service, gives it its files, and starts it.
 func (s Service) Install(out io.Writer) error {
 	if !serviceName.MatchString(s.Name) {
-		return UsageError("--name %q: use up to 80 letters, digits and any of ._-", s.Name)
+		return cmdenv.UsageError("--name %q: use up to 80 letters, digits and any of ._-", s.Name)
 	}
 	dirs, files, err := s.readConfig()
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	program, err := os.Executable()
 	if err != nil {
@@ -56,7 +57,7 @@ func (s Service) Install(out io.Writer) error {
 		DisplayName: s.Name, Description: "weir build worker", StartType: mgr.StartAutomatic, ServiceStartName: account,
 	}, "worker", "service", "run", "--name", s.Name, "--config", files[0], "--log", log)
 	if errors.Is(err, windows.ERROR_SERVICE_EXISTS) {
-		return UsageError("the service %s exists: remove it first with weir worker service remove, or give another --name", s.Name)
+		return cmdenv.UsageError("the service %s exists: remove it first with weir worker service remove, or give another --name", s.Name)
 	} else if err != nil {
 		return fmt.Errorf("create the service %s: %w", s.Name, err)
 	}
@@ -74,7 +75,7 @@ func (s Service) Install(out io.Writer) error {
 	}
 	time.Sleep(startupTime)
 	if status, err := service.Query(); err == nil && status.State == svc.Stopped {
-		return errors.Join(UsageError("the worker has stopped, so the service %s was removed again: read %s", s.Name, log), service.Delete())
+		return errors.Join(cmdenv.UsageError("the worker has stopped, so the service %s was removed again: read %s", s.Name, log), service.Delete())
 	}
 	fmt.Fprintf(out, "Started the service %s, as %s.\nIts log is %s\n", s.Name, account, log)
 	return nil
@@ -83,7 +84,7 @@ func (s Service) Install(out io.Writer) error {
 func connectToServices() (*mgr.Mgr, error) {
 	manager, err := mgr.Connect()
 	if errors.Is(err, windows.ERROR_ACCESS_DENIED) {
-		return nil, UsageError("only administrators can manage services: use a terminal that you opened with \"Run as administrator\"")
+		return nil, cmdenv.UsageError("only administrators can manage services: use a terminal that you opened with \"Run as administrator\"")
 	} else if err != nil {
 		return nil, fmt.Errorf("connect to the service manager: %w", err)
 	}
@@ -185,7 +186,7 @@ func (s Service) Remove(ctx context.Context, out io.Writer) error {
 	defer func() { _ = manager.Disconnect() }()
 	service, err := manager.OpenService(s.Name)
 	if errors.Is(err, windows.ERROR_SERVICE_DOES_NOT_EXIST) {
-		return UsageError("there is no service %s: check --name", s.Name)
+		return cmdenv.UsageError("there is no service %s: check --name", s.Name)
 	} else if err != nil {
 		return fmt.Errorf("open the service %s: %w", s.Name, err)
 	}
@@ -193,7 +194,7 @@ func (s Service) Remove(ctx context.Context, out io.Writer) error {
 	if line, err := readCommandLine(service); err != nil {
 		return fmt.Errorf("read the service %s: %w", s.Name, err)
 	} else if !strings.Contains(line, " worker service run ") {
-		return UsageError("weir did not install the service %s, and leaves it alone: check --name", s.Name)
+		return cmdenv.UsageError("weir did not install the service %s, and leaves it alone: check --name", s.Name)
 	}
 	if err := stopService(ctx, service, out); err != nil {
 		return fmt.Errorf("stop the service %s: %w", s.Name, err)

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/windows/svc"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/retry"
 )
 
@@ -24,7 +25,7 @@ func (s Service) Run() error {
 func (s Service) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses chan<- svc.Status) (isOwnCode bool, code uint32) {
 	worker, err := ThisProgram()
 	if err != nil {
-		return true, ExitInternal
+		return true, cmdenv.ExitInternal
 	}
 	worker.args = []string{worker.path, "worker", "--config", s.Config}
 	stopping, stop := context.WithCancel(context.Background())
@@ -66,13 +67,13 @@ func (p program) keepRunning(ctx context.Context, orders <-chan byte, log io.Wri
 		hasRun := time.Since(began) > time.Minute
 		switch {
 		case err != nil:
-			code = ExitInternal
+			code = cmdenv.ExitInternal
 			fmt.Fprintf(log, "could not start %s: %v\n", p.path, err)
 		case code == exitRestart && ctx.Err() != nil:
-			return ExitOK
+			return cmdenv.ExitOK
 		case code == exitRestart:
 			continue
-		case code == ExitOK, code == ExitRefused, code == ExitUsage && !hasRun: // a panic exits with 2 as well
+		case code == cmdenv.ExitOK, code == cmdenv.ExitRefused, code == cmdenv.ExitUsage && !hasRun: // a panic exits with 2 as well
 			return code
 		default:
 			fmt.Fprintf(log, "the worker exited with code %d\n", code)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -67,7 +68,7 @@ func listSubmitRights(ctx context.Context, cl *client.Client) (rights []*pb.Capa
 }
 
 // WarnOfSharedPools prints the remarks of DescribeSharedPools for some pools; none: for all.
-func WarnOfSharedPools(ctx context.Context, e *Env, cl *client.Client, pools []string) {
+func WarnOfSharedPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools []string) {
 	workers := slices.DeleteFunc(VisibleWorkers(ctx, cl, true), func(w *pb.Worker) bool { return len(pools) > 0 && !slices.Contains(pools, w.Pool) })
 	for _, remark := range DescribeSharedPools(ctx, cl, workers) {
 		e.PrintStatus("warning: %s", remark)

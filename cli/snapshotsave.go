@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -52,7 +53,7 @@ func WriteFile(file string, write func(*os.File) error) (size int64, err error) 
 		return err
 	})
 	if _, notRenamed := errors.AsType[*os.LinkError](err); notRenamed || !isCreated {
-		return 0, UsageError("write %s: %w", file, err)
+		return 0, cmdenv.UsageError("write %s: %w", file, err)
 	}
 	return size, err
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
 const MaxSuggestions = 3
@@ -19,7 +21,7 @@ func unknownCommandError(c *cobra.Command, word string) error {
 	for _, words := range suggestCommands(c, word) {
 		meant = append(meant, "`weir "+words+"`")
 	}
-	return UsageError("unknown command %q for %q; %s", word, c.CommandPath(), adviseOnMistake(c, meant))
+	return cmdenv.UsageError("unknown command %q for %q; %s", word, c.CommandPath(), adviseOnMistake(c, meant))
 }
 
 // suggestCommands returns the subcommands of c that resemble a word, or else the commands elsewhere
@@ -87,7 +89,7 @@ func FlagError(c *cobra.Command, err error) error {
 			meant = append(meant, "--"+name)
 		}
 	}
-	return UsageError("%w; %s", err, adviseOnMistake(c, meant))
+	return cmdenv.UsageError("%w; %s", err, adviseOnMistake(c, meant))
 }
 
 func suggestFlags(c *cobra.Command, typed string) []string {

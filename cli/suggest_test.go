@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -36,7 +37,7 @@ func TestSynonymsNameRealCommands(t *testing.T) {
 }
 
 func TestMistakesGetAdvice(t *testing.T) {
-	t.Setenv(CapabilityEnv, "")
+	t.Setenv(cmdenv.CapabilityEnv, "")
 	for line, says := range map[string]string{
 		"submt --pool p -- make": "Did you mean `weir submit`?",
 		"stauts":                 "Did you mean `weir status`?",
@@ -53,16 +54,16 @@ func TestMistakesGetAdvice(t *testing.T) {
 		"job show 1 2":           `unexpected argument "2"`,
 		"submit --pool p --link javascript:x true": "not an http or https URL",
 	} {
-		if code, _, said := run(t, strings.Fields(line)...); code != ExitUsage || !strings.Contains(said, says) {
+		if code, _, said := run(t, strings.Fields(line)...); code != cmdenv.ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %.60s: exit code %d, said %q; want %q", line, code, said, says)
 		}
 	}
 }
 
 func TestEarlyChecksKeepTheExitCodesOfTheCluster(t *testing.T) {
-	t.Setenv(CapabilityEnv, "")
+	t.Setenv(cmdenv.CapabilityEnv, "")
 	code, _, said := run(t, "submit", "--pool", "p", "--repo", "https://x/y", "--commit", "main", "true")
-	if code != ExitRefused || !strings.Contains(said, "give its full hash") {
+	if code != cmdenv.ExitRefused || !strings.Contains(said, "give its full hash") {
 		t.Errorf("a branch as --commit: exit code %d, said %q", code, said)
 	}
 	_, _, withoutReason := run(t, "job", "cancel", "1")

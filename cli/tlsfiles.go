@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/gossipkey"
@@ -46,7 +47,7 @@ func CreateCert(caDir, out string, r mtls.Request) error {
 	}
 	pair, err := ca.Issue(r)
 	if err != nil {
-		return UsageError("%w", err)
+		return cmdenv.UsageError("%w", err)
 	}
 	if err := os.MkdirAll(out, 0o700); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
@@ -73,18 +74,18 @@ func CreateCert(caDir, out string, r mtls.Request) error {
 func LoadCA(dir string) (*mtls.Authority, error) {
 	ca, err := mtls.LoadAuthority(filepath.Join(dir, CAFile), filepath.Join(dir, CAKeyFile))
 	if err != nil {
-		return nil, UsageError("%w", err)
+		return nil, cmdenv.UsageError("%w", err)
 	}
 	return ca, nil
 }
 
 // ClientAsNode connects with a node's certificate instead of a capability.
-func ClientAsNode(e *Env, tlsDir string, nodes []string, retryFor time.Duration) (*client.Client, error) {
+func ClientAsNode(e *cmdenv.Env, tlsDir string, nodes []string, retryFor time.Duration) (*client.Client, error) {
 	node, err := mtls.LoadNode(mtls.Files{
 		Cert: filepath.Join(tlsDir, NodeFile), Key: filepath.Join(tlsDir, NodeKeyFile), CA: filepath.Join(tlsDir, CAFile),
 	}, nil)
 	if err != nil {
-		return nil, UsageError("load the node certificate: %w", err)
+		return nil, cmdenv.UsageError("load the node certificate: %w", err)
 	}
 	o, err := e.CompleteOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice})
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"path"
 	"path/filepath"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -23,17 +24,17 @@ func FindWorkingTree() (*WorkingTree, error) {
 		start, err = filepath.EvalSymlinks(start)
 	}
 	if err != nil {
-		return nil, UsageError("find the current directory: %w", err)
+		return nil, cmdenv.UsageError("find the current directory: %w", err)
 	}
 	for top, current := start, "."; ; top, current = filepath.Dir(top), path.Join(filepath.Base(top), current) {
 		if _, err := os.Lstat(filepath.Join(top, ".git")); err == nil {
 			if err := CheckInTree(filepath.FromSlash(current)); err != nil {
-				return nil, UsageError("cannot run a build in %s: %w", start, err)
+				return nil, cmdenv.UsageError("cannot run a build in %s: %w", start, err)
 			}
 			return &WorkingTree{Top: top, Current: current, jobDir: "."}, nil
 		}
 		if top == filepath.Dir(top) {
-			return nil, UsageError("%s is not in a git repository: to send this directory anyway, use `weir submit --upload .`", start)
+			return nil, cmdenv.UsageError("%s is not in a git repository: to send this directory anyway, use `weir submit --upload .`", start)
 		}
 	}
 }
@@ -68,7 +69,7 @@ func (t *WorkingTree) placeJob(spec *pb.JobSpec) error {
 func (t *WorkingTree) resolvePath(flag string, name *string) error {
 	inTree := path.Join(t.Current, filepath.ToSlash(*name))
 	if filepath.IsAbs(*name) || !filepath.IsLocal(inTree) {
-		return UsageError("%s %q: give a relative path that stays in the working tree, %s", flag, *name, t.Top)
+		return cmdenv.UsageError("%s %q: give a relative path that stays in the working tree, %s", flag, *name, t.Top)
 	}
 	*name = inTree
 	return nil
