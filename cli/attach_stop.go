@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/proto/console"
 )
@@ -44,7 +45,7 @@ func stopForSignal(s os.Signal) *stopRequest {
 	if number == syscall.SIGINT {
 		exit.Interrupts = cmdenv.InterruptSelf
 	}
-	return &stopRequest{why: CancelReason, signal: number, exit: exit}
+	return &stopRequest{why: jobview.CancelReason, signal: number, exit: exit}
 }
 
 func stopForOutput(err error) *stopRequest {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -217,7 +218,7 @@ func (a *attachment) showWaiting(ev *pb.JobEvent) {
 	e := a.env
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if ev == nil || !IsWaiting(ev.Job) || e.IsAttached.Load() {
+	if ev == nil || !jobview.IsWaiting(ev.Job) || e.IsAttached.Load() {
 		e.EndProgress()
 		if a.waitNotice != nil {
 			a.waitNotice.Stop()

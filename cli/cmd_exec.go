@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -130,7 +131,7 @@ func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) err
 	o.live.AddToJob(e, run, &o.files)
 	job, err := Run(c.Context(), e, cl, run)
 	o.live.ReportUnseenEdits(c.Context(), e, run, job, &o.files)
-	AdviseShell(e, run.Request.Spec, job)
+	jobview.AdviseShell(e, run.Request.Spec, job)
 	return o.workspace.CollectResults(c.Context(), e, cl, &o.files, run, job, err)
 }
 

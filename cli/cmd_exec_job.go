@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/proto/client"
@@ -28,7 +29,7 @@ const (
 
 // runInJob runs a command beside a running job's, or in a new job like a finished one. An empty argv is a shell.
 func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, argv []string) error {
-	id, err := ParseID(idText)
+	id, err := jobview.ParseID(idText)
 	if err != nil {
 		return err
 	}
@@ -82,7 +83,7 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 		argv = shellcmd.Unix()
 	}
 	spec := describeReopening(old, argv, e.Now())
-	unpinned := PinImages(spec, func() []byte { return ReadLogStart(c.Context(), cl, old) })
+	unpinned := jobview.PinImages(spec, func() []byte { return jobview.ReadLogStart(c.Context(), cl, old) })
 	spec.AllowShell, spec.TimeLimitMs = o.allowShell, cmp.Or(o.timeout.Milliseconds(), spec.TimeLimitMs)
 	secrets, err := o.secrets.Read(e)
 	if err == nil {
@@ -127,7 +128,7 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	}
 	spec.Reopens, spec.KeptOn, spec.KeepFailedMs = old.Id, "", 0
 	if jobspec.KeptUntil(old).After(now) {
-		spec.KeptOn = LastAttempt(old).GetWorker()
+		spec.KeptOn = jobview.LastAttempt(old).GetWorker()
 	}
 	spec.Sealed = nil
 	if spec.Git != nil {

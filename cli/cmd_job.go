@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -32,16 +33,16 @@ func newJobShow(e *cmdenv.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			FillOutput(c.Context(), e, cl, j)
+			jobview.FillOutput(c.Context(), e, cl, j)
 			if e.Output != "text" {
-				FillFirstError(c.Context(), e, cl, j)
+				jobview.FillFirstError(c.Context(), e, cl, j)
 			}
 			return out.Print(j, func(t *ui.Table) {
 				showJob(t, j)
 				showWhyWaiting(c.Context(), e, cl, t, j)
-				ShowFailure(c.Context(), e, cl, t, j)
+				jobview.ShowFailure(c.Context(), e, cl, t, j)
 				showShellOffer(c.Context(), e, cl, t, j)
-				if page := PageURL(c.Context(), cl, id); page != "" {
+				if page := jobview.PageURL(c.Context(), cl, id); page != "" {
 					t.Line("\nlog and more: %s", page)
 				}
 			})
@@ -54,14 +55,14 @@ func newJobShow(e *cmdenv.Env) *cobra.Command {
 
 // showWhyWaiting adds why a job waits, if the leader says so soon.
 func showWhyWaiting(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
-	if !IsWaiting(j) {
+	if !jobview.IsWaiting(j) {
 		return
 	}
 	t.Line("")
 	if !e.Stale {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: j.Id}); err == nil && IsWaiting(r.Job) {
+		if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: j.Id}); err == nil && jobview.IsWaiting(r.Job) {
 			t.Line("%s", strings.Join(ui.Wrap("waiting: "+r.Why, 80), "\n"))
 		}
 	}
@@ -131,7 +132,7 @@ func onJob(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, uin
 // command, because it would affect them too.
 func onJobs(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
-		ids, err := ParseIDs(args)
+		ids, err := jobview.ParseIDs(args)
 		if err != nil {
 			return err
 		}
@@ -166,22 +167,22 @@ func showJob(t *ui.Table, j *pb.Job) {
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))
 	}
-	if phases := LastAttempt(j).GetOutcome().GetPhases(); len(phases) > 0 {
+	if phases := jobview.LastAttempt(j).GetOutcome().GetPhases(); len(phases) > 0 {
 		t.Row("time", phasetext.Format(phases))
 	}
-	if used := phasetext.FormatUsage(LastAttempt(j).GetOutcome().GetUsage()); used != "" {
+	if used := phasetext.FormatUsage(jobview.LastAttempt(j).GetOutcome().GetUsage()); used != "" {
 		t.Row("used", used)
 	}
-	for _, out := range OutputLines(j) {
+	for _, out := range jobview.OutputLines(j) {
 		t.Row("output", out)
 	}
 	if j.Artifacts != nil {
-		t.Row("artifacts", DescribeArtifacts(j))
+		t.Row("artifacts", jobview.DescribeArtifacts(j))
 	} else if j.Outcome != nil && len(j.Spec.GetArtifacts()) > 0 {
 		t.Row("artifacts", "none")
 	}
 	showSpec(t, j.Spec)
-	if r := LastAttempt(j).GetReservation(); r != nil {
+	if r := jobview.LastAttempt(j).GetReservation(); r != nil {
 		t.Row("reserved", ui.Size(r.MemoryBytes)+" of memory, in "+ui.Count(int(r.Slots), "slot", "slots"))
 	}
 	if len(j.Attempts) == 0 {

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -19,7 +20,7 @@ func newJobDeleteArtifacts(e *cmdenv.Env) *cobra.Command {
 		Example: "  weir job delete-artifacts 42",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			id, err := ParseID(args[0])
+			id, err := jobview.ParseID(args[0])
 			if err != nil {
 				return err
 			}

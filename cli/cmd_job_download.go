@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/scheduler/kinds"
@@ -22,7 +23,7 @@ func newJobDownload(e *cmdenv.Env) *cobra.Command {
 		Example: "  weir job download 42 out\n  weir job download 42 . bin/app '**/junit.xml'",
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			id, err := ParseID(args[0])
+			id, err := jobview.ParseID(args[0])
 			if err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/rerun"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -65,7 +66,7 @@ func (o *rerunOptions) run(ctx context.Context, e *cmdenv.Env, args []string) er
 	case o.failed && o.since <= 0:
 		return cmdenv.UsageError("--failed needs --since, such as --since 1h")
 	}
-	ids, err := ParseIDs(args)
+	ids, err := jobview.ParseIDs(args)
 	if err != nil {
 		return err
 	}

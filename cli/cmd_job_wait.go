@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -22,7 +23,7 @@ func newJobWait(e *cmdenv.Env) *cobra.Command {
 		Example: "  weir job wait 42 43 44",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			ids, err := ParseIDs(args)
+			ids, err := jobview.ParseIDs(args)
 			if err != nil {
 				return err
 			}
@@ -45,10 +46,10 @@ func waitForJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, out ui.P
 		var job *pb.Job
 		result := cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
 			job = event.Job
-			if IsWaiting(job) {
-				e.ShowProgress("%s", DescribeWaiting(event))
+			if jobview.IsWaiting(job) {
+				e.ShowProgress("%s", jobview.DescribeWaiting(event))
 			} else {
-				e.ShowProgress("job %d is %s on %s", id, ui.State(job), LastAttempt(job).GetWorker())
+				e.ShowProgress("job %d is %s on %s", id, ui.State(job), jobview.LastAttempt(job).GetWorker())
 			}
 			return nil
 		})
@@ -60,8 +61,8 @@ func waitForJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, out ui.P
 		case result != nil:
 			return result
 		default:
-			FillOutput(ctx, e, cl, job)
-			if err := out.Print(job, func(t *ui.Table) { t.Line("%s", DescribeResult(job)) }); err != nil {
+			jobview.FillOutput(ctx, e, cl, job)
+			if err := out.Print(job, func(t *ui.Table) { t.Line("%s", jobview.DescribeResult(job)) }); err != nil {
 				return err
 			}
 			result = cmdenv.OutcomeError(job.Outcome)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -89,7 +90,7 @@ func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 	}
 	return e.WithClient(func(cl *client.Client) error {
 		onlyCancelling := normalizeState(o.state) == "cancelling"
-		list, err := FindWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
+		list, err := jobview.FindWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
 		if err != nil {
 			return err
 		}
@@ -122,7 +123,7 @@ func listJobs(t *ui.Table, jobs []*pb.Job) {
 	var rows [][]string
 	for _, j := range jobs {
 		rows = append(rows, append([]string{
-			FormatID(j.Id), j.Pool, j.Client, ui.State(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), LastAttempt(j).GetWorker(),
+			jobview.FormatID(j.Id), j.Pool, j.Client, ui.State(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), jobview.LastAttempt(j).GetWorker(),
 		}, ui.JobCells(j)...))
 	}
 	t.Columns(slices.Concat([]ui.Column{
@@ -132,6 +133,6 @@ func listJobs(t *ui.Table, jobs []*pb.Job) {
 }
 
 func formatRunTime(t *ui.Table, j *pb.Job) string {
-	a := LastAttempt(j)
+	a := jobview.LastAttempt(j)
 	return t.Between(a.GetStartedMs(), a.GetEndedMs())
 }

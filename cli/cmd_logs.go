@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -51,7 +52,7 @@ func newLogs(e *cmdenv.Env) *cobra.Command {
 }
 
 func runLogs(c *cobra.Command, e *cmdenv.Env, o logsOptions, arg string) error {
-	id, err := ParseID(arg)
+	id, err := jobview.ParseID(arg)
 	if err != nil {
 		return err
 	}
@@ -76,7 +77,7 @@ func runLogs(c *cobra.Command, e *cmdenv.Env, o logsOptions, arg string) error {
 	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow, Stale: e.Stale, Times: o.times}
 	if hasTail {
 		// With --follow, the log may be that of an attempt to come.
-		err := SeekLastLines(ctx, cl.Tail, req, o.tail)
+		err := jobview.SeekLastLines(ctx, cl.Tail, req, o.tail)
 		if err != nil && ctx.Err() == nil && (!o.follow || client.Reason(err) != reason.NotFound) {
 			return err
 		}
@@ -113,7 +114,7 @@ func logWriter(e *cmdenv.Env, times bool) func(*pb.LogData) error {
 		warn := func() {
 			e.PrintStatus("no times are known for some or all lines: an older weir ran the job, or its worker is away")
 		}
-		return (&Timestamper{To: e.Stdout, Warn: warn}).WriteData
+		return (&jobview.Timestamper{To: e.Stdout, Warn: warn}).WriteData
 	}
 	return func(d *pb.LogData) error {
 		_, err := e.Stdout.Write(d.Data)
@@ -137,14 +138,14 @@ func printLog(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Rea
 func nextAttempt(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, last uint32) (next uint32, err error) {
 	// A finished job never changes, so a stale read is enough and works without a leader.
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: true})
-	finished := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && LastAttempt(j).GetNumber() <= last
+	finished := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && jobview.LastAttempt(j).GetNumber() <= last
 	if finished || client.Reason(err) == reason.Expired {
 		return 0, nil
 	}
-	shown := &ProgressPrinter{Env: e, Reported: map[string]bool{}, Attempt: last - 1}
+	shown := &jobview.ProgressPrinter{Env: e, Reported: map[string]bool{}, Attempt: last - 1}
 	found := errors.New("found")
 	err = cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(ev *pb.JobEvent) error {
-		if a := LastAttempt(ev.Job); a.GetNumber() > last || (a.GetOutcome() != nil && ev.Job.State != pb.JobState_JOB_STATE_SETTLED) {
+		if a := jobview.LastAttempt(ev.Job); a.GetNumber() > last || (a.GetOutcome() != nil && ev.Job.State != pb.JobState_JOB_STATE_SETTLED) {
 			if err := shown.Event(ev); err != nil {
 				return err
 			}

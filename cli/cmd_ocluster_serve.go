@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ocluster/bridge"
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
@@ -115,7 +116,7 @@ func (o *oclusterOptions) gatewayConfig(e *cmdenv.Env) (c gateway.Config, err er
 	}
 	c.Instance, c.FailLostBuilds = host+" "+o.listen, o.failLost
 	c.Show = func(w io.Writer, v *pb.PoolView) error {
-		return ui.Text{W: w, Now: e.Now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, FormatID) })
+		return ui.Text{W: w, Now: e.Now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) })
 	}
 	c.Logger = hclog.New(&hclog.LoggerOptions{
 		Name: "ocluster", Level: hclog.LevelFromString(o.logLevel), JSONFormat: o.logJSON, Output: e.Stderr,

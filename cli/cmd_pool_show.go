@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/joblookup"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -37,7 +38,7 @@ func newPoolShow(e *cmdenv.Env) *cobra.Command {
 					if client.Reason(err) != reason.Denied {
 						return cmdenv.PrintReply(out, view, err, func(t *ui.Table) {
 							ids := joblookup.IDs(view.Queue, runningJobs(view, int(limit)))
-							showPoolWithJobs(t, view, FormatID, joblookup.ByID(c.Context(), cl.Jobs(), ids))
+							showPoolWithJobs(t, view, jobview.FormatID, joblookup.ByID(c.Context(), cl.Jobs(), ids))
 						})
 					}
 				}
@@ -132,7 +133,7 @@ func showRunningJobs(t *ui.Table, v *pb.PoolView, jobs map[uint64]*pb.Job) {
 	for _, w := range v.Workers {
 		for _, r := range w.Running {
 			if j := jobs[r.Job]; j != nil {
-				rows = append(rows, append([]string{FormatID(r.Job), r.Client, w.Worker.Name, t.Ago(r.StartedMs)}, ui.JobCells(j)...))
+				rows = append(rows, append([]string{jobview.FormatID(r.Job), r.Client, w.Worker.Name, t.Ago(r.StartedMs)}, ui.JobCells(j)...))
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
@@ -66,7 +67,7 @@ func TestPoolShowFits80Columns(t *testing.T) {
 	}
 	v := crowdedPool()
 	v.Pool.Effective.Recipient = "age1x"
-	text := print(func(t *ui.Table) { showPoolView(t, v, FormatID) })
+	text := print(func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) })
 	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "hint", "SHARE  HOLDS  RECENTLY  AHEAD"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q is not in\n%s", part, text)
@@ -83,7 +84,7 @@ func TestPoolShowFits80Columns(t *testing.T) {
 func TestPoolShowPrintsWholeReason(t *testing.T) {
 	var out strings.Builder
 	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{Job: 1, Why: "the job needs 8 slots on one worker, but the largest suitable worker has 4"}}}
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, FormatID) }); err != nil {
+	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) }); err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, v.Queue[0].Why) {
@@ -97,7 +98,7 @@ func TestPoolShowPrintsBackoff(t *testing.T) {
 	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{
 		Job: 1, Why: "attempt 2 of 3 may start in 4s; attempt 1 on worker w ended: worker lost", NotBeforeMs: 5000, FairStartMs: 1, CostMs: 600_000,
 	}}}
-	if err := (ui.Text{W: &out, Now: time.UnixMilli(1000)}).Print(nil, func(t *ui.Table) { showPoolView(t, v, FormatID) }); err != nil {
+	if err := (ui.Text{W: &out, Now: time.UnixMilli(1000)}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) }); err != nil {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(out.String()), " ")

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/gitaddress"
@@ -338,11 +339,11 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	}
 	e.CI.BeginJob(reply.Job, req.Spec, o.files.Upload)
 	printJobID(e, reply)
-	if page := PageURL(ctx, cl, reply.Job); page != "" {
+	if page := jobview.PageURL(ctx, cl, reply.Job); page != "" {
 		e.PrintStatus("its page: %s", page)
 	}
-	job, err := Follow(ctx, e, cl, reply.Job, o.disconnect, interrupts)
-	AdviseShell(e, req.Spec, job)
+	job, err := jobview.Follow(ctx, e, cl, reply.Job, o.disconnect, interrupts)
+	jobview.AdviseShell(e, req.Spec, job)
 	o.files.ExplainFailedStart(ctx, e, job)
 	err = o.files.DownloadResult(ctx, e, cl, job, err)
 	e.CI.FinishJob(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -75,7 +76,7 @@ func (o *FileOptions) CheckFlags(f *pflag.FlagSet, detach bool) error {
 func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 	spec.Artifacts, spec.RequireArtifacts, spec.Caches = o.Artifacts, o.RequireArtifacts, o.Caches
 	spec.CacheKey = o.CacheKey
-	if spec.Inputs, err = ParseIDs(o.Inputs); err != nil {
+	if spec.Inputs, err = jobview.ParseIDs(o.Inputs); err != nil {
 		return cmdenv.UsageError("--input: %w", err)
 	}
 	if o.Tree != nil {
@@ -172,7 +173,7 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *cli
 	}
 	e.PrintStatus("%s", cmdenv.ErrorMessage(err))
 	if !errors.Is(err, errBadNames) {
-		e.PrintStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", FormatID(job.Id), o.Download.String()}))
+		e.PrintStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", jobview.FormatID(job.Id), o.Download.String()}))
 	}
 	if result != nil {
 		return result

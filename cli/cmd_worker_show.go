@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/joblookup"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/kindname"
@@ -98,7 +99,7 @@ func showWorkerJobs(t *ui.Table, title, since string, views []*pb.JobView, jobs 
 	}
 	var rows [][]string
 	for _, v := range views {
-		rows = append(rows, append([]string{FormatID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), v.CacheHint}, ui.JobCells(jobs[v.Job])...))
+		rows = append(rows, append([]string{jobview.FormatID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), v.CacheHint}, ui.JobCells(jobs[v.Job])...))
 	}
 	t.Line("")
 	t.Columns(slices.Concat([]ui.Column{
@@ -111,7 +112,7 @@ const shownPastJobs = 10
 
 // showPastJobs lists a worker's newest finished jobs, each with the result of its attempt on that worker.
 func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Worker) {
-	list, err := Find(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
+	list, err := jobview.Find(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
 	if err != nil {
 		PrintRemarks(t, []string{"Its past jobs cannot be listed: " + cmdenv.ErrorMessage(err)}, 80)
 		return
@@ -121,7 +122,7 @@ func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Wor
 		for _, a := range slices.Backward(j.Attempts) {
 			if a.Worker == w.Name {
 				rows = append(rows, append([]string{
-					FormatID(j.Id), j.Client, ui.OutcomeKind(a.Outcome.GetKind()), t.Ago(a.StartedMs), t.Between(a.StartedMs, a.EndedMs),
+					jobview.FormatID(j.Id), j.Client, ui.OutcomeKind(a.Outcome.GetKind()), t.Ago(a.StartedMs), t.Between(a.StartedMs, a.EndedMs),
 				}, ui.JobCells(j)...))
 				break
 			}
@@ -149,7 +150,7 @@ func newWorkerEvict(e *cmdenv.Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			req := &pb.EvictJobsRequest{Pool: args[0], Worker: args[1], Reason: why}
 			for _, text := range args[2:] {
-				id, err := ParseID(text)
+				id, err := jobview.ParseID(text)
 				if err != nil {
 					return err
 				}

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -50,7 +51,7 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 		defer e.PrintStatus("%s", describeBackups(backupDir))
 	}
 	if bad != nil {
-		command := slices.Concat([]string{"weir", "job", "download", FormatID(job), to.String()}, patterns)
+		command := slices.Concat([]string{"weir", "job", "download", jobview.FormatID(job), to.String()}, patterns)
 		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("%s; %w; %s", cmdenv.ErrorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
 	}
 	if err != nil {

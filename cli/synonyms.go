@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/jobview"
 )
 
 // synonymousVerbs are words that stand for each other among the subcommands of any command.
@@ -80,7 +82,7 @@ func findSynonym(c *cobra.Command, word string, hasMoreWords bool) string {
 		return singular + " list"
 	}
 	if path == "job" || path == "jobs" {
-		if _, err := ParseID(word); err == nil {
+		if _, err := jobview.ParseID(word); err == nil {
 			return "job show " + word
 		}
 	}
