@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
@@ -78,7 +79,7 @@ func (o *execOptions) addExecFlags(c *cobra.Command, e *cmdenv.Env) {
 	c.Flag("ref").Usage = "`branch` or tag that lists show (default: the current branch)"
 	c.Flag("name").Usage = "`name` that lists show in place of the command"
 	c.Flag("link").Usage = "`URL` of the pull request or other page behind the command"
-	_ = c.Flags().SetAnnotation("memory", CheckedByCluster, []string{"yes"})
+	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 }
 

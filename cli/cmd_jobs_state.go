@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -65,8 +66,8 @@ func selectState(req *pb.ListJobsRequest, text string) error {
 func unknownStateError(text string) error {
 	const width = 80 - len("weir: ")
 	lines := ui.Wrap(fmt.Sprintf("unknown state %q: use one of %s", text, strings.Join(jobStateNames, ", ")), width)
-	if meant := FindSimilar(text, jobStateNames); len(meant) > 0 {
-		lines = append(lines, "Did you mean "+strings.Join(meant[:min(len(meant), MaxSuggestions)], " or ")+"?")
+	if meant := cmdline.FindSimilar(text, jobStateNames); len(meant) > 0 {
+		lines = append(lines, "Did you mean "+strings.Join(meant[:min(len(meant), cmdline.MaxSuggestions)], " or ")+"?")
 	}
 	return cmdenv.UsageError("%s", strings.Join(lines, "\n"))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ocluster/bridge"
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
@@ -55,7 +56,7 @@ func newOClusterServe(e *cmdenv.Env) *cobra.Command {
 			"    --listen :9000 --advertise ci.example.org:9000",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
 				return cmdenv.UsageError("%w", err)
 			}
 			return o.serve(c, e)
@@ -73,7 +74,7 @@ func newOClusterServe(e *cmdenv.Env) *cobra.Command {
 	f.BoolVar(&o.failLost, "fail-lost-builds", false, "fail a build that loses its worker after it has sent output, as OCluster does; otherwise it runs again, and its log has both attempts")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest `level` to log: trace, debug, info, warn or error")
 	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
-	AddConfigFlag(f)
+	cmdline.AddConfigFlag(f)
 	setFlagSections(c,
 		"The gateway", "connect http-proxy key ids listen advertise config",
 		"Builds", "time-limit fail-lost-builds",

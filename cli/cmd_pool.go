@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
@@ -38,7 +39,7 @@ func (s *onOff) String() string {
 }
 func (s *onOff) Type() string { return "on|off" }
 func (s *onOff) Set(text string) error {
-	on, err := ParseSwitch(text)
+	on, err := cmdline.ParseSwitch(text)
 	*s = onOff(pb.Switch_SWITCH_OFF)
 	if on {
 		*s = onOff(pb.Switch_SWITCH_ON)

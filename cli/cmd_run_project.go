@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/smallfile"
@@ -95,7 +96,7 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 	if err != nil {
 		return nil, err
 	}
-	pairs, err := ReadPairs(textfile.String(data))
+	pairs, err := cmdline.ReadPairs(textfile.String(data))
 	if err != nil && (strings.Contains(string(data), "\n\t") || strings.Contains(err.Error(), "tab character")) {
 		return nil, fmt.Errorf("%s: %w (indent with spaces, not tabs)", file, err)
 	} else if err != nil {
@@ -113,8 +114,8 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 	}
 	p := &project{}
 	keys := p.newFlags()
-	CheckValues(keys, e.Stderr)
-	if err := SetFromPairs(keys, file, pairs); err != nil {
+	cmdline.CheckValues(keys, e.Stderr)
+	if err := cmdline.SetFromPairs(keys, file, pairs); err != nil {
 		return nil, err
 	}
 	for name, value := range map[string]*string{"memory": &p.memory, "cpu": &p.cpu, "include-git": &p.includeGit} {
@@ -149,7 +150,7 @@ func flattenVariables(n *yaml.Node) error {
 	list := yaml.Node{Kind: yaml.SequenceNode}
 	for pair := range slices.Chunk(n.Content, 2) {
 		name, value := pair[0], cmp.Or(pair[1].Alias, pair[1])
-		if value.Kind != yaml.ScalarNode || IsNull(value) {
+		if value.Kind != yaml.ScalarNode || cmdline.IsNull(value) {
 			return fmt.Errorf("%d: variable %q needs one value, which may be \"\"; the file cannot pass on your own variables", name.Line, name.Value)
 		}
 		list.Content = append(list.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: name.Value + "=" + value.Value})
@@ -230,11 +231,11 @@ func (p *project) applyToCommand(f *pflag.FlagSet) error {
 		}
 	}
 	setDefault("cache", p.caches...)
-	if caches := UnwrapValue(f.Lookup("cache").Value).(pflag.SliceValue).GetSlice(); strings.Join(caches, "") != "" {
+	if caches := cmdline.UnwrapValue(f.Lookup("cache").Value).(pflag.SliceValue).GetSlice(); strings.Join(caches, "") != "" {
 		setDefault("cache-key", p.cacheKey)
 	}
 	setDefault("artifact", p.artifacts...)
-	given := UnwrapValue(f.Lookup("env").Value).(pflag.SliceValue).GetSlice()
+	given := cmdline.UnwrapValue(f.Lookup("env").Value).(pflag.SliceValue).GetSlice()
 	for _, variable := range p.env {
 		name, _, _ := strings.Cut(variable, "=")
 		if !slices.ContainsFunc(given, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -152,7 +153,7 @@ func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 		var o submitOptions
 		c, e := &cobra.Command{}, &cmdenv.Env{Now: time.Now}
 		o.addFlags(c)
-		CheckValues(c.Flags(), io.Discard)
+		cmdline.CheckValues(c.Flags(), io.Discard)
 		if err := cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())); err != nil {
 			t.Fatal(err)
 		}

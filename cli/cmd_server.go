@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -31,7 +32,7 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 			"    --join n2.example.org:7000,n3.example.org:7000",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
 				return cmdenv.UsageError("%w", err)
 			}
 			if check {
@@ -62,7 +63,7 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	cfg.AddFlags(c.Flags())
-	AddConfigFlag(c.Flags())
+	cmdline.AddConfigFlag(c.Flags())
 	c.Flags().BoolVar(&check, "check", false, "check the configuration and exit")
 	setFlagSections(c,
 		"The node", "data-dir tls-dir name listen advertise http-listen zone standby",

@@ -20,6 +20,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/backups"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -47,7 +48,7 @@ func newSnapshotAgent(e *cmdenv.Env) *cobra.Command {
 			"  weir snapshot agent --connect backup.cap --every 15m --keep 200 \\\n    --to s3://backups/weir",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
 				return cmdenv.UsageError("%w", err)
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
@@ -61,7 +62,7 @@ func newSnapshotAgent(e *cmdenv.Env) *cobra.Command {
 	c.Flags().DurationVar(&o.every, "every", time.Hour, "`time` between snapshots, at least 1m")
 	c.Flags().IntVar(&o.keep, "keep", 48, "`number` of snapshots to keep")
 	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003", "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
-	AddConfigFlag(c.Flags())
+	cmdline.AddConfigFlag(c.Flags())
 	return c
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
@@ -106,7 +107,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *cmdenv.Env, sections .
 		"Following the build", "detach cancel-on-disconnect request-key ci-step ci output",
 		"The cluster", "connect http-proxy client retry-for",
 	})...)
-	_ = c.Flags().SetAnnotation("memory", CheckedByCluster, []string{"yes"})
+	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(cmdenv.CINames, cobra.ShellCompDirectiveNoFileComp))
 	c.Flags().SetInterspersed(false)

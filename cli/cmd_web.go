@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/web"
 )
 
@@ -63,7 +64,7 @@ func newWeb(e *cmdenv.Env) *cobra.Command {
 	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"}, "`networks` of the proxies that may send --user-header and X-Forwarded-For")
 	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
 	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")
-	AddConfigFlag(f)
+	cmdline.AddConfigFlag(f)
 	setFlagSections(c,
 		"For yourself", "connect http-proxy listen no-browser",
 		"For others", "base-url session-key-file public-jobs public user-header proxy tls-cert tls-key",
@@ -72,7 +73,7 @@ func newWeb(e *cmdenv.Env) *cobra.Command {
 }
 
 func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
-	if err := LoadSettings(c.Flags(), webEnvironment(os.Environ(), c.Flags().Changed(ConfigFlag))); err != nil {
+	if err := cmdline.LoadSettings(c.Flags(), webEnvironment(os.Environ(), c.Flags().Changed(cmdline.ConfigFlag))); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
 	host, _, err := net.SplitHostPort(o.listen)
@@ -116,7 +117,7 @@ func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	defer s.Close()
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if c.Flags().Changed(ConfigFlag) { // otherwise it ends with its terminal
+	if c.Flags().Changed(cmdline.ConfigFlag) { // otherwise it ends with its terminal
 		defer cmdenv.IgnoreSIGHUP(func() { e.PrintStatus("ignored SIGHUP: restart weir web to apply changed settings") })()
 	}
 	l, err := net.Listen("tcp", o.listen)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
@@ -46,7 +47,7 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 			"    --allow-command --job-user weir-build --teams",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := LoadSettings(c.Flags(), os.Environ()); err != nil {
+			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
 				return cmdenv.UsageError("%w", err)
 			}
 			again, err := ThisProgram()
@@ -68,7 +69,7 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 	}
 	cfg.AddFlags(c.Flags())
 	x = engines.New(c.Flags())
-	AddConfigFlag(c.Flags())
+	cmdline.AddConfigFlag(c.Flags())
 	allow, ofEngines := x.Sections()
 	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots extra-slots memory",

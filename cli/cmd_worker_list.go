@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/client"
@@ -108,7 +109,7 @@ func newWorkerForget(e *cmdenv.Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			pool, names := args[0], args[1:]
 			if all == (len(names) > 0) {
-				return WorkerChoiceError("forget", args)
+				return cmdline.WorkerChoiceError("forget", args)
 			}
 			return e.WithClient(func(cl *client.Client) (err error) {
 				if all {

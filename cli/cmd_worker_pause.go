@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -78,7 +79,7 @@ func (o *pauseOptions) addFlags(e *cmdenv.Env, c *cobra.Command) {
 func (o *pauseOptions) run(c *cobra.Command, e *cmdenv.Env, args []string, resume bool) error {
 	ctx, pool, names := c.Context(), args[0], args[1:]
 	if o.all == (len(names) > 0) {
-		return WorkerChoiceError(c.Name(), args)
+		return cmdline.WorkerChoiceError(c.Name(), args)
 	}
 	return e.WithNotifyingClient(func(cl *client.Client) error {
 		r, err := cl.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, All: o.all, Resume: resume, Reason: o.reason, Create: o.create})

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 )
 
 func newWorkerService(e *cmdenv.Env) *cobra.Command {
@@ -36,7 +37,7 @@ func newWorkerService(e *cmdenv.Env) *cobra.Command {
 		c.Flags().StringVar(&s.Name, "name", "weir-worker", "`name` of the service")
 	}
 	for _, c := range []*cobra.Command{install, run} {
-		c.Flags().StringVar(&s.Config, ConfigFlag, "", "the worker's YAML `file` (required)")
+		c.Flags().StringVar(&s.Config, cmdline.ConfigFlag, "", "the worker's YAML `file` (required)")
 	}
 	run.Flags().StringVar(&s.Log, "log", "", "`file` for the worker's log")
 	c := &cobra.Command{

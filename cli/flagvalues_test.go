@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 )
 
 func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
@@ -19,7 +20,7 @@ func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
 	}
 	var warnings strings.Builder
 	root, tried := Commands(), map[*pflag.Flag]bool{}
-	CheckAllValues(root, &warnings)
+	cmdline.CheckAllValues(root, &warnings)
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
@@ -34,7 +35,7 @@ func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
 					t.Errorf("%s --%s %s: %v", c.CommandPath(), f.Name, text, err)
 				}
 				said := warnings.String()
-				if strings.Contains(said, "--"+f.Name) != (i == 2 && !IsRepeatable(f.Value)) || strings.Contains(said, "secret-1") || strings.Contains(said, "secret-2") {
+				if strings.Contains(said, "--"+f.Name) != (i == 2 && !cmdline.IsRepeatable(f.Value)) || strings.Contains(said, "secret-1") || strings.Contains(said, "secret-2") {
 					t.Errorf("%s --%s: value %d gives the warning %q", c.CommandPath(), f.Name, i+1, said)
 				}
 			}

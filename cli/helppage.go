@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
@@ -40,8 +41,8 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	c.InitDefaultHelpFlag()
 	c.InitDefaultVersionFlag()
 	own, inherited := c.LocalFlags(), c.InheritedFlags()
-	UncheckValues(own)
-	UncheckValues(inherited)
+	cmdline.UncheckValues(own)
+	cmdline.UncheckValues(inherited)
 	own.SortFlags, inherited.SortFlags = false, false
 	placed := map[string]bool{"help": true}
 	if text := c.Annotations[sectionsKey]; text != "" {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
@@ -22,11 +23,11 @@ import (
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	e := &cmdenv.Env{Stdin: stdin, Stdout: stdout, Stderr: stderr, Now: time.Now, Version: Version}
 	root := newRoot(e)
-	CheckAllValues(root, stderr)
+	cmdline.CheckAllValues(root, stderr)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	resolved, err := ResolveSynonyms(root, args)
+	resolved, err := cmdline.ResolveSynonyms(root, args)
 	if err != nil {
 		cmdenv.PrintError(stderr, err)
 		return cmdenv.ExitCode(err)
@@ -63,7 +64,7 @@ func trackCommandStart(e *cmdenv.Env, c *cobra.Command) {
 	c.Flags().SortFlags = false // related flags stay together
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
-			WarnOfLongReason(e, c)
+			cmdline.WarnOfLongReason(e, c)
 			e.Started = true
 			return run(c, args)
 		}
@@ -90,7 +91,7 @@ func newRoot(e *cmdenv.Env) *cobra.Command {
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	root.SetVersionTemplate("weir " + ui.FormatVersion(Version, buildRevision()) + "\n")
-	root.SetFlagErrorFunc(FlagError)
+	root.SetFlagErrorFunc(cmdline.FlagError)
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { printHelp(c.OutOrStdout(), c, helpWidth(e)) })
 	root.AddGroup(
 		&cobra.Group{ID: "build", Title: "Everyday commands:"},
@@ -109,7 +110,7 @@ func newRoot(e *cmdenv.Env) *cobra.Command {
 	root.SetCompletionCommandGroupID("other")
 	root.SetHelpCommandGroupID("other")
 	trackCommandStart(e, root)
-	VisitCommands(root, NameWrongArguments)
+	cmdline.VisitCommands(root, cmdline.NameWrongArguments)
 	return root
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 )
 
 func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
@@ -24,7 +25,7 @@ func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
 		"submit --name=--ref true", "submit --name --other true", "submit --name - true", "submit -- tool --name --ref", "submit tool --name --ref",
 		"submit --cache-hint --name --detach true", "job cancel 1 --reason --connect", "jobs --connect --pool", "logs --from -5 1",
 	} {
-		if _, err := ResolveSynonyms(Commands(), strings.Fields(line)); err != nil {
+		if _, err := cmdline.ResolveSynonyms(Commands(), strings.Fields(line)); err != nil {
 			t.Errorf("weir %s: %v", line, err)
 		}
 	}

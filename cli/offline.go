@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -26,14 +27,14 @@ func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, 
 	own.Version, own.Revision = Version, buildRevision()
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	fs.SortFlags = false
-	AddConfigFlag(fs)
+	cmdline.AddConfigFlag(fs)
 	own.AddFlags(fs)
 	fs.VisitAll(func(f *pflag.Flag) {
-		f.Hidden = !slices.Contains(append(needs, ConfigFlag, "data-dir", "tls-dir"), f.Name)
+		f.Hidden = !slices.Contains(append(needs, cmdline.ConfigFlag, "data-dir", "tls-dir"), f.Name)
 	})
 	c.Flags().AddFlagSet(fs)
 	return &own, func() error {
-		if err := LoadSettings(fs, os.Environ()); err != nil {
+		if err := cmdline.LoadSettings(fs, os.Environ()); err != nil {
 			return cmdenv.UsageError("%w", err)
 		}
 		if own.DataDir == "" {

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/windows/svc/mgr"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -104,8 +105,8 @@ func (s Service) readConfig() (dirs, files []string, err error) {
 	cfg, flags := workerd.Default(), pflag.NewFlagSet("", pflag.ContinueOnError)
 	cfg.AddFlags(flags)
 	x := engines.New(flags)
-	AddConfigFlag(flags)
-	if err := errors.Join(flags.Set(ConfigFlag, file), LoadSettings(flags, nil)); err != nil {
+	cmdline.AddConfigFlag(flags)
+	if err := errors.Join(flags.Set(cmdline.ConfigFlag, file), cmdline.LoadSettings(flags, nil)); err != nil {
 		return nil, nil, err
 	}
 	if cfg.Connect == "" {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -21,12 +22,12 @@ func TestSynonymsNameRealCommands(t *testing.T) {
 		"version": "--version", "job --connect list show 1": "job --connect list show 1", "pool create ls": "pool create ls",
 		"submit --pool p ls": "submit --pool p ls", "run -- list": "run -- list", "help jobs": "help jobs", "worker --name ls": "worker --name ls",
 	} {
-		got, err := ResolveSynonyms(Commands(), strings.Fields(typed))
+		got, err := cmdline.ResolveSynonyms(Commands(), strings.Fields(typed))
 		if err != nil || strings.Join(got, " ") != want {
 			t.Errorf("weir %s: %q, %v; want %s", typed, got, err, want)
 		}
 	}
-	for typed, meant := range SynonymousCommands {
+	for typed, meant := range cmdline.SynonymousCommands {
 		if c, rest, _ := Commands().Find(strings.Fields(typed)); len(rest) == 0 {
 			t.Errorf("the synonym %q hides %s", typed, c.CommandPath())
 		}
@@ -74,11 +75,11 @@ func TestEarlyChecksKeepTheExitCodesOfTheCluster(t *testing.T) {
 }
 
 func TestEveryMissingArgumentIsNamed(t *testing.T) {
-	VisitCommands(Commands(), func(c *cobra.Command) {
+	cmdline.VisitCommands(Commands(), func(c *cobra.Command) {
 		if c.Args == nil {
 			return
 		}
-		required := RequiredArguments(c)
+		required := cmdline.RequiredArguments(c)
 		for n := range 4 {
 			err := c.ValidateArgs(make([]string, n))
 			if n < len(required) && (err == nil || !strings.Contains(err.Error(), " missing") || !strings.Contains(err.Error(), required[n])) {
@@ -92,7 +93,7 @@ func TestEveryMissingArgumentIsNamed(t *testing.T) {
 }
 
 func TestHelpBeginsWithWhatPeopleNeed(t *testing.T) {
-	VisitCommands(Commands(), func(c *cobra.Command) {
+	cmdline.VisitCommands(Commands(), func(c *cobra.Command) {
 		var help strings.Builder
 		printHelp(&help, c, 80)
 		before, after, _ := strings.Cut(help.String(), "Exit codes:")

@@ -1,4 +1,4 @@
-package cli
+package cmdline
 
 // releasedFlags are the flags with a value that each command had in release 0.2.0. The table never grows.
 var releasedFlags = map[string]string{
