@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -128,7 +129,7 @@ func TestTLSCommands(t *testing.T) {
 		t.Fatalf("tls cert create: %d, %s", code, said)
 	}
 	for file, mode := range map[string]os.FileMode{
-		CAKeyFile: 0o600, GossipFile: 0o600, filepath.Join("n1", NodeKeyFile): 0o600, filepath.Join("n1", NodeFile): 0o644, filepath.Join("n1", CAFile): 0o644,
+		tlsdir.CAKeyFile: 0o600, tlsdir.GossipFile: 0o600, filepath.Join("n1", tlsdir.NodeKeyFile): 0o600, filepath.Join("n1", tlsdir.NodeFile): 0o644, filepath.Join("n1", tlsdir.CAFile): 0o644,
 	} {
 		info, err := os.Stat(filepath.Join(dir, file))
 		if err != nil || info.Mode().Perm() != mode {

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -41,7 +42,7 @@ func newAdminInit(e *cmdenv.Env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return runAdminInit(c, e, o) },
 	}
-	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+NodeFile+", "+NodeKeyFile+" and "+CAFile)
+	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+tlsdir.NodeFile+", "+tlsdir.NodeKeyFile+" and "+tlsdir.CAFile)
 	c.Flags().StringArrayVar(&o.nodes, "node", nil, "`address` of a node; may be repeated, in case a node is down")
 	c.Flags().StringVar(&o.file, "file", "admin.cap", "write the capability to this new `file`, mode 0600; empty: print it")
 	c.Flags().DurationVar(&o.wait, "wait", client.DefaultRetryFor, "longest `time` to wait for a cluster that is still starting")
@@ -54,7 +55,7 @@ func newAdminInit(e *cmdenv.Env) *cobra.Command {
 }
 
 func runAdminInit(c *cobra.Command, e *cmdenv.Env, o adminInitOptions) error {
-	cl, err := ClientAsNode(e, o.tlsDir, o.nodes, o.wait)
+	cl, err := tlsdir.ClientAsNode(e, o.tlsDir, o.nodes, o.wait)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/gossipkey"
@@ -22,14 +23,14 @@ func newGossip(e *cmdenv.Env) *cobra.Command {
 	e.AddClientFlags(c)
 	keys := &cobra.Command{Use: "keys", Short: "List and change the gossip keys of all nodes", Args: cobra.NoArgs,
 		Long: "To rotate the gossip key, add a new one, use it, and remove the old one. Every node must answer. " +
-			"A command that failed can be repeated. The commands also update " + GossipFile + " in --dir and its copies. " +
+			"A command that failed can be repeated. The commands also update " + tlsdir.GossipFile + " in --dir and its copies. " +
 			"For a cluster without gossip, add makes the first key.",
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	keys.AddCommand(newGossipList(e))
-	files := &GossipFiles{Env: e}
+	files := &tlsdir.GossipFiles{Env: e}
 	for _, change := range []struct {
 		use, short string
-		run        func(context.Context, *GossipFiles, gossipNodes, string) error
+		run        func(context.Context, *tlsdir.GossipFiles, gossipNodes, string) error
 	}{
 		{"add FILE", "Accept the key in a file too; a missing file gets a new key", addGossipKey},
 		{"use ID", "Encrypt with a key that all nodes accept", useGossipKey},
@@ -48,7 +49,7 @@ func newGossip(e *cmdenv.Env) *cobra.Command {
 				case c.Name() == "add":
 					return files.AddFirstKey(args[0])
 				}
-				return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", GossipFile))
+				return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", tlsdir.GossipFile))
 			}}
 		addCADirFlag(command, &files.Dir)
 		keys.AddCommand(command)
@@ -133,7 +134,7 @@ func newGossipList(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-func addGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, file string) error {
+func addGossipKey(ctx context.Context, g *tlsdir.GossipFiles, nodes gossipNodes, file string) error {
 	text, key, err := g.ReadOrCreateKey(file)
 	if err != nil {
 		return err
@@ -145,7 +146,7 @@ func addGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, file s
 	return g.ReportSuccess(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
 }
 
-func useGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id string) error {
+func useGossipKey(ctx context.Context, g *tlsdir.GossipFiles, nodes gossipNodes, id string) error {
 	for _, n := range nodes {
 		if !slices.Contains(n.Ids, id) {
 			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node))
@@ -163,7 +164,7 @@ func useGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id str
 	return g.ReportSuccess(err, "the nodes use key %s", id)
 }
 
-func removeGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id string) error {
+func removeGossipKey(ctx context.Context, g *tlsdir.GossipFiles, nodes gossipNodes, id string) error {
 	if !slices.ContainsFunc(nodes, func(n gossipNode) bool { return slices.Contains(n.Ids, id) }) {
 		return cmdenv.WithExitCode(cmdenv.ExitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids"))
 	}
@@ -176,5 +177,5 @@ func removeGossipKey(ctx context.Context, g *GossipFiles, nodes gossipNodes, id 
 	if err == nil {
 		err = errors.Join(g.InstallKey(nodes[0].Ids[0]), g.RemoveSpareKey(id))
 	}
-	return g.ReportSuccess(err, "removed key %s; next: copy the new %s to every node", id, GossipFile)
+	return g.ReportSuccess(err, "removed key %s; next: copy the new %s to every node", id, tlsdir.GossipFile)
 }

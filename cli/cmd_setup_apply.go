@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/capability"
@@ -35,7 +36,7 @@ type ApplyOptions struct {
 // AdviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
 func AdviseOnAppliedFile(e *cmdenv.Env, name string) {
 	dir := clusterDir(filepath.Dir(name))
-	if _, err := os.Stat(dir.joinPath("tls", CAKeyFile)); err == nil {
+	if _, err := os.Stat(dir.joinPath("tls", tlsdir.CAKeyFile)); err == nil {
 		e.PrintStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
 	} else if file, err := os.Stat(name); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
 		fmt.Fprintf(e.Stdout, "%s contains secrets and is no longer needed here: delete it.\n", name)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/capability"
@@ -29,7 +30,7 @@ const DefaultClusterDir = "weir-cluster"
 // the default is that directory.
 func findClusterDir(flag string) clusterDir {
 	const here = clusterDir(".")
-	if flag == DefaultClusterDir && hasFile(here.planFile()) && hasFile(here.joinPath("tls", CAFile)) {
+	if flag == DefaultClusterDir && hasFile(here.planFile()) && hasFile(here.joinPath("tls", tlsdir.CAFile)) {
 		return here
 	}
 	return clusterDir(flag)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
@@ -102,7 +103,7 @@ func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 func (f setupFinisher) createAdmin(ctx context.Context) error {
 	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
 	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
-	cl, err := ClientAsNode(f.Env, tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
+	cl, err := tlsdir.ClientAsNode(f.Env, tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -127,7 +128,7 @@ func restoreWorkerFile(e *cmdenv.Env, d clusterDir, plan setup.Plan) error {
 // createKeys makes the CA, the nodes' certificates and the workers' capability. The plan comes last:
 // a directory that has one is complete.
 func (d clusterDir) createKeys(plan setup.Plan) error {
-	if err := CreateCA(d.joinPath("tls"), "weir", 10*365*Day); err != nil {
+	if err := tlsdir.CreateCA(d.joinPath("tls"), "weir", 10*365*tlsdir.Day); err != nil {
 		return err
 	}
 	for _, n := range plan.Nodes {
@@ -146,15 +147,15 @@ func (d clusterDir) savePlan(plan setup.Plan) error {
 }
 
 func nodeRequest(n setup.Node) mtls.Request {
-	return mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * Day}
+	return mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * tlsdir.Day}
 }
 
 func (d clusterDir) createNodeKeys(n setup.Node) error {
-	return CreateCert(d.joinPath("tls"), d.tlsDir(n), nodeRequest(n))
+	return tlsdir.CreateCert(d.joinPath("tls"), d.tlsDir(n), nodeRequest(n))
 }
 
 func (d clusterDir) createWorkerFile(plan setup.Plan) error {
-	ca, err := LoadCA(d.joinPath("tls"))
+	ca, err := tlsdir.LoadCA(d.joinPath("tls"))
 	if err != nil {
 		return err
 	}

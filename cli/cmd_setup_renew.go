@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -20,7 +21,7 @@ import (
 
 const (
 	// renewalMargin is how soon a certificate must end for an upgrade to renew it.
-	renewalMargin = 90 * Day
+	renewalMargin = 90 * tlsdir.Day
 	// maxClockLag is how far a node's clock may be behind: a new certificate is valid from five minutes ago.
 	maxClockLag = 4 * time.Minute
 
@@ -92,7 +93,7 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 
 // loadRenewingCA refuses a CA whose certificates would be of no use.
 func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
-	ca, err := LoadCA(s.dir.joinPath("tls"))
+	ca, err := tlsdir.LoadCA(s.dir.joinPath("tls"))
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +103,7 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 		return nil, fmt.Errorf("the cluster's CA expired on %s: %s", formatEnd(ca.Cert), advice)
 	case !slices.Contains(s.pins, mtls.Fingerprint(ca.Cert)):
 		return nil, fmt.Errorf("%s does not trust the new CA yet: run `weir cap refresh` on every capability file first", s.dir.adminFile())
-	case left < 365*Day:
+	case left < 365*tlsdir.Day:
 		s.PrintStatus("warning: the cluster's CA ends on %s, and so will the new certificates: %s", formatEnd(ca.Cert), advice)
 	}
 	return ca, nil
@@ -111,7 +112,7 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 // readCertificatesOf reads the certificates of nodes. A revocation counts if the directory or any of them knows of it,
 // since it may have been made with another copy of the CA.
 func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
-	trust, err := smallfile.Read(s.dir.joinPath("tls", CAFile))
+	trust, err := smallfile.Read(s.dir.joinPath("tls", tlsdir.CAFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an upgrade needs no CA
 		return nil, err
 	}
@@ -163,7 +164,7 @@ func (r renewal) checkAccepts(ca *mtls.Authority) error {
 	case skew < -maxClockLag:
 		return fmt.Errorf("its clock is %v behind this machine's, so a new certificate would not be valid there yet: correct the clock", -skew)
 	case skew > renewalMargin:
-		return fmt.Errorf("its clock is %d days ahead of this machine's: correct the clock", skew/Day)
+		return fmt.Errorf("its clock is %d days ahead of this machine's: correct the clock", skew/tlsdir.Day)
 	}
 	return nil
 }
@@ -181,7 +182,7 @@ func (r renewal) makeRequest() mtls.Request {
 	}
 	slices.Sort(request.Hosts)
 	request.Hosts = slices.Compact(request.Hosts)
-	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(Day))
+	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(tlsdir.Day))
 	return request
 }
 
@@ -191,11 +192,11 @@ var errNodeIsDown = errors.New("it has its new certificate, but does not answer"
 // renewNode writes the new files to the directory first, so that every certificate that a node has can be revoked.
 func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
 	out := s.dir.tlsDir(*r.node)
-	if err := CreateCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
+	if err := tlsdir.CreateCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
 		return err
 	}
-	certPEM, err1 := smallfile.Read(filepath.Join(out, NodeFile))
-	keyPEM, err2 := mtls.ReadSecret(filepath.Join(out, NodeKeyFile))
+	certPEM, err1 := smallfile.Read(filepath.Join(out, tlsdir.NodeFile))
+	keyPEM, err2 := mtls.ReadSecret(filepath.Join(out, tlsdir.NodeKeyFile))
 	pair, err3 := tls.X509KeyPair(certPEM, keyPEM)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err

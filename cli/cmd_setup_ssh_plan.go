@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -170,11 +171,11 @@ func (s *sshSetup) draftFiles() (files setupFiles, err error) {
 	var ca *mtls.Authority
 	switch {
 	case s.isNewPlan:
-		if ca, err = mtls.NewAuthority("weir", 365*Day); err == nil {
+		if ca, err = mtls.NewAuthority("weir", 365*tlsdir.Day); err == nil {
 			files.worker, err = newPendingCapability(s.plan, mtls.Fingerprint(ca.Cert))
 		}
 	case len(s.added) > 0:
-		ca, err = LoadCA(s.dir.joinPath("tls"))
+		ca, err = tlsdir.LoadCA(s.dir.joinPath("tls"))
 	}
 	if err == nil && !s.isNewPlan {
 		files.worker, err = s.loadPoolCapability()
@@ -202,7 +203,7 @@ func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.Nod
 		return setup.NodeFile{}, err
 	}
 	return setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{
-		CAFile: string(ca.CertPEM()), NodeFile: string(pair.CertPEM), NodeKeyFile: "none", GossipFile: "none",
+		tlsdir.CAFile: string(ca.CertPEM()), tlsdir.NodeFile: string(pair.CertPEM), tlsdir.NodeKeyFile: "none", tlsdir.GossipFile: "none",
 	}}, nil
 }
 

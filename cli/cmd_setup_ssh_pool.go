@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
@@ -48,7 +49,7 @@ func (d clusterDir) listCapabilityFiles() (files []string) {
 // have no workers now.
 func refreshCapabilities(ctx context.Context, e *cmdenv.Env, d clusterDir, plan setup.Plan) {
 	files := []string{d.adminFile(), d.joinPath(DefaultClient + ".cap"), d.workerFile()}
-	files = append(files, GlobIn(string(d), "worker-*.cap")...)
+	files = append(files, tlsdir.GlobIn(string(d), "worker-*.cap")...)
 	for _, w := range plan.Workers {
 		files = append(files, d.findPoolFile(plan, w.Pool))
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
@@ -30,10 +31,10 @@ func (u *upgrader) snapshotPrefix() string {
 // within the last day keeps its snapshot.
 func (u *upgrader) findSnapshot() (newest string, isDue bool) {
 	isRecent := false
-	if files := GlobIn(u.dir.joinPath(snapshotsDir), u.snapshotPrefix()+"*.snap"); len(files) > 0 {
+	if files := tlsdir.GlobIn(u.dir.joinPath(snapshotsDir), u.snapshotPrefix()+"*.snap"); len(files) > 0 {
 		newest = slices.Max(files)
 		info, err := os.Stat(newest)
-		isRecent = err == nil && u.Now().Sub(info.ModTime()) < Day
+		isRecent = err == nil && u.Now().Sub(info.ModTime()) < tlsdir.Day
 	}
 	hasOldNode := slices.ContainsFunc(u.nodes, func(v *memberService) bool { return v.runsOld(v.found) })
 	hasBegun := slices.ContainsFunc(u.nodes, func(v *memberService) bool { return v.wasInstalled })

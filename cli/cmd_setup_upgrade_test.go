@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -29,9 +30,9 @@ func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
 	}{
 		"an attempt was taken back":    {[]setup.Build{oldBuild, oldBuild}, time.Hour, true},
 		"a repeat":                     {[]setup.Build{newBuild, oldBuild}, time.Hour, false},
-		"a repeat after a week":        {[]setup.Build{newBuild, oldBuild}, 7 * Day, true},
-		"all nodes are done":           {[]setup.Build{newBuild, newBuild}, 7 * Day, false},
-		"the last one may have run it": {[]setup.Build{newBuild, {}}, 7 * Day, false},
+		"a repeat after a week":        {[]setup.Build{newBuild, oldBuild}, 7 * tlsdir.Day, true},
+		"all nodes are done":           {[]setup.Build{newBuild, newBuild}, 7 * tlsdir.Day, false},
+		"the last one may have run it": {[]setup.Build{newBuild, {}}, 7 * tlsdir.Day, false},
 	} {
 		dir := clusterDir(t.TempDir())
 		u := &upgrader{maintenance: &maintenance{Env: &cmdenv.Env{Now: func() time.Time { return time.Now().Add(c.age) }}, openedCluster: &openedCluster{dir: dir}},

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/client"
@@ -146,7 +147,7 @@ func newSnapshotRestore(e *cmdenv.Env) *cobra.Command {
 	e.AddClientFlags(c)
 	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask")
 	c.Flags().BoolVar(&o.OtherCluster, "other-cluster", false, "with --yes: restore even if the snapshot is of another cluster")
-	c.Flags().StringVar(&o.TLSDir, "tls-dir", "", "`directory` with a node's "+NodeFile+", "+NodeKeyFile+" and "+CAFile+", to use instead of a capability")
+	c.Flags().StringVar(&o.TLSDir, "tls-dir", "", "`directory` with a node's "+tlsdir.NodeFile+", "+tlsdir.NodeKeyFile+" and "+tlsdir.CAFile+", to use instead of a capability")
 	c.Flags().StringArrayVar(&o.Nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
 	c.Flags().StringVar(&o.UndoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
 	o.S3.AddFlags(c.Flags())

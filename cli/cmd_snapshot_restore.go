@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/s3"
@@ -92,7 +93,7 @@ func (o *RestoreOptions) newClient(e *cmdenv.Env) (*client.Client, error) {
 	if o.TLSDir == "" {
 		return e.NewClient(client.Options{Notice: e.PrintNotice})
 	}
-	return ClientAsNode(e, o.TLSDir, o.Nodes, client.DefaultRetryFor)
+	return tlsdir.ClientAsNode(e, o.TLSDir, o.Nodes, client.DefaultRetryFor)
 }
 
 // confirmRestore compares the snapshot with the cluster's state, and asks.

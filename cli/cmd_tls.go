@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -26,20 +27,20 @@ func newTLS(e *cmdenv.Env) *cobra.Command {
 }
 
 func newCACreate(e *cmdenv.Env) *cobra.Command {
-	dir, name, valid := "", "weir", 10*365*Day
+	dir, name, valid := "", "weir", 10*365*tlsdir.Day
 	c := &cobra.Command{
 		Use: "create", Short: "Create the cluster's CA and gossip key",
-		Long: "Create the cluster's CA and gossip key. Do this once, on a machine that you trust. It writes " + CAFile + ", " +
-			CAKeyFile + " and " + GossipFile + " to --dir. " + CAKeyFile + " signs certificates: do not copy it to the nodes.",
+		Long: "Create the cluster's CA and gossip key. Do this once, on a machine that you trust. It writes " + tlsdir.CAFile + ", " +
+			tlsdir.CAKeyFile + " and " + tlsdir.GossipFile + " to --dir. " + tlsdir.CAKeyFile + " signs certificates: do not copy it to the nodes.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			switch err := CreateCA(dir, name, valid); {
+			switch err := tlsdir.CreateCA(dir, name, valid); {
 			case errors.Is(err, fs.ErrExist):
 				return cmdenv.WithExitCode(cmdenv.ExitUsage, err)
 			case err != nil:
 				return err
 			}
-			_, err := fmt.Fprintf(e.Stdout, "wrote %s, %s and %s to %s\nNext: weir tls cert create --dir %s --name NODE --host ADDRESS\n", CAFile, CAKeyFile, GossipFile, dir, dir)
+			_, err := fmt.Fprintf(e.Stdout, "wrote %s, %s and %s to %s\nNext: weir tls cert create --dir %s --name NODE --host ADDRESS\n", tlsdir.CAFile, tlsdir.CAKeyFile, tlsdir.GossipFile, dir, dir)
 			return err
 		},
 	}
@@ -51,7 +52,7 @@ func newCACreate(e *cmdenv.Env) *cobra.Command {
 
 func newCertCreate(e *cmdenv.Env) *cobra.Command {
 	dir, out := "", ""
-	r := mtls.Request{Role: mtls.RoleNode, Valid: 365 * Day}
+	r := mtls.Request{Role: mtls.RoleNode, Valid: 365 * tlsdir.Day}
 	c := &cobra.Command{
 		Use: "create", Short: "Create a node's certificate and key",
 		Example: "  weir tls cert create --dir tls --name n1 --host n1.example.org --host 10.0.0.1",
@@ -61,11 +62,11 @@ func newCertCreate(e *cmdenv.Env) *cobra.Command {
 			if !isElsewhere {
 				out = filepath.Join(dir, r.Name)
 			}
-			if err := CreateCert(dir, out, r); err != nil {
+			if err := tlsdir.CreateCert(dir, out, r); err != nil {
 				return err
 			}
 			if isElsewhere {
-				if err := RecordOutDir(dir, out); err != nil {
+				if err := tlsdir.RecordOutDir(dir, out); err != nil {
 					e.PrintStatus("warning: later changes of CAs, revocations and gossip keys will not reach %s: %v", out, err)
 				}
 			}
@@ -88,14 +89,14 @@ func addCADirFlag(c *cobra.Command, dir *string) {
 }
 
 func newCARotate(e *cmdenv.Env) *cobra.Command {
-	dir, valid := "", 10*365*Day
+	dir, valid := "", 10*365*tlsdir.Day
 	c := &cobra.Command{
 		Use: "rotate", Short: "Create a new CA, and keep trusting the old one",
 		Long: "Create a new CA, which signs all new certificates. The old one stays trusted until weir tls ca retire. " +
 			"The command prints the steps in between. No node needs a restart.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return RotateCA(e, dir, valid)
+			return tlsdir.RotateCA(e, dir, valid)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -108,7 +109,7 @@ func newCARetire(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "retire", Short: "Stop trusting the old CA after a rotation", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return RetireCA(e, dir)
+			return tlsdir.RetireCA(e, dir)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -119,13 +120,13 @@ func newCertRevoke(e *cmdenv.Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
 		Use: "revoke FILE", Short: "Revoke a node's certificate, for example after its key was stolen",
-		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + CAFile + ". " +
+		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + tlsdir.CAFile + ". " +
 			"Within seconds of getting that file, a node refuses " +
 			"them and closes the connections that were made to it with them. This needs no leader and no restart.",
 		Example: "  weir tls cert revoke tls/n2/node.pem",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return RevokeCertificates(e, dir, args[0])
+			return tlsdir.RevokeCertificates(e, dir, args[0])
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -135,12 +136,12 @@ func newCertRevoke(e *cmdenv.Env) *cobra.Command {
 func newTLSSync(e *cmdenv.Env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
-		Use: "sync", Short: "Copy " + CAFile + " and " + GossipFile + " to the nodes' directories here",
-		Long: "Copy " + CAFile + " and " + GossipFile + " from --dir to the directories that weir tls cert create has written. " +
+		Use: "sync", Short: "Copy " + tlsdir.CAFile + " and " + tlsdir.GossipFile + " to the nodes' directories here",
+		Long: "Copy " + tlsdir.CAFile + " and " + tlsdir.GossipFile + " from --dir to the directories that weir tls cert create has written. " +
 			"The commands that change these files do this themselves. Run it after you have changed one by hand.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return SyncNodeDirs(e, dir)
+			return tlsdir.SyncNodeDirs(e, dir)
 		},
 	}
 	addCADirFlag(c, &dir)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 )
 
 func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
@@ -47,21 +48,21 @@ func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	said := tls(0, "cert revoke tls/n2/node.pem")
-	checkCopies(CAFile, said)
+	checkCopies(tlsdir.CAFile, said)
 	if read("tls/edited/ca.pem") != edited || read("tls/n2.bak/ca.pem") != oldest || strings.Count(said, "left alone") != 2 {
 		t.Errorf("files that weir did not write were changed, or not named: %s", said)
 	}
-	checkCopies(CAFile, tls(0, "ca rotate"))
+	checkCopies(tlsdir.CAFile, tls(0, "ca rotate"))
 	tls(0, "cert create --host localhost --name n1")
 	tls(0, "cert create --host localhost --name edited")
 	if said := tls(cmdenv.ExitUsage, "ca retire"); !strings.Contains(said, "elsewhere") {
 		t.Errorf("retire with a certificate of the old CA: %s", said)
 	}
 	tls(0, "cert create --host localhost --name n3")
-	checkCopies(CAFile, tls(0, "ca retire"))
+	checkCopies(tlsdir.CAFile, tls(0, "ca retire"))
 
 	for _, dir := range []string{"tls/n1", "tls/n2", "elsewhere"} { // as release 0.2.0 left them
-		if err := os.WriteFile(filepath.Join(dir, CAFile), []byte(read("tls/ca.pem")+oldest), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, tlsdir.CAFile), []byte(read("tls/ca.pem")+oldest), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -69,8 +70,8 @@ func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	said = tls(0, "sync")
-	checkCopies(CAFile, said)
-	checkCopies(GossipFile, said)
+	checkCopies(tlsdir.CAFile, said)
+	checkCopies(tlsdir.GossipFile, said)
 }
 
 func TestTLSRetireSaysWhatItDid(t *testing.T) {

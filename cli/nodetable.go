@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -183,7 +184,7 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 	if s == nil {
 		text := "it does not answer: " + n.Error
 		if hasCertificateError(n) {
-			return []string{text + ". It runs: check the TLS files in its tls-dir (" + NodeFile + ", " + NodeKeyFile + ", " + CAFile + "), and that the capability trusts their CA"}
+			return []string{text + ". It runs: check the TLS files in its tls-dir (" + tlsdir.NodeFile + ", " + tlsdir.NodeKeyFile + ", " + tlsdir.CAFile + "), and that the capability trusts their CA"}
 		}
 		if n.Name != "" {
 			text += ". Start it, or check its network"
