@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/proto/client"
@@ -26,7 +27,7 @@ type adminInitOptions struct {
 	file     string
 	wait     time.Duration
 	again    bool
-	balancer Balancers
+	balancer capfile.Balancers
 }
 
 func newAdminInit(e *cmdenv.Env) *cobra.Command {
@@ -60,7 +61,7 @@ func runAdminInit(c *cobra.Command, e *cmdenv.Env, o adminInitOptions) error {
 		return err
 	}
 	defer cl.Close()
-	return Mint(e, o.file, func(hash []byte) (*pb.NewCapability, error) {
+	return capfile.Mint(e, o.file, func(hash []byte) (*pb.NewCapability, error) {
 		made, err := cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash, Again: o.again})
 		if client.Reason(err) == reason.Refused && !o.again {
 			err = fmt.Errorf("%w; if that capability is lost, --again makes another", err)

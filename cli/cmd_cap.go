@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
@@ -36,7 +37,7 @@ func newCapCreate(e *cmdenv.Env) *cobra.Command {
 	var req pb.CreateCapabilityRequest
 	var file, keysFrom string
 	var poolKeys []string
-	var balancer Balancers
+	var balancer capfile.Balancers
 	c := &cobra.Command{
 		Use:   "create admin|operator|worker|submit|read|backup",
 		Short: "Create a capability",
@@ -61,7 +62,7 @@ func newCapCreate(e *cmdenv.Env) *cobra.Command {
 					made = c
 					return c, nil
 				})
-				err = Mint(e, file, func(hash []byte) (*pb.NewCapability, error) {
+				err = capfile.Mint(e, file, func(hash []byte) (*pb.NewCapability, error) {
 					req.TokenSha256 = hash
 					return cl.Admin().CreateCapability(c.Context(), &req)
 				}, finish...)
@@ -86,7 +87,7 @@ func newCapCreate(e *cmdenv.Env) *cobra.Command {
 // probeBalancers warns of each address at which a new capability reaches no node. That is not an
 // error: the load balancer may be set up later, or serve another network.
 func probeBalancers(ctx context.Context, e *cmdenv.Env, c capability.Capability, addresses []string) {
-	cl, err := ClientAt(e, c, addresses)
+	cl, err := capfile.ClientAt(e, c, addresses)
 	if err != nil {
 		e.PrintStatus("warning: could not check --balancer: %s", cmdenv.ErrorMessage(err))
 		return
@@ -102,7 +103,7 @@ func probeBalancers(ctx context.Context, e *cmdenv.Env, c capability.Capability,
 }
 
 // finishCap adds the keys and key ids that the cluster must not choose.
-func finishCap(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]Finisher, error) {
+func finishCap(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]capfile.Finisher, error) {
 	switch {
 	case keysFrom != "" && req.Kind != pb.CapabilityKind_CAPABILITY_WORKER:
 		return nil, cmdenv.UsageError("--keys-from is only for worker capabilities")
@@ -113,11 +114,11 @@ func finishCap(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Cr
 		if len(req.Pools) == 1 {
 			pool = req.Pools[0]
 		}
-		_, keys, err := LoadWorkerCapability("--keys-from", keysFrom, pool)
-		return []Finisher{WithKeys(keys...)}, err
+		_, keys, err := capfile.LoadWorkerCapability("--keys-from", keysFrom, pool)
+		return []capfile.Finisher{capfile.WithKeys(keys...)}, err
 	case req.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT:
-		pins, err := PinPools(ctx, e, cl, req.Pools, poolKeys)
-		return []Finisher{pins}, err
+		pins, err := capfile.PinPools(ctx, e, cl, req.Pools, poolKeys)
+		return []capfile.Finisher{pins}, err
 	}
 	return nil, nil
 }
@@ -173,7 +174,7 @@ func newCapRevoke(e *cmdenv.Env) *cobra.Command {
 }
 
 func newCapRefresh(e *cmdenv.Env) *cobra.Command {
-	var o RefreshOptions
+	var o capfile.RefreshOptions
 	c := &cobra.Command{
 		Use: "refresh FILE...", Short: "Write the current addresses and CAs into capability files",
 		Long: "Write the addresses of the current nodes, and the CAs that they trust, into capability files. Each capability asks " +
@@ -198,7 +199,7 @@ func newCapRefresh(e *cmdenv.Env) *cobra.Command {
 }
 
 // addBalancerFlag adds the flag to a command and validates its value before the command runs.
-func addBalancerFlag(b *Balancers, c *cobra.Command) {
+func addBalancerFlag(b *capfile.Balancers, c *cobra.Command) {
 	c.Flags().StringSliceVar((*[]string)(b), "balancer", nil, "name the load balancer at this `host:port` in the capability, instead of the nodes; every node's certificate needs its host; may be repeated")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -16,7 +17,7 @@ type deriveOptions struct {
 	keysFrom string
 	newest   bool
 	poolKeys []string
-	balancer Balancers
+	balancer capfile.Balancers
 }
 
 func newCapDerive(e *cmdenv.Env) *cobra.Command {
@@ -53,11 +54,11 @@ func deriveCapability(e *cmdenv.Env, from string, o deriveOptions) error {
 		}
 	}
 	if len(o.poolKeys) > 0 {
-		pins, err := ParsePoolKeys(o.poolKeys)
+		pins, err := capfile.ParsePoolKeys(o.poolKeys)
 		if err != nil {
 			return err
 		}
-		if c, err = WithPins(pins)(c); err != nil {
+		if c, err = capfile.WithPins(pins)(c); err != nil {
 			return err
 		}
 	}
@@ -75,12 +76,12 @@ func deriveCapability(e *cmdenv.Env, from string, o deriveOptions) error {
 }
 
 func deriveKeys(c capability.Capability, from string, o deriveOptions) (capability.Capability, error) {
-	_, keys, err := LoadWorkerCapability("FROM", from, "")
+	_, keys, err := capfile.LoadWorkerCapability("FROM", from, "")
 	if err != nil {
 		return c, err
 	}
 	if o.keysFrom != "" {
-		if _, keys, err = LoadWorkerCapability("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
+		if _, keys, err = capfile.LoadWorkerCapability("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
 			return c, err
 		}
 	}
@@ -90,5 +91,5 @@ func deriveKeys(c capability.Capability, from string, o deriveOptions) (capabili
 	if o.newest {
 		keys = keys[:1]
 	}
-	return WithKeys(keys...)(c)
+	return capfile.WithKeys(keys...)(c)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -27,7 +28,7 @@ func newClientAdd(e *cmdenv.Env) *cobra.Command {
 	var noCap bool
 	var rate float64
 	var poolKeys []string
-	var balancer Balancers
+	var balancer capfile.Balancers
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a client and make its submit capability",
 		Example: "  weir client add ci --rate 20 --pool linux --file ci.cap",
@@ -47,11 +48,11 @@ func newClientAdd(e *cmdenv.Env) *cobra.Command {
 					_, err := add(nil)
 					return e.ReportSuccess(err, "added client %s", args[0])
 				}
-				pins, err := PinPools(c.Context(), e, cl, req.Pools, poolKeys)
+				pins, err := capfile.PinPools(c.Context(), e, cl, req.Pools, poolKeys)
 				if err != nil {
 					return err
 				}
-				return Mint(e, file, add, pins, balancer.ApplyTo)
+				return capfile.Mint(e, file, add, pins, balancer.ApplyTo)
 			})
 		},
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -70,7 +71,7 @@ func newPoolCreate(e *cmdenv.Env) *cobra.Command {
 	var config pb.PoolConfig
 	var capFile string
 	var noCap bool
-	var balancer Balancers
+	var balancer capfile.Balancers
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create a pool and a capability for its workers",
 		Long: "Create a pool and a capability for its workers. The capability contains the pool's key, which decrypts the " +
@@ -97,12 +98,12 @@ func newPoolCreate(e *cmdenv.Env) *cobra.Command {
 					_, err := create(nil)
 					return e.ReportSuccess(err, "created pool %s", args[0])
 				}
-				key, forget, err := PendingKey(capFile)
+				key, forget, err := capfile.PendingKey(capFile)
 				if err != nil {
 					return err
 				}
 				config.Recipient = key.Recipient()
-				err = Mint(e, capFile, create, WithKeys(key), balancer.ApplyTo)
+				err = capfile.Mint(e, capFile, create, capfile.WithKeys(key), balancer.ApplyTo)
 				if err == nil {
 					e.PrintStatus("secrets of jobs in pool %s are encrypted to key %s", args[0], key.ID())
 				}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/client"
@@ -47,7 +48,7 @@ func newPoolRotateKey(e *cmdenv.Env) *cobra.Command {
 }
 
 func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file string) error {
-	card, keys, err := LoadWorkerCapability("--worker-cap", file, pool)
+	card, keys, err := capfile.LoadWorkerCapability("--worker-cap", file, pool)
 	if err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file st
 	keys = slices.DeleteFunc(keys, func(k seal.Key) bool { return k.ID() == fresh.ID() })
 	keys = append([]seal.Key{fresh}, keys...)
 	keys = keys[:min(len(keys), maxKeys)]
-	if card, err = WithKeys(keys...)(card); err != nil {
+	if card, err = capfile.WithKeys(keys...)(card); err != nil {
 		return err
 	}
 	target, err := fsutil.FindTarget(file)

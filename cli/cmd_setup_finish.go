@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
@@ -118,7 +119,7 @@ func (f setupFinisher) createAdmin(ctx context.Context) error {
 	if _, err := os.Stat(f.adminFile()); err == nil {
 		return nil
 	}
-	return Mint(f.Env, f.adminFile(), func(hash []byte) (*pb.NewCapability, error) {
+	return capfile.Mint(f.Env, f.adminFile(), func(hash []byte) (*pb.NewCapability, error) {
 		made, err := cl.Admin().AdminInit(ctx, &pb.AdminInitRequest{TokenSha256: hash})
 		if client.Reason(err) == reason.Refused {
 			err = fmt.Errorf("%w; copy it to %s, or make another with `weir admin init --again --tls-dir %s --node %s --file %[2]s`",
@@ -247,7 +248,7 @@ func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) err
 	if !hasFile(file) {
 		return cmdenv.UsageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
 	}
-	c, keys, err := LoadWorkerCapability("the workers' file", file, f.pool)
+	c, keys, err := capfile.LoadWorkerCapability("the workers' file", file, f.pool)
 	if err != nil || c.Param(capability.ParamPending) == "" {
 		return err
 	}
@@ -260,7 +261,7 @@ func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) err
 	if err != nil {
 		return fmt.Errorf("create pool %s: %w", f.pool, err)
 	}
-	if c, err = Assemble(made.Worker, c.Token(), []Finisher{WithKeys(keys...)}); err != nil {
+	if c, err = capfile.Assemble(made.Worker, c.Token(), []capfile.Finisher{capfile.WithKeys(keys...)}); err != nil {
 		return err
 	}
 	return f.ReportSuccess(c.Save(file), "created pool %s", f.pool)
@@ -270,11 +271,11 @@ func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) e
 	if _, err := os.Stat(f.clientFile()); err == nil {
 		return nil
 	}
-	pins, err := PinPools(ctx, f.Env, admin, nil, nil)
+	pins, err := capfile.PinPools(ctx, f.Env, admin, nil, nil)
 	if err != nil {
 		return err
 	}
-	err = Mint(f.Env, f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
+	err = capfile.Mint(f.Env, f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
 		made, err := admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: f.client, TokenSha256: hash})
 		if client.Reason(err) == reason.Conflict {
 			err = fmt.Errorf("%w; copy its capability to %s, or name another client with --client", err, f.clientFile())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/charmbracelet/x/term"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
@@ -58,7 +59,7 @@ func refreshCapabilities(ctx context.Context, e *cmdenv.Env, d clusterDir, plan 
 		if !hasFile(file) {
 			continue
 		}
-		switch err := (RefreshOptions{}).RefreshFile(ctx, e, file); {
+		switch err := (capfile.RefreshOptions{}).RefreshFile(ctx, e, file); {
 		case client.Reason(err) == reason.Unauthenticated:
 			e.PrintStatus("skipped %s, which was revoked, or whose pool or client was deleted", file)
 		case err != nil:
@@ -133,7 +134,7 @@ func (s *sshSetup) refuseRevokedPoolFile(ctx context.Context, c capability.Capab
 	}
 	ctx, cancel := context.WithTimeout(ctx, StopCheckTimeout)
 	defer cancel()
-	_, err := RefreshOptions{}.ListMembers(ctx, s.Env, c)
+	_, err := capfile.RefreshOptions{}.ListMembers(ctx, s.Env, c)
 	switch file := s.dir.findPoolFile(s.plan, s.Pool); {
 	case client.Reason(err) != reason.Unauthenticated:
 		return nil

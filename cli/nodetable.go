@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -162,7 +163,7 @@ func PrintRemarks(t *ui.Table, remarks []string, width int) {
 // hasCertificateError reports whether a certificate is why the node could not be asked.
 func hasCertificateError(n *pb.StatusOfNode) bool {
 	why, _, _ := strings.Cut(n.Error, "; node ") // a name can contain any word
-	return IsUntrustedCA(why) || strings.Contains(why, " certificate")
+	return capfile.IsUntrustedCA(why) || strings.Contains(why, " certificate")
 }
 
 // adviseWithoutAnswer returns advice for when no node could be asked.
@@ -170,8 +171,8 @@ func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 	switch {
 	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }):
 		return nil
-	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return IsUntrustedCA(n.Error) }):
-		return []string{OutdatedAdminAdvice}
+	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return capfile.IsUntrustedCA(n.Error) }):
+		return []string{capfile.OutdatedAdminAdvice}
 	case slices.ContainsFunc(nodes, hasCertificateError):
 		return nil
 	}

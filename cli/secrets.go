@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -133,7 +134,7 @@ func (o *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) 
 	if o.Key != "" {
 		known = []string{o.Key}
 	} else {
-		for _, p := range PinsIn(card) {
+		for _, p := range capfile.PinsIn(card) {
 			if p.Pool == pool {
 				known = append(known, p.Key)
 			}

@@ -1,4 +1,4 @@
-package cli
+package capfile
 
 import (
 	"errors"
