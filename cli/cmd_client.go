@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -37,7 +38,7 @@ func newClientAdd(e *cmdenv.Env) *cobra.Command {
 			return e.WithClient(func(cl *client.Client) (err error) {
 				defer func() {
 					if err == nil {
-						WarnOfSharedPools(c.Context(), e, cl, req.Pools)
+						health.WarnOfSharedPools(c.Context(), e, cl, req.Pools)
 					}
 				}()
 				add := func(hash []byte) (*pb.NewCapability, error) {

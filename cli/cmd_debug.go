@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -113,24 +114,24 @@ func (a *debugArchive) recordMissing(what string, err error) {
 }
 
 func (a *debugArchive) collectAll(ctx context.Context, e *cmdenv.Env, cl *client.Client) error {
-	all, err := StatusOfNodes(ctx, e, cl)
+	all, err := health.StatusOfNodes(ctx, e, cl)
 	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }) {
 		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
 	}
-	_ = AddStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
-	a.addMessage("status", all, func(t *ui.Table) { ListNodes(t, all, math.MaxInt) })
+	_ = health.AddStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
+	a.addMessage("status", all, func(t *ui.Table) { health.ListNodes(t, all, math.MaxInt) })
 	var asking sync.WaitGroup
 	for _, n := range all.Nodes {
 		if n.Status == nil {
-			a.recordMissing("node "+NodeName(n), errors.New(n.Error))
+			a.recordMissing("node "+health.NodeName(n), errors.New(n.Error))
 			continue
 		}
 		asking.Go(func() {
 			if err := a.collectNode(ctx, e, n); err != nil {
-				a.recordMissing("some files of node "+NodeName(n), err)
+				a.recordMissing("some files of node "+health.NodeName(n), err)
 			}
 		})
 	}
@@ -147,7 +148,7 @@ func (a *debugArchive) collectNode(ctx context.Context, e *cmdenv.Env, n *pb.Sta
 		for err == nil {
 			var d *pb.DiagnosticData
 			if d, err = s.Recv(); err == nil {
-				a.appendFile("nodes/"+sanitizeFileName(NodeName(n))+"/"+sanitizeFileName(d.File), d.Data)
+				a.appendFile("nodes/"+sanitizeFileName(health.NodeName(n))+"/"+sanitizeFileName(d.File), d.Data)
 			}
 		}
 		if errors.Is(err, io.EOF) {

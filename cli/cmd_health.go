@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/workerd"
 )
@@ -33,18 +34,18 @@ func newHealth(e *cmdenv.Env) *cobra.Command {
 			"  weir health --live 127.0.0.1:7002",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			targets := []Page{{Address: scheduler.Default().HTTPListen}, {Address: workerd.DefaultMetricsListen}}
+			targets := []health.Page{{Address: scheduler.Default().HTTPListen}, {Address: workerd.DefaultMetricsListen}}
 			if len(args) > 0 {
-				own, err := LoopbackAddress(args[0])
+				own, err := health.LoopbackAddress(args[0])
 				if err != nil {
 					return cmdenv.UsageError("%w", err)
 				}
-				targets = []Page{{Address: own}}
+				targets = []health.Page{{Address: own}}
 			} else if container {
 				main, _ := os.ReadFile("/proc/1/cmdline") // without it, the default addresses are tried
 				targets = containerTargets(c.Root(), strings.Split(strings.TrimSuffix(string(main), "\x00"), "\x00"))
 			}
-			says, err := CheckPage(c.Context(), targets, live)
+			says, err := health.CheckPage(c.Context(), targets, live)
 			if err != nil {
 				return cmdenv.WithExitCode(cmdenv.ExitBuildFailed, err)
 			}
@@ -70,7 +71,7 @@ var healthServers = []struct {
 
 // containerTargets derives the health endpoint of a container's main process from its arguments. It returns
 // nil if the process serves none, and the default addresses of all commands if the arguments are inconclusive.
-func containerTargets(root *cobra.Command, argv []string) (targets []Page) {
+func containerTargets(root *cobra.Command, argv []string) (targets []health.Page) {
 	running := root
 	// An init program may precede weir in the arguments.
 	if at := slices.IndexFunc(argv, func(arg string) bool { return path.Base(arg) == "weir" }); at >= 0 {
@@ -83,17 +84,17 @@ func containerTargets(root *cobra.Command, argv []string) (targets []Page) {
 		}
 		address := c.Flags().Lookup(s.flag).DefValue
 		if c != running {
-			targets = append(targets, Page{Address: address, LiveOnly: s.liveOnly})
+			targets = append(targets, health.Page{Address: address, LiveOnly: s.liveOnly})
 			continue
 		}
 		address = flagValue(argv, s.flag, address)
 		if address == "" {
 			return nil
 		}
-		if own, err := LoopbackAddress(address); err == nil {
+		if own, err := health.LoopbackAddress(address); err == nil {
 			address = own
 		}
-		return []Page{{Address: address, LiveOnly: s.liveOnly}}
+		return []health.Page{{Address: address, LiveOnly: s.liveOnly}}
 	}
 	if running.CommandPath() == "weir ocluster serve" {
 		return nil

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 )
 
 // A node answers over TLS and a worker without it: weir health finds out.
@@ -51,7 +52,7 @@ func TestHealthAsksThisMachineAlone(t *testing.T) {
 		":7001": "localhost:7001", "[::]:7001": "localhost:7001", "0.0.0.0:1": "localhost:1", "127.0.0.1:2": "127.0.0.1:2", "[::1]:3": "[::1]:3",
 		"n1.example.org:7001": "", "192.0.2.1:7001": "", "7001": "", "127.0.0.1": "", "https://127.0.0.1:7001": "",
 	} {
-		if own, err := LoopbackAddress(listen); own != want || (err == nil) != (want != "") {
+		if own, err := health.LoopbackAddress(listen); own != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v; want %q", listen, own, err, want)
 		}
 	}
@@ -75,7 +76,7 @@ func TestHealthOfContainer(t *testing.T) {
 	}
 	web := httptest.NewTLSServer(http.StripPrefix("/healthz", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer web.Close()
-	if _, err := CheckPage(t.Context(), []Page{{web.Listener.Addr().String(), true}}, false); err != nil {
+	if _, err := health.CheckPage(t.Context(), []health.Page{{web.Listener.Addr().String(), true}}, false); err != nil {
 		t.Errorf("a process without /readyz: %v", err)
 	}
 }

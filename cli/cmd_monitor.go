@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -56,7 +57,7 @@ func (o *monitorOptions) run(ctx context.Context, e *cmdenv.Env, names []string)
 		return err
 	}
 	return e.WithClient(func(cl *client.Client) error {
-		all, err := StatusOfNodes(ctx, e, cl)
+		all, err := health.StatusOfNodes(ctx, e, cl)
 		if err != nil {
 			return err
 		}
@@ -75,11 +76,11 @@ func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfN
 	}
 	var known []string
 	for _, n := range all {
-		known = append(known, NodeName(n))
+		known = append(known, health.NodeName(n))
 	}
 	slices.Sort(known)
 	for _, name := range names {
-		i := slices.IndexFunc(all, func(n *pb.StatusOfNode) bool { return NodeName(n) == name || n.Address == name })
+		i := slices.IndexFunc(all, func(n *pb.StatusOfNode) bool { return health.NodeName(n) == name || n.Address == name })
 		if i < 0 {
 			return nil, cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", ")))
 		}
@@ -146,7 +147,7 @@ const monitorRetryInterval = time.Second
 // tailNode sends a node's recent log lines and, with --follow, new ones until ctx ends.
 func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
 	note := func(format string, args ...any) {
-		to <- nodeLogEvent{note: "node " + NodeName(n) + ": " + fmt.Sprintf(format, args...)}
+		to <- nodeLogEvent{note: "node " + health.NodeName(n) + ": " + fmt.Sprintf(format, args...)}
 	}
 	begun := sync.OnceFunc(func() { to <- nodeLogEvent{} })
 	defer begun()
@@ -165,7 +166,7 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.Stat
 			}
 			for _, line := range l.Lines {
 				if !recent || line.AtMs > last { // else it came before the connection broke
-					line.Node, last = NodeName(n), line.AtMs
+					line.Node, last = health.NodeName(n), line.AtMs
 					to <- nodeLogEvent{line: line}
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -36,11 +37,11 @@ func newRaftList(e *cmdenv.Env) *cobra.Command {
 					return err
 				}
 				if !e.Stale && len(list.StopChecks) == 0 { // an older leader
-					all, err := StatusOfNodes(c.Context(), e, cl)
+					all, err := health.StatusOfNodes(c.Context(), e, cl)
 					if err != nil {
 						return err
 					}
-					facts := StopFactsOf(all, false)
+					facts := health.StopFactsOf(all, false)
 					facts.Members, facts.Quorum = list.Members, true
 					list.StopChecks = facts.CheckStops()
 				}

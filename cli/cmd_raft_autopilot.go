@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -28,7 +29,7 @@ func newAutopilot(e *cmdenv.Env) *cobra.Command {
 			return report.GetSettings(), err
 		})
 	health := autopilotCommand(e, "health", "Show the nodes' health, and how many more may fail",
-		func(t *ui.Table, s *pb.AutopilotStatus) { listHealth(t, s, RemarkWidth(e.Stdout)) },
+		func(t *ui.Table, s *pb.AutopilotStatus) { listHealth(t, s, health.RemarkWidth(e.Stdout)) },
 		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotStatus, error) {
 			return m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		})
@@ -141,7 +142,7 @@ func listHealth(t *ui.Table, s *pb.AutopilotStatus, width int) {
 	} else {
 		t.Line("\nThe cluster stops if a working voter fails: start or add nodes.")
 	}
-	PrintRemarks(t, DescribeZoneTolerance(s.ZoneTolerance), width)
+	health.PrintRemarks(t, health.DescribeZoneTolerance(s.ZoneTolerance), width)
 }
 
 func roleOf(m *pb.MemberHealth) string {

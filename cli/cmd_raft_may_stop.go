@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -22,7 +23,7 @@ Exit codes:
   7  unknown: the leader's release cannot count logs; see --votes-only`
 
 func newRaftMayStop(e *cmdenv.Env) *cobra.Command {
-	var o MayStopOptions
+	var o health.MayStopOptions
 	c := &cobra.Command{
 		Use: "may-stop NAME|NODE-ID", Short: "Say whether a node may be taken down now", Long: mayStopHelp, Args: cobra.ExactArgs(1),
 		Example: "  weir raft may-stop n2 --wait 10m",

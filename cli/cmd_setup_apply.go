@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/fsm"
@@ -239,11 +240,11 @@ func checkNewWorker(w setup.Worker) error {
 // checkServiceHealth asks the node or worker that listens at an address. One that serves no health
 // page on loopback passes.
 func checkServiceHealth(ctx context.Context, listen string, live bool) error {
-	var targets []Page
-	if address, err := LoopbackAddress(listen); err == nil {
-		targets = []Page{{Address: address}}
+	var targets []health.Page
+	if address, err := health.LoopbackAddress(listen); err == nil {
+		targets = []health.Page{{Address: address}}
 	}
-	_, err := CheckPage(ctx, targets, live)
+	_, err := health.CheckPage(ctx, targets, live)
 	if err != nil && strings.HasSuffix(err.Error(), ": draining") { // as with --one-job, once it has a job
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -54,7 +55,7 @@ func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin *client.Client, r
 
 // findAnsweringNode returns nil if the member does not answer.
 func findAnsweringNode(ctx context.Context, e *cmdenv.Env, admin *client.Client, member *pb.Member) (*pb.StatusOfNode, error) {
-	all, err := StatusOfNodes(ctx, e, admin)
+	all, err := health.StatusOfNodes(ctx, e, admin)
 	for _, n := range all.GetNodes() {
 		if n.Status != nil && n.Status.NodeId == member.NodeId {
 			return n, nil

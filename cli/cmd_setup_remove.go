@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -114,7 +115,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 		}
 	}
 	if voters > 1 { // may-stop says no to each of two voters, although one may leave
-		check, err := (&MayStopOptions{Wait: r.Wait}).AwaitYes(ctx, r.Env, r.cluster.admin, m.NodeId)
+		check, err := (&health.MayStopOptions{Wait: r.Wait}).AwaitYes(ctx, r.Env, r.cluster.admin, m.NodeId)
 		if check == nil {
 			return err
 		}
@@ -190,7 +191,7 @@ func (r *hostRemoval) drainWorkers(ctx context.Context) error {
 			return fmt.Errorf("pause worker %s: %w", w.Name, err)
 		}
 		r.PrintStatus("paused worker %s; if you stop here, `weir worker unpause %s %[1]s` undoes that", w.Name, w.Pool)
-		if err := AwaitIdle(ctx, r.Env, r.cluster.admin.RetryFor(cmdenv.OutageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
+		if err := health.AwaitIdle(ctx, r.Env, r.cluster.admin.RetryFor(cmdenv.OutageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/internal/dial"
@@ -52,11 +53,11 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	if err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
-	all, err := StatusOfNodes(ctx, s.Env, s.admin)
+	all, err := health.StatusOfNodes(ctx, s.Env, s.admin)
 	if err != nil {
 		return err
 	}
-	hosts := s.listClusterHosts(MembersOf(all.Nodes), nil)
+	hosts := s.listClusterHosts(health.MembersOf(all.Nodes), nil)
 	leftOut, _, err := s.logInToHosts(ctx, hosts)
 	if err != nil {
 		return err
@@ -285,7 +286,7 @@ func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	for _, m := range KnownMembers(cl.Survey(ctx)) {
+	for _, m := range health.KnownMembers(cl.Survey(ctx)) {
 		if !s.hasFoundNode(m.Name) {
 			return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
 		}

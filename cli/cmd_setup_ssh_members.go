@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -57,7 +58,7 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 
 // learnPools lists the pools and their workers if it can. The command may be there to give the cluster its majority back.
 func (s *sshSetup) learnPools(ctx context.Context, cl *client.Client) {
-	ctx, cancel := context.WithTimeout(ctx, StopCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 	defer cancel()
 	pools, err1 := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	workers, err2 := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -132,7 +133,7 @@ func (s *sshSetup) refuseRevokedPoolFile(ctx context.Context, c capability.Capab
 	if !isNeeded || len(s.members) == 0 || c.Param(capability.ParamPending) != "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, StopCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 	defer cancel()
 	_, err := capfile.RefreshOptions{}.ListMembers(ctx, s.Env, c)
 	switch file := s.dir.findPoolFile(s.plan, s.Pool); {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
@@ -136,7 +137,7 @@ func (s *sshSetup) reportZones(ctx context.Context, admin *client.Client) {
 		}
 		return problems
 	})
-	for _, text := range DescribeZoneTolerance(report.GetZoneTolerance()) {
+	for _, text := range health.DescribeZoneTolerance(report.GetZoneTolerance()) {
 		fmt.Fprintln(s.Stdout, strings.Join(ui.Wrap(text, 80), "\n"))
 	}
 }

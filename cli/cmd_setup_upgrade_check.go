@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -60,7 +61,7 @@ func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err e
 	if listErr != nil && timed.Err() == nil && cmdenv.ExitCode(listErr) != cmdenv.ExitUnreachable {
 		return nil, listErr
 	}
-	if u.before, err = StatusOfNodes(ctx, u.Env, u.admin); err != nil {
+	if u.before, err = health.StatusOfNodes(ctx, u.Env, u.admin); err != nil {
 		return nil, err
 	}
 	u.before.Quorum, u.before.Workers = listErr == nil, list.GetWorkers()
@@ -74,7 +75,7 @@ func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err e
 			u.hasMissing = true
 		}
 	}
-	return u.listClusterHosts(MembersOf(u.before.Nodes), u.before.Workers), nil
+	return u.listClusterHosts(health.MembersOf(u.before.Nodes), u.before.Workers), nil
 }
 
 // lockNodes keeps out an upgrade from a copy of the directory: both could get a yes from may-stop, each for another
@@ -90,7 +91,7 @@ func (u *upgrader) lockNodes(ctx context.Context) error {
 			return m.describeError(err)
 		}
 	}
-	now, err := StatusOfNodes(ctx, u.Env, u.admin) // the other upgrade may have raised the feature level
+	now, err := health.StatusOfNodes(ctx, u.Env, u.admin) // the other upgrade may have raised the feature level
 	u.before.Nodes = now.GetNodes()
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -122,8 +123,8 @@ func (u *upgrader) checkResult(ctx context.Context) error {
 			u.leaveOut(fmt.Errorf("%s has joined meanwhile, and runs %s", nameWorker(w), ui.Clean(w.Version)))
 		}
 	}
-	all, err := StatusOfNodes(ctx, u.Env, u.admin)
-	for _, m := range MembersOf(all.GetNodes()) {
+	all, err := health.StatusOfNodes(ctx, u.Env, u.admin)
+	for _, m := range health.MembersOf(all.GetNodes()) {
 		if !u.hasFoundNode(m.Name) {
 			u.leaveOut(fmt.Errorf("node %s has joined meanwhile", ui.Clean(m.Name)))
 		}

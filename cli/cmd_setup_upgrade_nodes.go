@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/lazyregexp"
@@ -100,7 +101,7 @@ func sortNodes(nodes []*memberService, all *pb.StatusOfNodes) {
 }
 
 func (u *upgrader) countVoters() (voters int) {
-	for _, m := range MembersOf(u.before.Nodes) {
+	for _, m := range health.MembersOf(u.before.Nodes) {
 		if m.Suffrage == "voter" {
 			voters++
 		}
@@ -111,7 +112,7 @@ func (u *upgrader) countVoters() (voters int) {
 // needsOutage reports whether the cluster cannot work while this node restarts, however healthy the others are.
 func (u *upgrader) needsOutage(v *memberService) bool {
 	isThisVoter := func(m *pb.Member) bool { return m.Name == v.node.Name && m.Suffrage == "voter" }
-	return u.countVoters() <= 2 && slices.ContainsFunc(MembersOf(u.before.Nodes), isThisVoter)
+	return u.countVoters() <= 2 && slices.ContainsFunc(health.MembersOf(u.before.Nodes), isThisVoter)
 }
 
 func (u *upgrader) upgradeNodes(ctx context.Context) error {
@@ -134,7 +135,7 @@ func (u *upgrader) upgradeNodes(ctx context.Context) error {
 		}
 	}
 	for len(waiting) > 0 {
-		all, err := StatusOfNodes(ctx, u.Env, u.admin) // the leader may have changed
+		all, err := health.StatusOfNodes(ctx, u.Env, u.admin) // the leader may have changed
 		if err != nil {
 			return err
 		}
@@ -201,11 +202,11 @@ func (u *upgrader) nameSnapshot() string {
 // never can, the user has accepted the outage, and it waits until all other voters are ready.
 func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 	deadline, said := time.Now().Add(u.Wait), ""
-	return cmdenv.PollUntil(ctx, StopCheckInterval, func() (bool, error) {
+	return cmdenv.PollUntil(ctx, health.StopCheckInterval, func() (bool, error) {
 		if err := u.recheckUpgraded(); err != nil {
 			return false, err
 		}
-		check, err := (&MayStopOptions{VotesOnly: true}).CheckStop(ctx, u.Env, u.admin, v.node.Name)
+		check, err := (&health.MayStopOptions{VotesOnly: true}).CheckStop(ctx, u.Env, u.admin, v.node.Name)
 		if err == nil {
 			return true, nil
 		}
@@ -227,11 +228,11 @@ func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 
 // findNodeProblem says why the cluster cannot count on a node.
 func (u *upgrader) findNodeProblem(ctx context.Context, v *memberService) error {
-	all, err := StatusOfNodes(ctx, u.Env, u.admin)
+	all, err := health.StatusOfNodes(ctx, u.Env, u.admin)
 	if err != nil {
 		return err
 	}
-	facts := StopFactsOf(all, true)
+	facts := health.StopFactsOf(all, true)
 	i := slices.IndexFunc(facts.Members, func(m *pb.Member) bool { return m.Name == v.node.Name })
 	if i < 0 {
 		return errors.New("no node lists it as a member")

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -159,7 +160,7 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	if len(u.leftOut) > 0 {
 		fmt.Fprintln(&text, listErrors("Left out:", u.leftOut))
 	}
-	all, _ := StatusOfNodes(ctx, u.Env, u.admin) // without it, the advice is less certain
+	all, _ := health.StatusOfNodes(ctx, u.Env, u.admin) // without it, the advice is less certain
 	fmt.Fprintf(&text, "\nTo go on, fix the cause and run the command again.\n%s", strings.Join(ui.Wrap(u.describeWayBack(all), 78), "\n"))
 	return cmdenv.WithExitCode(cmdenv.ExitInternal, errors.New(text.String()))
 }

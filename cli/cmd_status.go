@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -24,24 +25,24 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 				return err
 			}
 			return e.WithClient(func(cl *client.Client) error {
-				all, err := StatusOfNodes(c.Context(), e, cl)
+				all, err := health.StatusOfNodes(c.Context(), e, cl)
 				if err != nil {
 					return err
 				}
-				width := RemarkWidth(e.Stdout)
+				width := health.RemarkWidth(e.Stdout)
 				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
-				_ = AddStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
-				all.ZoneTolerance = FetchZoneTolerance(c.Context(), cl, all)
-				all.Workers = VisibleWorkers(c.Context(), cl, ready && all.Quorum)
+				_ = health.AddStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
+				all.ZoneTolerance = health.FetchZoneTolerance(c.Context(), cl, all)
+				all.Workers = health.VisibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
-					ListNodes(t, all, width)
-					PrintRemarks(t, DescribeZoneTolerance(all.ZoneTolerance), width)
+					health.ListNodes(t, all, width)
+					health.PrintRemarks(t, health.DescribeZoneTolerance(all.ZoneTolerance), width)
 					if ready && all.Quorum {
-						PrintRemarks(t, DescribeFailingWorkers(all.Workers), width)
-						PrintRemarks(t, DescribeUnrunnable(c.Context(), cl), width)
-						PrintRemarks(t, DescribeSharedPools(c.Context(), cl, all.Workers), width)
+						health.PrintRemarks(t, health.DescribeFailingWorkers(all.Workers), width)
+						health.PrintRemarks(t, health.DescribeUnrunnable(c.Context(), cl), width)
+						health.PrintRemarks(t, health.DescribeSharedPools(c.Context(), cl, all.Workers), width)
 					}
-					ListVersions(t, all)
+					health.ListVersions(t, all)
 				})
 				if err == nil && !ready {
 					err = cmdenv.WithExitCode(cmdenv.ExitUnreachable, cmdenv.MarkReported(errors.New("no node is ready")))

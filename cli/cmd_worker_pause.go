@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -95,6 +96,6 @@ func (o *pauseOptions) run(c *cobra.Command, e *cmdenv.Env, args []string, resum
 		if !o.wait {
 			return nil
 		}
-		return AwaitIdle(ctx, e, cl.RetryFor(cmdenv.OutageTimeout), pool, r.Workers, o.timeout)
+		return health.AwaitIdle(ctx, e, cl.RetryFor(cmdenv.OutageTimeout), pool, r.Workers, o.timeout)
 	})
 }

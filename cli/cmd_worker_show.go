@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -60,7 +61,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 		ui.ShowWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
 	}
 	if w.Connected {
-		t.Row("clients", DescribeIsolation(w))
+		t.Row("clients", health.DescribeIsolation(w))
 	}
 	t.Row("jobs", fmt.Sprintf("%d running, on %d slots", w.Running, w.Slots))
 	if w.ExtraSlots > 0 {
@@ -114,7 +115,7 @@ const shownPastJobs = 10
 func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Worker) {
 	list, err := jobview.Find(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
 	if err != nil {
-		PrintRemarks(t, []string{"Its past jobs cannot be listed: " + cmdenv.ErrorMessage(err)}, 80)
+		health.PrintRemarks(t, []string{"Its past jobs cannot be listed: " + cmdenv.ErrorMessage(err)}, 80)
 		return
 	}
 	var rows [][]string
