@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/health"
+	"github.com/weirbuild/weir/cli/internal/snapshots"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/lazyregexp"
@@ -52,9 +53,9 @@ func (u *upgrader) saveSnapshotBefore(ctx context.Context) error {
 	if err := os.MkdirAll(u.dir.joinPath(snapshotsDir), 0o700); err != nil {
 		return err
 	}
-	file := u.dir.joinPath(snapshotsDir, u.snapshotPrefix()+u.Now().UTC().Format(FileTimeLayout)+".snap")
-	_, err := WriteFile(file, func(w *os.File) error {
-		_, err := Save(ctx, u.admin, false, w)
+	file := u.dir.joinPath(snapshotsDir, u.snapshotPrefix()+u.Now().UTC().Format(snapshots.FileTimeLayout)+".snap")
+	_, err := snapshots.WriteFile(file, func(w *os.File) error {
+		_, err := snapshots.Save(ctx, u.admin, false, w)
 		return err
 	})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/snapshots"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -45,7 +46,7 @@ func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 				progress := &cmdenv.ProgressCounter{Env: e, Phase: "saving the snapshot"}
 				defer e.EndProgress()
 				if args[0] == "-" {
-					_, err := Save(c.Context(), cl, e.Stale, io.MultiWriter(e.Stdout, progress))
+					_, err := snapshots.Save(c.Context(), cl, e.Stale, io.MultiWriter(e.Stdout, progress))
 					return err
 				}
 				file, err := fsutil.FindTarget(args[0])
@@ -53,11 +54,11 @@ func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 					return cmdenv.UsageError("nothing was saved: %w; name a regular file, or - for standard output", err)
 				}
 				var header *pb.SnapshotFile
-				size, err := WriteFile(file, func(w *os.File) (err error) {
-					if header, err = Save(c.Context(), cl, e.Stale, io.MultiWriter(w, progress)); err != nil {
+				size, err := snapshots.WriteFile(file, func(w *os.File) (err error) {
+					if header, err = snapshots.Save(c.Context(), cl, e.Stale, io.MultiWriter(w, progress)); err != nil {
 						return err
 					}
-					return ProtectFile(e, file, header, io.NewSectionReader(w, 0, math.MaxInt64), force)
+					return snapshots.ProtectFile(e, file, header, io.NewSectionReader(w, 0, math.MaxInt64), force)
 				})
 				return e.ReportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
 			})
@@ -125,7 +126,7 @@ func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 }
 
 func newSnapshotRestore(e *cmdenv.Env) *cobra.Command {
-	var o RestoreOptions
+	var o snapshots.RestoreOptions
 	c := &cobra.Command{
 		Use: "restore FILE|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",
 		Long: "Replace the state of a running cluster with a snapshot, on all nodes at once. weir first shows what is in the snapshot " +

@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/backups"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/snapshots"
 	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -150,7 +151,7 @@ func (b agentCluster) ID(ctx context.Context) (string, error) {
 }
 
 func (b agentCluster) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error) {
-	return Save(ctx, b.cl, false, w)
+	return snapshots.Save(ctx, b.cl, false, w)
 }
 
 func (b agentCluster) RecordBackup(ctx context.Context, note *pb.Backup) error {
