@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/fleet"
 )
 
 const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
@@ -31,7 +32,7 @@ func newSetup(e *cmdenv.Env) *cobra.Command {
 }
 
 func newSetupPlan(e *cmdenv.Env) *cobra.Command {
-	var o PlanOptions
+	var o fleet.PlanOptions
 	c := &cobra.Command{
 		Use: "plan HOST...", Short: "Write the files for the machines of a new cluster",
 		Long: "Write the files for the machines of a new cluster: one for each node, and one for all workers. Name 1, 3 or 5 " +
@@ -41,10 +42,10 @@ func newSetupPlan(e *cmdenv.Env) *cobra.Command {
 		Example: "  weir setup plan n1.example.org n2.example.org n3.example.org\n" +
 			"  weir setup plan paris=10.0.1.5 dublin=10.0.2.5 warsaw=10.0.3.5 --pool arm",
 		RunE: func(c *cobra.Command, hosts []string) error {
-			return PlanCluster(c.Context(), e, hosts, o)
+			return fleet.PlanCluster(c.Context(), e, hosts, o)
 		},
 	}
-	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "new `directory` for the cluster's keys and files")
+	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "new `directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.Pool, &o.Profile)
 	c.Flags().BoolVar(&o.Finish, "finish", false, "then wait up to an hour for the machines, and do what weir setup finish does")
 	return c
@@ -56,7 +57,7 @@ func addPlanFlags(c *cobra.Command, pool, profile *string) {
 }
 
 func newSetupFinish(e *cmdenv.Env) *cobra.Command {
-	var o FinishOptions
+	var o fleet.FinishOptions
 	c := &cobra.Command{
 		Use: "finish", Short: "Create the pool and a client, and run a test build",
 		Long: "Wait for the nodes of `weir setup plan`, create the admin capability, the pool and a client, and run a test " +
@@ -64,17 +65,17 @@ func newSetupFinish(e *cmdenv.Env) *cobra.Command {
 			"run the command again: it skips what is done.",
 		Example: "  weir setup finish",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return Finish(c.Context(), e, o) },
+		RunE:    func(c *cobra.Command, _ []string) error { return fleet.Finish(c.Context(), e, o) },
 	}
-	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` that weir setup plan wrote")
-	c.Flags().StringVar(&o.Client, "client", DefaultClient, "`name` of the client; its capability is written to NAME.cap")
+	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` that weir setup plan wrote")
+	c.Flags().StringVar(&o.Client, "client", fleet.DefaultClient, "`name` of the client; its capability is written to NAME.cap")
 	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the nodes, and then for a worker")
 	e.AddProxyFlag(c.Flags())
 	return c
 }
 
 func newSetupSSH(e *cmdenv.Env) *cobra.Command {
-	var o InstallOptions
+	var o fleet.InstallOptions
 	c := &cobra.Command{
 		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",
 		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
@@ -93,14 +94,14 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 			"  weir setup ssh --worker w3\n" +
 			"  weir setup ssh --worker w4 --pool arm",
 		RunE: func(c *cobra.Command, nodes []string) error {
-			return InstallOverSSH(c.Context(), e, nodes, o, c.Flags().Changed)
+			return fleet.InstallOverSSH(c.Context(), e, nodes, o, c.Flags().Changed)
 		},
 	}
 	c.Flags().StringArrayVar(&o.Workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
 	c.Flags().StringArrayVar(&o.Zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
 	c.Flags().BoolVar(&o.Teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
 	c.Flags().StringArrayVar(&o.Packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
-	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` for the cluster's keys and files")
+	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.Pool, &o.Profile)
 	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
 	c.Flags().DurationVar(&o.Wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")

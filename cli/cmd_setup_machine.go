@@ -11,11 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/fleet"
 	"github.com/weirbuild/weir/cli/internal/setup"
 )
 
 func newSetupApply(e *cmdenv.Env) *cobra.Command {
-	var o ApplyOptions
+	var o fleet.ApplyOptions
 	c := &cobra.Command{
 		Use: "apply FILE", Short: "Make this machine a node or a worker, and start it",
 		Long: "Make this machine a node or a worker: write its keys and configuration to /etc/weir, and start its service, " +
@@ -28,10 +29,10 @@ func newSetupApply(e *cmdenv.Env) *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			o.HasWorkerFlags = c.Flags().Changed("name") || c.Flags().Changed("slots") || o.Worker.Teams
-			if err := ApplyFile(c.Context(), e, args[0], o); err != nil {
+			if err := fleet.ApplyFile(c.Context(), e, args[0], o); err != nil {
 				return err
 			}
-			AdviseOnAppliedFile(e, args[0])
+			fleet.AdviseOnAppliedFile(e, args[0])
 			return nil
 		},
 	}
@@ -57,7 +58,7 @@ func newSetupRemote(e *cmdenv.Env) *cobra.Command {
 			if json.NewDecoder(io.LimitReader(e.Stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
 				return cmdenv.UsageError("this command is only for weir setup ssh")
 			}
-			return TakeStep(c.Context(), e, req)
+			return fleet.TakeStep(c.Context(), e, req)
 		},
 	}
 	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/fleet"
 )
 
 const setupUpgradeHelp = "Take a package, or else this program, to every machine of the cluster over ssh. Run it in or beside the " +
@@ -23,8 +24,8 @@ Exit codes:
   7  the upgrade has stopped, or has left out the machines that it names`
 
 func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
-	var o UpgradeOptions
-	var shared MaintenanceOptions
+	var o fleet.UpgradeOptions
+	var shared fleet.MaintenanceOptions
 	c := &cobra.Command{
 		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -37,7 +38,7 @@ func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
 			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
 			"  weir setup upgrade --login admin@10.0.1.9",
 		RunE: func(c *cobra.Command, _ []string) error {
-			return Upgrade(c.Context(), e, o, shared)
+			return fleet.Upgrade(c.Context(), e, o, shared)
 		},
 	}
 	c.Flags().StringArrayVar(&o.Packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
@@ -48,7 +49,7 @@ func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
 }
 
 func newSetupRenew(e *cmdenv.Env) *cobra.Command {
-	var o MaintenanceOptions
+	var o fleet.MaintenanceOptions
 	c := &cobra.Command{
 		Use: "renew", Short: "Give the nodes new certificates over ssh",
 		Long: "Give each node a new key and a certificate for another year, with the host names of its present one, and check " +
@@ -58,23 +59,23 @@ func newSetupRenew(e *cmdenv.Env) *cobra.Command {
 		Example: "  weir setup renew",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return RenewCertificates(c.Context(), e, o)
+			return fleet.RenewCertificates(c.Context(), e, o)
 		},
 	}
 	addMaintenanceFlags(&o, e, c, "longest `time` to wait until a node uses its new certificate")
 	return c
 }
 
-func addMaintenanceFlags(o *MaintenanceOptions, e *cmdenv.Env, c *cobra.Command, waitHelp string) {
+func addMaintenanceFlags(o *fleet.MaintenanceOptions, e *cmdenv.Env, c *cobra.Command, waitHelp string) {
 	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask")
 	c.Flags().StringArrayVar(&o.Logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
-	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` with the cluster's keys and files")
 	c.Flags().DurationVar(&o.Wait, "wait", 2*time.Minute, waitHelp)
 	e.AddProxyFlag(c.Flags())
 }
 
 func newSetupRemove(e *cmdenv.Env) *cobra.Command {
-	var o RemoveOptions
+	var o fleet.RemoveOptions
 	c := &cobra.Command{
 		Use: "remove HOST", Short: "Take a node or a worker out of the cluster, and stop its service",
 		Long: "Take a machine out of the cluster, and stop and disable its services over ssh. HOST is its name for ssh, or the name of " +
@@ -91,10 +92,10 @@ func newSetupRemove(e *cmdenv.Env) *cobra.Command {
 			"  weir setup remove admin@n4 --delete-data",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return RemoveHost(c.Context(), e, args[0], o)
+			return fleet.RemoveHost(c.Context(), e, args[0], o)
 		},
 	}
-	c.Flags().StringVar(&o.Dir, "dir", DefaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` with the cluster's keys and files")
 	c.Flags().BoolVar(&o.DeleteData, "delete-data", false, "also delete the data, caches and keys that weir has put on the machine")
 	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask if the cluster could then not survive the loss of another node")
 	c.Flags().DurationVar(&o.Wait, "wait", time.Minute, "longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")

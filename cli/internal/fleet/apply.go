@@ -1,0 +1,270 @@
+//go:build linux
+
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/workerd/machine"
+)
+
+type ApplyOptions struct {
+	Worker         setup.Worker
+	BehindNAT      bool
+	Wait           time.Duration
+	HasWorkerFlags bool
+}
+
+// AdviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
+func AdviseOnAppliedFile(e *cmdenv.Env, name string) {
+	dir := clusterDir(filepath.Dir(name))
+	if _, err := os.Stat(dir.joinPath("tls", tlsdir.CAKeyFile)); err == nil {
+		e.PrintStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
+	} else if file, err := os.Stat(name); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
+		fmt.Fprintf(e.Stdout, "%s contains secrets and is no longer needed here: delete it.\n", name)
+	}
+}
+
+func isSameFile(file os.FileInfo, path string) bool {
+	other, err := os.Stat(path)
+	return err == nil && os.SameFile(file, other)
+}
+
+func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) error {
+	if strings.Contains(file, "://") {
+		return cmdenv.UsageError("give the name of a file, not a capability itself, which other users can see in ps")
+	}
+	data, err := mtls.ReadSecret(file)
+	if err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	text := strings.TrimSpace(textfile.String(data))
+	if strings.HasPrefix(text, "weir://") {
+		if o.Worker.Capability, err = capability.Parse(text); err != nil {
+			return cmdenv.UsageError("%s: %w", file, err)
+		}
+		if kind := o.Worker.Capability.Param(capability.ParamKind); kind != "worker" {
+			return cmdenv.UsageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
+		}
+		return applyWorker(ctx, e, o)
+	}
+	f, err := setup.ParseNodeFile([]byte(text))
+	if err != nil {
+		return cmdenv.UsageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
+	}
+	if o.HasWorkerFlags {
+		return cmdenv.UsageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
+	}
+	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
+	return applyNode(ctx, e, f, o)
+}
+
+func applyNode(ctx context.Context, e *cmdenv.Env, f setup.NodeFile, o ApplyOptions) error {
+	service := setup.NodeService
+	m, err := service.OpenMachine(ctx)
+	if err == nil {
+		err = checkNodeMachine(ctx, e, m, f, o.BehindNAT)
+	}
+	m.Notify = e.PrintStatus
+	if err == nil {
+		err = m.InstallNode(f)
+	}
+	if err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	if err := startService(ctx, service, nodeHealthPage.findAddress(m), o.Wait); err != nil {
+		return err
+	}
+	fmt.Fprintf(e.Stdout, "Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n", f.Name, service.Unit, f.Node().Address())
+	return nil
+}
+
+func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
+	service, w := setup.WorkerService, o.Worker
+	m, err := service.OpenMachine(ctx)
+	m.Notify = e.PrintStatus
+	if err == nil {
+		err = errors.Join(checkNewWorker(w), checkWorkerCanRun(ctx, m))
+	}
+	wasRunning := service.IsRunning(ctx)
+	if err == nil {
+		err = installWorker(ctx, e, m, w)
+	}
+	if err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	address := workerHealthPage.findAddress(m)
+	began := time.Now()
+	if err := startService(ctx, service, address, o.Wait); err != nil {
+		return err
+	}
+	pool, unreached := w.Capability.Param(capability.ParamPool), reachAnyNode(ctx, e, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(cmdenv.ProxyEnv)))
+	switch isPending := w.Capability.Param(capability.ParamPending) != ""; {
+	case isPending:
+		if unreached != nil {
+			e.PrintStatus("warning: %v", unreached)
+		}
+		fmt.Fprintf(e.Stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n", service.Unit, pool)
+		return nil
+	case unreached != nil && !wasRunning:
+		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, unreached)
+	}
+	if err := service.Await(ctx, began, o.Wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
+		return errors.Join(err, unreached)
+	}
+	if err := checkJobPrograms(ctx, m); err != nil { // now with the service's own mounts
+		return err
+	}
+	fmt.Fprintf(e.Stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
+	return nil
+}
+
+// installWorker configures a worker for all that the machine can isolate.
+func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.Worker) error {
+	if _, err := m.CheckWorker(w); err != nil { // before anything is tried on another cluster's machine
+		return err
+	}
+	report, err := inspectMachine(ctx)
+	if err != nil {
+		return err
+	}
+	if w.Teams && !m.HasTeams() {
+		if err := refuseTeamsGaps(report.Teams.All); err != nil {
+			return err
+		}
+	}
+	whyNoContainers := explainNoContainers(report)
+	w.Containers = whyNoContainers == ""
+	if w.Settings, err = installProxy(ctx, e, m, w); err != nil {
+		return err
+	}
+	needsRestart, err := m.CheckWorker(w)
+	// The operator may have added teams.
+	needsRestart = needsRestart || (w.Teams && setup.WorkerService.PredatesFile(ctx, setup.WorkerConfigPath))
+	if err == nil && needsRestart { // stopping comes first, so that an interrupted run leaves no worker with old settings
+		e.PrintStatus("the worker restarts with its new settings when its running builds have ended")
+		err = setup.WorkerService.Stop(ctx)
+	}
+	if err == nil {
+		err = m.InstallWorker(w)
+	}
+	if err != nil {
+		return err
+	}
+	if allowed, _ := m.Setting(setup.WorkerConfig, "allow-sandbox"); allowed != "true" && !w.Containers {
+		e.PrintStatus("warning: the worker takes no --image or OBuilder jobs: %s. Fix that and run this command again, or set allow-sandbox and allow-obuilder yourself", whyNoContainers)
+	}
+	if why := report.Missing[jobkind.PrivateNetwork]; why != "" {
+		e.PrintStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
+	} else if program, err := exec.LookPath("slirp4netns"); err == nil && setup.WorkerService.PredatesFile(ctx, program) {
+		e.PrintStatus("slirp4netns is newer than the running worker: if it takes no jobs with --network private or --service, restart weir-worker")
+	}
+	if err := setup.WorkerService.CheckStopIsHarmless(ctx); err != nil {
+		e.PrintStatus("warning: weir-worker: %v", err)
+	}
+	return nil
+}
+
+// inspectMachine tries what the kinds of job of a new worker need.
+func inspectMachine(ctx context.Context) (*machine.Report, error) {
+	return machine.Check(ctx, machine.Config{Dir: setup.WorkerState, WorkDir: setup.WorkerWork, JobUser: setup.BuildAccount, Kinds: []string{"command", "sandbox", "obuilder"}})
+}
+
+func refuseTeamsGaps(gaps []string) error {
+	if len(gaps) > 0 {
+		return fmt.Errorf("--teams would not work on this machine: %s", strings.Join(gaps, "; "))
+	}
+	return nil
+}
+
+// explainNoContainers says why the machine cannot run containers in isolation, and what to do; "": it can.
+func explainNoContainers(r *machine.Report) string {
+	var reasons []string
+	for _, p := range r.Parts {
+		if slices.ContainsFunc(r.Kinds, func(k machine.Kind) bool { return k.Name == "sandbox" && slices.Contains(k.Missing, p.Name) }) {
+			reasons = append(reasons, fmt.Sprintf("%s is missing (to fix: %s)", p.Name, p.Fix))
+		}
+	}
+	if len(reasons) == 0 {
+		reasons = r.Teams.Containers
+	}
+	return strings.Join(reasons, "; ")
+}
+
+// startService starts a service, and waits until it answers at the address of its health page.
+func startService(ctx context.Context, s setup.Service, address string, wait time.Duration) error {
+	began := time.Now()
+	if err := s.Start(ctx); err != nil {
+		return err
+	}
+	return s.Await(ctx, began, wait, func() error { return checkServiceHealth(ctx, address, true) })
+}
+
+// checkNewWorker refuses what would keep a worker from starting.
+func checkNewWorker(w setup.Worker) error {
+	if _, err := exec.LookPath("git"); err != nil {
+		return errors.New("a worker needs git: install it (apt install git, or dnf install git)")
+	}
+	if w.Slots < 0 || w.Slots > fsm.MaxSlots {
+		return fmt.Errorf("--slots %d: give a number from 1 to %d", w.Slots, fsm.MaxSlots)
+	}
+	if w.Name != "" {
+		return fsm.ValidateName("worker", w.Name)
+	}
+	host, _ := os.Hostname()
+	if err := fsm.ValidateName("worker", host); err != nil {
+		return fmt.Errorf("this host's name cannot be the worker's: %w; choose one with --name", err)
+	}
+	return nil
+}
+
+// checkServiceHealth asks the node or worker that listens at an address. One that serves no health
+// page on loopback passes.
+func checkServiceHealth(ctx context.Context, listen string, live bool) error {
+	var targets []health.Page
+	if address, err := health.LoopbackAddress(listen); err == nil {
+		targets = []health.Page{{Address: address}}
+	}
+	_, err := health.CheckPage(ctx, targets, live)
+	if err != nil && strings.HasSuffix(err.Error(), ": draining") { // as with --one-job, once it has a job
+		return nil
+	}
+	return err
+}
+
+// reachAnyNode says why no node of a worker's capability answers. It needs no valid token.
+func reachAnyNode(ctx context.Context, e *cmdenv.Env, c capability.Capability, proxy string) error {
+	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + e.Version, Proxy: proxy})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	reports := cl.Survey(ctx)
+	if slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err == nil || client.Reason(r.Err) != "" }) {
+		return nil
+	}
+	var lines strings.Builder
+	for _, r := range reports {
+		fmt.Fprintf(&lines, "\n  %s: %s", r.Address, explainUnreachable(r))
+	}
+	return fmt.Errorf("the worker has started and keeps trying, but reaches no node:%s\nIf it needs a proxy for that, set http-proxy in %s, and restart weir-worker", lines.String(), setup.WorkerConfigPath)
+}

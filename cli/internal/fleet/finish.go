@@ -1,0 +1,355 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/capfile"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const DefaultClient = "ci"
+
+type FinishOptions struct {
+	Dir, Client string
+	Wait        time.Duration
+}
+
+// setupFinisher takes the steps of weir setup finish.
+type setupFinisher struct {
+	*cmdenv.Env
+	dir       clusterDir
+	plan      setup.Plan
+	pool      string // of the workers and the test build
+	client    string
+	wait      time.Duration
+	buildWait time.Duration // for the test build
+	nodes     []setup.Node  // that must be ready
+	again     string        // the command that goes on after a failure
+	isRepeat  bool          // an earlier run has made the admin capability
+}
+
+func Finish(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err error) {
+	f := setupFinisher{Env: e, dir: findClusterDir(o.Dir), client: o.Client, wait: o.Wait, buildWait: max(o.Wait, time.Minute)}
+	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
+		return cmdenv.UsageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.Dir)
+	}
+	if err = cmp.Or(err, fsm.ValidateName("client", o.Client)); err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	if name := strings.ToLower(o.Client); name == "admin" || name == "worker" {
+		return cmdenv.UsageError("--client %s: %s.cap is another capability's file; choose another name", o.Client, name)
+	}
+	f.nodes, f.again = f.plan.AllNodes(), "`"+f.dir.finishCommand()+"`"
+	f.pool, f.isRepeat = f.plan.Pool, hasFile(f.adminFile())
+	if err := f.createAdmin(ctx); err != nil {
+		return err
+	}
+	admin, err := f.connectWith(f.adminFile())
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	for _, step := range []func(context.Context, *client.Client) error{f.createPool, f.createClient, f.awaitWorker, f.runTestBuild} {
+		if err := step(ctx, admin); err != nil {
+			return err
+		}
+	}
+	f.printFirstCommands()
+	fmt.Fprintf(e.Stdout, "\nTo add a worker, apply %s on it.\n", f.dir.workerFile())
+	return nil
+}
+
+func (f setupFinisher) printFirstCommands() {
+	fmt.Fprintf(f.Stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n",
+		f.adminFile(), f.clientFile(), f.pool)
+}
+
+func (f setupFinisher) adminFile() string { return f.dir.adminFile() }
+
+func (f setupFinisher) clientFile() string { return f.dir.joinPath(f.client + ".cap") }
+
+func (f setupFinisher) connectWith(file string) (*client.Client, error) {
+	c, err := capability.Load(file)
+	if err != nil {
+		return nil, cmdenv.UsageError("%w", err)
+	}
+	o, err := f.CompleteOptions(client.Options{RetryFor: f.wait, Notice: f.PrintNotice})
+	if err != nil {
+		return nil, err
+	}
+	return client.New(c, o)
+}
+
+// createAdmin waits for all nodes, so that a closed port shows now and not at the first failure.
+// Then it makes the admin capability.
+func (f setupFinisher) createAdmin(ctx context.Context) error {
+	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
+	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
+	cl, err := tlsdir.ClientAsNode(f.Env, tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	isOtherAndAway := func(r client.NodeReport) bool { // a new node may be there to replace it
+		return (r.Err != nil || !r.Status.Ready) && !slices.Contains(addresses, r.Address)
+	}
+	if err := f.awaitStep(ctx, "the nodes", func() []string { return listNodeProblems(slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)) }); err != nil {
+		return err
+	}
+	f.PrintStatus("the nodes are ready")
+	if _, err := os.Stat(f.adminFile()); err == nil {
+		return nil
+	}
+	return capfile.Mint(f.Env, f.adminFile(), func(hash []byte) (*pb.NewCapability, error) {
+		made, err := cl.Admin().AdminInit(ctx, &pb.AdminInitRequest{TokenSha256: hash})
+		if client.Reason(err) == reason.Refused {
+			err = fmt.Errorf("%w; copy it to %s, or make another with `weir admin init --again --tls-dir %s --node %s --file %[2]s`",
+				err, f.adminFile(), tlsDir, f.plan.Nodes[0].Address())
+		}
+		return made, err
+	})
+}
+
+// awaitStep waits until problems lists nothing. Meanwhile it says what is missing, when that changes.
+func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func() []string) error {
+	began := f.Now()
+	told, toldAt := "", began.Add(-7*time.Second) // a cluster that is just starting needs no comment
+	for {
+		list := problems()
+		if len(list) == 0 {
+			return nil
+		}
+		text := "\n  " + strings.Join(list, "\n  ")
+		if f.Now().Sub(began) >= f.wait {
+			return cmdenv.WithExitCode(cmdenv.ExitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
+		}
+		if text != told && f.Now().Sub(toldAt) > 10*time.Second {
+			f.PrintStatus("waiting for %s:%s", what, text)
+			told, toldAt = text, f.Now()
+		}
+		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+// listNodeProblems lists the nodes that do not answer, or else those that are not ready: a new cluster
+// begins only when all its nodes are there.
+func listNodeProblems(reports []client.NodeReport) (problems []string) {
+	if split := describeSplit(reports); split != "" {
+		return []string{split}
+	}
+	allAnswer := !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil })
+	if blocked := listBlockedNodes(reports); allAnswer && len(blocked) > 0 {
+		return blocked
+	}
+	for _, r := range reports {
+		switch {
+		case r.Err != nil:
+			problems = append(problems, r.Address+": "+explainUnreachable(r))
+		case allAnswer && !r.Status.Ready:
+			problem := r.Address + " is not ready: " + ui.Clean(r.Status.Why)
+			if r.Status.LeaderName == "" && len(reports) > 1 {
+				problem += "; each node must reach the others at their addresses"
+			}
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// describeSplit says which nodes belong together if they are not all of one cluster; "": they are.
+func describeSplit(reports []client.NodeReport) string {
+	names := map[string][]string{} // by cluster
+	for _, r := range reports {
+		if id := r.Status.GetClusterId(); r.Err == nil && id != "" {
+			names[id] = append(names[id], ui.Clean(r.Status.Name))
+		}
+	}
+	if len(names) < 2 {
+		return ""
+	}
+	var groups []string
+	for _, group := range names {
+		groups = append(groups, "("+strings.Join(group, ", ")+")")
+	}
+	slices.Sort(groups)
+	return fmt.Sprintf("the nodes form %d separate clusters, %s: stop the nodes of the wrong one, move their data away, "+
+		"and start them with `join` and without `bootstrap-expect`", len(groups), strings.Join(groups, " and "))
+}
+
+// listBlockedNodes lists the nodes that answer here, but that other nodes seem unable to connect to.
+// Connections that such a node opens itself still work, so it may even lead.
+func listBlockedNodes(reports []client.NodeReport) (problems []string) {
+	for _, to := range reports {
+		var callers []string
+		for _, from := range reports {
+			if to.Err == nil && from.Err == nil && isBlocked(from.Status, to) {
+				callers = append(callers, from.Status.Name)
+			}
+		}
+		if _, port, _ := net.SplitHostPort(to.Address); len(callers) > 0 {
+			problems = append(problems, ui.Clean(fmt.Sprintf("%s cannot reach node %s at %s: open TCP port %s there for the other nodes",
+				strings.Join(callers, " and "), to.Status.Name, to.Address, port)))
+		}
+	}
+	return problems
+}
+
+// isBlocked reports whether a node's state shows that its calls to another get no answer.
+func isBlocked(from *pb.NodeStatus, to client.NodeReport) bool {
+	switch {
+	case from.State == "leader":
+		return !to.Status.Ready && to.Status.LeaderName == "" &&
+			slices.ContainsFunc(from.Members, func(m *pb.Member) bool { return m.Name == to.Status.Name && m.Health == "silent" })
+	case from.LeaderName == to.Status.Name:
+		return strings.Contains(from.Why, "waiting for the leader to report")
+	}
+	_, why, _ := strings.Cut(from.Why, "cannot reach "+to.Address+": ") // before it has joined
+	return strings.HasPrefix(why, "no answer") || strings.HasPrefix(why, "connect: ")
+}
+
+// explainUnreachable says why a node of a new cluster does not answer, and what to do.
+func explainUnreachable(r client.NodeReport) string {
+	why := client.Brief(r.Err)
+	host, port, _ := net.SplitHostPort(r.Address)
+	switch {
+	case mtls.Explain(r.Err) != "":
+		return why
+	case strings.Contains(r.Err.Error(), "lookup "):
+		return fmt.Sprintf("cannot resolve %s: add it to DNS or /etc/hosts (%s)", host, why)
+	}
+	return fmt.Sprintf("%s: check that the node's file is applied there, and that TCP port %s is open", why, port)
+}
+
+// createPool creates the pool with the capability that the workers already have. The cluster learns
+// only the hash of its token and the public half of its key.
+func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) error {
+	file := f.dir.findPoolFile(f.plan, f.pool)
+	if !hasFile(file) {
+		return cmdenv.UsageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
+	}
+	c, keys, err := capfile.LoadWorkerCapability("the workers' file", file, f.pool)
+	if err != nil || c.Param(capability.ParamPending) == "" {
+		return err
+	}
+	if len(keys) == 0 {
+		return cmdenv.UsageError("%s has lost the pool's key: copy it back from a worker", file)
+	}
+	made, err := admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{
+		Name: f.pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}, WorkerTokenSha256: client.TokenHash(c.Token()),
+	})
+	if err != nil {
+		return fmt.Errorf("create pool %s: %w", f.pool, err)
+	}
+	if c, err = capfile.Assemble(made.Worker, c.Token(), []capfile.Finisher{capfile.WithKeys(keys...)}); err != nil {
+		return err
+	}
+	return f.ReportSuccess(c.Save(file), "created pool %s", f.pool)
+}
+
+func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) error {
+	if _, err := os.Stat(f.clientFile()); err == nil {
+		return nil
+	}
+	pins, err := capfile.PinPools(ctx, f.Env, admin, nil, nil)
+	if err != nil {
+		return err
+	}
+	err = capfile.Mint(f.Env, f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
+		made, err := admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: f.client, TokenSha256: hash})
+		if client.Reason(err) == reason.Conflict {
+			err = fmt.Errorf("%w; copy its capability to %s, or name another client with --client", err, f.clientFile())
+		}
+		return made, err
+	}, pins)
+	if err == nil && f.isRepeat {
+		f.PrintStatus("created client %s, because %s was missing. If you had removed that client, remove it again and keep the file", f.client, f.clientFile())
+	}
+	return err
+}
+
+func (f setupFinisher) awaitWorker(ctx context.Context, admin *client.Client) error {
+	return f.awaitStep(ctx, "a worker", func() (problems []string) {
+		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: f.pool})
+		switch {
+		case err != nil:
+			return []string{client.Message(err)}
+		case len(list.Workers) == 0:
+			return []string{"none has connected: run `weir setup apply worker.cap` on one, or read `journalctl -u weir-worker` there"}
+		case slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == "ready" }):
+			return nil
+		}
+		for _, w := range list.Workers {
+			problems = append(problems, strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", w.Name, w.State, ui.Clean(w.Why)), ": "))
+		}
+		return problems
+	})
+}
+
+func (f setupFinisher) runTestBuild(ctx context.Context, _ *client.Client) error {
+	_, err := f.submitTestBuild(ctx, 0)
+	return err
+}
+
+// testBuildScript runs a program from the job's directory, as ./configure is.
+const testBuildScript = `printf '#!/bin/sh\necho Hello from weir\n' >hello && chmod +x hello && ./hello`
+
+// submitTestBuild runs a command as the new client. It also returns a job that has not succeeded.
+func (f setupFinisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) (*pb.Job, error) {
+	cl, err := f.connectWith(f.clientFile())
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit+f.buildWait, fmt.Errorf("it did not end within %v: `weir pool show %s` says why", f.buildWait, f.pool))
+	defer cancel()
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", testBuildScript}}}, WaitLimitMs: waitLimit.Milliseconds()}
+	var log testBuildLog
+	job, err := client.NewBuilds(cl, client.BuildsOptions{RetryFor: f.wait}).Run(ctx, &pb.SubmitRequest{Pool: f.pool, Spec: spec}, &log)
+	if err != nil {
+		return nil, fmt.Errorf("run the test build with %s: %w", f.clientFile(), err)
+	}
+	where := ""
+	if len(job.Attempts) > 0 {
+		where = " on worker " + job.Attempts[len(job.Attempts)-1].Worker
+	}
+	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		return job, cmdenv.WithExitCode(cmdenv.ExitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String()))
+	}
+	f.PrintStatus("the test build, job %d, succeeded%s", job.Id, where)
+	return job, nil
+}
+
+// testBuildLog keeps a build's log as indented lines, for an error message.
+type testBuildLog struct{ strings.Builder }
+
+func (*testBuildLog) Event(*pb.JobEvent) error { return nil }
+
+func (l *testBuildLog) Log(d *pb.LogData) error {
+	for line := range strings.Lines(string(d.Data)) {
+		if l.Len() < 16<<10 {
+			l.WriteString("\n  " + ui.Clean(strings.TrimSpace(line)))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,380 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/charmbracelet/x/term"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+type InstallOptions struct {
+	Dir, Pool, Profile string
+	Workers, Packages  []string
+	Zones              []string
+	Teams, BehindNAT   bool
+	Wait               time.Duration
+}
+
+// InstallOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
+func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o InstallOptions, isGiven func(flag string) bool) error {
+	s := &sshSetup{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
+	defer s.logOut()
+	defer explainInterrupts(e, &s.interruptNote)()
+	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
+		return err
+	}
+	if err := s.checkMachines(ctx); err != nil {
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
+		return err
+	}
+	wrongProfile, err := s.measureRoundTrips()
+	if err != nil {
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if err := s.confirmAtTerminal(wrongProfile); err != nil {
+		return err
+	}
+	s.noteState("the machines are partly set up\nThe services that have started keep running.")
+	return s.setUpMachines(ctx)
+}
+
+// sshSetup is one run of weir setup ssh.
+type sshSetup struct {
+	*cmdenv.Env
+	InstallOptions
+	interruptNote
+	dir clusterDir
+
+	unlock          func() // nil: the directory is not locked
+	plan            setup.Plan
+	declinesTeams   bool         // the command line has --teams=false
+	isNewPlan       bool         // the directory does not have it yet
+	added           []setup.Node // that the directory does not have yet
+	isClusterSilent bool         // it was finished, and no node answers
+	machines        []*sshMachine
+	password        string // the last one that the user has typed for sudo
+
+	// Of a cluster that exists.
+	pins          []mtls.Pin
+	members       []*pb.Member
+	nodeVersions  []string
+	runningZones  map[string]string // by the names of the nodes that have one
+	agreedLevel   uint32
+	listedPools   []*pb.Pool
+	listedWorkers []*pb.Worker
+	inherited     inheritance
+}
+
+// sshMachine is a machine that the command line names: as a node, as a worker, or as both.
+type sshMachine struct {
+	sshshell.Destination
+	address    string      // HOST or HOST:PORT after =
+	node       *setup.Node // nil: it is only a worker
+	zone       string      // of --zone
+	workerName string      // empty: it is only a node
+	remote     *setup.Remote
+	identity   setup.Identity // what it is in the cluster already
+
+	version         string // of the weir that it has or gets
+	hasOtherVersion bool   // it has or gets a weir that no node runs
+}
+
+func (m *sshMachine) becomesNode() bool { return m.node != nil && m.identity.Node == "" }
+
+func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.identity.Worker == "" }
+
+// checkMachines logs in to all machines, and finds all that speaks against them before any is changed.
+func (s *sshSetup) checkMachines(ctx context.Context) error {
+	var errs []error
+	var open []*sshMachine
+	var remotes []*setup.Remote
+	for _, m := range s.machines { // one at a time, since ssh and sudo may ask questions
+		s.PrintStatus("logging in to %s", m.Text)
+		var err error
+		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.askForPassword(m)); err == nil {
+			var same int
+			if same, err = m.remote.FindSameMachine(remotes); same >= 0 {
+				err = fmt.Errorf("it is the same machine as %s: each node and each worker needs its own, but a node can also be a worker under the same name", open[same].Text)
+			}
+		}
+		if err == nil {
+			err = s.recognizeMachine(m)
+		}
+		if err == nil {
+			err = s.recordZone(m)
+		}
+		errs = append(errs, m.describeError(err))
+		if err == nil {
+			open, remotes = append(open, m), append(remotes, m.remote)
+		}
+	}
+	files, err := s.draftFiles()
+	if err != nil {
+		return err
+	}
+	if err := s.refuseRevokedPoolFile(ctx, files.worker, open); err != nil {
+		return err
+	}
+	s.learnFromOthers(ctx, open)
+	if len(open) > 0 {
+		s.PrintStatus("checking %s", ui.Count(len(open), "machine", "machines"))
+	}
+	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
+		warnings, err := s.prepareProgram(m)
+		if err != nil {
+			return "", err
+		}
+		said, err := s.sendCheck(m, setup.StepCheck, files)
+		return warnings + said, err
+	}))...)
+}
+
+// checkAddresses refuses nodes that this machine could not ask whether they work.
+func (s *sshSetup) checkAddresses(ctx context.Context) error {
+	proxy, err := s.ProxyURL()
+	errs := []error{err}
+	for _, m := range s.machines {
+		if m.node != nil && proxy == "" {
+			if _, err := m.node.LookUp(ctx); err != nil {
+				errs = append(errs, m.describeError(fmt.Errorf("your machine cannot resolve %s: add it to DNS or /etc/hosts, or write the node as %s=ADDRESS", m.node.Host, m.Text)))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// setupFiles are the keys that the machines get.
+type setupFiles struct {
+	nodes  map[string]*setup.NodeFile // by name
+	worker capability.Capability
+}
+
+func (s *sshSetup) nodeRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
+	f := *files.nodes[m.node.Name]
+	if m.becomesNode() {
+		f.Settings, f.Profile = s.inherited.node.Settings, cmp.Or(s.inherited.node.Profile, f.Profile)
+	}
+	// An address that ssh connects to leads to this machine, whether or not it has the address itself.
+	return setup.Request{Step: step, Node: &f, BehindNAT: s.BehindNAT || m.address == "", Wait: s.Wait}
+}
+
+func (s *sshSetup) workerRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
+	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.Wait}
+	if m.becomesWorker() {
+		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
+	}
+	return req
+}
+
+func (s *sshSetup) sendCheck(m *sshMachine, step setup.Step, files setupFiles) (warnings string, err error) {
+	if m.node != nil {
+		warnings, err = m.remote.Send(s.nodeRequest(m, step, files))
+	}
+	if m.workerName != "" && err == nil {
+		_, err = m.remote.Send(s.workerRequest(m, step, files))
+	}
+	return keepNotices(warnings), err
+}
+
+// setUpMachines does what the operator would with weir setup plan, apply and finish. The workers start
+// after the pool exists, so that each has passed its own test builds when its step ends.
+func (s *sshSetup) setUpMachines(ctx context.Context) error {
+	if err := s.updateOtherNodes(ctx); err != nil {
+		return err
+	}
+	files, err := s.saveFiles(ctx)
+	if err != nil {
+		return err
+	}
+	var bare []string
+	for _, m := range s.machines {
+		if m.remote.WillInstall() {
+			bare = append(bare, m.Text)
+		}
+	}
+	if len(bare) > 0 {
+		s.PrintStatus("installing weir on %s", ui.AbbreviateNames(bare))
+	}
+	if err := s.runOnMachines(s.machines, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Install(m.workerName != "")
+		if err == nil {
+			_, err = s.sendCheck(m, setup.StepCheckInstalled, files)
+		}
+		return said, err
+	}); err != nil {
+		return withRepeatAdvice(err)
+	}
+	f := setupFinisher{Env: s.Env, dir: s.dir, plan: s.plan, pool: s.Pool, client: DefaultClient, wait: s.Wait, buildWait: s.Wait, again: "the command",
+		isRepeat: hasFile(s.dir.adminFile())}
+	if err := s.startNodes(ctx, f, files); err != nil {
+		return err
+	}
+	admin, err := f.connectWith(f.adminFile())
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	for _, step := range []func(context.Context, *client.Client) error{f.createPool, s.startWorkers, f.createClient} {
+		if err := step(ctx, admin); err != nil {
+			return err
+		}
+	}
+	s.reportZones(ctx, admin)
+	return s.testCluster(ctx, f, admin)
+}
+
+func withRepeatAdvice(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w\nFix this and run the command again", err)
+}
+
+// startNodes starts the named nodes and waits for them. Then the capabilities learn of those that were added.
+func (s *sshSetup) startNodes(ctx context.Context, f setupFinisher, files setupFiles) error {
+	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
+	if err := s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Send(s.nodeRequest(m, setup.StepApply, files))
+		return keepNotices(said), err
+	}); err != nil {
+		return withRepeatAdvice(err)
+	}
+	for _, m := range nodes {
+		f.nodes = append(f.nodes, *m.node)
+	}
+	if !hasFile(f.adminFile()) {
+		f.nodes = s.plan.AllNodes()
+	}
+	if len(f.nodes) == 0 {
+		return nil
+	}
+	if err := f.createAdmin(ctx); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(f.nodes, func(n setup.Node) bool { return slices.Contains(s.plan.Added, n) }) {
+		return nil
+	}
+	refreshCapabilities(ctx, s.Env, s.dir, s.plan)
+	return nil
+}
+
+func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
+	workers := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.workerName == "" })
+	if len(workers) == 0 {
+		return nil
+	}
+	var files setupFiles
+	if files.worker, err = s.loadPoolCapability(); err != nil { // no longer pending
+		return err
+	}
+	s.PrintStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
+	return withRepeatAdvice(s.runOnMachines(workers, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Send(s.workerRequest(m, setup.StepApply, files))
+		return keepNotices(said), err
+	}))
+}
+
+// maxParallelMachines limits the uploads that share the operator's line.
+const maxParallelMachines = 8
+
+// runOnMachines does something on all machines at once. It prints what they say, and returns all their errors.
+func (s *sshSetup) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
+	said, errs := make([]string, len(machines)), make([]error, len(machines))
+	turns := make(chan struct{}, maxParallelMachines)
+	var running sync.WaitGroup
+	for i, m := range machines {
+		turns <- struct{}{}
+		running.Go(func() {
+			said[i], errs[i] = do(m)
+			<-turns
+		})
+	}
+	running.Wait()
+	for i, m := range machines {
+		for line := range strings.Lines(said[i]) {
+			s.PrintStatus("%s: %s", m.Text, ui.Clean(strings.TrimSpace(line)))
+		}
+		errs[i] = m.describeError(errs[i])
+	}
+	return errors.Join(errs...)
+}
+
+// keepNotices returns what weir setup apply has written to standard error. Its other lines are advice for
+// somebody who is at the machine.
+func keepNotices(said string) (notices string) {
+	for line := range strings.Lines(said) {
+		if rest, ok := strings.CutPrefix(line, "weir: "); ok {
+			notices += rest
+		}
+	}
+	return notices
+}
+
+// describeError names the machine, and makes its words safe for a terminal.
+func (m *sshMachine) describeError(err error) error {
+	if err == nil {
+		return nil
+	}
+	var lines []string
+	for line := range strings.Lines(err.Error()) {
+		lines = append(lines, ui.Clean(strings.TrimPrefix(strings.TrimRight(line, "\n"), "weir: ")))
+	}
+	return fmt.Errorf("%s: %s", m.Text, strings.Join(lines, "\n  "))
+}
+
+// askForPassword asks at the terminal. No machine gets another's password unless the user says so.
+func (s *sshSetup) askForPassword(m *sshMachine) sshshell.AskPassword {
+	return func(isRetry bool) (string, error) {
+		terminal, ok := s.Stdin.(*os.File)
+		if !ok || !term.IsTerminal(terminal.Fd()) {
+			return "", errors.New("sudo wants a password: run this command in a terminal, log in as root, or allow sudo without one")
+		}
+		hint := ""
+		if isRetry {
+			hint = " (that was wrong)"
+		} else if s.password != "" {
+			hint = " (Enter: the same)"
+		}
+		fmt.Fprintf(s.Stderr, "Password for sudo on %s%s: ", m.Text, hint)
+		typed, err := term.ReadPassword(terminal.Fd())
+		fmt.Fprintln(s.Stderr)
+		if len(typed) > 0 || isRetry {
+			s.password = string(typed)
+		}
+		return s.password, err
+	}
+}
+
+func (s *sshSetup) logOut() {
+	var closing sync.WaitGroup
+	for _, m := range s.machines {
+		if m.remote != nil {
+			closing.Go(m.remote.Close)
+		}
+	}
+	closing.Wait()
+	if s.unlock != nil {
+		s.unlock()
+	}
+}

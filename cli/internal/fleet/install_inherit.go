@@ -1,0 +1,237 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// inheritance is what added machines take from those that the cluster has.
+type inheritance struct {
+	node, worker setup.Inheritance
+	hasPackage   bool // the machine that was asked has the package
+}
+
+// maxModels limits the machines that set-up tries for the settings of one role. Each may be down.
+const maxModels = 2
+
+// learnFromOthers reads the settings of a node and of a worker of the pool, as far as machines are to get these
+// roles. Settings that were edited after set-up are only there, and the plans of 0.4.0 do not tell of a package.
+func (s *sshSetup) learnFromOthers(ctx context.Context, machines []*sshMachine) {
+	if s.isClusterSilent || len(s.members) == 0 {
+		return
+	}
+	hosts := s.plan.ListHosts(s.members, s.listedWorkers)
+	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankModel(a) - rankModel(b) })
+	hasLearned := false
+	if slices.ContainsFunc(machines, (*sshMachine).becomesWorker) {
+		isModel := func(h setup.Host) bool {
+			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.Pool && w.Status.GetConnected() })
+		}
+		s.inherited.worker, hasLearned = s.readModel(ctx, hosts, setup.WorkerConfig, isModel)
+	}
+	isNode := func(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
+	switch {
+	case slices.ContainsFunc(machines, (*sshMachine).becomesNode):
+		s.inherited.node, _ = s.readModel(ctx, hosts, setup.NodeConfig, isNode)
+	case !hasLearned && len(s.Packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
+		s.readModel(ctx, hosts, "", isNode)
+	}
+}
+
+// rankModel puts the machines first whose destinations are known.
+func rankModel(h setup.Host) int {
+	if h.IsGuess {
+		return 1
+	}
+	return 0
+}
+
+// readModel reads a configuration on the first suitable machine that lets it in. Without the name of one, it only
+// looks for the package.
+func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config string, isModel func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isModel(h) })
+	var logins []string
+	for _, h := range models[:min(len(models), maxModels)] {
+		logins = append(logins, s.plan.ListLogins(h)...)
+	}
+	var failure error
+	for _, login := range logins {
+		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
+		s.PrintStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
+		found, err := s.readSettingsOf(ctx, m, config)
+		if err != nil {
+			failure = m.describeError(err)
+			continue
+		}
+		if len(found.Skipped) > 0 {
+			s.PrintStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
+				ui.Clean(login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
+		}
+		return found, true
+	}
+	if failure != nil {
+		s.PrintStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
+	}
+	return setup.Inheritance{}, false
+}
+
+func (s *sshSetup) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
+	if i := slices.IndexFunc(s.machines, func(named *sshMachine) bool { return named.Text == m.Text && named.remote != nil }); i >= 0 {
+		m = s.machines[i]
+	} else {
+		if err := s.logInTo(ctx, m); err != nil {
+			return found, err
+		}
+		defer m.remote.Close()
+	}
+	id, err := m.remote.ReadIdentity(s.pins)
+	if err != nil {
+		return found, err
+	}
+	if (config == setup.WorkerConfig && id.Pool != s.Pool) || (config != setup.WorkerConfig && id.Node == "") {
+		return found, fmt.Errorf("it is another machine than the cluster's %s", ui.Clean(m.Text))
+	}
+	s.inherited.hasPackage = m.remote.HasPackage()
+	if config == "" {
+		return found, nil
+	}
+	return m.remote.ReadInheritance(config)
+}
+
+// logInTo opens a machine of which only the destination's text is known.
+func (s *sshSetup) logInTo(ctx context.Context, m *sshMachine) error {
+	d, err := sshshell.LookUp(ctx, m.Text)
+	if err != nil {
+		return err
+	}
+	m.remote, err = setup.OpenRemote(ctx, d, s.askForPassword(m))
+	return err
+}
+
+// prepareProgram gives a machine the weir that it is to have, without installing it. It returns warnings.
+func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
+	if said, err = s.preparePackageOrProgram(m); err != nil {
+		return "", err
+	}
+	version, takesSettings, err := m.remote.DescribePrepared()
+	if err != nil {
+		return "", err
+	}
+	m.version = version
+	m.hasOtherVersion = len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
+	if err := s.checkNewNodeLevel(m, m.remote.ReadPreparedLevel); err != nil {
+		return "", err
+	}
+	if err := s.checkTakesZone(m); err != nil {
+		return "", err
+	}
+	switch running := strings.Join(s.nodeVersions, " and "); {
+	case !m.remote.WillInstall() && m.hasOtherVersion:
+		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
+	case m.remote.KeepsProgram() && len(s.Packages) > 0:
+		said += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
+	case m.hasOtherVersion:
+		said += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
+	}
+	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
+		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: do that by hand, or use a later release\n", version)
+	}
+	return said, nil
+}
+
+// checkNewNodeLevel refuses a node that could not read the cluster's state. A worker may be of any release.
+func (s *sshSetup) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
+	if !m.becomesNode() || !m.hasOtherVersion {
+		return nil
+	}
+	level, err := readLevel()
+	if err != nil || level >= s.agreedLevel {
+		return err
+	}
+	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster uses %d\nGive --package with the nodes' release, %s",
+		m.version, level, s.agreedLevel, strings.Join(s.nodeVersions, " or "))
+}
+
+// describeOlderPackage returns a question about a --package that is older than every node, or "".
+func (s *sshSetup) describeOlderPackage() string {
+	for _, m := range s.machines {
+		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
+		if len(s.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall() && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
+			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(s.nodeVersions, " and ")))
+		}
+	}
+	return ""
+}
+
+// preparePackageOrProgram takes the package on the command line, or else that of the other machines. If that cannot
+// be had, the machine gets this program and a warning, since --package has always been optional.
+func (s *sshSetup) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
+	remembered := s.dir.listPackages(s.plan)
+	var whyNoPackage error
+	switch {
+	case len(s.Packages) > 0:
+		return "", m.remote.Prepare(setup.MergePackages(s.Packages, remembered))
+	case m.remote.KeepsProgram():
+	case len(remembered) > 0:
+		whyNoPackage = s.prepareRememberedPackage(m, remembered)
+		if whyNoPackage == nil {
+			return "", nil
+		}
+	case s.inherited.hasPackage:
+		whyNoPackage = fmt.Errorf("%s has no copy of it", s.dir)
+	}
+	err = m.remote.Prepare(nil)
+	if whyNoPackage == nil || (err == nil && !m.remote.WillInstall()) {
+		return "", err
+	}
+	return fmt.Sprintf("warning: it gets this program as %s instead of the others' package: %v\n"+
+		"`weir setup upgrade` keeps that up to date. To give later machines the package, add --package once\n", setup.PlainProgram, whyNoPackage), err
+}
+
+// prepareRememberedPackage refuses a package that the nodes have left behind, as by an upgrade by hand.
+func (s *sshSetup) prepareRememberedPackage(m *sshMachine, packages []string) error {
+	if !m.remote.TakesPackages() {
+		return errors.New("it has neither apt-get nor dnf")
+	}
+	if err := m.remote.Prepare(packages); err != nil {
+		return err
+	}
+	version, _, err := m.remote.DescribePrepared()
+	if err == nil && len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version) {
+		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s", s.dir.joinPath("packages"), version, strings.Join(s.nodeVersions, " and "))
+	}
+	return err
+}
+
+// rememberPackages keeps the packages of the command line for machines that are added later, if any machine gets them
+// and the nodes run their version.
+func (s *sshSetup) rememberPackages() error {
+	isUsed := func(m *sshMachine) bool {
+		return !m.hasOtherVersion && (m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0))
+	}
+	if len(s.Packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
+		return nil
+	}
+	earlier := slices.DeleteFunc(s.dir.listPackages(s.plan), func(file string) bool { return !hasFile(file) })
+	if err := s.dir.savePackages(&s.plan, setup.MergePackages(s.Packages, earlier)); err != nil {
+		return fmt.Errorf("keep a copy of the package in %s: %w", s.dir.joinPath("packages"), err)
+	}
+	return nil
+}
+
+// noteVersion keeps the version that a node runs, and the cluster's feature level.
+func (s *sshSetup) noteVersion(status *pb.NodeStatus) {
+	s.agreedLevel = max(s.agreedLevel, status.GetAgreedLevel())
+	if v := status.GetVersion(); v != "" && !slices.Contains(s.nodeVersions, v) {
+		s.nodeVersions = append(s.nodeVersions, ui.Clean(v))
+	}
+}

@@ -1,0 +1,22 @@
+package fleet
+
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+func TestSetupSSHGivesWorkersOfSeparateRunsDifferentNames(t *testing.T) {
+	testenv.Need(t, "ssh", "openssh-client")
+	for text, want := range map[string]string{
+		"w1": "w1", "w1.eu": "w1.eu", "admin@w1.us": "w1.us", "ssh://admin@gate:2201": "gate-2201", "ssh://gate": "gate", "fd00::5": "fd00--5",
+	} {
+		s := &sshSetup{InstallOptions: InstallOptions{Workers: []string{text}}}
+		if err := s.planWorkers(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := s.machines[0].workerName; got != want {
+			t.Errorf("--worker %s is called %s, want %s", text, got, want)
+		}
+	}
+}

@@ -1,0 +1,134 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/kindname"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// testCluster sees that the cluster has the named workers, which have passed their tests on their own machines.
+// Then it runs a build as a client, unless that would have to wait.
+func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *client.Client) error {
+	workers, err := s.awaitNamedWorkers(ctx, f, admin)
+	if err != nil {
+		return err
+	}
+	if len(s.Workers) == 0 && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Connected }) {
+		fmt.Fprintf(s.Stdout, "The nodes work, but no worker is ready for a test build. Add one with --worker.\n")
+		return nil
+	}
+	if err := s.checkTeams(workers); err != nil {
+		return err
+	}
+	whyUntested, err := s.testAsClient(ctx, f, admin)
+	if err != nil {
+		return err
+	}
+	for _, w := range workers {
+		if s.isNamedWorker(w.Name) {
+			s.describeWorker(w)
+		}
+	}
+	if whyUntested != "" {
+		fmt.Fprintf(s.Stdout, "The machines are set up, and have passed their tests. No test build has\npassed as a client, because %s.\n", whyUntested)
+		return nil
+	}
+	f.printFirstCommands()
+	return nil
+}
+
+func (s *sshSetup) isNamedWorker(name string) bool {
+	return slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.workerName == name })
+}
+
+// awaitNamedWorkers returns all workers of the pool once the named ones are connected.
+func (s *sshSetup) awaitNamedWorkers(ctx context.Context, f setupFinisher, admin *client.Client) (workers []*pb.Worker, err error) {
+	err = f.awaitStep(ctx, "the workers", func() (problems []string) {
+		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
+		if err != nil {
+			return []string{client.Message(err)}
+		}
+		workers = list.Workers
+		for _, m := range s.machines {
+			if m.workerName != "" && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Name == m.workerName && w.Connected }) {
+				problems = append(problems, ui.Clean(fmt.Sprintf("%s is not connected: read `journalctl -u weir-worker` on %s", m.workerName, m.Text)))
+			}
+		}
+		return problems
+	})
+	return workers, err
+}
+
+// testBuildWaitLimit is how long the test build waits for a slot in a cluster that has other jobs.
+const testBuildWaitLimit = 5 * time.Second
+
+// testAsClient runs the test build. If that proves nothing about the named machines, it says why.
+func (s *sshSetup) testAsClient(ctx context.Context, f setupFinisher, admin *client.Client) (whyUntested string, err error) {
+	pool, err := admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.Pool})
+	switch {
+	case err != nil:
+		return "", err
+	case pool.Pause != nil:
+		return "pool " + s.Pool + " is paused", nil
+	case f.isRepeat && pool.FreeSlots == 0:
+		return "pool " + s.Pool + " has no free slot", nil
+	}
+	var waitLimit time.Duration
+	if f.isRepeat {
+		waitLimit = testBuildWaitLimit
+	}
+	job, err := f.submitTestBuild(ctx, waitLimit)
+	switch attempts := job.GetAttempts(); {
+	case err == nil:
+		return "", nil
+	case client.Reason(err) == reason.Unauthenticated: // the operator's decision, and no fault
+		return fmt.Sprintf("%s no longer works: it was revoked, or client %s was removed", f.clientFile(), f.client), nil
+	case f.isRepeat && job == nil && client.Refused(err):
+		return "the cluster has refused it: " + ui.Clean(client.Message(err)), nil
+	case f.isRepeat && job != nil && len(attempts) == 0:
+		return fmt.Sprintf("it got no slot within %v", waitLimit), nil
+	case len(attempts) > 0 && !s.isNamedWorker(attempts[len(attempts)-1].Worker):
+		s.PrintStatus("warning: %v", err)
+		return "it has failed on another worker", nil
+	}
+	return "", err
+}
+
+func (s *sshSetup) describeWorker(w *pb.Worker) {
+	apart := "does not keep clients apart (see --teams)"
+	if w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
+		apart = "keeps clients apart"
+	}
+	s.PrintStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
+	if w.Pause != nil {
+		s.PrintStatus("warning: worker %s is paused: `weir worker unpause %s %[1]s` lets it take jobs", w.Name, w.Pool)
+	}
+}
+
+// checkTeams looks for workers that do not keep clients apart in a pool that should. A worker that this
+// command was not asked about only gets a warning.
+func (s *sshSetup) checkTeams(workers []*pb.Worker) error {
+	var errs []error
+	for _, w := range workers {
+		if !s.plan.Teams || !w.Connected || (w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0) {
+			continue
+		}
+		err := cmdenv.UsageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.Pool)
+		if s.Teams || s.isNamedWorker(w.Name) {
+			errs = append(errs, err)
+		} else {
+			s.PrintStatus("warning: %v", err)
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,56 @@
+package fleet
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+)
+
+func TestSetupSSHReadsZones(t *testing.T) {
+	for flags, want := range map[string]string{
+		"a=n1,n2 b=admin@n3": "[a a b]",
+		"a=n1 b=n2 c=n3":     "[a b c]",
+		"a=n1 b=n2":          "admin@n3 has no zone",
+		"a=n1,n2 b=n2,n3":    "names n2 twice",
+		"a=n1,n2,n3,w1":      `"w1" is not a node`,
+		"a":                  "as in --zone fra=n1,n2",
+		"a/b=n1,n2,n3":       "--zone a/b=n1,n2,n3: ",
+	} {
+		s := &sshSetup{InstallOptions: InstallOptions{Zones: strings.Fields(flags)}, isNewPlan: true}
+		for _, name := range []string{"n1", "n2", "n3"} {
+			s.machines = append(s.machines, &sshMachine{Destination: sshshell.Destination{Text: "admin@" + name}, node: &setup.Node{Name: name}})
+		}
+		err := s.planZones()
+		got := fmt.Sprint([]string{s.machines[0].zone, s.machines[1].zone, s.machines[2].zone})
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: %q, want %q", flags, got, want)
+		}
+	}
+}
+
+func TestSetupSSHWarnsOfAProfileThatIsTooQuick(t *testing.T) {
+	for _, c := range []struct {
+		profile   string
+		roundTrip time.Duration
+		want      string
+	}{
+		{"wan", time.Millisecond, ""},
+		{"wan", 150 * time.Millisecond, ""},
+		{"default", 9 * time.Millisecond, ""},
+		{"default", 30 * time.Millisecond, "use --profile wan"},
+		{"local", 8 * time.Millisecond, "use --profile default"},
+		{"wan", time.Second, "No profile"},
+	} {
+		s := &sshSetup{plan: setup.Plan{Profile: c.profile}, isNewPlan: true}
+		if got := s.adviseOnProfile(c.roundTrip); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s with %v: %q, want %q", c.profile, c.roundTrip, got, c.want)
+		}
+	}
+}

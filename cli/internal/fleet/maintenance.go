@@ -1,0 +1,233 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// MaintenanceOptions are the flags that weir setup upgrade and renew share.
+type MaintenanceOptions struct {
+	Dir    string
+	Logins []string
+	Wait   time.Duration
+	Yes    bool
+}
+
+// maintenance is one run of weir setup upgrade or renew: a cluster, and root shells on its machines.
+type maintenance struct {
+	*cmdenv.Env
+	*openedCluster
+	MaintenanceOptions
+	interruptNote
+
+	machines   []*memberMachine
+	hasMissing bool      // a node or worker is not among them
+	copies     []error   // about machines that run a second copy of a node
+	prompter   *sshSetup // asks for sudo's passwords
+}
+
+// memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.
+type memberMachine struct {
+	sshMachine
+	worker *pb.Worker // as the cluster listed it at the start; nil: it is only a node
+}
+
+// beginMaintenance opens the cluster. The caller must call endMaintenance.
+func beginMaintenance(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) (*maintenance, error) {
+	if o.Wait <= 0 {
+		return nil, cmdenv.UsageError("--wait %v: give a time above 0", o.Wait)
+	}
+	c, err := openCluster(ctx, e, o.Dir, o.Wait)
+	if err != nil {
+		return nil, err
+	}
+	return &maintenance{Env: e, openedCluster: c, MaintenanceOptions: o, prompter: &sshSetup{Env: e}}, nil
+}
+
+func (s *maintenance) endMaintenance() {
+	var closing sync.WaitGroup
+	for _, m := range s.machines {
+		closing.Go(m.remote.Close)
+	}
+	closing.Wait()
+	s.openedCluster.Close()
+}
+
+// listClusterHosts returns the machines of these members and workers. Without members, as when no node
+// answers, it takes the plan's nodes.
+func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worker) []setup.Host {
+	if len(members) == 0 {
+		for _, n := range slices.Concat(s.plan.AllNodes(), s.plan.Others) {
+			members = append(members, &pb.Member{Name: n.Name, Address: n.Address()})
+		}
+	}
+	hosts := s.plan.ListHosts(members, workers)
+	for i := range hosts {
+		h := &hosts[i]
+		if h.Node != nil && h.Member == nil {
+			s.PrintStatus("leaving out node %s, which is in the plan but not in the cluster", h.Node.Name)
+			h.Node = nil
+		}
+		h.Workers = slices.DeleteFunc(h.Workers, func(w setup.HostWorker) bool { return w.Status == nil })
+	}
+	return hosts
+}
+
+// logInToHosts fills machines, and says which nodes and workers it has not found. It logs in to one machine at
+// a time, since ssh and sudo may ask questions.
+func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
+	for _, login := range s.Logins {
+		if err := s.logInToMachine(ctx, login, hosts); err != nil {
+			return nil, nil, cmdenv.UsageError("--login %w", err)
+		}
+	}
+	failures := make([]error, len(hosts))
+	for i, h := range hosts {
+		for _, login := range s.plan.ListLogins(h) {
+			if s.hasFoundAll(h) {
+				break
+			}
+			failures[i] = errors.Join(failures[i], s.logInToMachine(ctx, login, hosts))
+		}
+	}
+	for i, h := range hosts {
+		why := failures[i]
+		if why == nil {
+			why = fmt.Errorf("%s is another machine of the cluster", h.Login)
+		}
+		if h.Node != nil && !s.hasFoundNode(h.Node.Name) {
+			missingNodes = append(missingNodes, fmt.Errorf("node %s was not reached: %w", ui.Clean(h.Node.Name), why))
+		}
+		for _, w := range h.Workers {
+			if !s.hasFoundWorker(w.Status) {
+				missingWorkers = append(missingWorkers, fmt.Errorf("%s (%s) was not reached: %w", nameWorker(w.Status), ui.Clean(w.Status.State), why))
+			}
+		}
+	}
+	s.hasMissing = s.hasMissing || len(missingNodes)+len(missingWorkers) > 0
+	return missingNodes, missingWorkers, nil
+}
+
+// adviseOnRepeat ends an error that lists machines.
+func (s *maintenance) adviseOnRepeat() string {
+	const advice = "Fix this and run the command again"
+	if !s.hasMissing {
+		return advice
+	}
+	return advice + ". If ssh knows a machine by another name, give\nthat with --login. If it is gone for good, use `weir setup remove`"
+}
+
+// logInToMachine adds a machine in each role that it has and that no other has been found for.
+func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) (err error) {
+	m := &memberMachine{}
+	if m.Destination, err = sshshell.LookUp(ctx, login); err != nil {
+		return err
+	}
+	s.PrintStatus("logging in to %s", login)
+	if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.prompter.askForPassword(&m.sshMachine)); err != nil {
+		return m.describeError(err)
+	}
+	id, err := m.remote.ReadIdentity(s.pins)
+	if err == nil && id.Node == "" && id.Worker == "" {
+		err = errors.New("it is no node or worker of this cluster")
+	}
+	var notTheNode error
+	for _, h := range hosts {
+		if h.Node != nil && h.Node.Name == id.Node {
+			notTheNode = s.recognizeNode(ctx, m, h)
+		}
+		for _, w := range h.Workers {
+			if w.Name == id.Worker && w.Pool == id.Pool && !s.hasFoundWorker(w.Status) {
+				m.worker = w.Status
+			}
+		}
+	}
+	if err != nil || (m.node == nil && m.worker == nil) {
+		m.remote.Close()
+		return m.describeError(cmp.Or(err, notTheNode))
+	}
+	s.machines = append(s.machines, m)
+	return m.describeError(notTheNode)
+}
+
+// recognizeNode takes a machine that has a node's keys for that node, unless it is a copy or the node has been found.
+func (s *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h setup.Host) error {
+	err := checkRunsMember(ctx, s.Env, s.admin, m.remote, h.Member)
+	if errors.Is(err, errRunningCopy) {
+		s.copies = append(s.copies, m.describeError(err))
+	}
+	if s.hasFoundNode(h.Node.Name) {
+		return nil
+	}
+	if err == nil {
+		m.node = h.Node
+	}
+	return err
+}
+
+func (s *maintenance) hasFoundNode(name string) bool {
+	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.node != nil && m.node.Name == name })
+}
+
+func (s *maintenance) hasFoundWorker(w *pb.Worker) bool {
+	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.worker == w })
+}
+
+func (s *maintenance) hasFoundAll(h setup.Host) bool {
+	isMissing := func(w setup.HostWorker) bool { return !s.hasFoundWorker(w.Status) }
+	return (h.Node == nil || s.hasFoundNode(h.Node.Name)) && !slices.ContainsFunc(h.Workers, isMissing)
+}
+
+// saveLogins notes in the plan how the machines of --login were reached.
+func (s *maintenance) saveLogins() error {
+	if len(s.Logins) == 0 {
+		return nil
+	}
+	if s.plan.Logins == nil {
+		s.plan.Logins = map[string]string{}
+	}
+	for _, m := range s.machines {
+		if !slices.Contains(s.Logins, m.Text) {
+			continue
+		}
+		if m.node != nil {
+			s.plan.Logins[m.node.Name] = m.Text
+		}
+		if w := m.worker; w != nil {
+			others := slices.DeleteFunc(s.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
+			s.plan.Workers = append(others, setup.PlannedWorker{Name: w.Name, Pool: w.Pool, Login: m.Text})
+		}
+	}
+	return s.dir.savePlan(s.plan)
+}
+
+func nameWorker(w *pb.Worker) string { return ui.Clean("worker " + w.Pool + "/" + w.Name) }
+
+// confirmRisk announces a risk, and asks unless --yes was given.
+func (s *maintenance) confirmRisk(risk string) error {
+	s.AnnounceRisk(risk)
+	if !s.Yes && !s.AskToGoOn() {
+		return cmdenv.UsageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
+	}
+	return nil
+}
+
+// listErrors puts errors below a heading, one to a paragraph.
+func listErrors(heading string, errs []error) string {
+	for _, err := range errs {
+		heading += "\n  " + strings.ReplaceAll(cmdenv.ErrorMessage(err), "\n", "\n  ")
+	}
+	return heading
+}

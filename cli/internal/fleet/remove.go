@@ -1,0 +1,316 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
+)
+
+type RemoveOptions struct {
+	Dir             string
+	DeleteData, Yes bool
+	Wait            time.Duration
+}
+
+// RemoveHost takes a machine out of the cluster, and stops its services.
+func RemoveHost(ctx context.Context, e *cmdenv.Env, name string, o RemoveOptions) error {
+	cluster, err := openCluster(ctx, e, o.Dir, o.Wait)
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	r := &hostRemoval{Env: e, RemoveOptions: o, cluster: cluster, name: name, ssh: &sshSetup{Env: e}}
+	defer r.ssh.logOut()
+	defer explainInterrupts(e, &r.interruptNote)()
+	if err := r.findMachine(ctx); err != nil {
+		return err
+	}
+	return r.removeMachine(ctx)
+}
+
+// hostRemoval is one run of weir setup remove. Each step first looks whether it is done, and the plan changes last,
+// so that a repeat finds the machine and goes on.
+type hostRemoval struct {
+	*cmdenv.Env
+	RemoveOptions
+	interruptNote
+	cluster *openedCluster
+	ssh     *sshSetup
+	name    string // on the command line
+
+	host       setup.Host  // what is to leave the cluster and the plan
+	machine    *sshMachine // nil: it is dead
+	whyNoLogin error
+}
+
+func (r *hostRemoval) removeMachine(ctx context.Context) error {
+	if r.host.Member != nil { // first, since only this can be refused
+		if err := r.removeMember(ctx, r.host.Member); err != nil {
+			return err
+		}
+	}
+	for _, step := range []func(context.Context) error{r.stopNode, r.drainWorkers, r.stopWorker, r.forgetWorkers, r.deleteMachineData, r.updateOtherNodes, r.updateDirectory} {
+		r.noteState("%s is partly removed: the steps above are done", r.name)
+		if err := step(ctx); err != nil {
+			return withRepeatAdvice(err)
+		}
+	}
+	switch {
+	case r.machine == nil:
+		r.PrintStatus("warning: %v\n  Its services are still enabled, and a worker would join again. If the machine comes back, run `weir setup remove %s`",
+			r.whyNoLogin, ui.Clean(r.ssh.machines[0].Text))
+		fmt.Fprintf(r.Stdout, "%s has left the cluster. The machine itself was not changed.\n", r.name)
+	case r.machine.identity == setup.Identity{}:
+		fmt.Fprintf(r.Stdout, "%s has left the cluster. The machine has no keys of this cluster, and was not changed.\n", r.name)
+	case r.DeleteData:
+		fmt.Fprintf(r.Stdout, "%s has left the cluster, and weir's data and keys there are deleted.\n", r.name)
+	default:
+		fmt.Fprintf(r.Stdout, "%s has left the cluster. Its data and keys are still on the machine:\nto delete them, run `weir setup remove %s --delete-data`.\n", r.name, r.machine.Text)
+	}
+	return nil
+}
+
+// removeMember takes a node out of the cluster while it still runs, so that the others can copy from it.
+func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
+	list, err := r.cluster.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	voters, working := 0, 0 // without this node
+	for _, other := range list.Members {
+		if other.Suffrage == "voter" && other.NodeId != m.NodeId {
+			voters++
+			if other.Health != "silent" {
+				working++
+			}
+		}
+	}
+	majority, isVoter := voters/2+1, m.Suffrage == "voter"
+	if isVoter && working < majority {
+		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
+			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
+
+	}
+	// The cluster refuses this unless it is forced, and then it skips its checks of logs and files. may-stop makes the same checks.
+	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
+	if losesSpare {
+		question := fmt.Sprintf("Without node %s, the cluster stops if any other voter fails.\nTo avoid that, add a node first.", m.Name)
+		if err := r.AskConfirmation(r.Yes, question); err != nil {
+			return err
+		}
+	}
+	if voters > 1 { // may-stop says no to each of two voters, although one may leave
+		check, err := (&health.MayStopOptions{Wait: r.Wait}).AwaitYes(ctx, r.Env, r.cluster.admin, m.NodeId)
+		if check == nil {
+			return err
+		}
+		if check.Answer == stopcheck.StopNo || (check.Answer != stopcheck.StopYes && losesSpare) {
+			return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; "))))
+		}
+	}
+	r.noteState("node %s still runs, and may have left the cluster\nSee `weir raft list`.", m.Name)
+	err = r.repeatWhileRefused(ctx, func() error {
+		_, err := r.cluster.admin.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: m.NodeId, Force: losesSpare})
+		return err
+	})
+	if err != nil {
+		return withRepeatAdvice(fmt.Errorf("remove node %s: %w", m.Name, err))
+	}
+	r.PrintStatus("removed node %s from the cluster", m.Name)
+	if working == majority {
+		r.PrintStatus("warning: the cluster now stops if any voter fails: add a node with `weir setup ssh`")
+	}
+	return nil
+}
+
+// repeatWhileRefused repeats a removal for as long as --wait allows. What is gone already counts as removed.
+func (r *hostRemoval) repeatWhileRefused(ctx context.Context, remove func() error) error {
+	deadline := r.Now().Add(r.Wait)
+	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
+		switch err := remove(); {
+		case err == nil, client.Reason(err) == reason.NotFound:
+			return true, nil
+		case client.Reason(err) == reason.Refused && r.Now().Before(deadline):
+			return false, nil
+		default:
+			return false, err
+		}
+	})
+}
+
+func (r *hostRemoval) stopNode(context.Context) error {
+	if r.machine == nil || r.machine.identity.Node == "" {
+		return nil
+	}
+	return r.disableService(setup.NodeService)
+}
+
+func (r *hostRemoval) stopWorker(context.Context) error {
+	if r.machine == nil || r.machine.identity.Worker == "" {
+		return nil
+	}
+	return r.disableService(setup.WorkerService)
+}
+
+func (r *hostRemoval) disableService(s setup.Service) error {
+	err := r.machine.describeError(r.machine.remote.DisableService(s))
+	return r.ReportSuccess(err, "stopped and disabled %s on %s", s.Unit, r.machine.Text)
+}
+
+// removalReason is why the workers are paused.
+const removalReason = "it is leaving the cluster"
+
+// drainWorkers waits for the builds here, since systemd would end them after two hours. Those of a dead worker
+// run again elsewhere when their leases end.
+func (r *hostRemoval) drainWorkers(ctx context.Context) error {
+	for _, w := range r.host.Workers {
+		if w.Status == nil {
+			continue
+		}
+		r.noteState("worker %s stays paused, and finishes its builds\nTo keep it, run `weir worker unpause %s %[1]s`.", w.Name, w.Pool)
+		_, err := r.cluster.admin.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: w.Pool, Names: []string{w.Name}, Reason: removalReason})
+		if client.Reason(err) == reason.NotFound {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("pause worker %s: %w", w.Name, err)
+		}
+		r.PrintStatus("paused worker %s; if you stop here, `weir worker unpause %s %[1]s` undoes that", w.Name, w.Pool)
+		if err := health.AwaitIdle(ctx, r.Env, r.cluster.admin.RetryFor(cmdenv.OutageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *hostRemoval) forgetWorkers(ctx context.Context) error {
+	for _, w := range r.host.Workers {
+		err := r.repeatWhileRefused(ctx, func() error {
+			_, err := r.cluster.admin.Admin().ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: w.Pool, Name: w.Name})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("take worker %s off the list: %w", w.Name, err)
+		}
+		if w.Status != nil {
+			r.PrintStatus("removed worker %s from pool %s", w.Name, w.Pool)
+			r.warnOfEmptyPool(ctx, w.Pool)
+		}
+	}
+	return nil
+}
+
+func (r *hostRemoval) warnOfEmptyPool(ctx context.Context, pool string) {
+	list, err := r.cluster.admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
+	if err == nil && len(list.Workers) == 0 {
+		r.PrintStatus("warning: pool %s has no workers now, so its jobs wait", pool)
+	}
+}
+
+func (r *hostRemoval) deleteMachineData(context.Context) error {
+	if !r.DeleteData {
+		return nil
+	}
+	return r.ssh.runOnMachines([]*sshMachine{r.machine}, func(m *sshMachine) (string, error) {
+		var ofNode, ofWorker string
+		var err error
+		if m.identity.Node != "" {
+			ofNode, err = m.remote.DeleteNodeData()
+		}
+		if m.identity.Worker != "" && err == nil {
+			ofWorker, err = m.remote.DeleteWorkerData()
+		}
+		return strings.TrimSpace(ofNode + "\n" + ofWorker), err
+	})
+}
+
+// updateOtherNodes takes a removed node out of the others' join, since its address may later be given to another machine.
+func (r *hostRemoval) updateOtherNodes(ctx context.Context) error {
+	if r.host.Node == nil || r.host.Node.Host == "" { // no list has its address any more
+		return nil
+	}
+	list, err := r.cluster.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	address := r.host.Node.Address()
+	if slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.Address == address }) { // its successor
+		return nil
+	}
+	for _, h := range r.cluster.plan.ListHosts(list.Members, nil) {
+		if h.Member == nil {
+			continue
+		}
+		var peers []string
+		for _, m := range list.Members {
+			if m != h.Member {
+				peers = append(peers, m.Address)
+			}
+		}
+		r.PrintStatus("taking %s out of the configuration of node %s", ui.Clean(r.host.Node.Name), ui.Clean(h.Node.Name))
+		if err := r.removeFromJoin(ctx, h, peers); err != nil {
+			r.PrintStatus("warning: %v\n  Take %s out of join in its /etc/weir/node.yaml yourself; that needs no restart", err, ui.Clean(address))
+		}
+	}
+	return nil
+}
+
+func (r *hostRemoval) removeFromJoin(ctx context.Context, h setup.Host, peers []string) (failures error) {
+	for _, login := range r.cluster.plan.ListLogins(h) {
+		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
+		err := r.ssh.logInTo(ctx, m)
+		if err == nil {
+			err = m.remote.RemoveFromJoin(r.cluster.pins, h.Node.Name, r.host.Node.Address(), peers)
+			m.remote.Close()
+		}
+		if err == nil {
+			return nil
+		}
+		failures = errors.Join(failures, m.describeError(err))
+	}
+	return failures
+}
+
+// updateDirectory takes the machine out of the capabilities and the plan. A node's certificate stays, since
+// revoking it needs the file.
+func (r *hostRemoval) updateDirectory(ctx context.Context) error {
+	dir, plan := r.cluster.dir, &r.cluster.plan
+	for _, w := range r.host.Workers {
+		plan.RemoveWorker(w.Pool, w.Name)
+	}
+	if r.host.Node == nil {
+		return dir.savePlan(*plan)
+	}
+	list, err := r.cluster.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	refreshCapabilities(ctx, r.Env, dir, *plan)
+	plan.SetMembers(list.Members)
+	plan.RemoveNode(r.host.Node.Name)
+	if err := os.Remove(dir.nodeFile(*r.host.Node)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := dir.savePlan(*plan); err != nil {
+		return err
+	}
+	if err := dir.writePlan(*plan); err != nil {
+		r.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", dir, err)
+	}
+	return nil
+}

@@ -1,0 +1,297 @@
+package fleet
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
+	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+const (
+	// renewalMargin is how soon a certificate must end for an upgrade to renew it.
+	renewalMargin = 90 * tlsdir.Day
+	// maxClockLag is how far a node's clock may be behind: a new certificate is valid from five minutes ago.
+	maxClockLag = 4 * time.Minute
+
+	machinePollInterval = 500 * time.Millisecond
+	handshakeTimeout    = 10 * time.Second
+)
+
+// RenewCertificates gives each node a new key and certificate.
+func RenewCertificates(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) error {
+	s, err := beginMaintenance(ctx, e, o)
+	if err != nil {
+		return err
+	}
+	defer s.endMaintenance()
+	defer explainInterrupts(e, &s.interruptNote)()
+	return s.renewAllNodes(ctx)
+}
+
+// renewal is a node that is to get a new certificate.
+type renewal struct {
+	*memberMachine
+	old       setup.NodeTLS
+	isRevoked bool
+}
+
+func (s *maintenance) renewAllNodes(ctx context.Context) error {
+	ca, err := s.loadRenewingCA()
+	if err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	all, err := health.StatusOfNodes(ctx, s.Env, s.admin)
+	if err != nil {
+		return err
+	}
+	hosts := s.listClusterHosts(health.MembersOf(all.Nodes), nil)
+	leftOut, _, err := s.logInToHosts(ctx, hosts)
+	if err != nil {
+		return err
+	}
+	renewals, err := s.checkAllRenewals(ca)
+	if err != nil {
+		return err
+	}
+	if err := s.saveLogins(); err != nil {
+		return err
+	}
+	for i, r := range renewals {
+		if r.isRevoked {
+			leftOut = append(leftOut, r.describeError(r.explainRevocation()))
+			continue
+		}
+		s.noteState("node %s, number %d of %d, was being renewed\nThose after it have their old certificates.", r.node.Name, i+1, len(renewals))
+		err := s.renewNode(ctx, ca, r)
+		if errors.Is(err, errNodeIsDown) {
+			leftOut = append(leftOut, r.describeError(err))
+		} else if err != nil {
+			return cmdenv.WithExitCode(cmdenv.ExitInternal, withRepeatAdvice(r.describeError(err)))
+		}
+	}
+	if len(leftOut) > 0 {
+		return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
+	}
+	if err := s.checkNoOtherMembers(ctx); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(s.Stdout, "All nodes use their new certificates.")
+	return err
+}
+
+// loadRenewingCA refuses a CA whose certificates would be of no use.
+func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
+	ca, err := tlsdir.LoadCA(s.dir.joinPath("tls"))
+	if err != nil {
+		return nil, err
+	}
+	const advice = "rotate it, as docs/operate/keys.md says"
+	switch left := ca.Cert.NotAfter.Sub(s.Now()); {
+	case left <= 0:
+		return nil, fmt.Errorf("the cluster's CA expired on %s: %s", formatEnd(ca.Cert), advice)
+	case !slices.Contains(s.pins, mtls.Fingerprint(ca.Cert)):
+		return nil, fmt.Errorf("%s does not trust the new CA yet: run `weir cap refresh` on every capability file first", s.dir.adminFile())
+	case left < 365*tlsdir.Day:
+		s.PrintStatus("warning: the cluster's CA ends on %s, and so will the new certificates: %s", formatEnd(ca.Cert), advice)
+	}
+	return ca, nil
+}
+
+// readCertificatesOf reads the certificates of nodes. A revocation counts if the directory or any of them knows of it,
+// since it may have been made with another copy of the CA.
+func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
+	trust, err := smallfile.Read(s.dir.joinPath("tls", tlsdir.CAFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an upgrade needs no CA
+		return nil, err
+	}
+	renewals, errs := make([]renewal, len(machines)), make([]error, len(machines))
+	for i, m := range machines {
+		old, err := m.remote.ReadNodeTLS()
+		renewals[i], errs[i] = renewal{memberMachine: m, old: old}, m.describeError(err)
+		trust = slices.Concat(trust, []byte("\n"), old.Trust)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	for i, r := range renewals {
+		renewals[i].isRevoked = setup.IsRevoked(r.old.Certificate, trust)
+	}
+	return renewals, nil
+}
+
+// explainRevocation says why the node gets no new key, which would undo the revocation.
+func (r renewal) explainRevocation() error {
+	return fmt.Errorf("the certificate of node %s is revoked, so set-up gives its machine no new key\n"+
+		"Remove the node. If you trust the machine again, renew it by hand: see docs/operate/keys.md", r.node.Name)
+}
+
+// checkAllRenewals finds all that speaks against renewing, before any node is changed.
+func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
+	renewals, err := s.readCertificatesOf(s.machines)
+	errs := []error{err}
+	for _, r := range renewals {
+		if !r.isRevoked {
+			errs = append(errs, r.describeError(r.checkAccepts(ca)))
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
+		return renewals, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
+			"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
+	}
+	return renewals, nil
+}
+
+// checkAccepts refuses a node that would neither use a new certificate, nor start with it.
+func (r renewal) checkAccepts(ca *mtls.Authority) error {
+	switch skew := r.old.ClockSkew.Round(time.Second); {
+	case !slices.Contains(r.old.Pins, mtls.Fingerprint(ca.Cert)):
+		return errors.New("it does not trust the new CA yet: copy tls/ca.pem to every node first")
+	case skew < -maxClockLag:
+		return fmt.Errorf("its clock is %v behind this machine's, so a new certificate would not be valid there yet: correct the clock", -skew)
+	case skew > renewalMargin:
+		return fmt.Errorf("its clock is %d days ahead of this machine's: correct the clock", skew/tlsdir.Day)
+	}
+	return nil
+}
+
+func (r renewal) changesCA(ca *mtls.Authority) bool {
+	return r.old.Certificate.CheckSignatureFrom(ca.Cert) != nil
+}
+
+// makeRequest keeps the hosts of the old certificate, such as a load balancer's, and its term if that is longer.
+func (r renewal) makeRequest() mtls.Request {
+	request, old := nodeRequest(*r.node), r.old.Certificate
+	request.Hosts = append(request.Hosts, old.DNSNames...)
+	for _, ip := range old.IPAddresses {
+		request.Hosts = append(request.Hosts, ip.String())
+	}
+	slices.Sort(request.Hosts)
+	request.Hosts = slices.Compact(request.Hosts)
+	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(tlsdir.Day))
+	return request
+}
+
+// errNodeIsDown is no reason to let the certificates of the other nodes expire.
+var errNodeIsDown = errors.New("it has its new certificate, but does not answer")
+
+// renewNode writes the new files to the directory first, so that every certificate that a node has can be revoked.
+func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
+	out := s.dir.tlsDir(*r.node)
+	if err := tlsdir.CreateCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
+		return err
+	}
+	certPEM, err1 := smallfile.Read(filepath.Join(out, tlsdir.NodeFile))
+	keyPEM, err2 := mtls.ReadSecret(filepath.Join(out, tlsdir.NodeKeyFile))
+	pair, err3 := tls.X509KeyPair(certPEM, keyPEM)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return err
+	}
+	if err := s.rewriteNodeFile(*r.node); err != nil {
+		return err
+	}
+	if err := r.remote.ReplaceCertificate(r.old, mtls.Pair{CertPEM: certPEM, KeyPEM: keyPEM}); err != nil {
+		return err
+	}
+	p, err := r.remote.ReadProcess(setup.NodeService)
+	if err == nil && p.HasFailed { // perhaps for its old files
+		err = r.remote.RestartService(setup.NodeService)
+	}
+	if err != nil {
+		return err
+	}
+	if p.IsStopped {
+		return fmt.Errorf("%w, because %s is stopped", errNodeIsDown, setup.NodeService.Unit)
+	}
+	if err := s.awaitCertificate(ctx, ca, r, pair.Leaf); err != nil {
+		return err
+	}
+	s.PrintStatus("node %s uses a new certificate, which ends on %s", r.node.Name, formatEnd(pair.Leaf))
+	return nil
+}
+
+// rewriteNodeFile keeps the node's file for weir setup apply up to date, if it has one.
+func (s *maintenance) rewriteNodeFile(n setup.Node) error {
+	if !hasFile(s.dir.nodeFile(n)) || !slices.ContainsFunc(s.plan.AllNodes(), func(planned setup.Node) bool { return planned.Name == n.Name }) {
+		return nil
+	}
+	f, err := s.dir.assembleNodeFile(s.plan, n)
+	if err != nil {
+		return err
+	}
+	return mtls.WriteSecret(s.dir.nodeFile(n), setup.Encode(f))
+}
+
+// awaitCertificate waits until the node presents a certificate at its address.
+func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
+	deadline := time.Now().Add(s.Wait)
+	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
+		served, err := fetchCertificate(ctx, s.Env, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
+		switch {
+		case err == nil && served.Equal(want):
+			return true, nil
+		case time.Now().Before(deadline):
+			return false, nil
+		case err == nil:
+			err = fmt.Errorf("it has its new certificate, but still presents another one at %s", r.node.Address())
+		case mtls.Explain(err) != "":
+			err = fmt.Errorf("it has its new certificate, but what it presents at %s is refused: %w", r.node.Address(), err)
+		default:
+			err = fmt.Errorf("%w: %w", errNodeIsDown, err)
+		}
+		return false, fmt.Errorf("%w\nIts log says:\n%s", err, r.remote.ReadLogTail(setup.NodeService))
+	})
+}
+
+// fetchCertificate returns the certificate that a client would get from an address, if that client would accept it.
+func fetchCertificate(ctx context.Context, e *cmdenv.Env, address string, pins []mtls.Pin) (*x509.Certificate, error) {
+	text, err := e.ProxyURL()
+	if err != nil {
+		return nil, err
+	}
+	proxy, _ := dial.ParseProxy(text) // ProxyURL has checked it
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	raw, err := dial.Dialer{Proxy: proxy}.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(raw, mtls.PinnedConfig(pins, address, mtls.ProtoGRPC))
+	defer conn.Close()
+	if err := conn.HandshakeContext(ctx); err != nil {
+		return nil, err
+	}
+	return conn.ConnectionState().PeerCertificates[0], nil
+}
+
+// checkNoOtherMembers looks for nodes that the plan lacks, which nodes with expired certificates could not name.
+func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
+	cl, err := setupFinisher{Env: s.Env, wait: s.Wait}.connectWith(s.dir.adminFile()) // the first one may still wait to dial again
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for _, m := range health.KnownMembers(cl.Survey(ctx)) {
+		if !s.hasFoundNode(m.Name) {
+			return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
+		}
+	}
+	return nil
+}
+
+func formatEnd(c *x509.Certificate) string { return c.NotAfter.UTC().Format(time.DateOnly) }

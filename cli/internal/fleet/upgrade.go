@@ -1,0 +1,185 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+type UpgradeOptions struct {
+	Packages []string
+	Parallel int
+	IsDryRun bool
+}
+
+// Upgrade takes a new weir to all nodes and workers.
+func Upgrade(ctx context.Context, e *cmdenv.Env, o UpgradeOptions, shared MaintenanceOptions) error {
+	if err := o.checkFlags(); err != nil {
+		return err
+	}
+	s, err := beginMaintenance(ctx, e, shared)
+	if err != nil {
+		return err
+	}
+	defer s.endMaintenance()
+	defer explainInterrupts(e, &s.interruptNote)()
+	return (&upgrader{maintenance: s, UpgradeOptions: o}).upgradeCluster(ctx)
+}
+
+func (o UpgradeOptions) checkFlags() error {
+	if o.Parallel < 1 {
+		return cmdenv.UsageError("--parallel %d: at least 1", o.Parallel)
+	}
+	for _, file := range o.Packages {
+		if _, err := os.Stat(file); err != nil {
+			return cmdenv.UsageError("--package: %w", err)
+		}
+		if ending := filepath.Ext(file); ending != ".deb" && ending != ".rpm" {
+			return cmdenv.UsageError("--package %s: give a .deb or .rpm file", file)
+		}
+	}
+	return nil
+}
+
+// upgrader is one run of weir setup upgrade. It keeps no journal: every run looks at what each machine has installed
+// and what its processes run. It pauses no worker either, so an interruption leaves nothing to undo.
+type upgrader struct {
+	*maintenance
+	UpgradeOptions
+
+	// What the checks have found.
+	nodes, workers []*memberService
+	target         setup.Build // on the first node; other processors have other sums
+	targetLevel    uint32
+	before         *pb.StatusOfNodes
+	ca             *mtls.Authority // nil: there are no renewals
+	renewals       []renewal
+
+	snapshot string // the file from before the upgrade; empty: there is none
+
+	mu      sync.Mutex
+	leftOut []error // what the upgrade goes on without
+}
+
+// upgradeMachine is a machine that has a copy of the new weir.
+type upgradeMachine struct {
+	*memberMachine
+	services     []*memberService
+	wasInstalled bool // the checks have found the new weir installed
+
+	mu          sync.Mutex // a shell runs one script at a time
+	staged      *setup.Upgrade
+	isInstalled bool
+}
+
+// memberService is a node or a worker.
+type memberService struct {
+	*upgradeMachine
+	unit  setup.Service
+	title string        // as in "node n1"
+	found setup.Process // by the checks
+
+	busyFor time.Duration // how long a worker's oldest build has run
+
+	stage upgradeStage // the upgrader's mutex guards it
+
+	healthyPID int // of the process that has proved healthy with the new weir; the machine's mutex guards it
+}
+
+func (v *memberService) readProcess() (setup.Process, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.remote.ReadProcess(v.unit)
+}
+
+func (v *memberService) runsNew(p setup.Process) bool { return p.Sum == v.staged.New.Sum }
+
+func (v *memberService) runsOld(p setup.Process) bool { return p.Sum != "" && !v.runsNew(p) }
+
+// needsRestart reports whether the checks have found it without a process of the new weir.
+func (v *memberService) needsRestart() bool { return !v.runsNew(v.found) }
+
+func (u *upgrader) upgradeCluster(ctx context.Context) error {
+	if err := u.checkCluster(ctx); err != nil {
+		return err
+	}
+	u.noteBuildAges(ctx)
+	u.printSteps()
+	risk := strings.TrimSpace(u.describeDowngrade() + " " + u.describeOutage())
+	if u.IsDryRun {
+		u.printDryRunEnd(risk)
+		return u.reportLeftOut("the upgrade would leave out:")
+	}
+	if len(u.leftOut) > 0 {
+		u.PrintStatus("%s", listErrors("warning: the upgrade leaves out:", u.leftOut))
+	}
+	if risk != "" {
+		if err := u.confirmRisk(risk); err != nil {
+			return err
+		}
+	}
+	u.noteFoundStages()
+	if err := u.saveLogins(); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{u.renewDueCertificates, u.saveSnapshotBefore, u.upgradeNodes, u.updatePlan, u.upgradeWorkers, u.checkResult} {
+		if err := step(ctx); err != nil {
+			return u.reportStop(ctx, err)
+		}
+	}
+	release := ui.Clean(u.target.Release())
+	if len(u.leftOut) > 0 {
+		return u.reportLeftOut(fmt.Sprintf("the nodes run %s, but the upgrade has left out:", release))
+	}
+	_, err := fmt.Fprintf(u.Stdout, "The cluster runs %s: %s and %s.\n", release, ui.Count(len(u.nodes), "node", "nodes"), ui.Count(len(u.workers), "worker", "workers"))
+	return err
+}
+
+func (u *upgrader) renewDueCertificates(ctx context.Context) error {
+	for _, r := range u.renewals {
+		if err := u.renewNode(ctx, u.ca, r); err != nil && !errors.Is(err, errNodeIsDown) { // its turn starts such a node
+			return r.describeError(err)
+		}
+	}
+	return nil
+}
+
+// updatePlan sees to it that machines which are added later get what the nodes run.
+func (u *upgrader) updatePlan(context.Context) error {
+	return u.dir.savePackages(&u.plan, u.Packages)
+}
+
+// leaveOut notes something that is not done, although the upgrade goes on.
+func (u *upgrader) leaveOut(err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.leftOut = append(u.leftOut, err)
+}
+
+// installWeir installs the new weir on a machine, unless it has it.
+func (u *upgrader) installWeir(m *upgradeMachine) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isInstalled {
+		return nil
+	}
+	u.PrintStatus("installing %s on %s", ui.Clean(u.target.Release()), m.Text)
+	hasProved := func(v *memberService) bool { return v.runsOld(v.found) && v.found.Age >= settleTime }
+	if err := m.staged.Install(slices.ContainsFunc(m.services, hasProved)); err != nil {
+		return m.describeError(err)
+	}
+	m.isInstalled = true
+	return nil
+}

@@ -1,0 +1,123 @@
+package fleet
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+var oldBuild, newBuild = setup.Build{Sum: "a", Version: "0.4.0"}, setup.Build{Sum: "b", Version: "1.3.0 (commit c, date d)"}
+
+// serviceRunning returns a service on a machine that is to get newBuild.
+func serviceRunning(b setup.Build, w *pb.Worker) *memberService {
+	m := &upgradeMachine{memberMachine: &memberMachine{worker: w}, staged: &setup.Upgrade{New: newBuild}, wasInstalled: b == newBuild}
+	return &memberService{upgradeMachine: m, found: setup.Process{Build: b, PID: 7}}
+}
+
+func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		nodes []setup.Build
+		age   time.Duration // of the earlier snapshot
+		isDue bool
+	}{
+		"an attempt was taken back":    {[]setup.Build{oldBuild, oldBuild}, time.Hour, true},
+		"a repeat":                     {[]setup.Build{newBuild, oldBuild}, time.Hour, false},
+		"a repeat after a week":        {[]setup.Build{newBuild, oldBuild}, 7 * tlsdir.Day, true},
+		"all nodes are done":           {[]setup.Build{newBuild, newBuild}, 7 * tlsdir.Day, false},
+		"the last one may have run it": {[]setup.Build{newBuild, {}}, 7 * tlsdir.Day, false},
+	} {
+		dir := clusterDir(t.TempDir())
+		u := &upgrader{maintenance: &maintenance{Env: &cmdenv.Env{Now: func() time.Time { return time.Now().Add(c.age) }}, openedCluster: &openedCluster{dir: dir}},
+			target: newBuild, before: &pb.StatusOfNodes{Quorum: true}}
+		for _, b := range c.nodes {
+			u.nodes = append(u.nodes, serviceRunning(b, nil))
+		}
+		testenv.Must(t, os.Mkdir(dir.joinPath(snapshotsDir), 0o700))
+		for _, file := range []string{"before-1.3.0_1.snap", "before-1.3.0_2.snap", "before-1.3.0-rc.1_3.snap"} {
+			testenv.Must(t, os.WriteFile(dir.joinPath(snapshotsDir, file), nil, 0o600))
+		}
+		if newest, isDue := u.findSnapshot(); isDue != c.isDue || !strings.HasSuffix(newest, "before-1.3.0_2.snap") {
+			t.Errorf("%s: it finds %s, and a new one is due: %v", name, newest, isDue)
+		}
+	}
+}
+
+// An interrupted upgrade has installed the new weir for the machine's node.
+func TestRepeatedUpgradeDoesNotBlameAWorkersOldTroubleOnTheNewWeir(t *testing.T) {
+	for build, want := range map[setup.Build]bool{oldBuild: true, newBuild: false, {}: false} {
+		v := serviceRunning(build, &pb.Worker{Why: "its disk is full"})
+		v.wasInstalled = true
+		if got := v.hasOldTrouble(); got != want {
+			t.Errorf("with a process of %q, its trouble counts as old: %v", build.Version, got)
+		}
+	}
+}
+
+func TestUpgradeTakesOneWorkerFirstAndThenHalfOfEachPool(t *testing.T) {
+	u := &upgrader{UpgradeOptions: UpgradeOptions{Parallel: 4}}
+	for _, w := range []*pb.Worker{
+		{Pool: "linux", Name: "long", Running: 1},
+		{Pool: "linux", Name: "paused", Pause: &pb.Pause{}}, {Pool: "linux", Name: "busy", Running: 3}, {Pool: "arm", Name: "arm", Running: 1},
+		{Pool: "linux", Name: "idle"}, {Pool: "linux", Name: "begun", State: "draining", Running: 9},
+	} {
+		w.Connected = true
+		u.workers = append(u.workers, serviceRunning(oldBuild, w))
+	}
+	u.workers[0].busyFor = time.Hour
+	sortWorkers(u.workers)
+	var got []string
+	for _, group := range groupWorkers(u.workers) {
+		for _, v := range group {
+			got = append(got, v.worker.Name)
+		}
+		got = append(got, "|")
+	}
+	if want := strings.Fields("begun | idle busy long paused | arm |"); !slices.Equal(got, want) {
+		t.Errorf("the order is %v, want %v", got, want)
+	}
+	if linux, arm := u.limitWorkersAtOnce("linux"), u.limitWorkersAtOnce("arm"); linux != 2 || arm != 1 {
+		t.Errorf("it takes %d of five workers at once, and %d of one", linux, arm)
+	}
+}
+
+func TestUpgradeAsksBeforeItGoesBack(t *testing.T) {
+	for _, c := range []struct {
+		runs, installed string
+		asks            bool
+	}{
+		{"0.4.0", "0.4.0", false}, {"1.3.0-rc.1", "1.3.0", false}, {"dev", "dev", false},
+		{"1.10.0 (commit c, date d)", "1.3.0", true}, {"", "1.3.1", true},
+	} {
+		v := serviceRunning(setup.Build{Version: c.runs}, nil)
+		v.staged.Installed.Version = c.installed
+		u := &upgrader{target: newBuild, workers: []*memberService{v}}
+		if question := u.describeDowngrade(); (question != "") != c.asks {
+			t.Errorf("where %q runs and %q is installed, it asks %q", c.runs, c.installed, question)
+		}
+	}
+}
+
+func TestInterruptedUpgradeSaysHowFarItHasCome(t *testing.T) {
+	u := &upgrader{maintenance: &maintenance{}, target: newBuild}
+	checkNote := func(want string) {
+		t.Helper()
+		if got := strings.Join(strings.Fields(u.describeInterruption()), " "); !strings.HasSuffix(got, want+" To go on, run the same command again.") {
+			t.Errorf("it says %q, want %q", got, want)
+		}
+	}
+	checkNote("nothing has been changed")
+	u.workers = []*memberService{serviceRunning(newBuild, &pb.Worker{}), serviceRunning(oldBuild, &pb.Worker{})}
+	u.workers[0].title, u.workers[1].title = "w1", "w2"
+	u.noteFoundStages()
+	checkNote("with the new weir: w1 not restarted yet: w2")
+	u.noteStage(u.workers[1], stageDraining)
+	checkNote("after the running ones: w2")
+}
