@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/client"
@@ -42,7 +43,7 @@ func (o *Options) ChooseTerminal(e *cmdenv.Env) *pb.Terminal {
 type Job struct {
 	Request  *pb.SubmitRequest
 	Secrets  map[string][]byte
-	SealWith *Secrets
+	SealWith *sealing.Secrets
 	Console  Options
 	LocalTop string         // the directory here that matches the job's checkout; empty: there is none
 	Followed *upload.Result // the tree whose edits reach the command; nil: none do

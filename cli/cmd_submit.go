@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobview"
+	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/gitaddress"
@@ -51,7 +52,7 @@ type submitOptions struct {
 	onBehalf    string
 	ci          string
 	about       aboutOptions
-	secrets     Secrets
+	secrets     sealing.Secrets
 	gitLogin    gitCredentialOptions
 	files       FileOptions
 	kindOptions *kinds.Options
@@ -292,7 +293,7 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	}
 	secrets, err := o.secrets.Read(e)
 	if err == nil {
-		err = CheckUsed(o.usedSecrets, secrets)
+		err = sealing.CheckUsed(o.usedSecrets, secrets)
 	}
 	if err == nil {
 		err = o.gitLogin.addToJob(e, c.Flags(), req.Spec, secrets)
@@ -415,7 +416,7 @@ func addFileFlags(o *FileOptions, f *pflag.FlagSet) {
 	f.StringVar(&o.CacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
 }
 
-func addSecretFlags(o *Secrets, f *pflag.FlagSet) {
+func addSecretFlags(o *sealing.Secrets, f *pflag.FlagSet) {
 	f.StringArrayVar(&o.Files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
 	f.StringVar(&o.Key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }

@@ -3,12 +3,13 @@ package cli
 import (
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 func TestStepKeyDependsOnSecretIDsButNotTheirFiles(t *testing.T) {
 	keyWith := func(files ...string) string {
-		secrets := Secrets{Files: files}
+		secrets := sealing.Secrets{Files: files}
 		key, err := StepKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.SortedIDs())
 		if err != nil {
 			t.Fatal(err)

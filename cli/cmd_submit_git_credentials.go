@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/internal/gitlogin"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
@@ -45,7 +46,7 @@ func (o *gitCredentialOptions) addToJob(e *cmdenv.Env, f *pflag.FlagSet, spec *p
 		return cmdenv.UsageError("--git-credentials-env: the variable is empty or not exported: give its name, without $")
 	case fromFile:
 		var err error
-		if value, err = ReadFile(e, o.file); err != nil {
+		if value, err = sealing.ReadFile(e, o.file); err != nil {
 			if failed, ok := errors.AsType[*fs.PathError](err); ok {
 				err = failed.Err
 			}
