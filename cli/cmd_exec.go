@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
@@ -21,7 +22,7 @@ import (
 
 type execOptions struct {
 	submitOptions
-	console   Options
+	console   attach.Options
 	workspace WorkspaceOptions
 	live      LiveOptions
 	job       string
@@ -120,7 +121,7 @@ func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) err
 	if err != nil {
 		return err
 	}
-	cl, err := NewClient(e, o.retryFor)
+	cl, err := attach.NewClient(e, o.retryFor)
 	if err != nil {
 		return err
 	}
@@ -130,14 +131,14 @@ func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) err
 	}
 	o.workspace.AddToSpec(c.Context(), e, run.Request.Spec, &o.files)
 	o.live.AddToJob(e, run, &o.files)
-	job, err := Run(c.Context(), e, cl, run)
+	job, err := attach.Run(c.Context(), e, cl, run)
 	o.live.ReportUnseenEdits(c.Context(), e, run, job, &o.files)
 	jobview.AdviseShell(e, run.Request.Spec, job)
 	return o.workspace.CollectResults(c.Context(), e, cl, &o.files, run, job, err)
 }
 
 // describeJob turns the command line into a job, which still lacks its source.
-func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string) (*Job, error) {
+func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string) (*attach.Job, error) {
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
 	}
@@ -158,7 +159,7 @@ func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string
 	if err != nil {
 		return nil, err
 	}
-	run := &Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: o.files.Tree.Top}
+	run := &attach.Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: o.files.Tree.Top}
 	if err := run.ChooseStreams(e); err != nil {
 		return nil, err
 	}

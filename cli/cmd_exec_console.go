@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
@@ -13,7 +14,7 @@ const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even
 const consoleFlags = "tty no-tty local-paths forward"
 
 // addSecretFlags also gives the command the exit codes of attachedExitHelp.
-func addConsoleFlags(o *Options, c *cobra.Command) {
+func addConsoleFlags(o *attach.Options, c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVarP(&o.ForceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
 	f.BoolVarP(&o.NoTerminal, "no-tty", "T", false, "never give the command a terminal")
@@ -24,7 +25,7 @@ func addConsoleFlags(o *Options, c *cobra.Command) {
 }
 
 // findLocalTop returns the directory that --local-paths shows in place of another job's checkout; empty: there is none.
-func findLocalTop(o *Options) string {
+func findLocalTop(o *attach.Options) string {
 	if !o.LocalPaths {
 		return ""
 	}
@@ -57,5 +58,5 @@ func exitCodeOf(c *cobra.Command, err error) int {
 	if code := cmdenv.ExitCode(err); code == cmdenv.ExitOK || code == cmdenv.ExitInterrupted || c.Annotations[passesExitCodeKey] == "" {
 		return code
 	}
-	return ExitOwnFailure
+	return attach.ExitOwnFailure
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/jobview"
@@ -36,7 +37,7 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 	if name := findGivenFlagExcept(c.Flags(), finishedJobFlags); name != "" {
 		return cmdenv.UsageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
 	}
-	cl, err := NewClient(e, o.retryFor)
+	cl, err := attach.NewClient(e, o.retryFor)
 	if err != nil {
 		return err
 	}
@@ -58,12 +59,12 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 		return cmdenv.UsageError("--%s does not work in job %d, which is still running: leave it out", name, id)
 	}
 	if o.onlyForwards {
-		return ForwardWithoutCommand(c.Context(), e, cl, job, o.console)
+		return attach.ForwardWithoutCommand(c.Context(), e, cl, job, o.console)
 	}
 	if len(argv) == 0 && job.Spec.Workspace != nil && !job.Spec.Workspace.FollowsEdits {
 		e.PrintStatus("job %d has your tree as it was at its start: later edits do not reach it", id)
 	}
-	return JoinAsGuest(c.Context(), e, cl, job, argv, o.console, findLocalTop(&o.console))
+	return attach.JoinAsGuest(c.Context(), e, cl, job, argv, o.console, findLocalTop(&o.console))
 }
 
 // findGivenFlagExcept returns a flag on the command line that is not among the space-separated names, or "".
@@ -97,7 +98,7 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 	}
 	req := &pb.SubmitRequest{Pool: old.Pool, Spec: spec, Key: client.NewRequestKey(e.Now()), UploadDetails: old.UploadDetails,
 		About: &pb.JobAbout{Name: fmt.Sprintf("a look into job %d", old.Id), Ref: old.About.GetRef()}}
-	run := &Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: findLocalTop(&o.console)}
+	run := &attach.Job{Request: req, Secrets: secrets, SealWith: &o.secrets, Console: o.console, LocalTop: findLocalTop(&o.console)}
 	if err := cmp.Or(run.ChooseStreams(e), cmdenv.CheckText(req)); err != nil {
 		return err
 	}
@@ -113,7 +114,7 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 	if spec.KeptOn == "" {
 		e.PrintStatus("%s", explainFreshStart(old))
 	}
-	_, err = Run(c.Context(), e, cl, run)
+	_, err = attach.Run(c.Context(), e, cl, run)
 	return err
 }
 

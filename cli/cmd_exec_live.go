@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -19,7 +20,7 @@ type LiveOptions struct {
 }
 
 // CheckSecrets refuses --live for a job that gets no input.
-func (o *LiveOptions) CheckSecrets(run *Job) error {
+func (o *LiveOptions) CheckSecrets(run *attach.Job) error {
 	if o.IsAsked && len(run.Secrets) > 0 && !run.Request.Spec.AllowShell {
 		return cmdenv.UsageError("a job with secrets gets no edits: leave out --live, or add --allow-shell, which trusts the nodes with the secrets")
 	}
@@ -27,7 +28,7 @@ func (o *LiveOptions) CheckSecrets(run *Job) error {
 }
 
 // AddToJob is called once the job has its source and its workspace. A job with --live waits for a worker that takes edits.
-func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *Job, files *FileOptions) {
+func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *attach.Job, files *FileOptions) {
 	switch {
 	case o.IsAsked, o.IsShell && files.pool.GetTakesEdits():
 		run.Request.Spec.Workspace.FollowsEdits = true
@@ -38,7 +39,7 @@ func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *Job, files *FileOptions) {
 }
 
 // ReportUnseenEdits says which edits a finished command has not got. It must come before the write-back, whose files are no edits.
-func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *cmdenv.Env, run *Job, job *pb.Job, files *FileOptions) {
+func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *cmdenv.Env, run *attach.Job, job *pb.Job, files *FileOptions) {
 	if job == nil || !run.HasStarted.Load() || job.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
@@ -41,7 +42,7 @@ func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, spec *p
 
 // CollectResults brings back what a job has left for the user: its changes and its artifacts. job is nil unless it has
 // finished. It returns the error that weir exits with, which is result unless something new has failed.
-func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl *client.Client, files *FileOptions, run *Job, job *pb.Job, result error) error {
+func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl *client.Client, files *FileOptions, run *attach.Job, job *pb.Job, result error) error {
 	// If the state cannot be written, the next command warns more than it needs to.
 	request := run.Request.Spec.Workspace
 	if o.state != nil && !run.HasStarted.Load() {
