@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -23,8 +24,8 @@ import (
 type execOptions struct {
 	submitOptions
 	console   attach.Options
-	workspace WorkspaceOptions
-	live      LiveOptions
+	workspace treesync.WorkspaceOptions
+	live      treesync.LiveOptions
 	job       string
 
 	onlyForwards bool // into a running job, without a command
@@ -38,7 +39,7 @@ func newExec(e *cmdenv.Env) *cobra.Command {
 		Long: "Run a command on a worker, in a copy of your working tree that the worker keeps for the next command. Only what " +
 			"you have changed is sent, and what the command changes comes back, except for files that git ignores (see " +
 			"docs/exec.md).\n\nThe command gets your standard input, output and error, or your terminal. It is never repeated " +
-			"once it has started. Defaults come from $" + poolEnv + " and " + ProjectFile + ", as for `weir run`.\n\n" +
+			"once it has started. Defaults come from $" + poolEnv + " and " + treesync.ProjectFile + ", as for `weir run`.\n\n" +
 			escapeHelp + "\n\n" + attachedExitHelp,
 		Example: "  weir exec -- make test\n" +
 			"  weir exec --image python:3.14 -- python3 <script.py >result.json\n" +
@@ -199,7 +200,7 @@ func (o *execOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 
 const workspaceFlags = "fresh no-write-back"
 
-func addWorkspaceFlags(o *WorkspaceOptions, f *pflag.FlagSet) {
+func addWorkspaceFlags(o *treesync.WorkspaceOptions, f *pflag.FlagSet) {
 	f.BoolVar(&o.Fresh, "fresh", false, "start again with an empty workspace")
 	f.BoolVar(&o.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
 }

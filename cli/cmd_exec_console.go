@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 )
 
 const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even if the cluster does not answer."
@@ -29,7 +30,7 @@ func findLocalTop(o *attach.Options) string {
 	if !o.LocalPaths {
 		return ""
 	}
-	tree, err := FindWorkingTree()
+	tree, err := treesync.FindWorkingTree()
 	if err != nil {
 		return ""
 	}

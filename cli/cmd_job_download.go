@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobview"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/scheduler/kinds"
@@ -31,12 +32,12 @@ func newJobDownload(e *cmdenv.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			to := Destination{Dir: args[1]}
+			to := treesync.Destination{Dir: args[1]}
 			if err := to.Check(); err != nil {
 				return err
 			}
 			return e.WithClientOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice}, func(cl *client.Client) error {
-				return DownloadArtifacts(c.Context(), e, cl, id, to, patterns)
+				return treesync.DownloadArtifacts(c.Context(), e, cl, id, to, patterns)
 			})
 		},
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 )
 
 func newRun(e *cmdenv.Env) *cobra.Command {
@@ -20,7 +21,7 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 		Short: "Run a build on your working tree, with uncommitted changes",
 		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. A " +
 			"command gets a short .git, unless you give --include-git=false. The artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
-			"Defaults come from $" + poolEnv + " and from the repository's " + ProjectFile + ", which may set pool, image, " +
+			"Defaults come from $" + poolEnv + " and from the repository's " + treesync.ProjectFile + ", which may set pool, image, " +
 			"user, network, env, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
 			"An empty --image, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
@@ -41,7 +42,7 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 
 // useWorkingTree turns the options into those of a submit that uploads the working tree.
 func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
-	tree, err := FindWorkingTree()
+	tree, err := treesync.FindWorkingTree()
 	if err != nil {
 		return err
 	}
@@ -52,13 +53,13 @@ func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	}
 	o.pool = cmp.Or(o.pool, os.Getenv(poolEnv), project.pool)
 	if o.pool == "" {
-		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.Top, ProjectFile))
+		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.Top, treesync.ProjectFile))
 	}
 	if !f.Changed("timeout") {
 		o.timeout = project.timeout
 	}
 	if !f.Changed("download") && project.download != "" {
-		o.files.Download = Destination{Dir: project.download, Within: tree.Top}
+		o.files.Download = treesync.Destination{Dir: project.download, Within: tree.Top}
 	}
 	if err := project.applyToJob(f, o.kindOptions.TakesLimits()); err != nil {
 		return err

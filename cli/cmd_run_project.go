@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/smallfile"
@@ -63,14 +64,14 @@ func (p *project) newFlags() *pflag.FlagSet {
 }
 
 // readProject reads the nearest ProjectFile between the current directory and the top, if there is one.
-func readProject(t *WorkingTree, e *cmdenv.Env) (*project, error) {
+func readProject(t *treesync.WorkingTree, e *cmdenv.Env) (*project, error) {
 	for dir := t.Current; ; dir = path.Dir(dir) {
-		file := filepath.Join(t.Top, dir, ProjectFile)
+		file := filepath.Join(t.Top, dir, treesync.ProjectFile)
 		misnamed := strings.TrimSuffix(file, ".yaml") + ".yml"
 		_, misnamedErr := os.Lstat(misnamed)
 		switch info, err := os.Lstat(file); {
 		case errors.Is(err, fs.ErrNotExist) && misnamedErr == nil:
-			return nil, cmdenv.UsageError("weir does not read %s: rename it to %s", ui.DisplayName(misnamed), ProjectFile)
+			return nil, cmdenv.UsageError("weir does not read %s: rename it to %s", ui.DisplayName(misnamed), treesync.ProjectFile)
 		case errors.Is(err, fs.ErrNotExist) && dir == ".":
 			return &project{}, nil
 		case errors.Is(err, fs.ErrNotExist):
@@ -174,7 +175,7 @@ func (p *project) checkAndResolve(dir string) error {
 		return nil
 	}
 	inTree := filepath.Join(dir, filepath.FromSlash(p.download))
-	err := CheckInTree(inTree)
+	err := treesync.CheckInTree(inTree)
 	if filepath.IsAbs(p.download) || strings.ContainsAny(p.download[:1], `/\~`) {
 		err = errors.New("it is not a relative path")
 	}

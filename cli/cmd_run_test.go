@@ -18,6 +18,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -87,7 +88,7 @@ func TestWrongFileFlags(t *testing.T) {
 func TestProjectFileStaysInItsTree(t *testing.T) {
 	top := enterTree(t)
 	t.Chdir("sub")
-	file := filepath.Join(top, ProjectFile)
+	file := filepath.Join(top, treesync.ProjectFile)
 	for text, says := range map[string]string{
 		"": isValid,
 		"\ufeffpool: p\r\nimage: i\r\nnetwork: host\r\ntimeout: 1d\r\ncache: [/go]\r\nenv: {A: 1}\r\ndownload: new/out/\r\n": isValid,
@@ -131,7 +132,7 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "rename it") {
 		t.Errorf("a file with the other suffix: %s", said)
 	}
-	if err := os.Symlink(file, ProjectFile); err != nil {
+	if err := os.Symlink(file, treesync.ProjectFile); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "only if it is a file") {
@@ -141,7 +142,7 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 
 func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 	enterTree(t)
-	if err := os.WriteFile(ProjectFile, []byte("label: [a=1, b=2]\nmemory: 2GiB\ncpu: 1.5\ninclude-git: true"), 0o644); err != nil {
+	if err := os.WriteFile(treesync.ProjectFile, []byte("label: [a=1, b=2]\nmemory: 2GiB\ncpu: 1.5\ninclude-git: true"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{

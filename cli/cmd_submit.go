@@ -19,6 +19,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/sealing"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/gitaddress"
@@ -54,7 +55,7 @@ type submitOptions struct {
 	about       aboutOptions
 	secrets     sealing.Secrets
 	gitLogin    gitCredentialOptions
-	files       FileOptions
+	files       treesync.FileOptions
 	kindOptions *kinds.Options
 	usedSecrets []string // ids of the secrets that the build uses; nil: any
 }
@@ -210,7 +211,7 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 // completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
 // CI step and the sealing of secrets, which both depend on the spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (err error) {
-	WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
+	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}
@@ -406,7 +407,7 @@ func printJobID(e *cmdenv.Env, r *pb.SubmitReply) {
 	}
 }
 
-func addFileFlags(o *FileOptions, f *pflag.FlagSet) {
+func addFileFlags(o *treesync.FileOptions, f *pflag.FlagSet) {
 	f.StringArrayVar(&o.Includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
 	f.StringArrayVar(&o.Artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
 	f.BoolVar(&o.RequireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/fsm"
@@ -40,7 +41,7 @@ func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 
 // findAutomatic asks the CI system, and the working tree if there is one, for the values of the flags
 // that were not given. It makes them fit: they must never keep a build from running.
-func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *WorkingTree) {
+func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *treesync.WorkingTree) {
 	found := aboutFromCI(ci, os.Getenv)
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
 		found.Ref = strings.TrimPrefix(upload.ReadBranch(ctx, tree.Top), "refs/heads/")
