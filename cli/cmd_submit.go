@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/cli/internal/cistep"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobview"
@@ -220,7 +221,7 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	}
 	req.Key.CreatedMs = e.Now().UnixMilli() // an upload can take longer than a key lasts
 	if o.ciStep != "" {
-		req.Key.Id, err = StepKey(o.ciStep, req, o.secrets.SortedIDs())
+		req.Key.Id, err = cistep.StepKey(o.ciStep, req, o.secrets.SortedIDs())
 	}
 	return err
 }
@@ -334,7 +335,7 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 		return err
 	}
 	if reply.Repeat && (o.ciStep != "" || o.requestKey != "") {
-		NoteOldResult(ctx, e, cl, reply.Job)
+		cistep.NoteOldResult(ctx, e, cl, reply.Job)
 	}
 	e.SetJobOutput(reply.Job)
 	if o.detach {
@@ -361,7 +362,7 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *cmdenv.Env, cl
 	go func() { // ends with the call, which giveUp ends
 		defer close(answered)
 		if o.ciStep != "" {
-			reply, err = Submit(ctx, e, cl, req, len(o.secrets.SortedIDs()) > 0)
+			reply, err = cistep.Submit(ctx, e, cl, req, len(o.secrets.SortedIDs()) > 0)
 		} else {
 			reply, err = cl.Submit(ctx, req)
 		}
