@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/simreport"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/sim"
@@ -42,7 +43,7 @@ With --workload, weir simulates a generated load under two policies and compares
 
 func newSim(e *cmdenv.Env) *cobra.Command {
 	var times bool
-	var load WorkloadOptions
+	var load simreport.WorkloadOptions
 	c := &cobra.Command{
 		Use: "sim {FILE | --workload FILE}", Short: "Simulate the scheduler in virtual time", Long: simHelp,
 		Example: "  weir sim --times morning.sim\n  weir sim --workload examples/sim/opam-ci.json --seeds 3 --chart ci.svg",
@@ -57,7 +58,7 @@ func newSim(e *cmdenv.Env) *cobra.Command {
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
 			if load.File != "" {
-				return Compare(e, load)
+				return simreport.Compare(e, load)
 			}
 			return e.WithInput(args[0], func(r io.Reader) error { return runScript(e, r, times) })
 		},

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/simreport"
 )
 
 func runSim(t *testing.T, script string, flags ...string) (code int, stdout, stderr string) {
@@ -146,7 +147,7 @@ func checkPNG(t *testing.T, file string) {
 		t.Fatal(err)
 	}
 	size := drawn.Bounds().Size()
-	if size != image.Pt(ChartWidth, ChartHeight) {
+	if size != image.Pt(simreport.ChartWidth, simreport.ChartHeight) {
 		t.Errorf("the chart has %v points", size)
 	}
 	colours := map[color.RGBA]int{}
