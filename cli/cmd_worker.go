@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/workerproc"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
@@ -50,7 +51,7 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 			if err := cmdline.LoadSettings(c.Flags(), os.Environ()); err != nil {
 				return cmdenv.UsageError("%w", err)
 			}
-			again, err := ThisProgram()
+			again, err := workerproc.ThisProgram()
 			if err != nil {
 				return err
 			}
@@ -117,7 +118,7 @@ func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.E
 	upkeep, endUpkeep := context.WithCancel(c.Context())
 	var background sync.WaitGroup
 	background.Go(func() { x.Maintain(upkeep) })
-	background.Go(func() { Control(upkeep, w, log.Named("worker")) })
+	background.Go(func() { workerproc.Control(upkeep, w, log.Named("worker")) })
 	defer func() { endUpkeep(); background.Wait() }()
 	ended := make(chan struct{})
 	listened := make(chan struct{})

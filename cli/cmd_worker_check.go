@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/workerproc"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -22,7 +23,7 @@ import (
 )
 
 func newWorkerCheck(e *cmdenv.Env) *cobra.Command {
-	c := machine.Config{Dir: UsualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
+	c := machine.Config{Dir: workerproc.UsualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
 	var names []string
 	for _, k := range machine.Kinds() {
 		names = append(names, kindname.Format(k.Name))

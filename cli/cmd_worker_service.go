@@ -5,10 +5,11 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/workerproc"
 )
 
 func newWorkerService(e *cmdenv.Env) *cobra.Command {
-	s := &Service{}
+	s := &workerproc.Service{}
 	install := &cobra.Command{
 		Use:   "install --config FILE",
 		Short: "Install and start the service",
