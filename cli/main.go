@@ -1,7 +1,7 @@
-// Package cli is the weir command line. Files named cmd_NOUN_VERB.go implement the commands; the
-// other files are shared by them. Every command answers in bounded time, every error says what to
-// try next, and the output for programs (-o json, exit codes) stays as documented. Logic belongs to
-// the layers below.
+// Package cli is the weir command line. Files named cmd_NOUN_VERB.go hold the commands: flags in, a
+// call, output. Every command answers in bounded time, every error says what to try next, and the
+// output for programs (-o json, exit codes) stays as documented. Logic belongs to the packages in
+// cli/internal, and to the layers below.
 package cli
 
 import (

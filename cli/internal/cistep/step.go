@@ -31,7 +31,7 @@ func StepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, er
 	return fmt.Sprintf("step-%x", sum[:16]), nil
 }
 
-// entryKey returns the request key of the build with a name, among those that share StepKey.
+// entryKey returns the request key of the build with a name, among those that share stepKey.
 func entryKey(stepKey, name string) string {
 	if name == "" {
 		return stepKey
@@ -93,7 +93,7 @@ func warnOfTwin(e *cmdenv.Env, twin *pb.Job, name string) {
 	e.WarnOnRunPage(text + ". If they should differ: " + variablesAdvice)
 }
 
-// listStepJobs returns the jobs whose request keys begin with StepKey, the newest first.
+// listStepJobs returns the jobs whose request keys begin with stepKey, the newest first.
 func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, stepKey string) (jobs []*pb.Job, err error) {
 	list := &pb.ListJobsRequest{Pool: req.Pool, Client: req.Client, RequestKeyPrefix: stepKey}
 	for {
