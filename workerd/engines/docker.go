@@ -84,6 +84,9 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	case dir == "":
 		log.Warn("the engine's cache is not pruned when its disk runs short: it is on another machine, or --buildkit-root is missing")
 	default:
+		if docker.IsDirGuessed(engine) {
+			log.Warn(docker.GuessedDirWarning, "dir", dir)
+		}
 		env.AddCache(diskspace.Cache{Name: "the cache of " + what, Dir: dir, FreePercent: x.docker.minFree, Prune: e.Prune})
 	}
 	x.maintenanceLoops = append(x.maintenanceLoops, x.docker.runMaintenance)

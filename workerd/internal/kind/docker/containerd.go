@@ -27,21 +27,41 @@ const (
 
 const containerdTimeout = 10 * time.Second
 
-// findContainerdLayers returns the directory in which Docker's containerd image store keeps layers, or "" if
-// that is Docker's own directory or unknown.
-func (p *Program) findContainerdLayers(ctx context.Context, snapshotter string) string {
+// ownContainerdSocket is how the socket's path ends if Docker has started its own containerd.
+const ownContainerdSocket = "/docker/containerd/containerd.sock"
+
+// GuessedDirWarning tells the operator what to do if IsDirGuessed.
+const GuessedDirWarning = "cannot find out which disk holds Docker's layers, and watches the likeliest directory: " +
+	"use Docker 27 or later and let the worker open containerd's socket, or keep containerd's root on that directory's disk"
+
+// IsDirGuessed reports whether an engine's layers may be on another disk than its Dir.
+func IsDirGuessed(e Engine) bool {
+	p, ok := e.(*Program)
+	return ok && p.isRootGuessed
+}
+
+// findContainerdLayers returns the directory in which Docker's containerd image store keeps layers.
+func (p *Program) findContainerdLayers(ctx context.Context, snapshotter string) (dir string, isGuess bool) {
 	if p.Dir() == "" { // the daemon is on another machine
-		return ""
+		return p.root, false
 	}
 	socket, ok, err := p.queryDocker(ctx, "info", "--format", "{{.Containerd.Address}}")
 	if err != nil || !ok { // Docker tells it since release 27
-		socket = systemContainerdSocket
-	} else if dir := askSnapshotterRoot(ctx, socket, snapshotter); dir != "" {
-		return dir
+		if _, err := os.Stat(systemContainerdSocket); err != nil {
+			return p.root, true
+		}
+		return readSystemContainerdRoot(), true
 	}
-	if _, err := os.Stat(socket); err != nil || strings.TrimPrefix(socket, "/var") != systemContainerdSocket {
-		return ""
+	if dir := askSnapshotterRoot(ctx, socket, snapshotter); dir != "" {
+		return dir, false
 	}
+	if strings.TrimPrefix(socket, "/var") == systemContainerdSocket {
+		return readSystemContainerdRoot(), false
+	}
+	return p.root, !strings.HasSuffix(socket, ownContainerdSocket)
+}
+
+func readSystemContainerdRoot() string {
 	config, _ := os.ReadFile(systemContainerdConfig) // containerd needs none
 	return cmp.Or(parseContainerdRoot(string(config)), systemContainerdRoot)
 }

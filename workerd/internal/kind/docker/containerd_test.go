@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 func TestParseContainerdRoot(t *testing.T) {
@@ -52,4 +53,28 @@ disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"
 	if got := askSnapshotterRoot(t.Context(), socket, "nosuch"); got != "" {
 		t.Errorf("an unknown snapshotter is in %s", got)
 	}
+	if got, isGuess := findLayersWithDocker(t, "echo "+socket); got != want || isGuess {
+		t.Errorf("Docker names the socket: %s, guessed: %v", got, isGuess)
+	}
+}
+
+func TestContainerdLayersAreGuessedWithoutAnAnswer(t *testing.T) {
+	for script, want := range map[string]bool{
+		"exit 1":                             true, // before Docker 27
+		"echo /nosuch/other.sock":            true,
+		"echo /nosuch" + ownContainerdSocket: false,
+	} {
+		if _, isGuess := findLayersWithDocker(t, script); isGuess != want {
+			t.Errorf("%s: guessed: %v, want %v", script, isGuess, want)
+		}
+	}
+}
+
+// findLayersWithDocker calls findContainerdLayers with a shell script in the place of docker.
+func findLayersWithDocker(t *testing.T, script string) (dir string, isGuess bool) {
+	t.Setenv("DOCKER_HOST", "")
+	p := &Program{program: filepath.Join(t.TempDir(), "docker"), root: t.TempDir(), runner: &supervise.Runner{Mode: supervise.Subreaper}}
+	defer p.runner.Close()
+	testenv.Must(t, os.WriteFile(p.program, []byte("#!/bin/sh\n"+script+"\n"), 0o700))
+	return p.findContainerdLayers(t.Context(), "overlayfs")
 }

@@ -3,7 +3,6 @@
 package docker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +29,8 @@ type Program struct {
 	program       string
 	version       string // version of the client
 	server        string // version of the daemon
-	root          string // the daemon's directory
+	root          string // the daemon's directory, or containerd's if that holds the layers
+	isRootGuessed bool   // see IsDirGuessed
 	multiPlatform bool   // the daemon keeps images in containerd's store, where one can have several platforms
 	mark          string // prefix of the names of this worker's images
 	buildkit      bool   // the client can build with BuildKit
@@ -87,7 +87,7 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	p.root, p.multiPlatform = root, strings.Contains(driver, "io.containerd.snapshotter")
 	if p.multiPlatform {
 		_, snapshotter, _ := strings.Cut(driver, "\t")
-		p.root = cmp.Or(p.findContainerdLayers(ctx, snapshotter), root)
+		p.root, p.isRootGuessed = p.findContainerdLayers(ctx, snapshotter)
 	}
 	return p, p.removeLeftoverImages(ctx, c.Dir)
 }
