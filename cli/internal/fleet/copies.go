@@ -9,7 +9,6 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -21,7 +20,7 @@ const copyProofTime = 3 * time.Second
 
 // checkRunsMember refuses a machine that has only a copy of a node's files, as after a move or in a cloned virtual
 // machine. Such a machine's service is down although the member answers, or not ready although the member is.
-func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin *client.Client, remote *setup.Remote, member *pb.Member) error {
+func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin health.Cluster, remote remoteMachine, member *pb.Member) error {
 	isActive, err := remote.IsServiceActive(setup.NodeService)
 	if err != nil {
 		return err
@@ -54,7 +53,7 @@ func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin *client.Client, r
 }
 
 // findAnsweringNode returns nil if the member does not answer.
-func findAnsweringNode(ctx context.Context, e *cmdenv.Env, admin *client.Client, member *pb.Member) (*pb.StatusOfNode, error) {
+func findAnsweringNode(ctx context.Context, e *cmdenv.Env, admin health.Cluster, member *pb.Member) (*pb.StatusOfNode, error) {
 	all, err := health.StatusOfNodes(ctx, e, admin)
 	for _, n := range all.GetNodes() {
 		if n.Status != nil && n.Status.NodeId == member.NodeId {

@@ -16,7 +16,6 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/capability"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -116,9 +115,9 @@ func (d clusterDir) savePackages(plan *setup.Plan, files []string) error {
 
 // openedCluster is a running cluster with its directory.
 type openedCluster struct {
+	network
 	dir    clusterDir
 	plan   setup.Plan
-	admin  *client.Client
 	pins   []mtls.Pin // of its CAs
 	unlock func()
 }
@@ -147,7 +146,7 @@ func openCluster(ctx context.Context, e *cmdenv.Env, dirFlag string, retryFor ti
 	}
 	c.pins = admin.Pins()
 	e.Connect = c.dir.adminFile() // StatusOfNodes needs it for members that the capability lacks
-	c.admin, err = setupFinisher{Env: e, wait: retryFor}.connectWith(c.dir.adminFile())
+	c.network, err = openNetwork(e, c.dir.adminFile(), retryFor)
 	return c, err
 }
 

@@ -63,7 +63,7 @@ func Finish(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err error) {
 	if err := f.createAdmin(ctx); err != nil {
 		return err
 	}
-	admin, err := f.connectWith(f.adminFile())
+	admin, err := connectWith(e, f.adminFile(), f.wait)
 	if err != nil {
 		return err
 	}
@@ -87,12 +87,13 @@ func (f setupFinisher) adminFile() string { return f.dir.adminFile() }
 
 func (f setupFinisher) clientFile() string { return f.dir.joinPath(f.client + ".cap") }
 
-func (f setupFinisher) connectWith(file string) (*client.Client, error) {
+// connectWith returns a client for the capability in a file.
+func connectWith(e *cmdenv.Env, file string, retryFor time.Duration) (*client.Client, error) {
 	c, err := capability.Load(file)
 	if err != nil {
 		return nil, cmdenv.UsageError("%w", err)
 	}
-	o, err := f.CompleteOptions(client.Options{RetryFor: f.wait, Notice: f.PrintNotice})
+	o, err := e.CompleteOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice})
 	if err != nil {
 		return nil, err
 	}
@@ -316,7 +317,7 @@ const testBuildScript = `printf '#!/bin/sh\necho Hello from weir\n' >hello && ch
 
 // submitTestBuild runs a command as the new client. It also returns a job that has not succeeded.
 func (f setupFinisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) (*pb.Job, error) {
-	cl, err := f.connectWith(f.clientFile())
+	cl, err := connectWith(f.Env, f.clientFile(), f.wait)
 	if err != nil {
 		return nil, err
 	}

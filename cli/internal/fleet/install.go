@@ -73,7 +73,7 @@ type sshSetup struct {
 	added           []setup.Node // that the directory does not have yet
 	isClusterSilent bool         // it was finished, and no node answers
 	machines        []*sshMachine
-	password        string // the last one that the user has typed for sudo
+	password        sudoPassword
 
 	// Of a cluster that exists.
 	pins          []mtls.Pin
@@ -112,7 +112,7 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 	for _, m := range s.machines { // one at a time, since ssh and sudo may ask questions
 		s.PrintStatus("logging in to %s", m.Text)
 		var err error
-		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.askForPassword(m)); err == nil {
+		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.password.askFor(s.Env, m.Text)); err == nil {
 			var same int
 			if same, err = m.remote.FindSameMachine(remotes); same >= 0 {
 				err = fmt.Errorf("it is the same machine as %s: each node and each worker needs its own, but a node can also be a worker under the same name", open[same].Text)
@@ -230,7 +230,7 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 	if err := s.startNodes(ctx, f, files); err != nil {
 		return err
 	}
-	admin, err := f.connectWith(f.adminFile())
+	admin, err := connectWith(s.Env, f.adminFile(), s.Wait)
 	if err != nil {
 		return err
 	}
@@ -331,8 +331,10 @@ func keepNotices(said string) (notices string) {
 	return notices
 }
 
-// describeError names the machine, and makes its words safe for a terminal.
-func (m *sshMachine) describeError(err error) error {
+func (m *sshMachine) describeError(err error) error { return describeErrorAt(m.Text, err) }
+
+// describeErrorAt names the machine, and makes its words safe for a terminal.
+func describeErrorAt(login string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -340,29 +342,32 @@ func (m *sshMachine) describeError(err error) error {
 	for line := range strings.Lines(err.Error()) {
 		lines = append(lines, ui.Clean(strings.TrimPrefix(strings.TrimRight(line, "\n"), "weir: ")))
 	}
-	return fmt.Errorf("%s: %s", m.Text, strings.Join(lines, "\n  "))
+	return fmt.Errorf("%s: %s", login, strings.Join(lines, "\n  "))
 }
 
-// askForPassword asks at the terminal. No machine gets another's password unless the user says so.
-func (s *sshSetup) askForPassword(m *sshMachine) sshshell.AskPassword {
+// sudoPassword keeps the last password that the user has typed.
+type sudoPassword struct{ last string }
+
+// askFor asks at the terminal. No machine gets another's password unless the user says so.
+func (p *sudoPassword) askFor(e *cmdenv.Env, login string) sshshell.AskPassword {
 	return func(isRetry bool) (string, error) {
-		terminal, ok := s.Stdin.(*os.File)
+		terminal, ok := e.Stdin.(*os.File)
 		if !ok || !term.IsTerminal(terminal.Fd()) {
 			return "", errors.New("sudo wants a password: run this command in a terminal, log in as root, or allow sudo without one")
 		}
 		hint := ""
 		if isRetry {
 			hint = " (that was wrong)"
-		} else if s.password != "" {
+		} else if p.last != "" {
 			hint = " (Enter: the same)"
 		}
-		fmt.Fprintf(s.Stderr, "Password for sudo on %s%s: ", m.Text, hint)
+		fmt.Fprintf(e.Stderr, "Password for sudo on %s%s: ", login, hint)
 		typed, err := term.ReadPassword(terminal.Fd())
-		fmt.Fprintln(s.Stderr)
+		fmt.Fprintln(e.Stderr)
 		if len(typed) > 0 || isRetry {
-			s.password = string(typed)
+			p.last = string(typed)
 		}
-		return s.password, err
+		return p.last, err
 	}
 }
 

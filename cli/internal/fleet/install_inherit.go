@@ -113,7 +113,7 @@ func (s *sshSetup) logInTo(ctx context.Context, m *sshMachine) error {
 	if err != nil {
 		return err
 	}
-	m.remote, err = setup.OpenRemote(ctx, d, s.askForPassword(m))
+	m.remote, err = setup.OpenRemote(ctx, d, s.password.askFor(s.Env, m.Text))
 	return err
 }
 

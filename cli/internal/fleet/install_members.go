@@ -28,7 +28,7 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 	if c.Param(capability.ParamPending) != "" {
 		return nil
 	}
-	cl, err := setupFinisher{Env: s.Env, wait: s.Wait}.connectWith(file)
+	cl, err := connectWith(s.Env, file, s.Wait)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
-	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -33,16 +32,19 @@ type maintenance struct {
 	interruptNote
 
 	machines   []*memberMachine
-	hasMissing bool      // a node or worker is not among them
-	copies     []error   // about machines that run a second copy of a node
-	prompter   *sshSetup // asks for sudo's passwords
+	hasMissing bool    // a node or worker is not among them
+	copies     []error // about machines that run a second copy of a node
 }
 
 // memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.
 type memberMachine struct {
-	sshMachine
-	worker *pb.Worker // as the cluster listed it at the start; nil: it is only a node
+	login  string // its destination for ssh
+	remote remoteMachine
+	node   *setup.Node // nil: it is only a worker
+	worker *pb.Worker  // as the cluster listed it; nil: it is only a node
 }
+
+func (m *memberMachine) describeError(err error) error { return describeErrorAt(m.login, err) }
 
 // beginMaintenance opens the cluster. The caller must call endMaintenance.
 func beginMaintenance(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) (*maintenance, error) {
@@ -53,7 +55,7 @@ func beginMaintenance(ctx context.Context, e *cmdenv.Env, o MaintenanceOptions) 
 	if err != nil {
 		return nil, err
 	}
-	return &maintenance{Env: e, openedCluster: c, MaintenanceOptions: o, prompter: &sshSetup{Env: e}}, nil
+	return &maintenance{Env: e, openedCluster: c, MaintenanceOptions: o}, nil
 }
 
 func (s *maintenance) endMaintenance() {
@@ -130,13 +132,14 @@ func (s *maintenance) adviseOnRepeat() string {
 }
 
 // logInToMachine adds a machine in each role that it has and that no other has been found for.
-func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) (err error) {
-	m := &memberMachine{}
-	if m.Destination, err = sshshell.LookUp(ctx, login); err != nil {
+func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) error {
+	d, err := s.lookUp(ctx, login)
+	if err != nil {
 		return err
 	}
 	s.PrintStatus("logging in to %s", login)
-	if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.prompter.askForPassword(&m.sshMachine)); err != nil {
+	m := &memberMachine{login: login}
+	if m.remote, err = s.logIn(ctx, d); err != nil {
 		return m.describeError(err)
 	}
 	id, err := m.remote.ReadIdentity(s.pins)
@@ -199,15 +202,15 @@ func (s *maintenance) saveLogins() error {
 		s.plan.Logins = map[string]string{}
 	}
 	for _, m := range s.machines {
-		if !slices.Contains(s.Logins, m.Text) {
+		if !slices.Contains(s.Logins, m.login) {
 			continue
 		}
 		if m.node != nil {
-			s.plan.Logins[m.node.Name] = m.Text
+			s.plan.Logins[m.node.Name] = m.login
 		}
 		if w := m.worker; w != nil {
 			others := slices.DeleteFunc(s.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
-			s.plan.Workers = append(others, setup.PlannedWorker{Name: w.Name, Pool: w.Pool, Login: m.Text})
+			s.plan.Workers = append(others, setup.PlannedWorker{Name: w.Name, Pool: w.Pool, Login: m.login})
 		}
 	}
 	return s.dir.savePlan(s.plan)

@@ -241,7 +241,7 @@ func (s *maintenance) rewriteNodeFile(n setup.Node) error {
 func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
 	deadline := time.Now().Add(s.Wait)
 	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
-		served, err := fetchCertificate(ctx, s.Env, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
+		served, err := s.fetchCertificate(ctx, s.Env, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
 		switch {
 		case err == nil && served.Equal(want):
 			return true, nil
@@ -281,7 +281,7 @@ func fetchCertificate(ctx context.Context, e *cmdenv.Env, address string, pins [
 
 // checkNoOtherMembers looks for nodes that the plan lacks, which nodes with expired certificates could not name.
 func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
-	cl, err := setupFinisher{Env: s.Env, wait: s.Wait}.connectWith(s.dir.adminFile()) // the first one may still wait to dial again
+	cl, err := s.reconnect() // the first client may still wait to dial again
 	if err != nil {
 		return err
 	}

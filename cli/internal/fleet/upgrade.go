@@ -175,9 +175,9 @@ func (u *upgrader) installWeir(m *upgradeMachine) error {
 	if m.isInstalled {
 		return nil
 	}
-	u.PrintStatus("installing %s on %s", ui.Clean(u.target.Release()), m.Text)
+	u.PrintStatus("installing %s on %s", ui.Clean(u.target.Release()), m.login)
 	hasProved := func(v *memberService) bool { return v.runsOld(v.found) && v.found.Age >= settleTime }
-	if err := m.staged.Install(slices.ContainsFunc(m.services, hasProved)); err != nil {
+	if err := m.remote.InstallUpgrade(m.staged, slices.ContainsFunc(m.services, hasProved)); err != nil {
 		return m.describeError(err)
 	}
 	m.isInstalled = true

@@ -107,7 +107,7 @@ func (u *upgrader) awaitUpgradeLock(ctx context.Context, m *memberMachine) error
 		case time.Now().After(deadline):
 			return true, fmt.Errorf("another `weir setup upgrade` is at work there: let it finish\nIf it has lost its connection, end its shell there with `sudo kill %s`", holder)
 		case !hasTold:
-			u.PrintStatus("waiting for another upgrade to leave %s", m.Text)
+			u.PrintStatus("waiting for another upgrade to leave %s", m.login)
 			hasTold = true
 		}
 		return false, nil
@@ -151,14 +151,14 @@ func (u *upgrader) stageOnMachine(m *upgradeMachine) (err error) {
 		return err
 	}
 	if m.staged.IsPathHidden {
-		u.PrintStatus("warning: %s: %s hides the package's program from your shell, and stays as it is: delete it", m.Text, setup.PlainProgram)
+		u.PrintStatus("warning: %s: %s hides the package's program from your shell, and stays as it is: delete it", m.login, setup.PlainProgram)
 	}
-	m.wasInstalled, err = m.staged.IsInstalled()
+	m.wasInstalled, err = m.remote.IsUpgradeInstalled(m.staged)
 	m.isInstalled = m.wasInstalled
 	if err != nil || m.node == nil {
 		return err
 	}
-	return m.staged.CheckNodeConfig(m.services[0].found)
+	return m.remote.CheckStagedConfig(m.services[0].found)
 }
 
 // findServices reads the state of a machine's node and worker, in this order.
@@ -193,7 +193,7 @@ func (u *upgrader) checkOneRelease() error {
 	u.target = first.staged.New
 	for _, v := range slices.Concat(u.nodes, u.workers) {
 		if version := v.staged.New.Version; version != u.target.Version {
-			return fmt.Errorf("%s would get %s, but %s would get %s: give packages of one release", first.Text, ui.Clean(u.target.Version), v.Text, ui.Clean(version))
+			return fmt.Errorf("%s would get %s, but %s would get %s: give packages of one release", first.login, ui.Clean(u.target.Version), v.login, ui.Clean(version))
 		}
 	}
 	return nil
@@ -201,7 +201,7 @@ func (u *upgrader) checkOneRelease() error {
 
 // checkFeatureLevel refuses a release that could not read the cluster's state, and sets targetLevel.
 func (u *upgrader) checkFeatureLevel() (err error) {
-	if u.targetLevel, err = u.nodes[0].staged.ReadFeatureLevel(); err != nil {
+	if u.targetLevel, err = u.nodes[0].remote.ReadStagedLevel(); err != nil {
 		return err
 	}
 	if agreed := findAgreedLevel(u.before); agreed > u.targetLevel {

@@ -105,7 +105,7 @@ func (u *upgrader) checkResult(ctx context.Context) error {
 		if v.getHealthyPID() == 0 { // it is left out
 			continue
 		}
-		isInstalled, err := v.staged.IsInstalled()
+		isInstalled, err := v.remote.IsUpgradeInstalled(v.staged)
 		if err == nil && !isInstalled {
 			err = errors.New("another weir has been installed meanwhile")
 		}

@@ -154,7 +154,7 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	_ = ui.Text{W: &text, Whole: true}.Print(nil, func(t *ui.Table) { // a strings.Builder cannot fail
 		t.Row("MACHINE", "SERVICE", "STATE")
 		for _, v := range slices.Concat(u.nodes, u.workers) {
-			t.Row(v.Text, v.title, ui.Clean(v.describeState()))
+			t.Row(v.login, v.title, ui.Clean(v.describeState()))
 		}
 	})
 	if len(u.leftOut) > 0 {
@@ -181,7 +181,7 @@ func (v *memberService) describeState() string {
 	default:
 		state = "is down"
 	}
-	if isInstalled, _ := v.staged.IsInstalled(); isInstalled { // after an error, it is not known to be
+	if isInstalled, _ := v.remote.IsUpgradeInstalled(v.staged); isInstalled { // after an error, it is not known to be
 		state += "; starts " + v.staged.New.Release() + " next"
 	}
 	return state

@@ -7,13 +7,12 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // AwaitIdle waits until the workers run no jobs, and reports each change in their number. It
 // continues when the leader changes.
-func AwaitIdle(ctx context.Context, e *cmdenv.Env, cl *client.Client, pool string, names []string, timeout time.Duration) error {
+func AwaitIdle(ctx context.Context, e *cmdenv.Env, cl Cluster, pool string, names []string, timeout time.Duration) error {
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("jobs are still running after %v; the workers stay paused (to stop the jobs, use weir worker evict)", timeout))

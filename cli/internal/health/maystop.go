@@ -10,7 +10,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
@@ -27,7 +26,7 @@ type MayStopOptions struct {
 }
 
 // AwaitYes repeats CheckStop while the answer may still become yes.
-func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl *client.Client, node string) (*pb.StopCheck, error) {
+func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl Cluster, node string) (*pb.StopCheck, error) {
 	deadline, said := time.Now().Add(o.Wait), ""
 	for {
 		check, err := o.CheckStop(ctx, e, cl, node)
@@ -48,7 +47,7 @@ func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl *client
 }
 
 // CheckStop returns the answer for a node, if there is one. Unless it is yes, the error has the exit code.
-func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl *client.Client, node string) (*pb.StopCheck, error) {
+func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl Cluster, node string) (*pb.StopCheck, error) {
 	all, err := StatusOfNodes(ctx, e, cl)
 	if err != nil {
 		return nil, err
@@ -75,7 +74,7 @@ func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl *clien
 
 // AddStopChecks adds whether there is a quorum, and which nodes may be stopped. The error says why
 // no leader has answered.
-func AddStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes, votesOnly bool) (err error) {
+func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votesOnly bool) (err error) {
 	facts := StopFactsOf(all, votesOnly)
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetLeaderName() != "" }) && len(facts.Members) > 0 {
 		all.StopChecks = facts.CheckStops()
@@ -93,7 +92,7 @@ func AddStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes
 	return err
 }
 
-func askForStopChecks(ctx context.Context, cl *client.Client, votesOnly bool) (*pb.ListMembersReply, error) {
+func askForStopChecks(ctx context.Context, cl Cluster, votesOnly bool) (*pb.ListMembersReply, error) {
 	timed, cancel := context.WithTimeout(ctx, StopCheckTimeout)
 	defer cancel()
 	list, err := cl.Members().ListMembers(timed, &pb.ListMembersRequest{CheckStop: true, VotesOnly: votesOnly})

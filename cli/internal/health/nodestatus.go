@@ -12,8 +12,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// Cluster is the part of a client.Client that tells how nodes and workers are.
+type Cluster interface {
+	Survey(context.Context) []client.NodeReport
+	Members() pb.MembershipClient
+	Admin() pb.AdminServiceClient
+}
+
 // StatusOfNodes asks the nodes in the capability, then the other members.
-func StatusOfNodes(ctx context.Context, e *cmdenv.Env, cl *client.Client) (*pb.StatusOfNodes, error) {
+func StatusOfNodes(ctx context.Context, e *cmdenv.Env, cl Cluster) (*pb.StatusOfNodes, error) {
 	reports := cl.Survey(ctx)
 	members := KnownMembers(reports)
 	var others []string

@@ -18,7 +18,7 @@ import (
 // PreviousProgram is where an upgrade keeps the PlainProgram that it has replaced.
 const PreviousProgram = PlainProgram + ".previous"
 
-// Upgrade is a new weir that has been copied to a machine. Its methods ask nothing of that weir which
+// Upgrade is a new weir that has been copied to a machine. The methods in this file ask nothing of that weir which
 // released ones cannot do, since it may be an earlier release that the cluster goes back to.
 type Upgrade struct {
 	New          Build
@@ -26,8 +26,6 @@ type Upgrade struct {
 	UsesPackage  bool  // the machine has weir's package, and is to get the new one
 	UsesPlain    bool  // a service runs PlainProgram, which is to be replaced
 	IsPathHidden bool  // no service runs PlainProgram, but it is another build and comes first in PATH
-
-	remote *Remote
 }
 
 // packageCommands are the scripts for one kind of package. The new one is weir.deb or weir.rpm.
@@ -85,7 +83,7 @@ func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err erro
 	if _, err := r.shell.Run("./weir --version"); err != nil {
 		return nil, fmt.Errorf("the new weir does not run on its processor (%s) or system: give the right --package: %w", r.arch, err)
 	}
-	u = &Upgrade{remote: r, UsesPlain: slices.Contains(programs, PlainProgram)}
+	u = &Upgrade{UsesPlain: slices.Contains(programs, PlainProgram)}
 	if u.New, err = r.readBuild("weir"); err != nil {
 		return nil, err
 	}
@@ -97,12 +95,11 @@ func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err erro
 		return nil, err
 	}
 	u.IsPathHidden = !u.UsesPlain && plain.Sum != "" && plain.Sum != u.New.Sum
-	return u, u.decideOnPackage(slices.Contains(programs, PackagedProgram))
+	return u, r.decideOnPackage(u, slices.Contains(programs, PackagedProgram))
 }
 
 // decideOnPackage sets UsesPackage. It refuses to write over the package's program, unless that is the new one anyway.
-func (u *Upgrade) decideOnPackage(isNeeded bool) error {
-	r := u.remote
+func (r *Remote) decideOnPackage(u *Upgrade, isNeeded bool) error {
 	hasPackage, err := r.runCondition(commandsByManager[r.manager].isPresent)
 	if err != nil {
 		return err
@@ -127,49 +124,49 @@ func (r *Remote) runCondition(command string) (bool, error) {
 	return said == "yes", err
 }
 
-// IsInstalled reports whether the machine's services would start with the new weir.
-func (u *Upgrade) IsInstalled() (bool, error) {
-	needsPackage, err := u.needsPackage()
+// IsUpgradeInstalled reports whether the machine's services would start with the new weir.
+func (r *Remote) IsUpgradeInstalled(u *Upgrade) (bool, error) {
+	needsPackage, err := r.needsPackage(u)
 	if err != nil {
 		return false, err
 	}
-	needsPlain, err := u.needsPlain()
+	needsPlain, err := r.needsPlain(u)
 	return !needsPackage && !needsPlain, err
 }
 
-func (u *Upgrade) needsPackage() (bool, error) {
+func (r *Remote) needsPackage(u *Upgrade) (bool, error) {
 	if !u.UsesPackage {
 		return false, nil
 	}
-	isCurrent, err := u.remote.runCondition(commandsByManager[u.remote.manager].isCurrent)
+	isCurrent, err := r.runCondition(commandsByManager[r.manager].isCurrent)
 	if err != nil {
 		return false, err
 	}
-	installed, err := u.remote.readBuild(PackagedProgram)
+	installed, err := r.readBuild(PackagedProgram)
 	return !isCurrent || installed.Sum != u.New.Sum, err
 }
 
-func (u *Upgrade) needsPlain() (bool, error) {
+func (r *Remote) needsPlain(u *Upgrade) (bool, error) {
 	if !u.UsesPlain {
 		return false, nil
 	}
-	installed, err := u.remote.readBuild(PlainProgram)
+	installed, err := r.readBuild(PlainProgram)
 	return installed.Sum != u.New.Sum, err
 }
 
-// Install installs the new weir as far as that is not done, and restarts nothing. isOldSound means that the
+// InstallUpgrade installs the new weir as far as that is not done, and restarts nothing. isOldSound means that the
 // installed program has been seen to work, and so deserves to replace PreviousProgram.
-func (u *Upgrade) Install(isOldSound bool) error {
-	needsPackage, err := u.needsPackage()
+func (r *Remote) InstallUpgrade(u *Upgrade, isOldSound bool) error {
+	needsPackage, err := r.needsPackage(u)
 	if err == nil && needsPackage { // the variable keeps the package's script from restarting the worker
-		_, err = u.remote.shell.Run("export WEIR_SETUP_UPGRADE=1\n" + commandsByManager[u.remote.manager].install)
+		_, err = r.shell.Run("export WEIR_SETUP_UPGRADE=1\n" + commandsByManager[r.manager].install)
 	}
 	if err != nil {
 		return fmt.Errorf("install the package: %w", err)
 	}
-	needsPlain, err := u.needsPlain()
+	needsPlain, err := r.needsPlain(u)
 	if err == nil && needsPlain {
-		_, err = u.remote.shell.Run(fmt.Sprintf(`trap 'rm -f %[1]s.new' EXIT
+		_, err = r.shell.Run(fmt.Sprintf(`trap 'rm -f %[1]s.new' EXIT
 install -m 755 weir %[1]s.new; sync %[1]s.new
 if [ -e %[1]s ] && { %[3]t || [ ! -e %[2]s ]; }; then ln -f %[1]s %[2]s; fi
 mv -f %[1]s.new %[1]s`, PlainProgram, PreviousProgram, isOldSound))
@@ -180,13 +177,13 @@ mv -f %[1]s.new %[1]s`, PlainProgram, PreviousProgram, isOldSound))
 	return nil
 }
 
-// CheckNodeConfig refuses a configuration with which the new program would not start. What the installed one refuses
+// CheckStagedConfig refuses a node's configuration with which the new weir would not start. What the installed one refuses
 // too may work with the unit's environment, unless the file has changed since the node started with it.
-func (u *Upgrade) CheckNodeConfig(node Process) error {
+func (r *Remote) CheckStagedConfig(node Process) error {
 	const file = configDir + "/" + NodeConfig
 	const check = " server --check --config " + file
 	isProven := fmt.Sprintf("[ $(($(date +%%s) - $(stat -L -c %%Y %s))) -ge %d ]", file, node.Age/time.Second)
-	if _, err := u.remote.shell.Run(fmt.Sprintf("(%s && ! %s%s) >/dev/null 2>&1 || ./weir%[3]s", isProven, node.Program, check)); err != nil {
+	if _, err := r.shell.Run(fmt.Sprintf("(%s && ! %s%s) >/dev/null 2>&1 || ./weir%[3]s", isProven, node.Program, check)); err != nil {
 		return fmt.Errorf("the new weir refuses %s: %w", file, err)
 	}
 	return nil
@@ -194,8 +191,8 @@ func (u *Upgrade) CheckNodeConfig(node Process) error {
 
 var supportedLevel = lazyregexp.New(`this program supports (\d+)`)
 
-// ReadFeatureLevel returns the newest feature level of the new weir.
-func (u *Upgrade) ReadFeatureLevel() (uint32, error) { return u.remote.readFeatureLevel("./weir") }
+// ReadStagedLevel returns the newest feature level of the weir that StageUpgrade has copied.
+func (r *Remote) ReadStagedLevel() (uint32, error) { return r.readFeatureLevel("./weir") }
 
 // ReadPreparedLevel returns the newest feature level of the weir that Prepare has chosen.
 func (r *Remote) ReadPreparedLevel() (uint32, error) { return r.readFeatureLevel(r.program) }

@@ -9,13 +9,18 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
+// Source is the part of a client.Client that Save needs.
+type Source interface {
+	Members() pb.MembershipClient
+	Backups() pb.BackupServiceClient
+}
+
 // Save writes a snapshot file of the cluster's state to w and checks it on the way.
-func Save(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
+func Save(ctx context.Context, cl Source, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if !stale {
@@ -35,7 +40,7 @@ func Save(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.
 }
 
 // findNodeWithLeader moves a client on from a node that is cut off from the leader, which a stream does not do by itself.
-func findNodeWithLeader(ctx context.Context, cl *client.Client) {
+func findNodeWithLeader(ctx context.Context, cl Source) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	_, _ = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}) // the stream's error has better advice

@@ -1,0 +1,72 @@
+package fleet
+
+import (
+	"context"
+	"crypto/x509"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/snapshots"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// network leads to a running cluster and its machines. The tests of upgrading and renewing have these in memory.
+type network struct {
+	admin            clusterClient
+	reconnect        func() (clusterClient, error)
+	lookUp           func(ctx context.Context, login string) (sshshell.Destination, error)
+	logIn            func(context.Context, sshshell.Destination) (remoteMachine, error)
+	fetchCertificate func(ctx context.Context, e *cmdenv.Env, address string, pins []mtls.Pin) (*x509.Certificate, error)
+}
+
+// clusterClient is a client.Client.
+type clusterClient interface {
+	health.Cluster
+	snapshots.Source
+	Jobs() pb.JobServiceClient
+	RetryFor(time.Duration) *client.Client
+	Close() error
+}
+
+// remoteMachine is the part of a setup.Remote that upgrading and renewing need.
+type remoteMachine interface {
+	ReadIdentity([]mtls.Pin) (setup.Identity, error)
+	ReadProcess(setup.Service) (setup.Process, error)
+	ReadLogTail(setup.Service) string
+	IsServiceActive(setup.Service) (bool, error)
+	IsNodeUnready() (bool, error)
+	RestartService(setup.Service) error
+	DrainProcess(pid int) error
+	Close()
+	TryUpgradeLock() (holder string, err error)
+	StageUpgrade(packages, programs []string) (*setup.Upgrade, error)
+	CheckStagedConfig(node setup.Process) error
+	ReadStagedLevel() (uint32, error)
+	IsUpgradeInstalled(*setup.Upgrade) (bool, error)
+	InstallUpgrade(u *setup.Upgrade, isOldSound bool) error
+	ReadNodeTLS() (setup.NodeTLS, error)
+	ReplaceCertificate(setup.NodeTLS, mtls.Pair) error
+}
+
+// openNetwork connects with the admin capability in a file. Calls to the cluster are repeated for retryFor.
+func openNetwork(e *cmdenv.Env, adminFile string, retryFor time.Duration) (network, error) {
+	admin, err := connectWith(e, adminFile, retryFor)
+	if err != nil {
+		return network{}, err
+	}
+	var password sudoPassword
+	return network{
+		admin:     admin,
+		reconnect: func() (clusterClient, error) { return connectWith(e, adminFile, retryFor) },
+		lookUp:    sshshell.LookUp,
+		logIn: func(ctx context.Context, d sshshell.Destination) (remoteMachine, error) {
+			return setup.OpenRemote(ctx, d, password.askFor(e, d.Text))
+		},
+		fetchCertificate: fetchCertificate,
+	}, nil
+}
