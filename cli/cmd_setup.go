@@ -65,7 +65,7 @@ func newSetupFinish(e *cmdenv.Env) *cobra.Command {
 			"run the command again: it skips what is done.",
 		Example: "  weir setup finish",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return fleet.Finish(c.Context(), e, o) },
+		RunE:    func(c *cobra.Command, _ []string) error { return fleet.FinishCluster(c.Context(), e, o) },
 	}
 	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` that weir setup plan wrote")
 	c.Flags().StringVar(&o.Client, "client", fleet.DefaultClient, "`name` of the client; its capability is written to NAME.cap")

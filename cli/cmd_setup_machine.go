@@ -58,7 +58,7 @@ func newSetupRemote(e *cmdenv.Env) *cobra.Command {
 			if json.NewDecoder(io.LimitReader(e.Stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
 				return cmdenv.UsageError("this command is only for weir setup ssh")
 			}
-			return fleet.TakeStep(c.Context(), e, req)
+			return fleet.TakeRemoteStep(c.Context(), e, req)
 		},
 	}
 	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")

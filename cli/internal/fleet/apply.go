@@ -49,6 +49,7 @@ func isSameFile(file os.FileInfo, path string) bool {
 	return err == nil && os.SameFile(file, other)
 }
 
+// ApplyFile makes this machine a node or a worker, with a file that PlanCluster has written.
 func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) error {
 	if strings.Contains(file, "://") {
 		return cmdenv.UsageError("give the name of a file, not a capability itself, which other users can see in ps")

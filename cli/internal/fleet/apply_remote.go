@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-func TakeStep(ctx context.Context, e *cmdenv.Env, req setup.Request) (err error) {
+// TakeRemoteStep does on this machine what InstallOverSSH asks for from the operator's.
+func TakeRemoteStep(ctx context.Context, e *cmdenv.Env, req setup.Request) (err error) {
 	m := setup.Machine{Root: "/"}
 	o := ApplyOptions{Worker: setup.Worker{Teams: req.Teams, Settings: req.Settings}, BehindNAT: req.BehindNAT, Wait: req.Wait}
 	switch {

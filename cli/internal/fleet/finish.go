@@ -33,8 +33,8 @@ type FinishOptions struct {
 	Wait        time.Duration
 }
 
-// setupFinisher takes the steps of weir setup finish.
-type setupFinisher struct {
+// finisher takes the steps of weir setup finish.
+type finisher struct {
 	*cmdenv.Env
 	dir       clusterDir
 	plan      setup.Plan
@@ -47,8 +47,9 @@ type setupFinisher struct {
 	isRepeat  bool          // an earlier run has made the admin capability
 }
 
-func Finish(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err error) {
-	f := setupFinisher{Env: e, dir: findClusterDir(o.Dir), client: o.Client, wait: o.Wait, buildWait: max(o.Wait, time.Minute)}
+// FinishCluster waits for the nodes of a plan, creates the admin, the pool and a client, and runs a test build.
+func FinishCluster(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err error) {
+	f := finisher{Env: e, dir: findClusterDir(o.Dir), client: o.Client, wait: o.Wait, buildWait: max(o.Wait, time.Minute)}
 	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
 		return cmdenv.UsageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.Dir)
 	}
@@ -78,14 +79,14 @@ func Finish(ctx context.Context, e *cmdenv.Env, o FinishOptions) (err error) {
 	return nil
 }
 
-func (f setupFinisher) printFirstCommands() {
+func (f finisher) printFirstCommands() {
 	fmt.Fprintf(f.Stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n",
 		f.adminFile(), f.clientFile(), f.pool)
 }
 
-func (f setupFinisher) adminFile() string { return f.dir.adminFile() }
+func (f finisher) adminFile() string { return f.dir.adminFile() }
 
-func (f setupFinisher) clientFile() string { return f.dir.joinPath(f.client + ".cap") }
+func (f finisher) clientFile() string { return f.dir.joinPath(f.client + ".cap") }
 
 // connectWith returns a client for the capability in a file.
 func connectWith(e *cmdenv.Env, file string, retryFor time.Duration) (*client.Client, error) {
@@ -102,7 +103,7 @@ func connectWith(e *cmdenv.Env, file string, retryFor time.Duration) (*client.Cl
 
 // createAdmin waits for all nodes, so that a closed port shows now and not at the first failure.
 // Then it makes the admin capability.
-func (f setupFinisher) createAdmin(ctx context.Context) error {
+func (f finisher) createAdmin(ctx context.Context) error {
 	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
 	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
 	cl, err := tlsdir.ClientAsNode(f.Env, tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
@@ -131,7 +132,7 @@ func (f setupFinisher) createAdmin(ctx context.Context) error {
 }
 
 // awaitStep waits until problems lists nothing. Meanwhile it says what is missing, when that changes.
-func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func() []string) error {
+func (f finisher) awaitStep(ctx context.Context, what string, problems func() []string) error {
 	began := f.Now()
 	told, toldAt := "", began.Add(-7*time.Second) // a cluster that is just starting needs no comment
 	for {
@@ -244,7 +245,7 @@ func explainUnreachable(r client.NodeReport) string {
 
 // createPool creates the pool with the capability that the workers already have. The cluster learns
 // only the hash of its token and the public half of its key.
-func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) error {
+func (f finisher) createPool(ctx context.Context, admin *client.Client) error {
 	file := f.dir.findPoolFile(f.plan, f.pool)
 	if !hasFile(file) {
 		return cmdenv.UsageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
@@ -268,7 +269,7 @@ func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) err
 	return f.ReportSuccess(c.Save(file), "created pool %s", f.pool)
 }
 
-func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) error {
+func (f finisher) createClient(ctx context.Context, admin *client.Client) error {
 	if _, err := os.Stat(f.clientFile()); err == nil {
 		return nil
 	}
@@ -289,7 +290,7 @@ func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) e
 	return err
 }
 
-func (f setupFinisher) awaitWorker(ctx context.Context, admin *client.Client) error {
+func (f finisher) awaitWorker(ctx context.Context, admin *client.Client) error {
 	return f.awaitStep(ctx, "a worker", func() (problems []string) {
 		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: f.pool})
 		switch {
@@ -307,7 +308,7 @@ func (f setupFinisher) awaitWorker(ctx context.Context, admin *client.Client) er
 	})
 }
 
-func (f setupFinisher) runTestBuild(ctx context.Context, _ *client.Client) error {
+func (f finisher) runTestBuild(ctx context.Context, _ *client.Client) error {
 	_, err := f.submitTestBuild(ctx, 0)
 	return err
 }
@@ -316,7 +317,7 @@ func (f setupFinisher) runTestBuild(ctx context.Context, _ *client.Client) error
 const testBuildScript = `printf '#!/bin/sh\necho Hello from weir\n' >hello && chmod +x hello && ./hello`
 
 // submitTestBuild runs a command as the new client. It also returns a job that has not succeeded.
-func (f setupFinisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) (*pb.Job, error) {
+func (f finisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) (*pb.Job, error) {
 	cl, err := connectWith(f.Env, f.clientFile(), f.wait)
 	if err != nil {
 		return nil, err

@@ -33,7 +33,7 @@ type InstallOptions struct {
 
 // InstallOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
 func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o InstallOptions, isGiven func(flag string) bool) error {
-	s := &sshSetup{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
+	s := &installer{Env: e, InstallOptions: o, dir: findClusterDir(o.Dir)}
 	defer s.logOut()
 	defer explainInterrupts(e, &s.interruptNote)()
 	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
@@ -59,8 +59,8 @@ func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o Instal
 	return s.setUpMachines(ctx)
 }
 
-// sshSetup is one run of weir setup ssh.
-type sshSetup struct {
+// installer is one run of weir setup ssh. A removal has one too, only for its logins.
+type installer struct {
 	*cmdenv.Env
 	InstallOptions
 	interruptNote
@@ -105,7 +105,7 @@ func (m *sshMachine) becomesNode() bool { return m.node != nil && m.identity.Nod
 func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.identity.Worker == "" }
 
 // checkMachines logs in to all machines, and finds all that speaks against them before any is changed.
-func (s *sshSetup) checkMachines(ctx context.Context) error {
+func (s *installer) checkMachines(ctx context.Context) error {
 	var errs []error
 	var open []*sshMachine
 	var remotes []*setup.Remote
@@ -151,7 +151,7 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 }
 
 // checkAddresses refuses nodes that this machine could not ask whether they work.
-func (s *sshSetup) checkAddresses(ctx context.Context) error {
+func (s *installer) checkAddresses(ctx context.Context) error {
 	proxy, err := s.ProxyURL()
 	errs := []error{err}
 	for _, m := range s.machines {
@@ -164,13 +164,13 @@ func (s *sshSetup) checkAddresses(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// setupFiles are the keys that the machines get.
-type setupFiles struct {
+// machineFiles are the keys that the machines get.
+type machineFiles struct {
 	nodes  map[string]*setup.NodeFile // by name
 	worker capability.Capability
 }
 
-func (s *sshSetup) nodeRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
+func (s *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
 	f := *files.nodes[m.node.Name]
 	if m.becomesNode() {
 		f.Settings, f.Profile = s.inherited.node.Settings, cmp.Or(s.inherited.node.Profile, f.Profile)
@@ -179,7 +179,7 @@ func (s *sshSetup) nodeRequest(m *sshMachine, step setup.Step, files setupFiles)
 	return setup.Request{Step: step, Node: &f, BehindNAT: s.BehindNAT || m.address == "", Wait: s.Wait}
 }
 
-func (s *sshSetup) workerRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
+func (s *installer) workerRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
 	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.Wait}
 	if m.becomesWorker() {
 		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
@@ -187,7 +187,7 @@ func (s *sshSetup) workerRequest(m *sshMachine, step setup.Step, files setupFile
 	return req
 }
 
-func (s *sshSetup) sendCheck(m *sshMachine, step setup.Step, files setupFiles) (warnings string, err error) {
+func (s *installer) sendCheck(m *sshMachine, step setup.Step, files machineFiles) (warnings string, err error) {
 	if m.node != nil {
 		warnings, err = m.remote.Send(s.nodeRequest(m, step, files))
 	}
@@ -199,7 +199,7 @@ func (s *sshSetup) sendCheck(m *sshMachine, step setup.Step, files setupFiles) (
 
 // setUpMachines does what the operator would with weir setup plan, apply and finish. The workers start
 // after the pool exists, so that each has passed its own test builds when its step ends.
-func (s *sshSetup) setUpMachines(ctx context.Context) error {
+func (s *installer) setUpMachines(ctx context.Context) error {
 	if err := s.updateOtherNodes(ctx); err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 	}); err != nil {
 		return withRepeatAdvice(err)
 	}
-	f := setupFinisher{Env: s.Env, dir: s.dir, plan: s.plan, pool: s.Pool, client: DefaultClient, wait: s.Wait, buildWait: s.Wait, again: "the command",
+	f := finisher{Env: s.Env, dir: s.dir, plan: s.plan, pool: s.Pool, client: DefaultClient, wait: s.Wait, buildWait: s.Wait, again: "the command",
 		isRepeat: hasFile(s.dir.adminFile())}
 	if err := s.startNodes(ctx, f, files); err != nil {
 		return err
@@ -252,7 +252,7 @@ func withRepeatAdvice(err error) error {
 }
 
 // startNodes starts the named nodes and waits for them. Then the capabilities learn of those that were added.
-func (s *sshSetup) startNodes(ctx context.Context, f setupFinisher, files setupFiles) error {
+func (s *installer) startNodes(ctx context.Context, f finisher, files machineFiles) error {
 	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
 	if err := s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Send(s.nodeRequest(m, setup.StepApply, files))
@@ -279,12 +279,12 @@ func (s *sshSetup) startNodes(ctx context.Context, f setupFinisher, files setupF
 	return nil
 }
 
-func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
+func (s *installer) startWorkers(context.Context, *client.Client) (err error) {
 	workers := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.workerName == "" })
 	if len(workers) == 0 {
 		return nil
 	}
-	var files setupFiles
+	var files machineFiles
 	if files.worker, err = s.loadPoolCapability(); err != nil { // no longer pending
 		return err
 	}
@@ -299,7 +299,7 @@ func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
 const maxParallelMachines = 8
 
 // runOnMachines does something on all machines at once. It prints what they say, and returns all their errors.
-func (s *sshSetup) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
+func (s *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
 	said, errs := make([]string, len(machines)), make([]error, len(machines))
 	turns := make(chan struct{}, maxParallelMachines)
 	var running sync.WaitGroup
@@ -371,7 +371,7 @@ func (p *sudoPassword) askFor(e *cmdenv.Env, login string) sshshell.AskPassword 
 	}
 }
 
-func (s *sshSetup) logOut() {
+func (s *installer) logOut() {
 	var closing sync.WaitGroup
 	for _, m := range s.machines {
 		if m.remote != nil {

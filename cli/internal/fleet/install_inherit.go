@@ -25,7 +25,7 @@ const maxModels = 2
 
 // learnFromOthers reads the settings of a node and of a worker of the pool, as far as machines are to get these
 // roles. Settings that were edited after set-up are only there, and the plans of 0.4.0 do not tell of a package.
-func (s *sshSetup) learnFromOthers(ctx context.Context, machines []*sshMachine) {
+func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine) {
 	if s.isClusterSilent || len(s.members) == 0 {
 		return
 	}
@@ -57,7 +57,7 @@ func rankModel(h setup.Host) int {
 
 // readModel reads a configuration on the first suitable machine that lets it in. Without the name of one, it only
 // looks for the package.
-func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config string, isModel func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+func (s *installer) readModel(ctx context.Context, hosts []setup.Host, config string, isModel func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
 	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isModel(h) })
 	var logins []string
 	for _, h := range models[:min(len(models), maxModels)] {
@@ -84,7 +84,7 @@ func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config str
 	return setup.Inheritance{}, false
 }
 
-func (s *sshSetup) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
+func (s *installer) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
 	if i := slices.IndexFunc(s.machines, func(named *sshMachine) bool { return named.Text == m.Text && named.remote != nil }); i >= 0 {
 		m = s.machines[i]
 	} else {
@@ -108,7 +108,7 @@ func (s *sshSetup) readSettingsOf(ctx context.Context, m *sshMachine, config str
 }
 
 // logInTo opens a machine of which only the destination's text is known.
-func (s *sshSetup) logInTo(ctx context.Context, m *sshMachine) error {
+func (s *installer) logInTo(ctx context.Context, m *sshMachine) error {
 	d, err := sshshell.LookUp(ctx, m.Text)
 	if err != nil {
 		return err
@@ -118,7 +118,7 @@ func (s *sshSetup) logInTo(ctx context.Context, m *sshMachine) error {
 }
 
 // prepareProgram gives a machine the weir that it is to have, without installing it. It returns warnings.
-func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
+func (s *installer) prepareProgram(m *sshMachine) (said string, err error) {
 	if said, err = s.preparePackageOrProgram(m); err != nil {
 		return "", err
 	}
@@ -149,7 +149,7 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 }
 
 // checkNewNodeLevel refuses a node that could not read the cluster's state. A worker may be of any release.
-func (s *sshSetup) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
+func (s *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
 	if !m.becomesNode() || !m.hasOtherVersion {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (s *sshSetup) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, er
 }
 
 // describeOlderPackage returns a question about a --package that is older than every node, or "".
-func (s *sshSetup) describeOlderPackage() string {
+func (s *installer) describeOlderPackage() string {
 	for _, m := range s.machines {
 		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
 		if len(s.Packages) > 0 && m.hasOtherVersion && m.remote.WillInstall() && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
@@ -174,7 +174,7 @@ func (s *sshSetup) describeOlderPackage() string {
 
 // preparePackageOrProgram takes the package on the command line, or else that of the other machines. If that cannot
 // be had, the machine gets this program and a warning, since --package has always been optional.
-func (s *sshSetup) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
+func (s *installer) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
 	remembered := s.dir.listPackages(s.plan)
 	var whyNoPackage error
 	switch {
@@ -198,7 +198,7 @@ func (s *sshSetup) preparePackageOrProgram(m *sshMachine) (warning string, err e
 }
 
 // prepareRememberedPackage refuses a package that the nodes have left behind, as by an upgrade by hand.
-func (s *sshSetup) prepareRememberedPackage(m *sshMachine, packages []string) error {
+func (s *installer) prepareRememberedPackage(m *sshMachine, packages []string) error {
 	if !m.remote.TakesPackages() {
 		return errors.New("it has neither apt-get nor dnf")
 	}
@@ -214,7 +214,7 @@ func (s *sshSetup) prepareRememberedPackage(m *sshMachine, packages []string) er
 
 // rememberPackages keeps the packages of the command line for machines that are added later, if any machine gets them
 // and the nodes run their version.
-func (s *sshSetup) rememberPackages() error {
+func (s *installer) rememberPackages() error {
 	isUsed := func(m *sshMachine) bool {
 		return !m.hasOtherVersion && (m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0))
 	}
@@ -229,7 +229,7 @@ func (s *sshSetup) rememberPackages() error {
 }
 
 // noteVersion keeps the version that a node runs, and the cluster's feature level.
-func (s *sshSetup) noteVersion(status *pb.NodeStatus) {
+func (s *installer) noteVersion(status *pb.NodeStatus) {
 	s.agreedLevel = max(s.agreedLevel, status.GetAgreedLevel())
 	if v := status.GetVersion(); v != "" && !slices.Contains(s.nodeVersions, v) {
 		s.nodeVersions = append(s.nodeVersions, ui.Clean(v))

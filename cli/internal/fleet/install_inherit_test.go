@@ -11,7 +11,7 @@ func TestAddedNodeMustKnowTheClustersLevel(t *testing.T) {
 	node, worker := &sshMachine{node: &setup.Node{}, hasOtherVersion: true}, &sshMachine{workerName: "w1", hasOtherVersion: true}
 	readLevel := func() (uint32, error) { return 13, nil }
 	for agreed, isRefused := range map[uint32]bool{13: false, 14: true} {
-		s := &sshSetup{}
+		s := &installer{}
 		s.noteVersion(&pb.NodeStatus{AgreedLevel: agreed})
 		s.noteVersion(nil) // a node that is down
 		if err := s.checkNewNodeLevel(node, readLevel); (err != nil) != isRefused {

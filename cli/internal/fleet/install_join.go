@@ -11,7 +11,7 @@ import (
 )
 
 // rememberLogins notes in the plan how ssh has reached the named machines.
-func (s *sshSetup) rememberLogins() {
+func (s *installer) rememberLogins() {
 	if s.plan.Logins == nil {
 		s.plan.Logins = map[string]string{}
 	}
@@ -30,7 +30,7 @@ func (s *sshSetup) rememberLogins() {
 //
 // A node may be gone, and the new one there to replace it. But a cluster's only node is not, and it would
 // make a second cluster all by itself.
-func (s *sshSetup) updateOtherNodes(ctx context.Context) error {
+func (s *installer) updateOtherNodes(ctx context.Context) error {
 	if len(s.added) == 0 {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (s *sshSetup) updateOtherNodes(ctx context.Context) error {
 	return nil
 }
 
-func (s *sshSetup) updateJoin(ctx context.Context, m *sshMachine) (said string, err error) {
+func (s *installer) updateJoin(ctx context.Context, m *sshMachine) (said string, err error) {
 	f, err := s.dir.assembleNodeFile(s.plan, *m.node)
 	if err != nil {
 		return "", err

@@ -15,7 +15,7 @@ import (
 
 // learnMembers asks a finished cluster for the nodes that were added by hand. Without them, the plan would let
 // its first nodes begin a second cluster, or give a member's name to a new node.
-func (s *sshSetup) learnMembers(ctx context.Context) error {
+func (s *installer) learnMembers(ctx context.Context) error {
 	file := s.dir.adminFile()
 	if !hasFile(file) { // the operator may keep it elsewhere
 		file = s.dir.workerFile()
@@ -57,7 +57,7 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 }
 
 // learnPools lists the pools and their workers if it can. The command may be there to give the cluster its majority back.
-func (s *sshSetup) learnPools(ctx context.Context, cl *client.Client) {
+func (s *installer) learnPools(ctx context.Context, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 	defer cancel()
 	pools, err1 := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
@@ -69,7 +69,7 @@ func (s *sshSetup) learnPools(ctx context.Context, cl *client.Client) {
 }
 
 // recognizeMachine notes what a machine is in the cluster already. A worker keeps the name that it has.
-func (s *sshSetup) recognizeMachine(m *sshMachine) (err error) {
+func (s *installer) recognizeMachine(m *sshMachine) (err error) {
 	if m.identity, err = m.remote.ReadIdentity(s.pins); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (s *sshSetup) recognizeMachine(m *sshMachine) (err error) {
 
 // refuseSecondCluster refuses to start only empty nodes while their cluster does not answer. It may be running on
 // nodes that the plan does not know.
-func (s *sshSetup) refuseSecondCluster() error {
+func (s *installer) refuseSecondCluster() error {
 	mayHaveData := func(m *sshMachine) bool { return m.node != nil && (m.remote == nil || m.remote.HasNodeData) }
 	hasNodes := slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil })
 	if !s.isClusterSilent || !hasNodes || slices.ContainsFunc(s.machines, mayHaveData) {

@@ -22,7 +22,7 @@ import (
 
 // makePlan turns the command line into machines, and into a new plan or an extension of the directory's.
 // It writes nothing, so that a wrong name costs nothing.
-func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(flag string) bool) (err error) {
+func (s *installer) makePlan(ctx context.Context, nodes []string, isGiven func(flag string) bool) (err error) {
 	if len(nodes)+len(s.Workers) == 0 {
 		return errors.New("name the nodes, or a worker with --worker; see `weir setup ssh --help`")
 	}
@@ -75,7 +75,7 @@ func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(fl
 }
 
 // describeNodes writes the machines as setup.NewPlan takes them. An alias of ssh names its node.
-func (s *sshSetup) describeNodes() (nodes []string) {
+func (s *installer) describeNodes() (nodes []string) {
 	for _, m := range s.machines {
 		text := cmp.Or(m.address, m.HostName)
 		if m.Alias != text && net.ParseIP(m.Alias) == nil && !strings.Contains(m.Alias, ".") {
@@ -86,7 +86,7 @@ func (s *sshSetup) describeNodes() (nodes []string) {
 	return nodes
 }
 
-func (s *sshSetup) planNewCluster() (err error) {
+func (s *installer) planNewCluster() (err error) {
 	if len(s.machines) == 0 {
 		return fmt.Errorf("there is no cluster in %s: name its nodes, or its directory with --dir", s.dir)
 	}
@@ -103,7 +103,7 @@ func (s *sshSetup) planNewCluster() (err error) {
 	return nil
 }
 
-func (s *sshSetup) extendPlan(ctx context.Context) error {
+func (s *installer) extendPlan(ctx context.Context) error {
 	if err := s.learnMembers(ctx); err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (s *sshSetup) extendPlan(ctx context.Context) error {
 }
 
 // planWorkers names each worker after its destination.
-func (s *sshSetup) planWorkers(ctx context.Context) error {
+func (s *installer) planWorkers(ctx context.Context) error {
 	taken := map[string]bool{}
 	for _, text := range s.Workers {
 		d, err := sshshell.LookUp(ctx, text)
@@ -157,7 +157,7 @@ func (s *sshSetup) planWorkers(ctx context.Context) error {
 }
 
 // refuseLoopbackNodes refuses an address that ssh has only for a forwarded port.
-func (s *sshSetup) refuseLoopbackNodes() error {
+func (s *installer) refuseLoopbackNodes() error {
 	for _, m := range s.machines {
 		if m.node != nil && len(s.machines) > 1 && (m.node.Host == "localhost" || net.ParseIP(m.node.Host).IsLoopback()) {
 			return fmt.Errorf("other machines cannot reach node %s at %s: write it as %s=ADDRESS", m.node.Name, m.node.Host, m.Text)
@@ -167,7 +167,7 @@ func (s *sshSetup) refuseLoopbackNodes() error {
 }
 
 // draftFiles returns files for checking the machines. Keys that do not exist yet are made only in memory.
-func (s *sshSetup) draftFiles() (files setupFiles, err error) {
+func (s *installer) draftFiles() (files machineFiles, err error) {
 	var ca *mtls.Authority
 	switch {
 	case s.isNewPlan:
@@ -198,7 +198,7 @@ func (s *sshSetup) draftFiles() (files setupFiles, err error) {
 
 // draftNodeFile makes a node's file with a certificate but without keys, which no check needs.
 func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.NodeFile, error) {
-	pair, err := ca.Issue(nodeRequest(n))
+	pair, err := ca.Issue(certificateRequest(n))
 	if err != nil {
 		return setup.NodeFile{}, err
 	}
@@ -208,7 +208,7 @@ func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.Nod
 }
 
 // saveFiles writes the plan and its keys to the directory, and returns the real files.
-func (s *sshSetup) saveFiles(ctx context.Context) (setupFiles, error) {
+func (s *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 	var errs []error
 	s.rememberLogins()
 	if s.isNewPlan {
@@ -218,13 +218,13 @@ func (s *sshSetup) saveFiles(ctx context.Context) (setupFiles, error) {
 		errs = append(errs, s.dir.createNodeKeys(n))
 	}
 	if err := errors.Join(errs...); err != nil {
-		return setupFiles{}, err
+		return machineFiles{}, err
 	}
 	if err := s.dir.savePlan(s.plan); err != nil {
-		return setupFiles{}, err
+		return machineFiles{}, err
 	}
 	if err := errors.Join(s.rememberPackages(), s.savePoolCapability()); err != nil {
-		return setupFiles{}, err
+		return machineFiles{}, err
 	}
 	if len(s.added)+len(s.plan.Others)+len(s.Zones) > 0 { // the old files of the first nodes would let them begin a cluster, or lack zones
 		if err := s.dir.writePlan(s.plan); err != nil {
@@ -239,7 +239,7 @@ func (s *sshSetup) saveFiles(ctx context.Context) (setupFiles, error) {
 }
 
 // writeNewPlan makes the directory, unless another run has done so since this one began.
-func (s *sshSetup) writeNewPlan(ctx context.Context) (err error) {
+func (s *installer) writeNewPlan(ctx context.Context) (err error) {
 	if err := os.MkdirAll(string(s.dir), 0o700); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ func TestSetupSSHGivesWorkersOfSeparateRunsDifferentNames(t *testing.T) {
 	for text, want := range map[string]string{
 		"w1": "w1", "w1.eu": "w1.eu", "admin@w1.us": "w1.us", "ssh://admin@gate:2201": "gate-2201", "ssh://gate": "gate", "fd00::5": "fd00--5",
 	} {
-		s := &sshSetup{InstallOptions: InstallOptions{Workers: []string{text}}}
+		s := &installer{InstallOptions: InstallOptions{Workers: []string{text}}}
 		if err := s.planWorkers(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -72,7 +72,7 @@ func refreshCapabilities(ctx context.Context, e *cmdenv.Env, d clusterDir, plan 
 
 // choosePool settles the pool of the named workers in a cluster that exists: that of --pool, or the one in which the
 // plan has them all, or the cluster's first.
-func (s *sshSetup) choosePool(isGiven bool) error {
+func (s *installer) choosePool(isGiven bool) error {
 	if !isGiven {
 		var pools []string
 		for _, login := range s.Workers {
@@ -98,12 +98,12 @@ func (s *sshSetup) choosePool(isGiven bool) error {
 	return fsm.ValidateName("pool", s.Pool)
 }
 
-func (s *sshSetup) isPoolListed() bool {
+func (s *installer) isPoolListed() bool {
 	return slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.Pool })
 }
 
 // describeNewPool returns a question about a further pool that is to be created, since its name may be mistyped, or "".
-func (s *sshSetup) describeNewPool() string {
+func (s *installer) describeNewPool() string {
 	if len(s.listedPools) == 0 || s.isPoolListed() || hasFile(s.dir.findPoolFile(s.plan, s.Pool)) {
 		return ""
 	}
@@ -115,7 +115,7 @@ func (s *sshSetup) describeNewPool() string {
 }
 
 // confirmAtTerminal announces what may be a mistake, if anything. It asks only at a terminal, so that scripts go on.
-func (s *sshSetup) confirmAtTerminal(doubt string) error {
+func (s *installer) confirmAtTerminal(doubt string) error {
 	if doubt == "" {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (s *sshSetup) confirmAtTerminal(doubt string) error {
 }
 
 // refuseRevokedPoolFile refuses to hand out a capability that the cluster no longer takes, as after its pool was deleted.
-func (s *sshSetup) refuseRevokedPoolFile(ctx context.Context, c capability.Capability, machines []*sshMachine) error {
+func (s *installer) refuseRevokedPoolFile(ctx context.Context, c capability.Capability, machines []*sshMachine) error {
 	isNeeded := s.Pool != s.plan.Pool || slices.ContainsFunc(machines, (*sshMachine).becomesWorker)
 	if !isNeeded || len(s.members) == 0 || c.Param(capability.ParamPending) != "" {
 		return nil
@@ -149,7 +149,7 @@ func (s *sshSetup) refuseRevokedPoolFile(ctx context.Context, c capability.Capab
 }
 
 // loadPoolCapability returns the capability for the named workers. For a new pool it makes one, only in memory.
-func (s *sshSetup) loadPoolCapability() (capability.Capability, error) {
+func (s *installer) loadPoolCapability() (capability.Capability, error) {
 	file := s.dir.findPoolFile(s.plan, s.Pool)
 	if hasFile(file) || s.Pool == s.plan.Pool {
 		return capability.Load(file)
@@ -166,7 +166,7 @@ func (s *sshSetup) loadPoolCapability() (capability.Capability, error) {
 }
 
 // savePoolCapability writes the capability of a new pool before the cluster learns of it, so that a repeat has the same.
-func (s *sshSetup) savePoolCapability() error {
+func (s *installer) savePoolCapability() error {
 	file := s.dir.findPoolFile(s.plan, s.Pool)
 	if hasFile(file) {
 		return nil

@@ -18,7 +18,7 @@ import (
 
 // testCluster sees that the cluster has the named workers, which have passed their tests on their own machines.
 // Then it runs a build as a client, unless that would have to wait.
-func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *client.Client) error {
+func (s *installer) testCluster(ctx context.Context, f finisher, admin *client.Client) error {
 	workers, err := s.awaitNamedWorkers(ctx, f, admin)
 	if err != nil {
 		return err
@@ -47,12 +47,12 @@ func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *clie
 	return nil
 }
 
-func (s *sshSetup) isNamedWorker(name string) bool {
+func (s *installer) isNamedWorker(name string) bool {
 	return slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.workerName == name })
 }
 
 // awaitNamedWorkers returns all workers of the pool once the named ones are connected.
-func (s *sshSetup) awaitNamedWorkers(ctx context.Context, f setupFinisher, admin *client.Client) (workers []*pb.Worker, err error) {
+func (s *installer) awaitNamedWorkers(ctx context.Context, f finisher, admin *client.Client) (workers []*pb.Worker, err error) {
 	err = f.awaitStep(ctx, "the workers", func() (problems []string) {
 		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
 		if err != nil {
@@ -73,7 +73,7 @@ func (s *sshSetup) awaitNamedWorkers(ctx context.Context, f setupFinisher, admin
 const testBuildWaitLimit = 5 * time.Second
 
 // testAsClient runs the test build. If that proves nothing about the named machines, it says why.
-func (s *sshSetup) testAsClient(ctx context.Context, f setupFinisher, admin *client.Client) (whyUntested string, err error) {
+func (s *installer) testAsClient(ctx context.Context, f finisher, admin *client.Client) (whyUntested string, err error) {
 	pool, err := admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.Pool})
 	switch {
 	case err != nil:
@@ -104,7 +104,7 @@ func (s *sshSetup) testAsClient(ctx context.Context, f setupFinisher, admin *cli
 	return "", err
 }
 
-func (s *sshSetup) describeWorker(w *pb.Worker) {
+func (s *installer) describeWorker(w *pb.Worker) {
 	apart := "does not keep clients apart (see --teams)"
 	if w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
 		apart = "keeps clients apart"
@@ -117,7 +117,7 @@ func (s *sshSetup) describeWorker(w *pb.Worker) {
 
 // checkTeams looks for workers that do not keep clients apart in a pool that should. A worker that this
 // command was not asked about only gets a warning.
-func (s *sshSetup) checkTeams(workers []*pb.Worker) error {
+func (s *installer) checkTeams(workers []*pb.Worker) error {
 	var errs []error
 	for _, w := range workers {
 		if !s.plan.Teams || !w.Connected || (w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0) {

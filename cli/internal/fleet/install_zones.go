@@ -17,7 +17,7 @@ import (
 )
 
 // planZones gives the named nodes the zones of --zone.
-func (s *sshSetup) planZones() error {
+func (s *installer) planZones() error {
 	for _, text := range s.Zones {
 		zone, names, _ := strings.Cut(text, "=")
 		if names == "" {
@@ -46,7 +46,7 @@ func (s *sshSetup) planZones() error {
 }
 
 // recordZone puts a machine's zone into the plan. Set-up does not change the zone of a node that exists.
-func (s *sshSetup) recordZone(m *sshMachine) error {
+func (s *installer) recordZone(m *sshMachine) error {
 	if m.node == nil {
 		return nil
 	}
@@ -65,7 +65,7 @@ func (s *sshSetup) recordZone(m *sshMachine) error {
 }
 
 // checkTakesZone refuses a weir that would set a node up without its zone.
-func (s *sshSetup) checkTakesZone(m *sshMachine) error {
+func (s *installer) checkTakesZone(m *sshMachine) error {
 	if !m.becomesNode() || s.plan.Zones[m.node.Name] == "" || m.remote.TakesZones() {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (s *sshSetup) checkTakesZone(m *sshMachine) error {
 
 // measureRoundTrips has each new node measure its round trips to the others. It prints the longest,
 // and returns a warning if the profile does not suit that.
-func (s *sshSetup) measureRoundTrips() (warning string, err error) {
+func (s *installer) measureRoundTrips() (warning string, err error) {
 	files, err := s.draftFiles()
 	if err != nil {
 		return "", err
@@ -102,7 +102,7 @@ func (s *sshSetup) measureRoundTrips() (warning string, err error) {
 }
 
 // adviseOnProfile returns a warning if the cluster's profile is not made for a round trip, or "".
-func (s *sshSetup) adviseOnProfile(roundTrip time.Duration) string {
+func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 	profile := s.plan.Profile
 	if s.inherited.node.Profile != "" {
 		profile = s.inherited.node.Profile
@@ -121,12 +121,12 @@ func (s *sshSetup) adviseOnProfile(roundTrip time.Duration) string {
 }
 
 // reportZones says which zones the cluster could lose, once the leader has had time to spread the votes.
-func (s *sshSetup) reportZones(ctx context.Context, admin *client.Client) {
+func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
 	if len(s.plan.Zones) == 0 || !slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil }) {
 		return
 	}
 	var report *pb.AutopilotStatus
-	f := setupFinisher{Env: s.Env, wait: min(s.Wait, time.Minute)}
+	f := finisher{Env: s.Env, wait: min(s.Wait, time.Minute)}
 	_ = f.awaitStep(ctx, "autopilot", func() (problems []string) { // the report says what is still wrong
 		report, _ = admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range report.GetMembers() {
@@ -142,6 +142,6 @@ func (s *sshSetup) reportZones(ctx context.Context, admin *client.Client) {
 	}
 }
 
-func (s *sshSetup) isNamedNode(name string) bool {
+func (s *installer) isNamedNode(name string) bool {
 	return slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil && m.node.Name == name })
 }

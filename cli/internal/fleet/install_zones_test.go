@@ -20,7 +20,7 @@ func TestSetupSSHReadsZones(t *testing.T) {
 		"a":                  "as in --zone fra=n1,n2",
 		"a/b=n1,n2,n3":       "--zone a/b=n1,n2,n3: ",
 	} {
-		s := &sshSetup{InstallOptions: InstallOptions{Zones: strings.Fields(flags)}, isNewPlan: true}
+		s := &installer{InstallOptions: InstallOptions{Zones: strings.Fields(flags)}, isNewPlan: true}
 		for _, name := range []string{"n1", "n2", "n3"} {
 			s.machines = append(s.machines, &sshMachine{Destination: sshshell.Destination{Text: "admin@" + name}, node: &setup.Node{Name: name}})
 		}
@@ -48,7 +48,7 @@ func TestSetupSSHWarnsOfAProfileThatIsTooQuick(t *testing.T) {
 		{"local", 8 * time.Millisecond, "use --profile default"},
 		{"wan", time.Second, "No profile"},
 	} {
-		s := &sshSetup{plan: setup.Plan{Profile: c.profile}, isNewPlan: true}
+		s := &installer{plan: setup.Plan{Profile: c.profile}, isNewPlan: true}
 		if got := s.adviseOnProfile(c.roundTrip); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s with %v: %q, want %q", c.profile, c.roundTrip, got, c.want)
 		}

@@ -44,7 +44,7 @@ func PlanCluster(ctx context.Context, e *cmdenv.Env, hosts []string, o PlanOptio
 	if !o.Finish {
 		return nil
 	}
-	return Finish(ctx, e, FinishOptions{Dir: o.Dir, Client: DefaultClient, Wait: time.Hour})
+	return FinishCluster(ctx, e, FinishOptions{Dir: o.Dir, Client: DefaultClient, Wait: time.Hour})
 }
 
 // writePlan fills a new directory, or writes the nodes' files again in one with the same plan.
@@ -146,12 +146,12 @@ func (d clusterDir) savePlan(plan setup.Plan) error {
 	return mtls.WriteSecret(d.planFile(), setup.Encode(plan))
 }
 
-func nodeRequest(n setup.Node) mtls.Request {
+func certificateRequest(n setup.Node) mtls.Request {
 	return mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * tlsdir.Day}
 }
 
 func (d clusterDir) createNodeKeys(n setup.Node) error {
-	return tlsdir.CreateCert(d.joinPath("tls"), d.tlsDir(n), nodeRequest(n))
+	return tlsdir.CreateCert(d.joinPath("tls"), d.tlsDir(n), certificateRequest(n))
 }
 
 func (d clusterDir) createWorkerFile(plan setup.Plan) error {

@@ -34,7 +34,7 @@ func RemoveHost(ctx context.Context, e *cmdenv.Env, name string, o RemoveOptions
 		return err
 	}
 	defer cluster.Close()
-	r := &hostRemoval{Env: e, RemoveOptions: o, cluster: cluster, name: name, ssh: &sshSetup{Env: e}}
+	r := &hostRemoval{Env: e, RemoveOptions: o, cluster: cluster, name: name, ssh: &installer{Env: e}}
 	defer r.ssh.logOut()
 	defer explainInterrupts(e, &r.interruptNote)()
 	if err := r.findMachine(ctx); err != nil {
@@ -50,7 +50,7 @@ type hostRemoval struct {
 	RemoveOptions
 	interruptNote
 	cluster *openedCluster
-	ssh     *sshSetup
+	ssh     *installer
 	name    string // on the command line
 
 	host       setup.Host  // what is to leave the cluster and the plan

@@ -176,7 +176,7 @@ func (r renewal) changesCA(ca *mtls.Authority) bool {
 
 // makeRequest keeps the hosts of the old certificate, such as a load balancer's, and its term if that is longer.
 func (r renewal) makeRequest() mtls.Request {
-	request, old := nodeRequest(*r.node), r.old.Certificate
+	request, old := certificateRequest(*r.node), r.old.Certificate
 	request.Hosts = append(request.Hosts, old.DNSNames...)
 	for _, ip := range old.IPAddresses {
 		request.Hosts = append(request.Hosts, ip.String())
