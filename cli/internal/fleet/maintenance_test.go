@@ -1,0 +1,156 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/tlsdir"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+func runInWorld(t *testing.T, name string, test func(*world)) bool {
+	return t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(newWorld(t)) }) })
+}
+
+// interruptAtEachStep runs a test without an interruption to count its steps, and then with one at each of them.
+func interruptAtEachStep(t *testing.T, test func(*operator)) {
+	whole := &operator{}
+	isSound := runInWorld(t, "whole", func(w *world) {
+		whole.world = w
+		test(whole)
+	})
+	var running errgroup.Group
+	running.SetLimit(8) // they mostly wait for the disk
+	for n := 1; n <= whole.steps && isSound; n++ {
+		running.Go(func() error {
+			runInWorld(t, fmt.Sprint("Ctrl-C at ", n), func(w *world) { test(&operator{world: w, stopAt: n}) })
+			runInWorld(t, fmt.Sprint("death at ", n), func(w *world) { test(&operator{world: w, stopAt: n, dies: true}) })
+			return nil
+		})
+	}
+	testenv.Must(t, running.Wait())
+}
+
+func (o *operator) upgradeTo(b setup.Build) error {
+	return o.run(b, nil, func(ctx context.Context, s *maintenance) error {
+		return (&upgrader{maintenance: s, UpgradeOptions: UpgradeOptions{Parallel: parallel}}).upgradeCluster(ctx)
+	})
+}
+
+func (w *world) upgrade() error { return (&operator{world: w}).upgradeTo(newBuild) }
+
+func (w *world) expectFailure(err error, code int, phrases ...string) {
+	w.t.Helper()
+	said := strings.Join(strings.Fields(fmt.Sprint(err)), " ")
+	for _, phrase := range phrases {
+		w.expect(cmdenv.ExitCode(err) == code && strings.Contains(said, phrase), "want exit code %d and %q, got %d: %v", code, phrase, cmdenv.ExitCode(err), err)
+	}
+}
+
+// expectUpgraded checks the end. The world has no call that pauses a worker, so an upgrade that tried would panic.
+func (w *world) expectUpgraded() {
+	w.t.Helper()
+	for _, s := range slices.Concat(w.nodes, w.workers) {
+		w.expect(isUpgraded(s) && isWorking(s), "%s does not work with the new weir", s.name)
+		w.expect(s.lockedBy == nil, "%s is still locked", s.name)
+	}
+}
+
+func TestUpgradeKeepsItsOrderWhereverItIsInterrupted(t *testing.T) {
+	interruptAtEachStep(t, func(o *operator) {
+		if err := o.upgradeTo(newBuild); !o.isInterrupted() {
+			testenv.Must(o.t, err)
+		}
+		testenv.Must(o.t, o.upgrade())
+		o.expectUpgraded()
+		for _, s := range slices.Concat(o.nodes, o.workers) {
+			o.expect(s.starts == 1, "%s has restarted %d times", s.name, s.starts)
+		}
+		o.expect(o.elections == 1, "the leader has changed %d times", o.elections)
+		files := tlsdir.GlobIn(o.dir.joinPath(snapshotsDir), "*.snap")
+		o.expect(len(files) > 0 && readSnapshotLevel(slices.Max(files)) == featureLevels[oldBuild], "the newest of the snapshots %v does not lead back", files)
+	})
+}
+
+func TestUpgradeStopsAtAMachineThatDoesNotReturn(t *testing.T) {
+	says := map[fault]string{crashes: "has stopped soon after its start. Its log says: the log of", hangs: "is not healthy after 1m0s", vanishes: "unknown: it cannot be asked"}
+	for fault, phrase := range says {
+		for name, touched := range map[string]string{"n1": "n1", "n3": "n1 n3", "n2": "n1 n2 n3", "w2": "n1 n2 n3 w2"} {
+			runInWorld(t, name+" "+string(fault), func(w *world) {
+				w.workers[2].builds = 0 // so w2 is the first worker
+				services := slices.Concat(w.nodes, w.workers)
+				broken := services[slices.IndexFunc(services, func(s *fakeService) bool { return s.name == name })]
+				broken.fault = fault
+				w.expectFailure(w.upgrade(), cmdenv.ExitInternal, "the upgrade has stopped: "+name+":", phrase, "run the command again", "the snapshot "+string(w.dir))
+				if name != "w2" || fault != vanishes { // a repeat leaves out a worker that ssh does not reach
+					w.expect(w.upgrade() != nil, "a repeat succeeds")
+				}
+				for _, m := range w.machines {
+					w.expect(m.installed == oldBuild || strings.Contains(touched, m.name), "%s has got the new weir", m.name)
+				}
+				w.mu.Lock()
+				broken.fault, broken.isGone = "", false
+				w.restart(broken)
+				w.mu.Unlock()
+				time.Sleep(startTime + time.Second)
+				testenv.Must(w.t, w.upgrade())
+				w.expectUpgraded()
+			})
+		}
+	}
+}
+
+func TestUpgradeWaitsOrRefuses(t *testing.T) {
+	runInWorld(t, "a node that is not ready goes first", func(w *world) {
+		w.nodes[2].isReady = false
+		testenv.Must(w.t, w.upgrade())
+		w.expectUpgraded()
+	})
+	runInWorld(t, "no node stops while another is missing", func(w *world) {
+		n3 := w.nodes[2]
+		n3.process.Build, n3.installed = newBuild, newBuild
+		w.after(4500*time.Millisecond, n3, func() { n3.isReady = false }) // after it has proved healthy
+		w.expectFailure(w.upgrade(), cmdenv.ExitInternal, "node n1 may not be stopped after 1m0s", "n3 is not ready")
+	})
+	runInWorld(t, "another upgrade has a lock", func(w *world) {
+		w.nodes[2].lockedBy = &fakeShell{}
+		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "n3: another `weir setup upgrade` is at work", "sudo kill 4711")
+		w.expect(w.events == 0 && w.nodes[0].lockedBy == nil, "it has changed something, or kept a lock")
+	})
+	runInWorld(t, "the feature level has risen", func(w *world) {
+		testenv.Must(w.t, w.upgrade())
+		w.expectFailure((&operator{world: w}).upgradeTo(oldBuild), cmdenv.ExitUsage, "the cluster uses feature level 15")
+		w.expectUpgraded()
+	})
+}
+
+func TestRenewalRestartsNothingWhereverItIsInterrupted(t *testing.T) {
+	interruptAtEachStep(t, func(o *operator) {
+		testenv.Must(o.t, tlsdir.CreateCA(o.dir.joinPath("tls"), "weir", 1000*tlsdir.Day))
+		ca, err := tlsdir.LoadCA(o.dir.joinPath("tls"))
+		testenv.Must(o.t, err)
+		renew := func(o *operator) error {
+			return o.run(oldBuild, []mtls.Pin{mtls.Fingerprint(ca.Cert)}, func(ctx context.Context, s *maintenance) error { return s.renewAllNodes(ctx) })
+		}
+		if err := renew(o); !o.isInterrupted() {
+			testenv.Must(o.t, err)
+		}
+		o.mu.Lock()
+		o.expect(count(o.nodes, func(n *fakeService) bool { return n.served != n.stored }) <= 1, "several nodes change their certificates at once")
+		o.mu.Unlock()
+		testenv.Must(o.t, renew(&operator{world: o.world}))
+		for _, n := range o.nodes {
+			o.expect(n.served == n.stored && n.served.CheckSignatureFrom(ca.Cert) == nil && n.starts == 0, "%s has restarted, or does not use its new certificate", n.name)
+		}
+	})
+}

@@ -1,0 +1,274 @@
+package fleet
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+// run gives a command what beginMaintenance would. pins are those of the cluster's CAs.
+func (o *operator) run(offered setup.Build, pins []mtls.Pin, command func(context.Context, *maintenance) error) error {
+	ctx, cancel := context.WithCancel(o.t.Context())
+	defer cancel()
+	findMachine := func(name string) *fakeMachine {
+		return o.machines[slices.IndexFunc(o.machines, func(m *fakeMachine) bool { return m.name == name })]
+	}
+	s := &maintenance{Env: &cmdenv.Env{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Now: time.Now}}
+	s.Wait, s.Yes = time.Minute, true
+	s.openedCluster = &openedCluster{dir: o.dir, pins: pins, unlock: func() {}, network: network{
+		admin:     fakeCluster{o: o},
+		reconnect: func() (clusterClient, error) { return fakeCluster{o: o}, nil },
+		lookUp: func(_ context.Context, login string) (sshshell.Destination, error) {
+			return sshshell.Destination{Text: login}, nil
+		},
+		logIn: func(_ context.Context, d sshshell.Destination) (remoteMachine, error) {
+			shell := &fakeShell{o, findMachine(d.Text), offered, pins}
+			return shell, shell.step("log in", func() {})
+		},
+		fetchCertificate: func(_ context.Context, _ *cmdenv.Env, address string, _ []mtls.Pin) (cert *x509.Certificate, err error) {
+			err = o.step("handshake "+address, func() { cert = findMachine(strings.TrimSuffix(address, ":7000")).served })
+			return cert, err
+		},
+	}}
+	for _, n := range o.nodes {
+		s.plan.Nodes = append(s.plan.Nodes, setup.Node{Name: n.name, Host: n.name, Port: "7000"})
+	}
+	o.cancel, o.note, o.askedAt = cancel, &s.interruptNote, map[string]int{}
+	defer s.endMaintenance()
+	return command(ctx, s)
+}
+
+// fakeShell is a remoteMachine.
+type fakeShell struct {
+	o       *operator
+	m       *fakeMachine
+	offered setup.Build
+	pins    []mtls.Pin
+}
+
+func (s *fakeShell) step(call string, do func()) error {
+	s.o.mu.Lock()
+	isGone := s.m.isGone
+	s.o.mu.Unlock()
+	if isGone {
+		return errConnectionLost
+	}
+	return s.o.step(s.m.name+": "+call, do)
+}
+
+func ask[T any](s *fakeShell, call string, answer func() T) (result T, err error) {
+	err = s.step(call, func() { result = answer() })
+	return result, err
+}
+
+func (s *fakeShell) ReadLogTail(setup.Service) string            { return "the log of " + s.m.name }
+func (s *fakeShell) IsServiceActive(setup.Service) (bool, error) { return true, nil }
+func (s *fakeShell) IsNodeUnready() (bool, error)                { return false, nil }
+func (s *fakeShell) CheckStagedConfig(setup.Process) error       { return nil }
+func (s *fakeShell) ReadStagedLevel() (uint32, error)            { return featureLevels[s.offered], nil }
+
+func (s *fakeShell) ReadIdentity([]mtls.Pin) (setup.Identity, error) {
+	return setup.Identity{Node: s.m.name, Worker: s.m.name, Pool: "linux"}, nil // the cluster's lists tell which it is
+}
+
+func (s *fakeShell) ReadProcess(unit setup.Service) (setup.Process, error) {
+	return ask(s, "read "+unit.Unit, func() setup.Process {
+		service := s.m.services[unit.Unit]
+		service.process.Age = time.Since(service.startedAt)
+		return service.process
+	})
+}
+
+func (s *fakeShell) TryUpgradeLock() (string, error) {
+	return ask(s, "lock", func() string {
+		if s.m.lockedBy != nil {
+			return "4711"
+		}
+		s.m.lockedBy = s
+		return ""
+	})
+}
+
+func (s *fakeShell) Close() {
+	s.o.mu.Lock()
+	defer s.o.mu.Unlock()
+	unlock := func() {
+		if s.m.lockedBy == s {
+			s.m.lockedBy = nil
+		}
+	}
+	if !s.o.dies {
+		unlock()
+		return
+	}
+	time.AfterFunc(5*time.Second, func() {
+		s.o.mu.Lock()
+		defer s.o.mu.Unlock()
+		unlock()
+	})
+}
+
+func (s *fakeShell) StageUpgrade(_, _ []string) (*setup.Upgrade, error) {
+	return ask(s, "stage", func() *setup.Upgrade { return &setup.Upgrade{New: s.offered, Installed: s.m.installed} })
+}
+
+func (s *fakeShell) IsUpgradeInstalled(u *setup.Upgrade) (bool, error) {
+	return ask(s, "is installed", func() bool { return s.m.installed == u.New })
+}
+
+// upgrade is a step that changes the machine for an upgrade.
+func (s *fakeShell) upgrade(call string, change func()) error {
+	return s.step(call, func() {
+		locked := count(s.o.nodes, func(n *fakeService) bool { return n.lockedBy != nil && n.lockedBy.o == s.o })
+		s.o.expect(locked == len(s.o.nodes), "%s is changed while only %d nodes are locked", s.m.name, locked)
+		change()
+		s.o.noteChange()
+	})
+}
+
+func (s *fakeShell) InstallUpgrade(u *setup.Upgrade, _ bool) error {
+	return s.upgrade("install", func() { s.m.installed = u.New })
+}
+
+func (s *fakeShell) RestartService(unit setup.Service) error {
+	return s.upgrade("restart", func() { s.o.restart(s.m.services[unit.Unit]) })
+}
+
+func (s *fakeShell) DrainProcess(pid int) error {
+	worker := s.m.services[setup.WorkerService.Unit]
+	if isDue, err := ask(s, "signal", func() bool { return worker.process.PID == pid && !worker.isDraining }); !isDue {
+		return err
+	}
+	return s.upgrade("drain", func() {
+		s.o.expect(count(s.o.nodes, isUpgraded) == len(s.o.nodes), "worker %s is drained before the nodes are done", s.m.name)
+		s.o.drain(worker, time.Duration(worker.builds)*buildTime)
+	})
+}
+
+func (s *fakeShell) ReadNodeTLS() (setup.NodeTLS, error) {
+	return ask(s, "read TLS", func() setup.NodeTLS { return setup.NodeTLS{Certificate: s.m.stored, Pins: s.pins} })
+}
+
+func (s *fakeShell) ReplaceCertificate(_ setup.NodeTLS, files mtls.Pair) error {
+	pair, err := tls.X509KeyPair(files.CertPEM, files.KeyPEM)
+	if err != nil {
+		return err
+	}
+	return s.step("replace", func() {
+		s.m.stored = pair.Leaf
+		s.o.after(2*time.Second, s.m.services[setup.NodeService.Unit], func() { s.m.served = s.m.stored })
+		s.o.noteChange()
+	})
+}
+
+// fakeCluster is a clusterClient. Like a leader of an earlier release, it leaves it to the command to decide who may stop.
+type fakeCluster struct {
+	clusterClient
+	pb.AdminServiceClient
+	pb.JobServiceClient
+	o *operator
+}
+
+func (c fakeCluster) Admin() pb.AdminServiceClient    { return c }
+func (c fakeCluster) Jobs() pb.JobServiceClient       { return c }
+func (c fakeCluster) Members() pb.MembershipClient    { return fakeMembers{o: c.o} }
+func (c fakeCluster) Backups() pb.BackupServiceClient { return fakeBackups{o: c.o} }
+func (c fakeCluster) Close() error                    { return nil }
+
+func (w *world) listMembers() (members []*pb.Member) {
+	for _, n := range w.nodes {
+		members = append(members, &pb.Member{Name: n.name, NodeId: n.name, Address: n.name + ":7000", Suffrage: "voter", Health: "ok"})
+	}
+	return members
+}
+
+func (c fakeCluster) Survey(context.Context) (reports []client.NodeReport) {
+	time.Sleep(time.Second) // the world goes on meanwhile
+
+	_ = c.o.step("survey", func() { // after an interruption, no node answers
+		for _, n := range c.o.nodes {
+			status := &pb.NodeStatus{Name: n.name, NodeId: n.name, Ready: n.isReady, Version: n.process.Release(),
+				LeaderName: c.o.leader.name, AgreedLevel: c.o.level, Members: c.o.listMembers()}
+			if n == c.o.leader {
+				status.State = "leader"
+			}
+			if n.process.PID == 0 || n.isGone {
+				status = nil
+			}
+			reports = append(reports, client.NodeReport{Address: n.name + ":7000", Status: status})
+		}
+	})
+	return reports
+}
+
+func (c fakeCluster) ListWorkers(context.Context, *pb.ListWorkersRequest, ...grpc.CallOption) (*pb.ListWorkersReply, error) {
+	list := &pb.ListWorkersReply{}
+	return list, c.o.step("list workers", func() {
+		for _, s := range c.o.workers {
+			w := &pb.Worker{Pool: "linux", Name: s.name, State: "ready", Connected: s.isReady, Running: uint32(s.builds), Version: s.process.Release()}
+			switch {
+			case !s.isReady:
+				w.State = "disconnected"
+			case s.isDraining:
+				w.State = "draining"
+			case s.isPaused:
+				w.State, w.Pause = "paused", &pb.Pause{}
+			}
+			list.Workers = append(list.Workers, w)
+		}
+	})
+}
+
+func (c fakeCluster) ListJobs(context.Context, *pb.ListJobsRequest, ...grpc.CallOption) (*pb.ListJobsReply, error) {
+	return &pb.ListJobsReply{}, nil
+}
+
+type fakeMembers struct {
+	pb.MembershipClient
+	o *operator
+}
+
+func (m fakeMembers) ListMembers(context.Context, *pb.ListMembersRequest, ...grpc.CallOption) (*pb.ListMembersReply, error) {
+	return &pb.ListMembersReply{Members: m.o.listMembers()}, m.o.step("list members", func() {})
+}
+
+type fakeBackups struct {
+	pb.BackupServiceClient
+	o *operator
+}
+
+func (b fakeBackups) Save(context.Context, *pb.SaveSnapshotRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[pb.SnapshotPiece], error) {
+	var header pb.SnapshotFile
+	if err := b.o.step("save", func() { header.FeatureLevel = b.o.level }); err != nil {
+		return nil, err
+	}
+	stream := &fakeSnapshot{}
+	return stream, backup.Write(&stream.file, &header, strings.NewReader(""))
+}
+
+type fakeSnapshot struct {
+	grpc.ClientStream
+	file bytes.Buffer
+}
+
+func (s *fakeSnapshot) Recv() (*pb.SnapshotPiece, error) {
+	if s.file.Len() == 0 {
+		return nil, io.EOF
+	}
+	return &pb.SnapshotPiece{Data: s.file.Next(s.file.Len())}, nil
+}
