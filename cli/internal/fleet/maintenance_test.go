@@ -134,6 +134,20 @@ func TestUpgradeWaitsOrRefuses(t *testing.T) {
 	})
 }
 
+func TestRepeatedUpgradeStopsAtAWorkerThatCrashesDuringItsChecks(t *testing.T) {
+	for delay := time.Second / 2; delay < 10*time.Second; delay += time.Second {
+		runInWorld(t, delay.String(), func(w *world) {
+			for _, s := range w.nodes {
+				s.installed, s.process.Build = newBuild, newBuild
+			}
+			first := w.workers[1] // an interrupted run has begun with it
+			first.installed, first.fault = newBuild, crashes
+			w.drain(first, delay)
+			w.expectFailure(w.upgrade(), cmdenv.ExitInternal, "the upgrade has stopped: w1:")
+		})
+	}
+}
+
 func TestRenewalRestartsNothingWhereverItIsInterrupted(t *testing.T) {
 	interruptAtEachStep(t, func(o *operator) {
 		testenv.Must(o.t, tlsdir.CreateCA(o.dir.joinPath("tls"), "weir", 1000*tlsdir.Day))

@@ -66,6 +66,11 @@ func (u *upgrader) refreshWorkers(ctx context.Context) error {
 		if i := slices.IndexFunc(list.Workers, v.isListedAs); i >= 0 {
 			v.worker = list.Workers[i]
 		}
+		if v.wasInstalled && v.runsOld(v.found) { // an earlier run may have drained it
+			if p, err := v.readProcess(); err == nil { // its turn reports the error
+				v.found = p
+			}
+		}
 	}
 	u.noteBuildAges(ctx)
 	return nil
