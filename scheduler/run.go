@@ -76,7 +76,7 @@ func (s *Server) awaitClocks(term context.Context) {
 
 // runLeaderTerm does this node's work as the leader.
 func (s *Server) runLeaderTerm(leadership context.Context) error {
-	set := s.store.Subscribe("time", fsm.TimeSet, fsm.StateRestored)
+	set := s.store.Subscribe(fsm.TimeSet, fsm.StateRestored)
 	defer set.Close()
 	g, ctx := errgroup.WithContext(leadership)
 	g.Go(func() error { return s.leader.Run(ctx) })

@@ -62,23 +62,3 @@ func Unpack(buf, packed []byte) ([]byte, error) {
 	}
 	return data, nil
 }
-
-// Arena provides reusable memory for unpacked pieces. Its zero value is ready to use, by one
-// goroutine.
-type Arena struct{ used []*[]byte }
-
-// Unpack is like the function Unpack, but the piece is valid only until Clear.
-func (b *Arena) Unpack(packed []byte) ([]byte, error) {
-	buf := buffers.Get().(*[]byte)
-	b.used = append(b.used, buf)
-	return Unpack(*buf, packed)
-}
-
-// Clear frees the memory of all pieces.
-func (b *Arena) Clear() {
-	for _, buf := range b.used {
-		buffers.Put(buf)
-	}
-	clear(b.used)
-	b.used = b.used[:0]
-}

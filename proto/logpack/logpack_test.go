@@ -37,13 +37,6 @@ func TestPackSkipsPoorSavings(t *testing.T) {
 		if data, err := Unpack(nil, packed); !bytes.Equal(data, c.data) || err != nil {
 			t.Errorf("%s: other bytes, %v", c.what, err)
 		}
-		var b Arena
-		for range 3 {
-			if data, err := b.Unpack(packed); !bytes.Equal(data, c.data) || err != nil {
-				t.Errorf("%s: other bytes on a bench, %v", c.what, err)
-			}
-		}
-		b.Clear()
 	}
 }
 

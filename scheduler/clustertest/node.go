@@ -186,12 +186,3 @@ func (n *Node) Wipe() {
 	n.cluster.t.Helper()
 	n.cluster.must(os.RemoveAll(n.DataDir()))
 }
-
-// Refuse makes the node's address refuse clients and workers, or take them
-// again. Other nodes still reach it.
-func (n *Node) Refuse(refuse bool) {
-	n.proxy.refuse.Store(refuse)
-	if refuse {
-		n.proxy.breakAll()
-	}
-}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 )
 
 // proxy is the address that a node advertises: clients and workers reach the
@@ -17,7 +16,6 @@ type proxy struct {
 	node     string
 	address  string // of the node itself
 	listener net.Listener
-	refuse   atomic.Bool
 
 	work  sync.WaitGroup
 	mu    sync.Mutex
@@ -44,7 +42,7 @@ func (p *proxy) accept() {
 		if err != nil {
 			return
 		}
-		if p.refuse.Load() || !p.trackConn(c) {
+		if !p.trackConn(c) {
 			c.Close()
 			continue
 		}

@@ -13,8 +13,6 @@ import (
 
 // Worker is a worker daemon of the cluster, with builds in place of programs.
 type Worker struct {
-	Name string
-
 	daemon *workerd.Worker
 	ended  chan error
 	err    error
@@ -39,7 +37,7 @@ func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slo
 		return map[string]executor.Executor{"command": builds, "obuilder": builds}, nil
 	}, c.log.Named(name))
 	c.must(err)
-	w := &Worker{Name: name, daemon: daemon, ended: make(chan error, 1)}
+	w := &Worker{daemon: daemon, ended: make(chan error, 1)}
 	go func() { w.ended <- daemon.Run(context.Background()) }() // Stop waits for it
 	c.t.Cleanup(func() { _ = w.Stop() })
 	return w

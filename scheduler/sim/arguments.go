@@ -13,7 +13,6 @@ import (
 // arguments are the words of a line after its verb. Each take method consumes its word. checkConsumed
 // returns the first error, or an error for a word that was not consumed.
 type arguments struct {
-	verb  string
 	words []string
 	err   error
 }

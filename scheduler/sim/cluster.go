@@ -97,9 +97,6 @@ func (b stateHistory) Costs(client, hint string) plan.Costs {
 // Now returns the virtual time since the start.
 func (c *Cluster) Now() time.Duration { return time.Duration(c.now-originMs) * time.Millisecond }
 
-// State returns the replicated state, which must not be changed.
-func (c *Cluster) State() *fsm.State { return c.state }
-
 // Configure changes the pool. Settings that config lacks return to their defaults.
 func (c *Cluster) Configure(config *pb.PoolConfig) error {
 	return c.applyAndPlan(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: Pool, Config: config}}})

@@ -68,7 +68,7 @@ func (s *Script) Line(line string) error {
 	if !ok {
 		return fmt.Errorf("unknown word %q; use one of %s", words[0], verbNames)
 	}
-	a := &arguments{verb: words[0], words: words[1:]}
+	a := &arguments{words: words[1:]}
 	if err := verb(s, a); err != nil {
 		return fmt.Errorf("%s: %w", strings.Join(words, " "), err)
 	}

@@ -11,9 +11,8 @@ import (
 
 // Link is the connection to the leader during one session.
 type Link struct {
-	Addr   string // of the leader, or of the node that relays
-	Relay  bool
-	Leader string // its name
+	Addr  string // of the leader, or of the node that relays
+	Relay bool
 
 	ctx     context.Context // ends with the session
 	session *Session
@@ -36,7 +35,7 @@ func (l *links) set(to *Link) {
 }
 
 func (l *links) publishLink(ctx context.Context, s *Session, st dialTarget, w *pb.Welcome) (end func()) {
-	l.set(&Link{Addr: st.addr, Relay: st.relay, Leader: w.Leader, ctx: ctx, session: s, cluster: w.ClusterId})
+	l.set(&Link{Addr: st.addr, Relay: st.relay, ctx: ctx, session: s, cluster: w.ClusterId})
 	s.metrics.connected.Set(1)
 	if st.relay {
 		s.metrics.relayed.Set(1)

@@ -55,9 +55,8 @@ type measurements struct {
 	oldLeader, newLeader string
 	killed               time.Time
 	outage               time.Duration // from the kill to the next acknowledged submit
-	tries                int
-	nextJob              uint64 // the job of that submit
-	artifactJob          uint64 // stored its file before the kill
+	nextJob              uint64        // the job of that submit
+	artifactJob          uint64        // stored its file before the kill
 	logPause             time.Duration
 }
 
@@ -153,7 +152,7 @@ func (d *demo) killLeader(ctx context.Context, view *viewer) (measurements, erro
 
 // measureOutage submits another small job until it is acknowledged.
 func (d *demo) measureOutage(ctx context.Context, a *measurements) error {
-	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute, Notice: func(string) { a.tries++ }})
+	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}

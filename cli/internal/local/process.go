@@ -25,7 +25,6 @@ type Process struct {
 	Log  string // path of its log
 	cmd  *exec.Cmd
 	done chan struct{} // closed once it was waited for
-	err  error
 }
 
 // startProcess starts the binary and appends its output to a log file.
@@ -59,7 +58,7 @@ func (p *Process) startAndWait(out *os.File, started chan<- error) {
 	if err != nil {
 		return
 	}
-	p.err = p.cmd.Wait()
+	_ = p.cmd.Wait() // ProcessState has the result
 	close(p.done)
 }
 

@@ -85,17 +85,6 @@ func (t *Table) Ago(ms int64) string {
 	return Short(t.now.Sub(time.UnixMilli(ms)))
 }
 
-// Due describes a moment in milliseconds: "in 3m20s", "now", "3m20s ago".
-func (t *Table) Due(ms int64) string {
-	switch until := time.UnixMilli(ms).Sub(t.now).Round(100 * time.Millisecond); {
-	case until > 0:
-		return "in " + Short(until)
-	case until < 0:
-		return Short(-until) + " ago"
-	}
-	return "now"
-}
-
 // Short renders a duration in two units at most: 3.2s, 4m10s, 2h05m, 3d04h.
 func Short(d time.Duration) string {
 	d = max(d, 0)

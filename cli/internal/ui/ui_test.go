@@ -25,15 +25,6 @@ func TestShort(t *testing.T) {
 	}
 }
 
-func TestDue(t *testing.T) {
-	table := Table{now: time.UnixMilli(1e12)}
-	for ms, want := range map[int64]string{1e12 + 200_000: "in 3m20s", 1e12 + 49: "now", 1e12 - 49: "now", 1e12 - 3000: "3.0s ago"} {
-		if got := table.Due(ms); got != want {
-			t.Errorf("%d ms after now is due %q, want %q", ms-1e12, got, want)
-		}
-	}
-}
-
 func TestCleanKeepsTheTerminalSafe(t *testing.T) {
 	if got := Clean("a\x1b[2Jb\nc\u009bd\te"); strings.ContainsAny(got, "\x1b\n\u009b\t") {
 		t.Errorf("%q still moves the cursor", got)

@@ -14,7 +14,7 @@ const refreshInterval = time.Second
 
 // Run passes events on to the watchers until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
-	sub := s.Store.Subscribe("watches")
+	sub := s.Store.Subscribe()
 	defer sub.Close()
 	var parts sync.WaitGroup
 	defer parts.Wait()

@@ -34,9 +34,6 @@ var kindNames = []struct {
 	{Read, "read"}, {Backup, "backup"}, {Node, "node certificate"}, {Unverified, "unverified"},
 }
 
-// Kinds returns every kind that a rule may name, in the order of the table.
-func Kinds() []Kind { return []Kind{Admin, Operator, Worker, Submit, Read, Backup, Node} }
-
 // String names a kind, or lists a set.
 func (k Kind) String() string {
 	var names []string

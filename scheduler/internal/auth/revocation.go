@@ -12,7 +12,7 @@ import (
 // each capability's id. It also ends those of jobs that are no longer shared, and writes the summaries of
 // repeated refusals.
 func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capability string)) error {
-	sub := store.Subscribe("revocations", fsm.CapabilityRevoked, fsm.ClientChanged, fsm.StateRestored)
+	sub := store.Subscribe(fsm.CapabilityRevoked, fsm.ClientChanged, fsm.StateRestored)
 	defer sub.Close()
 	counts := time.NewTicker(refusalWindow / 6)
 	defer counts.Stop()

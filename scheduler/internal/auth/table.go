@@ -1,12 +1,6 @@
 package auth
 
-import (
-	"iter"
-	"maps"
-	"slices"
-
-	"github.com/weirbuild/weir/proto/pb"
-)
+import "github.com/weirbuild/weir/proto/pb"
 
 // rule says which kinds may call a method, and whether the method makes an administrative
 // change, which is audited.
@@ -113,15 +107,4 @@ var methodRules = map[string]rule{
 func Allowed(method string) (Kind, bool) {
 	r, ok := methodRules[method]
 	return r.may, ok
-}
-
-// Table returns every method with the kinds that may call it, sorted by name.
-func Table() iter.Seq2[string, Kind] {
-	return func(yield func(string, Kind) bool) {
-		for _, method := range slices.Sorted(maps.Keys(methodRules)) {
-			if !yield(method, methodRules[method].may) {
-				return
-			}
-		}
-	}
 }

@@ -23,7 +23,7 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 func (s *Service) watchEvents(ctx context.Context) error {
-	sub := s.Store.Subscribe("logs", fsm.LeaseGranted, fsm.AttemptEnded, fsm.JobSettled,
+	sub := s.Store.Subscribe(fsm.LeaseGranted, fsm.AttemptEnded, fsm.JobSettled,
 		fsm.LogSealed, fsm.LogMoved, fsm.LogExpired, fsm.JobTrimmed)
 	defer sub.Close()
 	s.dropForeignLogs(false)

@@ -129,7 +129,7 @@ func (c *cluster) startInstantWorkers(ctx context.Context, n int, slots uint32, 
 // submitMany submits jobs as the API does, inFlight at a time.
 func (c *cluster) submitMany(jobs, inFlight int) {
 	room := make(chan struct{}, inFlight)
-	settled := c.store.Subscribe("pump", fsm.JobSettled)
+	settled := c.store.Subscribe(fsm.JobSettled)
 	defer settled.Close()
 	var failed atomic.Int64
 	go func() {

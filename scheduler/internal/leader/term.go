@@ -61,7 +61,7 @@ func (t *term) elapsed() time.Duration { return time.Since(t.startedAt) }
 
 // run does the term's work and returns when all of it has ended.
 func (t *term) run() error {
-	t.events = t.store.Subscribe("leader",
+	t.events = t.store.Subscribe(
 		fsm.JobQueued, fsm.JobBackoff, fsm.LeaseGranted, fsm.CancelRequested, fsm.AttemptEnded, fsm.JobSettled,
 		fsm.WorkerRegistered, fsm.WorkerForgotten, fsm.WorkerPaused, fsm.PoolChanged, fsm.PoolDeleted, fsm.CapabilityRevoked,
 		fsm.JobMoved, fsm.ConcurrencyFreed, fsm.ClientChanged, fsm.HintsForgotten)

@@ -182,7 +182,7 @@ func (s *Store) Copy(together func()) *fsm.State {
 // WaitFor returns once cond is true for the state on this node. It calls cond in a View, at first and
 // after each change.
 func (s *Store) WaitFor(ctx context.Context, cond func(*fsm.State) bool) error {
-	sub := s.Subscribe("wait")
+	sub := s.Subscribe()
 	defer sub.Close()
 	for met := false; ; {
 		sub.Take(nil)

@@ -22,7 +22,7 @@ func TestPropose(t *testing.T) {
 	if _, ok := s.Leading(); !ok {
 		t.Fatal("leading, but without a term")
 	}
-	sub := s.Subscribe("test", fsm.PoolChanged)
+	sub := s.Subscribe(fsm.PoolChanged)
 	defer sub.Close()
 	before := time.Now().UnixMilli()
 	if _, err := s.Propose(t.Context(), createPool("p")); err != nil {

@@ -12,7 +12,6 @@ const maxPending = 1 << 17
 
 // Subscription receives the events that this node applies after Subscribe, in order.
 type Subscription struct {
-	name  string
 	all   *subscriptions
 	kinds [1 << 8]bool
 	wake  chan struct{}
@@ -32,8 +31,8 @@ type subscriptions struct {
 
 // Subscribe returns a subscription to events of the given kinds, or to all events. The caller must
 // close it.
-func (s *Store) Subscribe(name string, kinds ...fsm.EventKind) *Subscription {
-	sub := &Subscription{name: name, all: &s.subs, wake: make(chan struct{}, 1)}
+func (s *Store) Subscribe(kinds ...fsm.EventKind) *Subscription {
+	sub := &Subscription{all: &s.subs, wake: make(chan struct{}, 1)}
 	for k := range sub.kinds {
 		sub.kinds[k] = len(kinds) == 0 || slices.Contains(kinds, fsm.EventKind(k))
 	}

@@ -25,7 +25,7 @@ func jobsOf(events []fsm.Event) []fsm.JobID {
 
 func TestSubscription(t *testing.T) {
 	s := &Store{}
-	all, queued := s.Subscribe("all"), s.Subscribe("queued", fsm.JobQueued)
+	all, queued := s.Subscribe(), s.Subscribe(fsm.JobQueued)
 	s.subs.publishEvents(eventsOf(fsm.JobQueued, 1, 2))
 	s.subs.publishEvents(eventsOf(fsm.JobSettled, 1))
 	<-all.Ready()
@@ -57,7 +57,7 @@ func TestSubscription(t *testing.T) {
 // A subscriber that falls behind is told so, and then receives later events.
 func TestSubscriptionOverflow(t *testing.T) {
 	s := &Store{}
-	sub := s.Subscribe("slow")
+	sub := s.Subscribe()
 	block := eventsOf(fsm.JobQueued, make([]fsm.JobID, 1<<12)...)
 	for range maxPending/len(block) + 1 {
 		s.subs.publishEvents(block)

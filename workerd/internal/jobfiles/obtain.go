@@ -22,12 +22,11 @@ type offer struct {
 	key   copies.Key
 	lease uint64
 	bytes int64
-	job   uint64       // that has saved it
 	idle  *copies.Copy // a copy of the read scope on this worker; nil: it is in the cluster
 }
 
 func (a *Attempt) offerSaved(b *pb.Bundle) offer {
-	return offer{key: a.keyIn(b.GetCacheScope(), b.GetCacheName()), lease: b.GetLease(), bytes: b.GetManifest().GetBytes(), job: b.GetJob()}
+	return offer{key: a.keyIn(b.GetCacheScope(), b.GetCacheName()), lease: b.GetLease(), bytes: b.GetManifest().GetBytes()}
 }
 
 // obtainCopy gives a cache a copy for this attempt alone, as warm as possible.

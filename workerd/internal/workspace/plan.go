@@ -32,7 +32,7 @@ type plan struct {
 	overrides      []layers.Refusal
 	hidden         [][]byte // see State.Hidden
 	clearedDirs    []string // those of removed that have outputs
-	hasLostChanges bool     // see Update.HasLostChanges
+	hasLostChanges bool     // see Update.hasLostChanges
 }
 
 // planner has what the decisions depend on.

@@ -27,8 +27,10 @@ type Update struct {
 	// Notes tell the user, after DateChanges, what makes this command differ from one in their own directory.
 	Notes []string
 
-	request        *pb.Workspace // nil: the directory is not kept
-	isCold         bool
+	request *pb.Workspace // nil: the directory is not kept
+	isCold  bool
+	// hasLostChanges means that the update has undone changes of the last command. A stamp among the outputs may
+	// then say that a generator has run, so all sources count as changed.
 	hasLostChanges bool
 
 	// Until the job begins:
@@ -86,10 +88,6 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 
 // IsCold reports whether the directory was empty.
 func (u *Update) IsCold() bool { return u.isCold }
-
-// HasLostChanges reports whether the update has undone changes of the last command. A stamp among the outputs may
-// then say that a generator has run, so all sources count as changed.
-func (u *Update) HasLostChanges() bool { return u.hasLostChanges }
 
 func (u *Update) explainPlan(p *plan) {
 	switch command := u.request.GetCommand(); {

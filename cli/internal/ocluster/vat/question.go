@@ -107,9 +107,6 @@ type Results struct {
 	refs    []*Ref
 }
 
-// Capability returns an object from the results, or nil. The caller must release it.
-func (r *Results) Capability(p capnp.Pointer) *Ref { return takeRef(r.refs, p) }
-
 // Bootstrap requests the object with an id. The caller must close the question.
 func (c *Conn) Bootstrap(id string) *Question {
 	return c.sendQuestion(func(q *Question) *capnp.Writer {

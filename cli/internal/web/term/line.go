@@ -111,19 +111,6 @@ func reordersText(r rune) bool {
 	return (r >= 0x202a && r <= 0x202e) || (r >= 0x2066 && r <= 0x2069) || r == 0x200e || r == 0x200f || r == 0x061c || r == 0x2028 || r == 0x2029
 }
 
-// Sanitize replaces the characters in untrusted text that could reorder or hide the rest.
-func Sanitize(text string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case reordersText(r):
-			return unicode.ReplacementChar
-		case unicode.IsControl(r):
-			return ' '
-		}
-		return r
-	}, text)
-}
-
 func (w *writer) setCell(r rune) {
 	if w.cursor >= MaxColumns {
 		w.cut = true

@@ -104,7 +104,6 @@ type Usage struct {
 	Logs        int   // stored logs, complete or not
 	Incomplete  int
 	Expired     int // logs that are remembered as expired until they are dropped
-	Segments    int
 }
 
 // Store stores logs. Its methods may be called concurrently, even for the same log.

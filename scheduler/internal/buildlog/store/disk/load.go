@@ -49,8 +49,8 @@ func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *se
 		}
 	}
 	var last *segment
-	for i, id := range ids {
-		g, err := l.loadSegment(id, i == len(ids)-1)
+	for _, id := range ids {
+		g, err := l.loadSegment(id)
 		if err != nil {
 			l.ix.retireSegments()
 			return nil, nil, err
@@ -106,7 +106,7 @@ func listSegments(dir string) ([]segmentID, error) {
 }
 
 // loadSegment reads one segment. It returns nil if nothing in it can be used.
-func (l *loader) loadSegment(id segmentID, newest bool) (*segment, error) {
+func (l *loader) loadSegment(id segmentID) (*segment, error) {
 	g := &segment{id: id, path: segmentPath(l.dir, id)}
 	info, err := os.Stat(g.path)
 	if err != nil {
@@ -116,7 +116,7 @@ func (l *loader) loadSegment(id segmentID, newest bool) (*segment, error) {
 	if g.f, err = l.open(g.path, os.O_RDWR); err != nil {
 		return nil, fmt.Errorf("open segment: %w", err)
 	}
-	records, err := l.readRecords(g, newest)
+	records, err := l.readRecords(g)
 	if errors.Is(err, errUnusable) {
 		g.closeWhenUnused()
 		return nil, l.quarantineSegment(g)
@@ -136,7 +136,7 @@ func (l *loader) loadSegment(id segmentID, newest bool) (*segment, error) {
 var errUnusable = errors.New("the segment's beginning is damaged")
 
 // readRecords returns a segment's records, from its sidecar or by reading the whole segment.
-func (l *loader) readRecords(g *segment, newest bool) ([]scannedRecord, error) {
+func (l *loader) readRecords(g *segment) ([]scannedRecord, error) {
 	s, records, size, err := readSidecar(sidecarPath(g.path), g.size)
 	if err == nil {
 		g.salt, g.sidecar = s, size

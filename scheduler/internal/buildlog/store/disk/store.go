@@ -201,7 +201,6 @@ func (s *Store) Usage() store.Usage {
 		Logs:        len(s.ix.logs),
 		Incomplete:  s.ix.incomplete,
 		Expired:     len(s.ix.expired),
-		Segments:    len(s.ix.segs),
 	}
 	for _, g := range s.ix.segs {
 		u.DiskBytes += g.size + g.sidecar
