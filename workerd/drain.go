@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
@@ -38,7 +39,7 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 	case <-w.stop.ch:
 	case <-refused:
 	}
-	if !w.stop.isRaised() && !isClosed(refused) {
+	if !w.stop.isRaised() && !chans.IsClosed(refused) {
 		running, _ := w.table.currentLoad()
 		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.isRaised())
 		w.StatusChanged()
@@ -47,7 +48,7 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 		}
 		w.waitIdle(refused)
 	}
-	if w.stop.isRaised() || isClosed(refused) {
+	if w.stop.isRaised() || chans.IsClosed(refused) {
 		w.killAll()
 		timeout := min(finalDeliveryTimeout, w.cfg.DrainWait)
 		if w.isHandingBack() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
@@ -181,7 +182,7 @@ const (
 // leaveCluster has the cluster forget a worker that will not return.
 func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	isFinal := w.terminate.isRaised() || w.retire.isRaised()
-	if !w.cfg.ForgetOnExit || !isFinal || isClosed(refused) || !w.wasAdmitted.Load() {
+	if !w.cfg.ForgetOnExit || !isFinal || chans.IsClosed(refused) || !w.wasAdmitted.Load() {
 		return
 	}
 	tick := time.NewTicker(forgetInterval)

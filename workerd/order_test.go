@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
@@ -43,7 +44,7 @@ func (d *disk) sync(f *os.File) error {
 	d.mu.Lock()
 	held := d.held
 	d.mu.Unlock()
-	if !isClosed(held) {
+	if !chans.IsClosed(held) {
 		d.syncing <- struct{}{}
 		<-held
 	}

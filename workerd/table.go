@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 )
@@ -117,16 +118,13 @@ func (t *attemptTable) removeAttempt(a *attempt) {
 	t.mu.Lock()
 	delete(t.running, a.lease)
 	t.used.add(a, -1)
-	if isClosed(a.turn) {
+	if chans.IsClosed(a.turn) {
 		t.taken.add(a, -1)
 	}
 	t.waiting = slices.DeleteFunc(t.waiting, func(w *attempt) bool { return w == a })
 	t.giveTurns()
 	t.mu.Unlock()
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(t.wake)
 }
 
 func (t *attemptTable) findAttempt(lease uint64) (*attempt, bool) {

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/lazyregexp"
@@ -112,15 +113,7 @@ type signal struct {
 
 func newSignal() signal          { return signal{ch: make(chan struct{})} }
 func (s *signal) raise()         { s.once.Do(func() { close(s.ch) }) }
-func (s *signal) isRaised() bool { return isClosed(s.ch) }
-func isClosed(ch <-chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
-	}
-}
+func (s *signal) isRaised() bool { return chans.IsClosed(s.ch) }
 
 // Open locks the state directory, loads what an earlier process left there, and builds
 // the executors. cfg must be complete; see [Config.Complete].

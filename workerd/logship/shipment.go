@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -115,7 +116,7 @@ func (s *shipment) appendOffers(up *pb.LogUp) {
 	if len(s.offers) == 0 {
 		s.offers = nil
 	} else {
-		s.wakeSender()
+		chans.Wake(s.wake)
 	}
 }
 
@@ -221,13 +222,6 @@ func (s *shipment) enqueueIfReady(p *logState) {
 	}
 }
 
-func (s *shipment) wakeSender() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
-
 // applyAcks applies acknowledgements and returns the leases whose logs can be deleted.
 func (s *shipment) applyAcks(acks []*pb.LogAck) (drop []uint64) {
 	s.mu.Lock()
@@ -247,7 +241,7 @@ func (s *shipment) applyAcks(acks []*pb.LogAck) (drop []uint64) {
 		s.updateOffset(p, a)
 		s.enqueueIfReady(p)
 	}
-	s.wakeSender()
+	chans.Wake(s.wake)
 	return drop
 }
 

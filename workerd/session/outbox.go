@@ -3,6 +3,7 @@ package session
 import (
 	"sync"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -53,10 +54,7 @@ func (o *outbox) put(add func()) {
 		return
 	}
 	add()
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(o.wake)
 }
 
 // nextMessage returns the next message, or nil if there is nothing to send.

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/chans"
 )
 
 // SyncInterval is how often Run syncs changed logs to disk. Most logs are shipped and deleted before
@@ -248,14 +250,7 @@ func (s *Spool) markChanged(l *Log) {
 	}
 	s.mu.Unlock()
 	if fresh {
-		s.wakeReader()
-	}
-}
-
-func (s *Spool) wakeReader() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
+		chans.Wake(s.wake)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -139,24 +140,15 @@ func TestFrozenProcessIsKilled(t *testing.T) {
 	if err := w.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	testenv.WaitUntil(t, "its death", func() bool { return isClosed(w.ended) })
+	testenv.WaitUntil(t, "its death", func() bool { return chans.IsClosed(w.ended) })
 	took := time.Since(begun)
 	t.Logf("killed after %v", took)
 	if took < length-100*time.Millisecond { // the last renewal may be as old as that
 		t.Errorf("killed after %v of %v", took, length)
 	}
 	testenv.WaitUntil(t, "the watchdog's end", func() bool { return !isAlive(dog) })
-	if isClosed(other.ended) {
+	if chans.IsClosed(other.ended) {
 		t.Error("the one that did not stand still is dead too")
-	}
-}
-
-func isClosed(c chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -169,7 +161,7 @@ func TestFrozenFirstProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	testenv.WaitUntil(t, "the death of what it has started", func() bool { return !isAlive(child) })
-	if isClosed(w.ended) {
+	if chans.IsClosed(w.ended) {
 		t.Error("process 1 could be killed: this test tests nothing")
 	}
 }

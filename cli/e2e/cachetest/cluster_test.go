@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/cli/internal/weirtest"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -106,16 +107,7 @@ func (c *cluster) replaceWorker(i int, atCommonPath bool) {
 	c.startWorker(i, atCommonPath)
 }
 
-func (w *worker) hasExited() bool { return isClosed(w.Done()) }
-
-func isClosed(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
-}
+func (w *worker) hasExited() bool { return chans.IsClosed(w.Done()) }
 
 func (c *cluster) serveRepository() {
 	c.t.Helper()

@@ -5,6 +5,8 @@ package bench
 import (
 	"context"
 	"sync"
+
+	"github.com/weirbuild/weir/internal/chans"
 )
 
 // outbox is a queue of messages for a stream. Its reader takes all of them at once.
@@ -21,10 +23,7 @@ func (m *outbox[T]) add(item T) {
 	m.mu.Lock()
 	m.items = append(m.items, item)
 	m.mu.Unlock()
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(m.wake)
 }
 
 // takeAll waits until the queue is not empty, and returns all its messages.

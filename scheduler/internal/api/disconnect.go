@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -54,7 +55,7 @@ func (a *absences) markAwayFor(id fsm.JobID, away time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.since[id] = a.now().Add(away - defaultDisconnectGrace)
-	wakeWaiter(a.some)
+	chans.Wake(a.some)
 }
 
 // disconnectGraceOf is how long the client of a watch may be away before its job is cancelled.
@@ -79,7 +80,7 @@ func (a *absences) markAllAway(ids []fsm.JobID) {
 	for _, id := range ids {
 		a.since[id] = from
 	}
-	wakeWaiter(a.some)
+	chans.Wake(a.some)
 }
 
 // collectExpired removes the jobs whose clients are back, and returns those that must be cancelled now.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
@@ -110,7 +111,7 @@ func (w *watches) setWaiting(watch *jobWatch, pool string, waiting bool) {
 	watch.pool = pool
 	if pool != "" {
 		addToSet(w.waiting, pool, watch)
-		wakeWaiter(w.some)
+		chans.Wake(w.some)
 	}
 }
 
@@ -142,7 +143,7 @@ func (w *watches) dispatchEvents(events []fsm.Event) {
 
 func (w *watches) dispatchEvent(e *fsm.Event) {
 	for watch := range w.jobs[e.Job] {
-		wakeWaiter(watch.wake)
+		chans.Wake(watch.wake)
 	}
 	if len(w.waiting[e.Pool]) > 0 {
 		w.dirty[e.Pool] = true
@@ -167,7 +168,7 @@ func (w *watches) handleLostEvents() {
 	defer w.mu.Unlock()
 	for _, watchers := range w.jobs {
 		for watch := range watchers {
-			wakeWaiter(watch.wake)
+			chans.Wake(watch.wake)
 		}
 	}
 	for _, watchers := range w.settled {
@@ -188,7 +189,7 @@ func (w *watches) wakeWaitingWatchers() bool {
 			continue
 		}
 		for watch := range watchers {
-			wakeWaiter(watch.wake)
+			chans.Wake(watch.wake)
 		}
 	}
 	clear(w.dirty)
@@ -218,14 +219,14 @@ func (s *finishedWatch) addEvent(e *fsm.Event) {
 		s.next.Jobs = append(s.next.Jobs, uint64(e.Job))
 		s.next.Outcomes = append(s.next.Outcomes, e.Outcome)
 	}
-	wakeWaiter(s.wake)
+	chans.Wake(s.wake)
 }
 
 func (s *finishedWatch) markMissed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lost = true
-	wakeWaiter(s.wake)
+	chans.Wake(s.wake)
 }
 
 // takeFinished returns the jobs that have finished since the last call.
@@ -254,13 +255,5 @@ func removeFromSet[K comparable, W comparable](m map[K]map[W]struct{}, k K, w W)
 	delete(m[k], w)
 	if len(m[k]) == 0 {
 		delete(m, k)
-	}
-}
-
-// wakeWaiter wakes whoever waits on a channel that holds one token.
-func wakeWaiter(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
 	}
 }

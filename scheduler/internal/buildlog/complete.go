@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -25,7 +26,7 @@ func (t *term) markWhole(f *flow, fin *endMarker) {
 	}
 	f.stage, f.final, f.end = whole, fin, fin.bytes
 	t.unsynced = append(t.unsynced, unsynced{f, fin})
-	wakeWaiter(t.wakeSync)
+	chans.Wake(t.wakeSync)
 }
 
 // unsynced is a whole log that waits for a sync, with its end marker at that time. If the log starts

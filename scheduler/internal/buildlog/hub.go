@@ -1,6 +1,10 @@
 package buildlog
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/weirbuild/weir/internal/chans"
+)
 
 // hub wakes the readers of a job's logs when the job changes in the state.
 type hub struct {
@@ -34,7 +38,7 @@ func (h *hub) wakeJobReaders(id uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for c := range h.readers[id] {
-		wakeWaiter(c)
+		chans.Wake(c)
 	}
 }
 
@@ -43,7 +47,7 @@ func (h *hub) wakeAllReaders() {
 	defer h.mu.Unlock()
 	for _, readers := range h.readers {
 		for c := range readers {
-			wakeWaiter(c)
+			chans.Wake(c)
 		}
 	}
 }
@@ -57,12 +61,4 @@ func (h *hub) countReaders() int {
 		n += len(readers)
 	}
 	return n
-}
-
-// wakeWaiter wakes the goroutine that waits on c. Repeated calls coalesce into one wake-up.
-func wakeWaiter(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

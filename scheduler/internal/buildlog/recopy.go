@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -153,6 +154,6 @@ func (t *term) startRecopy(l shortage) (*flow, error) {
 	t.flows[f.key] = f
 	t.unsynced = append(t.unsynced, unsynced{f, f.final})
 	t.queueForPeers(f)
-	wakeWaiter(t.wakeSync)
+	chans.Wake(t.wakeSync)
 	return f, nil
 }

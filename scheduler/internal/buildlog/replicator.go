@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
@@ -62,7 +63,7 @@ func (r *replicator) isFailing() bool {
 // push queues a flow. mu is held.
 func (r *replicator) push(f *flow) {
 	r.queue = append(r.queue, f)
-	wakeWaiter(r.wake)
+	chans.Wake(r.wake)
 }
 
 // start runs the replicator until stop is called. stop waits for it to end.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
@@ -132,7 +133,7 @@ func (h *shipment) queueAcks(acks ...*pb.LogAck) {
 		}
 	}
 	h.mu.Unlock()
-	wakeWaiter(h.wake)
+	chans.Wake(h.wake)
 }
 
 func (h *shipment) refuseLog(lease uint64, format string, args ...any) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -38,7 +39,7 @@ func (s *Service) recordWriteResult(err error) {
 	}
 	fresh, after := s.trouble.recordResult(err, time.Now())
 	if err != nil {
-		wakeWaiter(s.failed)
+		chans.Wake(s.failed)
 	}
 	switch {
 	case err == nil && after > 0:

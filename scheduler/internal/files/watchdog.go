@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/chans"
 )
 
 const (
@@ -35,7 +37,7 @@ func newWatchdog() *watchdog { return &watchdog{timeout: hangTimeout, hung: make
 // callDisk returns the result of op, or errDiskHangs. After an error, op may still be running.
 func callDisk[T any](ctx context.Context, w *watchdog, timeout time.Duration, op func() (T, error)) (none T, _ error) {
 	hung, _ := w.currentState()
-	if isClosed(hung) {
+	if chans.IsClosed(hung) {
 		return none, errDiskHangs
 	}
 	var result T
@@ -74,7 +76,7 @@ func (w *watchdog) setHanging(hangs bool, moreStuck int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.stuck += moreStuck
-	switch hung := isClosed(w.hung); {
+	switch hung := chans.IsClosed(w.hung); {
 	case hangs && !hung:
 		close(w.hung)
 	case hung && !hangs:
@@ -90,22 +92,13 @@ func (w *watchdog) currentState() (hung <-chan struct{}, stuck int) {
 
 func (w *watchdog) isHanging() bool {
 	hung, _ := w.currentState()
-	return isClosed(hung)
+	return chans.IsClosed(hung)
 }
 
 // startProbe lets calls through again if probe returns. A call can stay stuck after its disk was replaced.
 func (w *watchdog) startProbe(probe func()) {
 	if _, stuck := w.currentState(); stuck < maxStuckCalls {
 		w.startCall(w.timeout, func() { probe(); w.setHanging(false, 0) })
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 

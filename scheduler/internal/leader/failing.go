@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
@@ -23,7 +24,7 @@ func (l *Leader) ClearFailures(pool string, workers []string) {
 	for _, name := range workers {
 		p.plan.ClearFailures(name)
 	}
-	t.results.wakeLoop()
+	chans.Wake(t.results.wake)
 }
 
 // mentionStreak adds to the message of a failed attempt that its worker keeps failing, if it does. The

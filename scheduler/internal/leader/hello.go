@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
@@ -122,7 +123,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		Name: s.name, Slots: w.Slots, ExtraSlots: w.ExtraSlots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features, Missing: s.missing,
 		Resources: w.Resources, Inactive: s.inactiveReason(), MaxJobs: s.maxJobs(),
 	})
-	t.results.wakeLoop()
+	chans.Wake(t.results.wake)
 	s.start(stream)
 	t.reports.addWorkerEvent(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
 	t.log.Info("worker connected", "pool", p.name, "worker", s.name, "remote", g.caller.Remote, "relayed-by", g.caller.RelayedBy,
@@ -194,7 +195,7 @@ func (t *term) detachSession(s *session, cause error) {
 	}
 	s.worker.session = nil
 	s.pool.plan.Leave(s.name)
-	t.results.wakeLoop()
+	chans.Wake(t.results.wake)
 	registered := false
 	t.store.View(func(st *fsm.State) { _, registered = st.Worker(s.pool.name, s.name) })
 	if !registered && len(s.worker.leases) == 0 {

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -48,10 +49,7 @@ func (o *outbox) updateAndWake(change func()) error {
 	change()
 	full := len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned) > maxOutboxItems
 	o.mu.Unlock()
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(o.wake)
 	if full {
 		return errSlowWorker
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -28,10 +29,7 @@ func (t *reporter) add(h *pb.Happening) {
 		t.waiting = append(t.waiting, h)
 	}
 	t.mu.Unlock()
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(t.wake)
 }
 
 func (t *reporter) takeBatch() []*pb.Happening {

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
@@ -35,14 +36,7 @@ func (n *resultQueue) add(one proposalResult) {
 	n.mu.Lock()
 	n.list = append(n.list, one)
 	n.mu.Unlock()
-	n.wakeLoop()
-}
-
-func (n *resultQueue) wakeLoop() {
-	select {
-	case n.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(n.wake)
 }
 
 // takeAll returns the queued results, and reuses the memory of empty for the next ones.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -256,5 +257,5 @@ func (t *term) applyStatus(s *session) {
 	}
 	s.pool.plan.SetMaxJobs(s.name, s.maxJobs())
 	s.pool.plan.SetInactive(s.name, inactive)
-	t.results.wakeLoop() // the loop proposes what was planned
+	chans.Wake(t.results.wake) // the loop proposes what was planned
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/chans"
 )
 
 // maxPending is how many events may wait for a subscriber. If there are more, it loses them.
@@ -92,7 +93,7 @@ func (all *subscriptions) publishEvents(pieces [][]fsm.Event) {
 			s.queueEvents(events)
 		}
 		if s.count > 0 || s.lost {
-			s.wakeSubscriber()
+			chans.Wake(s.wake)
 		}
 	}
 }
@@ -103,7 +104,7 @@ func (all *subscriptions) markAllLost() {
 	defer all.mu.Unlock()
 	for _, s := range all.list {
 		s.pending, s.count, s.lost = nil, 0, true
-		s.wakeSubscriber()
+		chans.Wake(s.wake)
 	}
 }
 
@@ -124,12 +125,5 @@ func (s *Subscription) queueEvents(events []fsm.Event) {
 	s.count += wanted
 	if s.count > maxPending {
 		s.pending, s.count, s.lost = nil, 0, true
-	}
-}
-
-func (s *Subscription) wakeSubscriber() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
 	}
 }

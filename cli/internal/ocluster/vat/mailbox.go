@@ -1,6 +1,10 @@
 package vat
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/weirbuild/weir/internal/chans"
+)
 
 // mailbox queues functions for the goroutine in Run to call. Adding one never blocks.
 type mailbox struct {
@@ -21,10 +25,7 @@ func (b *mailbox) put(f func()) bool {
 		return false
 	}
 	b.todo = append(b.todo, f)
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	chans.Wake(b.wake)
 	return true
 }
 

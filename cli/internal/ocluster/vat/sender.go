@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/chans"
 )
 
 // sender writes messages in its own goroutine, so that a slow peer blocks nothing else.
@@ -28,15 +30,8 @@ func (s *sender) send(message []byte) error {
 	}
 	s.queue = append(s.queue, message)
 	s.unsent += len(message)
-	s.wakeUp()
+	chans.Wake(s.wake)
 	return nil
-}
-
-func (s *sender) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
 }
 
 // close makes the sender stop once it has sent everything, or after a second.
@@ -45,7 +40,7 @@ func (s *sender) close(socket net.Conn) {
 	defer s.mu.Unlock()
 	s.closing = true
 	_ = socket.SetWriteDeadline(time.Now().Add(time.Second)) // fails only if the socket is already closed
-	s.wakeUp()
+	chans.Wake(s.wake)
 }
 
 func (s *sender) takeBatch() (batch [][]byte, closing bool) {

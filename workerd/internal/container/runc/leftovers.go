@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -59,10 +60,7 @@ func (k *instance) interruptLeftovers() bool {
 	default:
 		return false
 	}
-	select {
-	case k.interrupts <- struct{}{}:
-	default:
-	}
+	chans.Wake(k.interrupts)
 	return true
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
@@ -237,10 +238,7 @@ func (s *suite) isRunning(what string) bool {
 type writeNotifier struct{ first chan struct{} }
 
 func (w *writeNotifier) Write(p []byte) (int, error) {
-	select {
-	case w.first <- struct{}{}:
-	default:
-	}
+	chans.Wake(w.first)
 	return len(p), nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -129,14 +130,7 @@ func (u *User) Await(text string) {
 	u.seen += at + len(text)
 }
 
-func (u *User) hasEnded() bool {
-	select {
-	case <-u.ended:
-		return true
-	default:
-		return false
-	}
-}
+func (u *User) hasEnded() bool { return chans.IsClosed(u.ended) }
 
 // Wait returns the outcome of the user's process.
 func (u *User) Wait() *pb.Outcome {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 )
@@ -62,7 +63,7 @@ func (s *surroundings) probePort(v *service, port uint32) bool {
 	defer tick.Stop()
 	var loopback, foreign doubtfulAnswer
 	for ctx, p := s.life, uint16(port); ; {
-		isLate, isOwn := isClosed(v.late), s.mayOwnPort(v, p)
+		isLate, isOwn := chans.IsClosed(v.late), s.mayOwnPort(v, p)
 		switch {
 		case isOwn && s.network.IsListeningOnAll(ctx, p):
 			return true
@@ -208,7 +209,7 @@ func (s *surroundings) awaitService(ctx context.Context, v *service, deadline ti
 				return err
 			}
 		case <-timeout:
-			if !isClosed(v.started) {
+			if !chans.IsClosed(v.started) {
 				return errLate
 			}
 			close(v.late)

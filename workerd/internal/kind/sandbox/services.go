@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
@@ -78,15 +79,6 @@ type service struct {
 	isDone bool  // once ended: it has no port and has exited with 0, which is no failure
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // openSurroundings makes the network that an attempt gets, and starts its services. The caller must
 // call stopServices, even after an error.
 func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *surroundings, err error) {
@@ -142,7 +134,7 @@ func (s *surroundings) stopServices() {
 	s.stop()
 	s.running.Wait()
 	for _, v := range s.services {
-		if s.jobHasFailed && isClosed(v.started) && !v.isShown.Load() {
+		if s.jobHasFailed && chans.IsClosed(v.started) && !v.isShown.Load() {
 			s.log.Note(v.describeWithOutput("service " + v.name + " ran until the job ended"))
 		}
 	}
@@ -273,7 +265,7 @@ func (s *surroundings) hasShownOutput() bool {
 // findEnded returns why a service has ended, or nil if all run or are done.
 func (s *surroundings) findEnded() error {
 	for _, v := range s.services {
-		if isClosed(v.ended) && !v.isDone {
+		if chans.IsClosed(v.ended) && !v.isDone {
 			return v.err
 		}
 	}

@@ -232,11 +232,3 @@ func (s *Store) Close() error {
 	s.watchers.wakeAll()
 	return errors.Join(err, s.lock.Close())
 }
-
-// trySignal sends to a channel with a buffer of one, without waiting.
-func trySignal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -144,7 +145,7 @@ func (w *writer) makeRoom(size int64) error {
 	}
 	s.mu.Unlock()
 	w.active, w.newDir = g, true
-	trySignal(s.work)
+	chans.Wake(s.work)
 	return nil
 }
 
