@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -324,10 +325,7 @@ func (c *Config) hasState() bool {
 
 // advertisedAddress is the address that other machines dial.
 func (c *Config) advertisedAddress() string {
-	if c.Advertise != "" {
-		return c.Advertise
-	}
-	return c.Listen
+	return cmp.Or(c.Advertise, c.Listen)
 }
 
 func isDialable(address string) bool {

@@ -77,12 +77,11 @@ func (e *expiryMonitor) logWarning(now time.Time) {
 
 // run checks the certificate until ctx ends.
 func (e *expiryMonitor) run(ctx context.Context) error {
-	ticker := time.NewTicker(expiryCheckInterval)
-	defer ticker.Stop()
+	tick := time.Tick(expiryCheckInterval)
 	for {
 		e.logWarning(time.Now())
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return nil
 		}

@@ -59,12 +59,11 @@ func (s *diskMonitor) measureUsage() {
 
 // run reads the disk's usage until ctx ends.
 func (s *diskMonitor) run(ctx context.Context) error {
-	ticker := time.NewTicker(spaceCheckInterval)
-	defer ticker.Stop()
+	tick := time.Tick(spaceCheckInterval)
 	for {
 		s.measureUsage()
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return nil
 		}

@@ -106,8 +106,7 @@ func (w *Worker) killAll() {
 // saved, or until waiting is pointless. The rest stays on disk.
 func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Duration) {
 	over := time.After(timeout)
-	tick := time.NewTicker(deliveryPollInterval)
-	defer tick.Stop()
+	tick := time.Tick(deliveryPollInterval)
 	for {
 		logs, bytes, _ := w.spool.Usage()
 		results := w.journal.Waiting()
@@ -116,7 +115,7 @@ func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Dura
 			return
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 			continue
 		case <-refused:
 		case <-hurry:

@@ -123,8 +123,7 @@ func (w *Worker) retireWhenIdle(ctx context.Context) {
 	if limit == 0 {
 		return
 	}
-	tick := time.NewTicker(min(max(limit/10, 10*time.Millisecond), time.Second))
-	defer tick.Stop()
+	tick := time.Tick(min(max(limit/10, 10*time.Millisecond), time.Second))
 	idleSince, lastLease, wasBusy := time.Now(), w.journal.Highest(), true
 	for {
 		select {
@@ -132,7 +131,7 @@ func (w *Worker) retireWhenIdle(ctx context.Context) {
 			return
 		case <-w.drain.ch: // perhaps for an update, after which it returns
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		running, _ := w.table.currentLoad()
 		lease := w.journal.Highest() // shows a job that began and ended between two ticks
@@ -156,12 +155,11 @@ func (w *Worker) isDelivered() bool {
 // awaitFullDelivery holds a worker that exits by its own decision until the cluster has all results
 // and logs, however long that takes: its disk may not outlast it. A signal ends the wait.
 func (w *Worker) awaitFullDelivery(refused <-chan struct{}) {
-	tick := time.NewTicker(deliveryPollInterval)
-	defer tick.Stop()
+	tick := time.Tick(deliveryPollInterval)
 	late := time.After(finalDeliveryTimeout)
 	for w.retire.isRaised() && !w.isDelivered() {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-late:
 			w.log.Warn("waiting for the cluster to take results and logs; the worker exits when it has, or after SIGTERM")
 		case <-w.leave.ch:
@@ -185,8 +183,7 @@ func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	if !w.cfg.ForgetOnExit || !isFinal || chans.IsClosed(refused) || !w.wasAdmitted.Load() {
 		return
 	}
-	tick := time.NewTicker(forgetInterval)
-	defer tick.Stop()
+	tick := time.Tick(forgetInterval)
 	over := time.After(forgetTimeout)
 	why := "the cluster did not answer in time"
 	switch {
@@ -200,7 +197,7 @@ func (w *Worker) leaveCluster(refused <-chan struct{}) {
 			w.session.AskToLeave()
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-w.session.Forgotten():
 			w.log.Info("the cluster has removed this worker from its list")
 			return

@@ -33,13 +33,12 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 	go func() {
 		defer close(ended)
 		defer w.watchdog.Release(a.lease)
-		tick := time.NewTicker(renewalCheckInterval)
-		defer tick.Stop()
+		tick := time.Tick(renewalCheckInterval)
 		for {
 			select {
 			case <-over:
 				return
-			case <-tick.C:
+			case <-tick:
 				w.checkRenewal(a)
 			}
 		}

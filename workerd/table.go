@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -138,11 +139,7 @@ func (t *attemptTable) findAttempt(lease uint64) (*attempt, bool) {
 func (t *attemptTable) listAttempts() []*attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make([]*attempt, 0, len(t.running))
-	for _, a := range t.running {
-		all = append(all, a)
-	}
-	return all
+	return slices.Collect(maps.Values(t.running))
 }
 
 func (t *attemptTable) currentLoad() (running, slots int) {

@@ -325,15 +325,14 @@ func (w *Worker) spoolFailed(err error) {
 // keepHealthy retries writes that the disk refused, and tells the cluster when the worker
 // becomes ready or not ready.
 func (w *Worker) keepHealthy(ctx context.Context) {
-	tick := time.NewTicker(healthInterval)
-	defer tick.Stop()
+	tick := time.Tick(healthInterval)
 	told := ""
 	for {
 		w.measureDisk()
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		_ = w.journal.Sync() // why tells its error
 		w.finishLogs()

@@ -60,8 +60,7 @@ func openAndLock(ctx context.Context, path string, how int, waits func() error) 
 	if err != nil {
 		return nil, fmt.Errorf("open lock: %w", err)
 	}
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
+	tick := time.Tick(pollInterval)
 	for {
 		err := tryLock(f, how)
 		switch {
@@ -81,7 +80,7 @@ func openAndLock(ctx context.Context, path string, how int, waits func() error) 
 			waits = nil
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			f.Close()
 			return nil, fmt.Errorf("wait for lock %s: %w", path, context.Cause(ctx))

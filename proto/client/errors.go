@@ -24,8 +24,7 @@ func Reason(err error) string {
 
 // Message returns the text of err for people, without gRPC's wrapping.
 func Message(err error) string {
-	var down *UnavailableError
-	if errors.As(err, &down) {
+	if down, ok := errors.AsType[*UnavailableError](err); ok {
 		return down.Error()
 	}
 	return withoutTransport(err, err.Error())

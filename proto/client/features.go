@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -103,9 +104,7 @@ func (c *Client) awaitLevel(ctx context.Context, wanted uint32, wait time.Durati
 		if !time.Now().Before(deadline) {
 			return agreed, nil
 		}
-		select {
-		case <-time.After(levelPollInterval):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, levelPollInterval) != nil {
 			return 0, status.FromContextError(ctx.Err()).Err()
 		}
 	}

@@ -104,13 +104,12 @@ func (c *Client) watchOutage(ctx context.Context) (stop func()) {
 	c.notices.outage.addWatchers(+1)
 	go func() {
 		defer close(ended)
-		ticker := time.NewTicker(outageCheckInterval)
-		defer ticker.Stop()
+		tick := time.Tick(outageCheckInterval)
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case <-ticker.C:
+			case <-tick:
 			}
 			if since, ok := c.notices.outage.claimSurvey(); ok {
 				c.checkForLeader(ctx, since)

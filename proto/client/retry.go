@@ -203,8 +203,7 @@ func isRetryable(repeat bool, err error) bool {
 
 // changedNothing reports whether a failed call has certainly changed nothing.
 func changedNothing(err error) bool {
-	var unreached *unreachedError
-	if errors.As(err, &unreached) {
+	if _, ok := errors.AsType[*unreachedError](err); ok {
 		return true
 	}
 	switch Reason(err) {
@@ -263,8 +262,7 @@ func canTryOtherNode(err error) bool {
 }
 
 func retryNotice(err error) string {
-	var unreached *unreachedError
-	if errors.As(err, &unreached) {
+	if _, ok := errors.AsType[*unreachedError](err); ok {
 		return "no node answers; trying again"
 	}
 	if status.Code(err) == codes.DeadlineExceeded {

@@ -1,6 +1,7 @@
 package mtls
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -88,10 +89,7 @@ type Error struct {
 func (e *Error) Error() string {
 	text := remedies[e.Problem]
 	if strings.Contains(text, "%s") {
-		peer := e.Peer
-		if peer == "" {
-			peer = "the other side"
-		}
+		peer := cmp.Or(e.Peer, "the other side")
 		text = fmt.Sprintf(text, peer)
 	}
 	if e.Detail != "" {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"strconv"
 	"strings"
 	"sync"
@@ -68,11 +69,7 @@ func (b *Builds) gateChannel(name string) chan struct{} {
 func (b *Builds) Started() map[uint64]int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	all := map[uint64]int{}
-	for lease, n := range b.started {
-		all[lease] = n
-	}
-	return all
+	return maps.Clone(b.started)
 }
 
 // WasMemoryReserved reports whether the build of a lease was told that it has all its memory.
@@ -140,8 +137,7 @@ func (b *Builds) lookUpGate(name string) <-chan struct{} {
 }
 
 func (b *Builds) runStreamingBuild(ctx context.Context, t executor.Task, out io.Writer, name string) (*pb.Outcome, error) {
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
+	tick := time.Tick(5 * time.Millisecond)
 	for i := 0; ; i++ {
 		if err := b.writeLog(t, out, fmt.Sprintf("line %d\n", i)); err != nil {
 			return nil, err
@@ -149,7 +145,7 @@ func (b *Builds) runStreamingBuild(ctx context.Context, t executor.Task, out io.
 		select {
 		case <-b.lookUpGate(name):
 			return successOutcome(), nil
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return executor.Ended(ctx)
 		}

@@ -59,9 +59,7 @@ type Cluster struct {
 // capability.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
-	if o.Nodes == 0 {
-		o.Nodes = 3
-	}
+	o.Nodes = cmp.Or(o.Nodes, 3)
 	c := &Cluster{Net: NewNetwork(), t: t, options: o, dir: t.TempDir()}
 	c.log = testLog(t, c.dir, o.Level)
 	ca, err := mtls.NewAuthority("test cluster", time.Hour)

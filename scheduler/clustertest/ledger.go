@@ -5,6 +5,7 @@ package clustertest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -54,11 +55,7 @@ func (l *Ledger) recordSubmit(key string, job uint64) error {
 func (l *Ledger) Jobs() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []uint64
-	for _, job := range l.jobs {
-		all = append(all, job)
-	}
-	return all
+	return slices.Collect(maps.Values(l.jobs))
 }
 
 // Verify waits until every acknowledged job has finished and every log is complete,

@@ -42,9 +42,8 @@ func lastLines(file string) string {
 // waitUntil waits for a condition.
 func waitUntil(t testing.TB, what string, holds func() bool, log func() string) {
 	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for began := time.Now(); !holds(); <-tick.C {
+	tick := time.Tick(50 * time.Millisecond)
+	for began := time.Now(); !holds(); <-tick {
 		if time.Since(began) > engineTimeout {
 			t.Fatalf("waited %v for %s\n%s", engineTimeout, what, log())
 		}

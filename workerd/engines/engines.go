@@ -205,13 +205,12 @@ const cloneMaintenanceInterval = time.Hour
 
 // maintainClones prunes the git clones until ctx ends.
 func (x *Engines) maintainClones(ctx context.Context) {
-	tick := time.NewTicker(cloneMaintenanceInterval)
-	defer tick.Stop()
+	tick := time.Tick(cloneMaintenanceInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 			if err := x.source.Maintain(ctx); err != nil && ctx.Err() == nil {
 				x.log.Warn("could not prune git clones", "error", err)
 			}

@@ -160,8 +160,7 @@ func (o *obuilderEngine) pruneResults(ctx context.Context, unused time.Duration,
 
 // runMaintenance removes excess results and syncs the others until ctx ends.
 func (o *obuilderEngine) runMaintenance(ctx context.Context) {
-	tick := time.NewTicker(resultSyncInterval)
-	defer tick.Stop()
+	tick := time.Tick(resultSyncInterval)
 	for {
 		var err error
 		if excess := o.engine.Count() - o.maxResults; o.maxResults > 0 && excess > 0 {
@@ -173,7 +172,7 @@ func (o *obuilderEngine) runMaintenance(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -195,12 +196,7 @@ func (s *Spool) Get(lease uint64) (*Log, bool) {
 func (s *Spool) Pending() []*Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	logs := make([]*Log, 0, len(s.logs))
-	for _, l := range s.logs {
-		logs = append(logs, l)
-	}
-	slices.SortFunc(logs, func(a, b *Log) int { return cmp.Compare(a.id.Lease, b.id.Lease) })
-	return logs
+	return slices.SortedFunc(maps.Values(s.logs), func(a, b *Log) int { return cmp.Compare(a.id.Lease, b.id.Lease) })
 }
 
 // Drop deletes the log of a lease, if there is one. Later writes to it succeed and are
@@ -257,8 +253,7 @@ func (s *Spool) markChanged(l *Log) {
 // Run syncs changed logs every SyncInterval, and once more when ctx ends. It passes errors
 // to failed and continues, since the logs are still in the page cache.
 func (s *Spool) Run(ctx context.Context, failed func(error)) {
-	tick := time.NewTicker(SyncInterval)
-	defer tick.Stop()
+	tick := time.Tick(SyncInterval)
 	for {
 		select {
 		case <-ctx.Done():
@@ -266,7 +261,7 @@ func (s *Spool) Run(ctx context.Context, failed func(error)) {
 				failed(err)
 			}
 			return
-		case <-tick.C:
+		case <-tick:
 			if err := s.Sync(); err != nil {
 				failed(err)
 			}

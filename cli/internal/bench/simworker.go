@@ -7,6 +7,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -164,11 +166,7 @@ func (w *simWorker) Status() *pb.WorkerStatus { return &pb.WorkerStatus{Ready: t
 func (w *simWorker) Results() []*pb.FinishedAttempt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var all []*pb.FinishedAttempt
-	for _, f := range w.results {
-		all = append(all, f)
-	}
-	return all
+	return slices.Collect(maps.Values(w.results))
 }
 
 // Pruned implements session.Host.
@@ -240,13 +238,12 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 }
 
 func reportProgress(ctx context.Context, workers []*simWorker) error {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
+	tick := time.Tick(20 * time.Millisecond)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case now := <-tick.C:
+		case now := <-tick:
 			r := workersReport{Unix: now.UnixNano()}
 			for _, w := range workers {
 				r.Granted += w.granted.Load()

@@ -62,15 +62,9 @@ type Cluster struct {
 
 // Start makes certificates, starts the nodes, and makes the admin capability.
 func Start(ctx context.Context, c Config) (*Cluster, error) {
-	if c.Nodes == 0 {
-		c.Nodes = 3
-	}
-	if c.Profile == "" {
-		c.Profile = "local"
-	}
-	if c.Host == "" {
-		c.Host = "127.0.0.1"
-	}
+	c.Nodes = cmp.Or(c.Nodes, 3)
+	c.Profile = cmp.Or(c.Profile, "local")
+	c.Host = cmp.Or(c.Host, "127.0.0.1")
 	cl := &Cluster{Config: c}
 	if err := cl.prepareNodes(); err != nil {
 		return nil, err

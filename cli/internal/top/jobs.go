@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -55,9 +56,7 @@ func (s *sampler) sampleQueues(ctx context.Context, next *Sample) error {
 			}
 		}
 	}
-	for id, j := range joblookup.ByID(ctx, s.cluster.Jobs(), unknown) {
-		next.Waiting[id] = j
-	}
+	maps.Copy(next.Waiting, joblookup.ByID(ctx, s.cluster.Jobs(), unknown))
 	return nil
 }
 

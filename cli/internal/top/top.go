@@ -72,11 +72,10 @@ func Text(ctx context.Context, cluster Cluster, o Options, out io.Writer) error 
 
 // repeatEvery calls do at each interval until it returns false or ctx ends.
 func repeatEvery(ctx context.Context, interval time.Duration, do func() bool) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
+	tick := time.Tick(interval)
 	for ctx.Err() == nil && do() {
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 		}
 	}

@@ -312,8 +312,7 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 }
 
 func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, next int, send func(string, ...any) error) error {
-	alive := time.NewTicker(keepaliveInterval)
-	defer alive.Stop()
+	alive := time.Tick(keepaliveInterval)
 	for sent, why, behind := int64(-1), "", false; ; {
 		state := v.redactState(log.State())
 		switch {
@@ -351,7 +350,7 @@ func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, nex
 		}
 		select {
 		case <-state.Changed:
-		case <-alive.C:
+		case <-alive:
 			if err := send(": still here\n\n"); err != nil {
 				return err
 			}

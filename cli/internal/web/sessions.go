@@ -208,13 +208,12 @@ func (p *sessionStore) setCookie(w http.ResponseWriter, value string, age int) {
 
 // runExpiry closes idle connections and reloads the sign-outs every minute until ctx ends.
 func (p *sessionStore) runExpiry(ctx context.Context) {
-	ticker := time.NewTicker(time.Minute)
-	defer ticker.Stop()
+	tick := time.Tick(time.Minute)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-ticker.C:
+		case now := <-tick:
 			p.expireIdle(now)
 			p.reportTrouble(p.options.SignIns.Reload())
 		}

@@ -3,6 +3,7 @@ package spec
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 
@@ -37,9 +38,7 @@ func (d *dockerfile) writeLine(format string, args ...any) {
 // of stages, which must be unique in a Dockerfile.
 func (d *dockerfile) writeStage(s *Spec, name string, stages map[string]string) error {
 	inner := map[string]string{}
-	for build, stage := range stages {
-		inner[build] = stage
-	}
+	maps.Copy(inner, stages)
 	for _, b := range s.Builds {
 		stage := d.uniqueStageName(b.Name)
 		if err := d.writeStage(b.Spec, stage, inner); err != nil {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -17,10 +18,7 @@ const defaultChanges = 100
 // sees only their changes.
 func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*pb.ListChangesReply, error) {
 	id := auth.From(ctx)
-	limit := int(min(req.Limit, maxPage))
-	if limit == 0 {
-		limit = defaultChanges
-	}
+	limit := cmp.Or(int(min(req.Limit, maxPage)), defaultChanges)
 	reply := &pb.ListChangesReply{}
 	size := 0
 	err := s.readState(ctx, req.Stale, func(st *fsm.State) {

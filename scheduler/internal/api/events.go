@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -46,8 +47,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 	if err := stream.SendHeader(stalenessHeader(s.Store.Node().Status())); err != nil {
 		return err
 	}
-	ticker := time.NewTicker(eventProgressInterval)
-	defer ticker.Stop()
+	tick := time.Tick(eventProgressInterval)
 	late := true // tell the reader at once where the stream begins
 	caughtUp := false
 	for {
@@ -79,7 +79,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 		}
 		select {
 		case <-wait:
-		case <-ticker.C:
+		case <-tick:
 			late = true
 		case <-stream.Context().Done():
 			return context.Cause(stream.Context())
@@ -128,17 +128,11 @@ func (s *Server) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*
 
 // EventKinds returns the sorted names of the kinds of event.
 func EventKinds() []string {
-	var names []string
-	for _, name := range eventNames {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Values(eventNames))
 }
 
 func goneRefusal(err error) error {
-	var gone *state.GoneError
-	if errors.As(err, &gone) {
+	if _, ok := errors.AsType[*state.GoneError](err); ok {
 		return &fsm.Refusal{Kind: fsm.Expired, Message: err.Error()}
 	}
 	return &fsm.Refusal{Kind: fsm.Invalid, Message: err.Error()}

@@ -54,11 +54,10 @@ func (w *watches) keepFresh(ctx context.Context) {
 
 // refreshWhileWaiting refreshes until nobody waits.
 func (w *watches) refreshWhileWaiting(ctx context.Context) {
-	ticker := time.NewTicker(refreshInterval)
-	defer ticker.Stop()
+	tick := time.Tick(refreshInterval)
 	for {
 		select {
-		case <-ticker.C:
+		case <-tick:
 			if !w.wakeWaitingWatchers() {
 				return
 			}

@@ -27,10 +27,7 @@ func (s *Server) ShowPool(ctx context.Context, req *pb.ShowPoolRequest) (*pb.Poo
 	if err != nil {
 		return nil, err
 	}
-	limit := min(int(req.Limit), maxShown)
-	if limit == 0 {
-		limit = defaultShown
-	}
+	limit := cmp.Or(min(int(req.Limit), maxShown), defaultShown)
 	if err := s.Leader.AwaitPlanner(ctx); err != nil {
 		return nil, err
 	}
@@ -47,10 +44,7 @@ func (s *Server) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb
 	if _, err := s.GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool}); err != nil {
 		return nil, err
 	}
-	limit := min(int(req.Limit), maxWorkerJobs)
-	if limit == 0 {
-		limit = maxWorkerJobs
-	}
+	limit := cmp.Or(min(int(req.Limit), maxWorkerJobs), maxWorkerJobs)
 	if err := s.Leader.AwaitPlanner(ctx); err != nil {
 		return nil, err
 	}

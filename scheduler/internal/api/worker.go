@@ -137,15 +137,14 @@ const leadershipWait = 300 * time.Millisecond
 
 // awaitLeadership returns once this node leads, if it has been elected.
 func (s *Server) awaitLeadership(ctx context.Context) {
-	ticker := time.NewTicker(2 * time.Millisecond)
-	defer ticker.Stop()
+	tick := time.Tick(2 * time.Millisecond)
 	for until := time.Now().Add(leadershipWait); time.Now().Before(until); {
 		leader, ok := s.Forwarder.Leader()
 		if s.Forwarder.Leads() || !ok || leader.Name != s.Name {
 			return
 		}
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}

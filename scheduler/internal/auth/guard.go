@@ -192,14 +192,13 @@ func (g *Guard) catchUp(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	ticker := time.NewTicker(catchUpTimeout / 50)
-	defer ticker.Stop()
+	tick := time.Tick(catchUpTimeout / 50)
 	for {
 		if _, _, known, empty := g.findCapability(token); known || empty || g.Leads() {
 			return
 		}
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}

@@ -14,14 +14,13 @@ import (
 func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capability string)) error {
 	sub := store.Subscribe(fsm.CapabilityRevoked, fsm.ClientChanged, fsm.StateRestored)
 	defer sub.Close()
-	counts := time.NewTicker(refusalWindow / 6)
-	defer counts.Stop()
+	counts := time.Tick(refusalWindow / 6)
 	defer g.auditSuppressed(time.Time{})
 	var events []fsm.Event
 	for {
 		select {
 		case <-sub.Ready():
-		case now := <-counts.C:
+		case now := <-counts:
 			g.auditSuppressed(now)
 			continue
 		case <-ctx.Done():

@@ -139,11 +139,7 @@ func (g *Guard) EndAll(err error) {
 func (t *streams) capabilityIDs() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	ids := make([]string, 0, len(t.open))
-	for id := range t.open {
-		ids = append(ids, id)
-	}
-	return ids
+	return slices.Collect(maps.Keys(t.open))
 }
 
 // EndStreamsOf ends the open streams of a capability.

@@ -27,8 +27,7 @@ func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Atte
 	}
 	grew, cancel := r.Disk.Watch(r.logKey())
 	defer cancel()
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
+	tick := time.Tick(pollInterval)
 	r.unservedSince = time.Time{}
 	r.recent = func(offset int64) ([]byte, int64) { return t.cachedPiece(r.logKey(), offset) }
 	defer func() { r.recent = nil }()
@@ -55,7 +54,7 @@ func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Atte
 			return false, r.waitToRetry(ctx, unavailableError("node %s is no longer the leader", r.nodeName(r.Self)))
 		case <-grew:
 		case <-r.wake:
-		case <-ticker.C:
+		case <-tick:
 		}
 	}
 }

@@ -27,15 +27,14 @@ func (s *Service) watchEvents(ctx context.Context) error {
 		fsm.LogSealed, fsm.LogMoved, fsm.LogExpired, fsm.JobTrimmed)
 	defer sub.Close()
 	s.dropForeignLogs(false)
-	sweep := time.NewTicker(s.intervals.sweep)
-	defer sweep.Stop()
+	sweep := time.Tick(s.intervals.sweep)
 	pieces := s.sweepLogs(nil)
 	var buf []fsm.Event
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-sweep.C:
+		case <-sweep:
 			pieces = s.sweepLogs(pieces)
 		case <-sub.Ready():
 			events, lost := sub.Take(buf)

@@ -95,9 +95,7 @@ type intervals struct {
 
 // New returns the service of one node.
 func New(c Config) *Service {
-	if c.Pace == 0 {
-		c.Pace = DefaultPace
-	}
+	c.Pace = cmp.Or(c.Pace, DefaultPace)
 	if c.HandOver == nil {
 		c.HandOver = func(ctx context.Context) error { return c.Store.Node().Transfer(ctx, "") }
 	}

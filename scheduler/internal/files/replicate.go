@@ -50,8 +50,7 @@ func (s *Service) runSpread(queueing context.Context, sp *spool, plan *spread, v
 		err  error
 	}
 	results := make(chan result, len(plan.members))
-	check := time.NewTicker(hedgeCheckInterval)
-	defer check.Stop()
+	check := time.Tick(hedgeCheckInterval)
 	var failures []error
 	for isDurable := false; ; {
 		for queueing.Err() == nil {
@@ -72,7 +71,7 @@ func (s *Service) runSpread(queueing context.Context, sp *spool, plan *spread, v
 			return
 		}
 		select {
-		case <-check.C:
+		case <-check:
 		case r := <-results:
 			plan.endTransfer(r.node, r.err == nil, time.Now())
 			if r.err != nil {

@@ -4,6 +4,7 @@
 package files
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,9 +92,7 @@ type Service struct {
 
 // New returns the service of one node.
 func New(c Config) *Service {
-	if c.SweepInterval == 0 {
-		c.SweepInterval = time.Minute
-	}
+	c.SweepInterval = cmp.Or(c.SweepInterval, time.Minute)
 	s := &Service{
 		Config: c, node: c.Store.Node(),
 		uploads:   &slots{total: 12, each: 6, maxWaiting: 12}, // one that waits holds up to 3 MiB

@@ -109,15 +109,14 @@ const (
 // learns the members' IP addresses: a follower needs them for an election, whatever name servers do then.
 func (s *Set) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
-	ticker := time.NewTicker(pruneInterval)
-	defer ticker.Stop()
+	tick := time.Tick(pruneInterval)
 	for learn := time.Tick(learnInterval); ; {
 		select {
 		case <-learn:
 			for _, m := range s.Members() {
 				dial.Dialer{}.LearnNames(m.Address)
 			}
-		case <-ticker.C:
+		case <-tick:
 			s.pruneConnections()
 		case <-ctx.Done():
 			return nil

@@ -20,15 +20,14 @@ const (
 func (s *Store) AwaitLevel(ctx context.Context, level uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
 	defer cancel()
-	tick := time.NewTicker(levelPollInterval)
-	defer tick.Stop()
+	tick := time.Tick(levelPollInterval)
 	for {
 		r := s.checkLevel(level)
 		if r == nil {
 			return nil
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return r
 		}

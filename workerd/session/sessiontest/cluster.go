@@ -4,6 +4,7 @@
 package sessiontest
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"path/filepath"
@@ -150,10 +151,7 @@ func (n *Node) ShipLogs(s LogStream) error {
 // Start runs the node, at the same address as before.
 func (n *Node) Start(t testing.TB) {
 	t.Helper()
-	addr := n.Addr
-	if addr == "" {
-		addr = "127.0.0.1:0"
-	}
+	addr := cmp.Or(n.Addr, "127.0.0.1:0")
 	lis, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)

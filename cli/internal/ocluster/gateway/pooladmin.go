@@ -163,8 +163,7 @@ func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) 
 
 // pollWorker fetches a worker's state until over returns true or an error.
 func (o *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.Worker) (bool, error)) error {
-	ticker := time.NewTicker(500 * time.Millisecond)
-	defer ticker.Stop()
+	tick := time.Tick(500 * time.Millisecond)
 	for {
 		w, err := o.findWorker(ctx, name)
 		if err != nil {
@@ -174,7 +173,7 @@ func (o *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.W
 			return err
 		}
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -7,6 +7,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -41,10 +43,7 @@ func Serve(ctx context.Context, l net.Listener, config *tls.Config, handle func(
 		case errors.Is(err, net.ErrClosed):
 			return err
 		case err != nil: // out of file descriptors, or the peer has already left
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			_ = retry.Sleep(ctx, 100*time.Millisecond) // the next round sees that ctx has ended
 			continue
 		}
 		select {

@@ -95,8 +95,7 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 
 // claimFile waits until nobody else downloads to a file. It returns nil if that download stalls or ctx ends.
 func (c *LayerCache) claimFile(ctx context.Context, file string, log io.Writer) (release func()) {
-	tick := time.NewTicker(maxSharedStall)
-	defer tick.Stop()
+	tick := time.Tick(maxSharedStall)
 	for seen := int64(0); ; {
 		c.mu.Lock()
 		done := c.busy[file]
@@ -114,7 +113,7 @@ func (c *LayerCache) claimFile(ctx context.Context, file string, log io.Writer) 
 		c.mu.Unlock()
 		select {
 		case <-done:
-		case <-tick.C:
+		case <-tick:
 			info, err := os.Stat(file + partialSuffix)
 			if err != nil || info.Size() == seen {
 				return nil

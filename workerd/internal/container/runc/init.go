@@ -4,6 +4,7 @@ package runc
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,9 +50,7 @@ func (k *instance) programPaths() (paths []string) {
 		return k.Argv[:1]
 	}
 	for dir := range strings.SplitSeq(k.searchPath(), ":") {
-		if dir == "" {
-			dir = "."
-		}
+		dir = cmp.Or(dir, ".")
 		paths = append(paths, dir+"/"+k.Argv[0])
 	}
 	return paths

@@ -4,6 +4,7 @@ package runc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -76,12 +77,8 @@ var _ container.Sandbox = (*Sandbox)(nil)
 
 // Open creates the directory, and removes what an earlier process left in it.
 func Open(ctx context.Context, c Config) (*Sandbox, error) {
-	if c.Program == "" {
-		c.Program = "runc"
-	}
-	if c.Limits.PIDs == 0 {
-		c.Limits.PIDs = DefaultPIDs
-	}
+	c.Program = cmp.Or(c.Program, "runc")
+	c.Limits.PIDs = cmp.Or(c.Limits.PIDs, DefaultPIDs)
 	if _, err := exec.LookPath(c.Program); err != nil {
 		return nil, misconfig.Errorf("set up the container runtime: %w: install the package %s", err, filepath.Base(c.Program))
 	}

@@ -30,10 +30,8 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 	watching.Go(func() {
 		backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}
 		for !k.isProgramRunning(ctx) {
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, backoff.Next()) != nil {
 				return
-			case <-time.After(backoff.Next()):
 			}
 		}
 		close(k.started)

@@ -4,6 +4,7 @@ package docker
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/google/go-containerregistry/pkg/name"
@@ -90,12 +91,7 @@ func (e *Executor) checkPushAllowed(references ...string) error {
 }
 
 func isAllowedRepository(allowed []string, full string) bool {
-	for _, a := range allowed {
-		if full == a || strings.HasPrefix(full, a+"/") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(allowed, func(a string) bool { return full == a || strings.HasPrefix(full, a+"/") })
 }
 
 func (e *Executor) describeAllowedPushes() string {

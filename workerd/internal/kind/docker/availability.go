@@ -202,17 +202,15 @@ func (e *Executor) Unready() string { return e.available.unreadyReason() }
 // Watch probes an unreachable engine or registry until ctx ends. An unready worker gets no jobs, so nothing
 // else would notice the recovery.
 func (e *Executor) Watch(ctx context.Context) {
-	tick := time.NewTicker(probeInterval)
-	defer tick.Stop()
-	hidden := time.NewTicker(engineOnlyProbeInterval)
-	defer hidden.Stop()
+	tick := time.Tick(probeInterval)
+	hidden := time.Tick(engineOnlyProbeInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-hidden.C:
+		case <-hidden:
 			e.available.probeEngineOnlyRegistries(ctx)
-		case <-tick.C:
+		case <-tick:
 		}
 		if e.available.unreadyReason() != "" {
 			e.available.probeOutage(ctx)

@@ -3,6 +3,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -40,10 +41,7 @@ func (b *BuildKit) Prune(ctx context.Context, unused time.Duration) error {
 
 // Dir implements Engine.
 func (p *Program) Dir() string {
-	addr := os.Getenv("DOCKER_HOST")
-	if addr == "" {
-		addr = "unix://" // the daemon's default socket
-	}
+	addr := cmp.Or(os.Getenv("DOCKER_HOST"), "unix://") // the daemon's default socket
 	return localDaemonDir(addr, p.root)
 }
 

@@ -3,6 +3,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -67,8 +68,5 @@ func (s *TransientError) serviceName() string {
 	if registry, ok := registryOf(s.Remote); ok && s.Remote != "" {
 		return "registry " + registry.RegistryStr()
 	}
-	if s.Remote != "" {
-		return s.Remote
-	}
-	return "the engine that builds Dockerfiles"
+	return cmp.Or(s.Remote, "the engine that builds Dockerfiles")
 }

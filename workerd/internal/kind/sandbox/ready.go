@@ -59,8 +59,7 @@ func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
 // probePort waits until the service answers on a port at the address of eth0. An answer only at 127.0.0.1, or from
 // another service, is doubtful. It returns false if the service ends first.
 func (s *surroundings) probePort(v *service, port uint32) bool {
-	tick := time.NewTicker(portPollInterval)
-	defer tick.Stop()
+	tick := time.Tick(portPollInterval)
 	var loopback, foreign doubtfulAnswer
 	for ctx, p := s.life, uint16(port); ; {
 		isLate, isOwn := chans.IsClosed(v.late), s.mayOwnPort(v, p)
@@ -86,7 +85,7 @@ func (s *surroundings) probePort(v *service, port uint32) bool {
 		select {
 		case <-v.ended:
 			return false
-		case <-tick.C:
+		case <-tick:
 		}
 	}
 }
@@ -145,9 +144,8 @@ func (s *surroundings) reportReady(v *service) {
 // since it first answered. It returns those that do. One that keeps running gets only a warning, since it may have
 // opened its port just to say that its work is done.
 func (s *surroundings) confirmServices(ctx context.Context, services []*service) (answering []*service, err error) {
-	tick := time.NewTicker(portPollInterval)
-	defer tick.Stop()
-	for began := time.Now(); ; <-tick.C {
+	tick := time.Tick(portPollInterval)
+	for began := time.Now(); ; <-tick {
 		answering = slices.DeleteFunc(slices.Clone(services), func(v *service) bool { return !s.chooseAddress(ctx, v) })
 		if err := cmp.Or(ctx.Err(), s.findEnded()); err != nil || len(answering) == len(services) {
 			return answering, err
@@ -198,13 +196,12 @@ func (s *surroundings) describeSilence(ctx context.Context, v *service) string {
 
 // awaitService waits until a service is ready. It fails as soon as any service ends.
 func (s *surroundings) awaitService(ctx context.Context, v *service, deadline time.Time) error {
-	tick := time.NewTicker(portPollInterval)
-	defer tick.Stop()
+	tick := time.Tick(portPollInterval)
 	for timeout := time.After(time.Until(deadline)); ; {
 		select {
 		case <-v.ready:
 			return s.findEnded()
-		case <-tick.C:
+		case <-tick:
 			if err := s.findEnded(); err != nil {
 				return err
 			}

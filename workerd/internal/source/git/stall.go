@@ -52,14 +52,13 @@ func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads s
 // watchServer returns when ctx ends, or with the reason to give up on the server. Git traces all
 // packets before the pack, and writes the pack to the clone.
 func (c *clone) watchServer(ctx context.Context, trace *os.File, server, downloads string) error {
-	tick := time.NewTicker(c.stallTimeout / 20)
-	defer tick.Stop()
+	tick := time.Tick(c.stallTimeout / 20)
 	received, lastSign := int64(0), time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-tick:
 		}
 		stored, _ := diskUsage(ctx, filepath.Join(c.bare, downloads)) // an error counts as no progress
 		traced, end := readEnd(trace)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -35,10 +36,8 @@ func (s *Store) Run(ctx context.Context) error {
 		if err := s.Tidy(ctx); err != nil && ctx.Err() == nil {
 			s.opts.Logger.Error("could not clean up the log store; trying again", "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, minTidyInterval) != nil {
 			return nil
-		case <-time.After(minTidyInterval):
 		}
 		timer.Reset(maxTidyInterval)
 	}

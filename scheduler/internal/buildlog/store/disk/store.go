@@ -1,12 +1,15 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -42,12 +45,8 @@ type Options struct {
 }
 
 func (o Options) withDefaultsChecked() (Options, error) {
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = DefaultSegmentBytes
-	}
-	if o.BudgetBytes == 0 {
-		o.BudgetBytes = DefaultBudgetBytes
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, DefaultSegmentBytes)
+	o.BudgetBytes = cmp.Or(o.BudgetBytes, DefaultBudgetBytes)
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
@@ -181,13 +180,8 @@ func (s *Store) listKeys() []store.Key {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	keys := make([]store.Key, 0, len(s.ix.logs)+len(s.ix.expired))
-	for k := range s.ix.logs {
-		keys = append(keys, k)
-	}
-	for k := range s.ix.expired {
-		keys = append(keys, k)
-	}
-	return keys
+	keys = slices.AppendSeq(keys, maps.Keys(s.ix.logs))
+	return slices.AppendSeq(keys, maps.Keys(s.ix.expired))
 }
 
 // Usage implements [store.Store].
