@@ -67,19 +67,15 @@ func (b *bareService) commitCommand(c *pb.Command, fail func(error), done func()
 // SubmitStream implements pb.JobServiceServer.
 func (b *bareService) SubmitStream(stream pb.JobService_SubmitStreamServer) error {
 	replies := newOutbox[*pb.SubmitReply]()
-	return serveStream(stream.Context(), func(ctx context.Context) error {
-		for {
-			ready, err := replies.takeAll(ctx)
-			if err != nil {
+	send := func(ready []*pb.SubmitReply) error {
+		for _, r := range ready {
+			if err := stream.Send(r); err != nil {
 				return err
 			}
-			for _, r := range ready {
-				if err := stream.Send(r); err != nil {
-					return err
-				}
-			}
 		}
-	}, func(fail func(error)) error {
+		return nil
+	}
+	return serveStream(stream.Context(), replies, send, func(fail func(error)) error {
 		req, err := stream.Recv()
 		if err != nil {
 			return err
@@ -129,19 +125,13 @@ func (b *bareService) WatchSettled(_ *pb.WatchSettledRequest, stream pb.JobServi
 	if err := stream.SendHeader(metadata.MD{}); err != nil {
 		return err
 	}
-	for {
-		ended, err := w.takeAll(stream.Context())
-		if err != nil {
-			return err
-		}
+	return w.sendBatches(stream.Context(), func(ended []*pb.FinishedAttempt) error {
 		settled := &pb.SettledJobs{Jobs: make([]uint64, len(ended)), Outcomes: make([]pb.OutcomeKind, len(ended))}
 		for i, f := range ended {
 			settled.Jobs[i], settled.Outcomes[i] = f.Lease, f.Outcome.GetKind()
 		}
-		if err := stream.Send(settled); err != nil {
-			return err
-		}
-	}
+		return stream.Send(settled)
+	})
 }
 
 // Session implements pb.WorkerServiceServer.
@@ -161,17 +151,10 @@ func (b *bareService) Session(stream pb.WorkerService_SessionServer) error {
 	b.sessions = append(b.sessions, s)
 	b.mu.Unlock()
 	b.workers.Add(1)
-	return serveStream(stream.Context(), func(ctx context.Context) error {
-		for {
-			all, err := s.takeAll(ctx)
-			if err != nil {
-				return err
-			}
-			if err := stream.Send(messageOf(all)); err != nil {
-				return err
-			}
-		}
-	}, func(fail func(error)) error {
+	send := func(all []workerMessage) error {
+		return stream.Send(messageOf(all))
+	}
+	return serveStream(stream.Context(), s.outbox, send, func(fail func(error)) error {
 		m, err := stream.Recv()
 		if err != nil {
 			return err
@@ -226,17 +209,10 @@ func (b *bareService) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	}
 	holder := holderOf(first.GetHello().GetPool(), first.GetHello().GetName(), first.GetHello().GetInstanceKey())
 	acks := newOutbox[*pb.LogAck]()
-	return serveStream(stream.Context(), func(ctx context.Context) error {
-		for {
-			all, err := acks.takeAll(ctx)
-			if err != nil {
-				return err
-			}
-			if err := stream.Send(&pb.LogDown{Acks: all}); err != nil {
-				return err
-			}
-		}
-	}, func(fail func(error)) error {
+	send := func(all []*pb.LogAck) error {
+		return stream.Send(&pb.LogDown{Acks: all})
+	}
+	return serveStream(stream.Context(), acks, send, func(fail func(error)) error {
 		up, err := stream.Recv()
 		if err != nil {
 			return err
@@ -266,7 +242,7 @@ func (b *bareService) completeLog(holder *pb.Holder, c *pb.LogChunk, acks *outbo
 
 // serveStream runs both directions of a stream until the caller ends it or one fails. The receiving
 // goroutine ends when the handler returns, because that closes the stream.
-func serveStream(ctx context.Context, send func(context.Context) error, receive func(fail func(error)) error) error {
+func serveStream[T any](ctx context.Context, out *outbox[T], send func([]T) error, receive func(fail func(error)) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	go func() {
@@ -277,7 +253,7 @@ func serveStream(ctx context.Context, send func(context.Context) error, receive 
 			}
 		}
 	}()
-	if err := send(ctx); !errors.Is(err, io.EOF) {
+	if err := out.sendBatches(ctx, send); !errors.Is(err, io.EOF) {
 		return err
 	}
 	return nil

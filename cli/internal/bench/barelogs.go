@@ -83,15 +83,12 @@ func (b *bareLogs) copyTo(ctx context.Context, address string, creds credentials
 	}()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		for {
-			logs, err := out.takeAll(ctx)
-			if err != nil {
-				return err
-			}
+		return out.sendBatches(ctx, func(logs []*pb.LogReplica) error {
 			if err := stream.Send(&pb.LogReplicas{Logs: logs}); err != nil && !errors.Is(err, io.EOF) { // Recv says why
 				return err
 			}
-		}
+			return nil
+		})
 	})
 	g.Go(func() error {
 		for {
@@ -120,17 +117,10 @@ func (b *bareLogs) takeCallback(job uint64) func() {
 // ReplicateLogs implements pb.NodeServiceServer.
 func (b *bareLogs) ReplicateLogs(stream pb.NodeService_ReplicateLogsServer) error {
 	acks := newOutbox[*pb.LogReplicaAck]()
-	return serveStream(stream.Context(), func(ctx context.Context) error {
-		for {
-			all, err := acks.takeAll(ctx)
-			if err != nil {
-				return err
-			}
-			if err := stream.Send(&pb.LogReplicaAcks{Logs: all}); err != nil {
-				return err
-			}
-		}
-	}, func(func(error)) error {
+	send := func(all []*pb.LogReplicaAck) error {
+		return stream.Send(&pb.LogReplicaAcks{Logs: all})
+	}
+	return serveStream(stream.Context(), acks, send, func(func(error)) error {
 		in, err := stream.Recv()
 		if err != nil {
 			return err

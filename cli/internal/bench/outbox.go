@@ -26,20 +26,23 @@ func (m *outbox[T]) add(item T) {
 	chans.Wake(m.wake)
 }
 
-// takeAll waits until the queue is not empty, and returns all its messages.
-func (m *outbox[T]) takeAll(ctx context.Context) ([]T, error) {
+// sendBatches passes all queued messages to send whenever there are any, until send fails or ctx ends.
+func (m *outbox[T]) sendBatches(ctx context.Context, send func([]T) error) error {
 	for {
 		select {
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return context.Cause(ctx)
 		case <-m.wake:
 		}
 		m.mu.Lock()
 		all := m.items
 		m.items = nil
 		m.mu.Unlock()
-		if len(all) > 0 {
-			return all, nil
+		if len(all) == 0 {
+			continue
+		}
+		if err := send(all); err != nil {
+			return err
 		}
 	}
 }

@@ -173,24 +173,17 @@ type commitResult struct {
 // Propose commits the received commands and answers in batches, like a session.
 func (s *rawServer) Propose(stream benchpb.Bench_ProposeServer) error {
 	done := newOutbox[commitResult]()
-	return serveStream(stream.Context(), func(ctx context.Context) error {
-		for {
-			all, err := done.takeAll(ctx)
-			if err != nil {
-				return err
-			}
-			out := &benchpb.Committed{}
-			for _, c := range all {
-				out.Seqs = append(out.Seqs, c.seq)
-				if c.err != nil {
-					out.Error = c.err.Error()
-				}
-			}
-			if err := stream.Send(out); err != nil {
-				return err
+	send := func(all []commitResult) error {
+		out := &benchpb.Committed{}
+		for _, c := range all {
+			out.Seqs = append(out.Seqs, c.seq)
+			if c.err != nil {
+				out.Error = c.err.Error()
 			}
 		}
-	}, func(func(error)) error {
+		return stream.Send(out)
+	}
+	return serveStream(stream.Context(), done, send, func(func(error)) error {
 		in, err := stream.Recv()
 		if err != nil {
 			return err

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-
-	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
 // Bench measures what a scheduler node does: it stores many small logs, each appended, completed
@@ -20,19 +18,8 @@ func Bench(b *testing.B, m Maker) {
 	b.Run("one large log, read", func(b *testing.B) { benchRead(b, m) })
 }
 
-func benchStore(b *testing.B, m Maker) store.Store {
-	b.Helper()
-	s := m.Open(b, b.TempDir())
-	b.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			b.Error(err)
-		}
-	})
-	return s
-}
-
 func benchSmall(b *testing.B, m Maker, callers int) {
-	s := benchStore(b, m)
+	s := openStore(b, m)
 	text := Text(Key(1), 1024)
 	sum := sha256.Sum256(text)
 	var next atomic.Uint64
@@ -61,7 +48,7 @@ const chunkBytes = 256 << 10
 
 // benchWrite appends chunks as a worker sends them, with a sync every 4 MiB.
 func benchWrite(b *testing.B, m Maker, logs int) {
-	s := benchStore(b, m)
+	s := openStore(b, m)
 	text := Text(Key(1), chunkBytes)
 	b.SetBytes(int64(logs * chunkBytes))
 	var wg sync.WaitGroup
@@ -83,7 +70,7 @@ func benchWrite(b *testing.B, m Maker, logs int) {
 }
 
 func benchRead(b *testing.B, m Maker) {
-	s := benchStore(b, m)
+	s := openStore(b, m)
 	const size = 64 << 20
 	text := Text(Key(1), chunkBytes)
 	for off := int64(0); off < size; off += chunkBytes {

@@ -49,7 +49,7 @@ func Run(t *testing.T, m Maker) {
 	}
 }
 
-func openStore(t *testing.T, m Maker) store.Store {
+func openStore(t testing.TB, m Maker) store.Store {
 	t.Helper()
 	s := m.Open(t, t.TempDir())
 	t.Cleanup(func() {
