@@ -43,11 +43,7 @@ func (s *Server) jobHandler() http.Handler {
 }
 
 func (s *Server) serveJobSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
-	id, err := jobID(r)
-	if err != nil {
-		return err
-	}
-	j, err := readJob(r.Context(), v.connection, id)
+	j, err := readRequestedJob(r, v)
 	if err != nil {
 		return err
 	}
@@ -108,15 +104,11 @@ func (s *Server) publicURL(r *http.Request) string {
 // serveJobBadge and serveHintBadge serve small images to embed in other pages: the state of a job, or the
 // outcome of the last finished job with a cache hint.
 func (s *Server) serveJobBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
-	id, err := jobID(r)
+	j, err := readRequestedJob(r, v)
 	if err != nil {
 		return err
 	}
-	j, err := readJob(r.Context(), v.connection, id)
-	if err != nil {
-		return err
-	}
-	return drawBadge(w, fmt.Sprint("job ", id), jobLabel(j))
+	return drawBadge(w, fmt.Sprint("job ", j.Id), jobLabel(j))
 }
 
 func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {

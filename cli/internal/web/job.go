@@ -64,6 +64,15 @@ func jobID(r *http.Request) (uint64, error) {
 	return id, nil
 }
 
+// readRequestedJob reads the job whose id is in the request's path.
+func readRequestedJob(r *http.Request, v *viewer) (*pb.Job, error) {
+	id, err := jobID(r)
+	if err != nil {
+		return nil, err
+	}
+	return readJob(r.Context(), v.connection, id)
+}
+
 func readJob(ctx context.Context, a *connection, id uint64) (*pb.Job, error) {
 	return queryOrStale(ctx, a, fmt.Sprint("job ", id), func(ctx context.Context, cl *client.Client, stale bool) (*pb.Job, error) {
 		return cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: stale})
@@ -71,11 +80,7 @@ func readJob(ctx context.Context, a *connection, id uint64) (*pb.Job, error) {
 }
 
 func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
-	id, err := jobID(r)
-	if err != nil {
-		return nil, err
-	}
-	j, err := readJob(r.Context(), v.connection, id)
+	j, err := readRequestedJob(r, v)
 	if err != nil {
 		return nil, err
 	}
@@ -108,9 +113,9 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	if d.Latest {
 		d.Report = s.readReports(r.Context(), v, j)
 	}
-	command, live := fmt.Sprintf("weir logs -f %d", id), 2000
+	command, live := fmt.Sprintf("weir logs -f %d", j.Id), 2000
 	if j.State == pb.JobState_JOB_STATE_SETTLED {
-		command, live = fmt.Sprintf("weir logs %d", id), 0
+		command, live = fmt.Sprintf("weir logs %d", j.Id), 0
 	}
 	if d.Chosen != nil {
 		if !d.Latest {
@@ -128,7 +133,7 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 			return nil, err
 		}
 	}
-	return &page{view: "job", Title: fmt.Sprintf("Job %d %s", id, ui.State(j)), Command: command, RefreshMs: live, FullWindow: true, Data: d}, nil
+	return &page{view: "job", Title: fmt.Sprintf("Job %d %s", j.Id, ui.State(j)), Command: command, RefreshMs: live, FullWindow: true, Data: d}, nil
 }
 
 func (d *jobData) explainWait(ctx context.Context, a *connection) error {

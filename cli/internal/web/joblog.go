@@ -63,11 +63,7 @@ type linesJSON struct {
 
 // openLog opens the log that a request names. The caller must release it.
 func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
-	id, err := jobID(r)
-	if err != nil {
-		return nil, err
-	}
-	j, err := readJob(r.Context(), v.connection, id)
+	j, err := readRequestedJob(r, v)
 	if err != nil {
 		return nil, err
 	}
@@ -76,9 +72,9 @@ func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
 		return nil, err
 	}
 	if a == nil {
-		return nil, fmt.Errorf("%w: no worker has started job %d yet, so it has no log", errBadRequest, id)
+		return nil, fmt.Errorf("%w: no worker has started job %d yet, so it has no log", errBadRequest, j.Id)
 	}
-	return s.logs.Open(v.client, id, a, stepMatcher(j)), nil
+	return s.logs.Open(v.client, j.Id, a, stepMatcher(j)), nil
 }
 
 // initialLines returns the lines to render into the page: the part that the URL asks for, or that around
@@ -155,11 +151,7 @@ func foundText(n int, more bool) string {
 
 // serveRawLog sends the log exactly as the build wrote it.
 func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
-	id, err := jobID(r)
-	if err != nil {
-		return err
-	}
-	j, err := readJob(r.Context(), v.connection, id)
+	j, err := readRequestedJob(r, v)
 	if err != nil {
 		return err
 	}
@@ -168,7 +160,7 @@ func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) 
 		return err
 	}
 	if a == nil {
-		return fmt.Errorf("%w: no worker has started job %d yet, so it has no log", errBadRequest, id)
+		return fmt.Errorf("%w: no worker has started job %d yet, so it has no log", errBadRequest, j.Id)
 	}
 	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {
@@ -179,11 +171,11 @@ func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) 
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	h.Set("X-Accel-Buffering", "no") // keep proxies from buffering the stream
 	if r.FormValue("download") != "" {
-		h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=job-%d-attempt-%d.log", id, a.Number))
+		h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=job-%d-attempt-%d.log", j.Id, a.Number))
 	}
 	out := http.NewResponseController(w)
 	begun := false
-	err = v.client.Tail(r.Context(), &pb.ReadLogRequest{Job: id, Attempt: a.Number, Follow: r.FormValue("follow") != ""}, func(d *pb.LogData) error {
+	err = v.client.Tail(r.Context(), &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Follow: r.FormValue("follow") != ""}, func(d *pb.LogData) error {
 		begun = begun || len(d.Data) > 0
 		if err := out.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 			return err

@@ -52,16 +52,12 @@ func outputOf(ctx context.Context, a *connection, j *pb.Job) outputData {
 
 // serveRawOutput sends the whole output of a job.
 func (s *Server) serveRawOutput(w http.ResponseWriter, r *http.Request, v *viewer) error {
-	id, err := jobID(r)
-	if err != nil {
-		return err
-	}
-	j, err := readJob(r.Context(), v.connection, id)
+	j, err := readRequestedJob(r, v)
 	if err != nil {
 		return err
 	}
 	if j.State != pb.JobState_JOB_STATE_SETTLED {
-		return fmt.Errorf("%w: job %d has no output until it has finished", errNoPage, id)
+		return fmt.Errorf("%w: job %d has no output until it has finished", errNoPage, j.Id)
 	}
 	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {
