@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -86,9 +87,7 @@ func (c otherClock) Status(context.Context, *pb.StatusRequest) (*pb.NodeStatus, 
 // serveClock serves such a node until the test ends, and returns its address.
 func serveClock(t *testing.T, id *mtls.Node, ahead time.Duration) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(id.ServerConfig())))
 	pb.RegisterMembershipServer(server, otherClock{ahead: ahead})
 	served := make(chan error, 1)
@@ -105,16 +104,12 @@ func serveClock(t *testing.T, id *mtls.Node, ahead time.Duration) string {
 // The gauge and /readyz show how far most other nodes are ahead of this one.
 func TestSkewIsMeasuredAndShown(t *testing.T) {
 	s, err := Open(singleNodeConfig(t), hclog.NewNullLogger(), Hooks{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer s.close()
 	id, err := mtls.LoadNode(mtls.Files{
 		Cert: filepath.Join(s.cfg.TLSDir, certFile), Key: filepath.Join(s.cfg.TLSDir, keyFile), CA: filepath.Join(s.cfg.TLSDir, caFile),
 	}, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	const ahead = 100 * time.Second // a slow machine is not
 	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "n1", Name: "self", Address: "127.0.0.1:1"}, Voter: true}}
 	for _, name := range []string{"n2", "n3"} {
@@ -142,9 +137,7 @@ func TestSkewIsMeasuredAndShown(t *testing.T) {
 		t.Error(err)
 	}
 	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if got := families[0].Metric[0].GetGauge().GetValue(); families[0].GetName() != "weir_clock_skew_seconds" || math.Abs(got-ahead.Seconds()) > 10 {
 		t.Errorf("%s is %v, the others are ahead by %v", families[0].GetName(), got, ahead)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
@@ -32,14 +33,10 @@ func TestValidateListsEveryProblem(t *testing.T) {
 func TestValidateFirstBoot(t *testing.T) {
 	tlsDir := t.TempDir()
 	for _, name := range []string{caFile, certFile, keyFile} {
-		if err := os.WriteFile(filepath.Join(tlsDir, name), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(tlsDir, name), nil, 0o600))
 	}
 	used := t.TempDir()
-	if err := os.WriteFile(filepath.Join(used, "node-id"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(used, "node-id"), nil, 0o600))
 	for name, c := range map[string]struct {
 		change func(*Config)
 		want   string // empty: fine
@@ -87,14 +84,10 @@ func TestAuditIsLoggedAtEveryLevel(t *testing.T) {
 // A node that others refuse when they dial it would drop out of its cluster.
 func TestCertificateIsForTheAdvertisedHost(t *testing.T) {
 	ca, err := mtls.NewAuthority("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := t.TempDir()
 	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "n1", Hosts: []string{"n1.example.org", "::1"}, Valid: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if err := errors.Join(ca.Save(filepath.Join(dir, caFile), filepath.Join(dir, "ca-key.pem")), pair.Save(filepath.Join(dir, certFile), filepath.Join(dir, keyFile))); err != nil {
 		t.Fatal(err)
 	}

@@ -11,9 +11,7 @@ import (
 // docs/reference/node-metrics.md lists every metric that a node has.
 func TestTheMetricsAreDocumented(t *testing.T) {
 	s, err := Open(singleNodeConfig(t), hclog.NewNullLogger(), Hooks{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer s.close()
 	testenv.CheckMetrics(t, s.registry, "../docs/reference/node-metrics.md")
 	testenv.CheckCounters(t, s.registry, "../examples/monitoring")

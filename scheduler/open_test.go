@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -17,21 +18,13 @@ import (
 func tlsDir(t *testing.T, r mtls.Request) string {
 	t.Helper()
 	ca, err := mtls.NewAuthority("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	r.Role, r.Name, r.Hosts = mtls.RoleNode, "n1", []string{"127.0.0.1"}
 	pair, err := ca.Issue(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := t.TempDir()
-	if err := pair.Save(filepath.Join(dir, certFile), filepath.Join(dir, keyFile)); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, caFile), ca.CertPEM(), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, pair.Save(filepath.Join(dir, certFile), filepath.Join(dir, keyFile)))
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, caFile), ca.CertPEM(), 0o600))
 	return dir
 }
 
@@ -50,14 +43,10 @@ func TestOpenFails(t *testing.T) {
 	dir, good := t.TempDir(), singleNodeConfig(t)
 	expired := tlsDir(t, mtls.Request{NotBefore: time.Now().Add(-2 * time.Hour), Valid: time.Hour})
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer taken.Close()
 	file := filepath.Join(dir, "file")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, nil, 0o600))
 	for name, c := range map[string]struct {
 		change func(*Config)
 		says   string
@@ -81,9 +70,7 @@ func TestOpenFails(t *testing.T) {
 		})
 	}
 	s, err := Open(good, hclog.NewNullLogger(), Hooks{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if err := s.close(); err != nil {
 		t.Error(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -19,9 +20,7 @@ func TestReloadRefusesACertificateForAnotherNodeOrHost(t *testing.T) {
 		s.cfg.DataDir, s.cfg.TLSDir, s.cfg.Advertise = t.TempDir(), t.TempDir(), "one.example.org:7000"
 		files := s.cfg.tlsFiles()
 		ca, err := mtls.NewAuthority("test", time.Hour)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		install := func(name, host string) error {
 			pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{host}, Valid: time.Hour})
 			if err != nil {
@@ -38,9 +37,7 @@ func TestReloadRefusesACertificateForAnotherNodeOrHost(t *testing.T) {
 			{"n1", "two.example.org", "does not name host one.example.org"},
 			{"n1", "one.example.org", ""},
 		} {
-			if err := install(c.name, c.host); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, install(c.name, c.host))
 			time.Sleep(time.Minute) // on the test's own clock
 			refused, isKept := s.tls.State().Refused, s.tls.Certificate().Equal(first)
 			if !strings.Contains(refused, c.refusal) || isKept != (c.refusal != "") || isKept != (refused != "") {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
@@ -39,9 +40,7 @@ func TestEveryMistakeIsNamed(t *testing.T) {
 		cfg := Default()
 		fs := pflag.NewFlagSet("worker", pflag.ContinueOnError)
 		cfg.AddFlags(fs)
-		if err := fs.Parse(append(good, strings.Fields(test.flags)...)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, fs.Parse(append(good, strings.Fields(test.flags)...)))
 		err := cfg.Complete()
 		switch {
 		case test.want == "" && err != nil:
@@ -55,9 +54,7 @@ func TestEveryMistakeIsNamed(t *testing.T) {
 func TestCapabilityIsForItsPool(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	capa, err := c.Capability(t).With(capability.ParamPool, "linux")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for pool, want := range map[string]string{"": "", "linux": "", "mac": "--pool mac: the capability is for pool linux"} {
 		cfg := Default()
 		cfg.Connect, cfg.Pool, cfg.StateDir, cfg.JobUser = capa.Reveal(), pool, t.TempDir(), "nobody"
@@ -102,9 +99,7 @@ func TestRelativeDirectories(t *testing.T) {
 func TestLayers(t *testing.T) {
 	for _, pkg := range []string{"workerd", "proto/client"} {
 		out, err := exec.Command("go", "list", "-deps", "github.com/weirbuild/weir/"+pkg).Output()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		for _, dep := range strings.Fields(string(out)) {
 			for _, layer := range []string{"fsm", "raftnode", "scheduler", "cli"} {
 				top := "github.com/weirbuild/weir/" + layer

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
@@ -33,17 +34,13 @@ func (b *fixture) saveKeys(keys ...seal.Key) {
 	if err == nil {
 		err = c.Save(file)
 	}
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, err)
 }
 
 func newKey(t *testing.T) seal.Key {
 	t.Helper()
 	k, err := seal.NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return k
 }
 
@@ -52,16 +49,12 @@ func newKey(t *testing.T) seal.Key {
 func (b *fixture) grantSealed(lease uint64, k seal.Key, change func(*pb.JobSpec)) {
 	b.t.Helper()
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"tell"}}}}
-	if err := seal.Seal(k.Recipient(), "p", spec, map[string][]byte{"token": []byte("hunter2")}); err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, seal.Seal(k.Recipient(), "p", spec, map[string][]byte{"token": []byte("hunter2")}))
 	box := spec.Sealed.Box
 	spec = seal.WithoutBox(spec)
 	change(spec)
 	bytes, err := proto.Marshal(spec)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, err)
 	b.send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: lease, Job: 100 + lease, Attempt: 1, Pool: "p", Spec: bytes, Sealed: box}}})
 }
 
@@ -115,9 +108,7 @@ func TestReloadTakesNewKeysAndKeepsJobs(t *testing.T) {
 	b.runs(7)
 
 	b.saveKeys(key, old)
-	if err := b.worker.Reload(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.worker.Reload())
 	hello := b.hello()
 	if !slices.Equal(hello.Keys, []string{key.ID(), old.ID()}) || len(hello.Running) != 1 || hello.Running[0].Lease != 7 {
 		t.Errorf("the new hello: keys %q, running %v", hello.Keys, hello.Running)

@@ -65,9 +65,7 @@ func TestDrainedWorkerEndsItsJobsFirst(t *testing.T) {
 	}
 	b.ack(1)
 	b.ack(2)
-	if err := b.stopped(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.stopped())
 	for _, lease := range []uint64{1, 2} {
 		if text, ok := b.logs.CompleteLog(lease); !ok {
 			t.Errorf("ended with the log of lease %d unsealed: %q", lease, text)
@@ -80,9 +78,7 @@ func TestIdleWorkerDrainsAtOnce(t *testing.T) {
 	b.start()
 	b.worker.Drain()
 	b.draining()
-	if err := b.stopped(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.stopped())
 }
 
 func TestSecondSignalKillsTheJobs(t *testing.T) {
@@ -97,9 +93,7 @@ func TestSecondSignalKillsTheJobs(t *testing.T) {
 		t.Errorf("outcome %v", o)
 	}
 	b.ack(1)
-	if err := b.stopped(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.stopped())
 	if text, ok := b.logs.CompleteLog(1); !ok || !strings.Contains(text, "Job stopped by its worker") {
 		t.Errorf("log %q, sealed %v", text, ok)
 	}
@@ -111,9 +105,7 @@ func TestDrainDoesNotWaitForEverForTheCluster(t *testing.T) {
 	b.grant(1, "ok")
 	b.result(1)
 	b.worker.Drain()
-	if err := b.stopped(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.stopped())
 	b.start()
 	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("result after the restart: %v", o)
@@ -160,14 +152,10 @@ func TestHealthAndMetrics(t *testing.T) {
 	b.start(func(c *Config) { c.MetricsListen = "127.0.0.1:0" })
 	get := func(path string) (int, string) {
 		r, err := http.Get("http://" + b.worker.http.lis.Addr().String() + path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		defer r.Body.Close()
 		text, err := io.ReadAll(r.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return r.StatusCode, string(text)
 	}
 	b.until("readiness", func() bool { code, _ := get("/readyz"); return code == http.StatusOK })

@@ -86,9 +86,7 @@ func TestIdleTimeStartsAtAdmission(t *testing.T) {
 	cfg := b.config()
 	cfg.ExitWhenIdle = time.Minute
 	w, err := Open(cfg, scripted(b.script), hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer w.close()
 	synctest.Test(t, func(t *testing.T) {
 		w.drain, w.retire = newSignal(), newSignal() // only the bubble's channels let its clock advance
@@ -97,9 +95,7 @@ func TestIdleTimeStartsAtAdmission(t *testing.T) {
 		if w.retire.isRaised() {
 			t.Fatal("a worker that no leader has admitted counts as idle")
 		}
-		if err := (host{w}).Welcome(b.Welcome); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, (host{w}).Welcome(b.Welcome))
 		time.Sleep(59 * time.Second)
 		if w.retire.isRaised() {
 			t.Error("the time before its admission counts")

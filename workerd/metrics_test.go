@@ -30,9 +30,7 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	testenv.Slow(t, "makes namespaces or mounts")
 	b := newFixture(t)
 	runner, err := supervise.New(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(runner.Close)
 	var registry *prometheus.Registry
 	build := func(e Env) (map[string]executor.Executor, error) {
@@ -51,17 +49,13 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 		return nil, err
 	}
 	w, err := Open(b.config(), build, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer w.close()
 	_ = logship.Run(canceled(t), logship.Config{Spool: w.spool, Logger: hclog.NewNullLogger(), Registerer: registry})
 	testenv.CheckMetrics(t, registry, "../docs/reference/worker-metrics.md")
 	testenv.CheckCounters(t, registry, "../examples/monitoring")
 	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, f := range families {
 		if f.GetName() == "weir_worker_disk_free_bytes" && (len(f.Metric) == 0 || f.Metric[0].Gauge.GetValue() <= 0) {
 			t.Errorf("the free space is %v", f)
@@ -83,9 +77,7 @@ func TestAServiceThatIsAwayIsCountedApart(t *testing.T) {
 		}
 	}
 	families, err := b.worker.reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	got := map[string]float64{}
 	for _, f := range families {
 		for _, m := range f.Metric {
@@ -114,9 +106,7 @@ func TestASecondWorkerGoesWithoutTheDefaultMetrics(t *testing.T) {
 	b.result(1)
 
 	chosen, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer chosen.Close()
 	cfg := b.config()
 	cfg.StateDir, cfg.MetricsListen = filepath.Join(t.TempDir(), "state"), chosen.Addr().String()

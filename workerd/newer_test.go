@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A worker that is rolled back to an earlier release leaves what the later one has
@@ -26,12 +27,8 @@ func TestFileOfALaterReleaseStopsTheWorker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newFixture(t)
 			path := filepath.Join(b.config().StateDir, name)
-			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+			testenv.Must(t, os.WriteFile(path, []byte(content), 0o600))
 			_, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
 			newer, ok := errors.AsType[*dataformat.NewerError](err)
 			if !ok || newer.Path != path || newer.Found <= newer.Known || !strings.Contains(err.Error(), "start the weir release that wrote it") {
@@ -48,21 +45,15 @@ func TestFileOfALaterReleaseStopsTheWorker(t *testing.T) {
 func TestFilesWithoutAVersionAreOfTheFirst(t *testing.T) {
 	b := newFixture(t)
 	dir := b.config().StateDir
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.MkdirAll(dir, 0o700))
 	for name, content := range map[string]string{
 		clusterFile:    `{"cluster_id": "c1", "addresses": ["10.0.0.1:7600"]}`,
 		cacheHintsFile: `[{"hint":"x","lease":7,"kind":"command","name":"r","gone":true}]`,
 	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 	w, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer w.close()
 	if c := w.state.cluster; c.ID != "c1" || len(c.Addresses) != 1 {
 		t.Errorf("cluster %+v", c)

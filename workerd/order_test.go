@@ -82,13 +82,9 @@ func (d *disk) knows(t *testing.T, lease uint64) bool {
 	b := d.durable
 	d.mu.Unlock()
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "journal"), b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "journal"), b, 0o600))
 	j, err := journal.Open(dir, journal.Options{Logger: hclog.NewNullLogger()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer func() { _ = j.Close() }()
 	_, fresh := j.Begin(journal.Lease{Number: lease, Job: 1, Attempt: 1})
 	return !fresh

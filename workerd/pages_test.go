@@ -40,18 +40,12 @@ func TestLargePageIsRefused(t *testing.T) {
 	}))
 	defer exporter.Close()
 	p, err := newPages(prometheus.NewRegistry(), []string{"big=" + exporter.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, size = range []int{0, pageBytes} {
 		zipped, err := p.gzippedPage(t.Context(), "big")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		text, err := gzip.NewReader(bytes.NewReader(zipped))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if all, err := io.ReadAll(text); err != nil || len(all) != size {
 			t.Errorf("%d bytes of %d, %v", len(all), size, err)
 		}
@@ -70,9 +64,7 @@ func TestPageThatPacksBadlyIsRefused(t *testing.T) {
 	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(noise) }))
 	defer exporter.Close()
 	p, err := newPages(prometheus.NewRegistry(), []string{"noise=" + exporter.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if zipped, err := p.gzippedPage(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "is too large") {
 		t.Errorf("%d bytes, %v", len(zipped), err)
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestDamagedFilesDoNotStopAWorker(t *testing.T) {
@@ -20,9 +22,7 @@ func TestDamagedFilesDoNotStopAWorker(t *testing.T) {
 		return err == nil
 	})
 	b.worker.Stop()
-	if err := b.stopped(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.stopped())
 	files := map[string][]byte{
 		filepath.Join(dir, cacheHintsFile): []byte(`{"version": 2, "hints": []}`),
 		filepath.Join(dir, updateFile):     []byte("exit status 1"),
@@ -33,14 +33,10 @@ func TestDamagedFilesDoNotStopAWorker(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for path, whole := range files {
 		for name, content := range map[string][]byte{"empty": nil, "half written": whole[:len(whole)/2], "zeros": make([]byte, len(whole))} {
-			if err := os.WriteFile(path, content, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, os.WriteFile(path, content, 0o600))
 			w, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
 			if err != nil {
 				t.Fatalf("%s is %s: %v", path, name, err)

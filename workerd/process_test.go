@@ -28,12 +28,8 @@ func (b *fixture) startProcess() (*process, *pb.WorkerHello) {
 	p.Env = append(os.Environ(), envRole+"="+roleWorker,
 		"WEIR_TEST_CAP="+b.cluster.Save(b.t, b.dir), "WEIR_TEST_STATE="+filepath.Join(b.dir, "state"))
 	stderr, err := p.StderrPipe()
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	if err := p.Start(); err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, err)
+	testenv.Must(b.t, p.Start())
 	go func() {
 		defer close(p.done)
 		for lines := bufio.NewScanner(stderr); lines.Scan(); {
@@ -67,9 +63,7 @@ func TestKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 	b.result(1) // never acknowledged
 	b.grant(2, "wait")
 	b.begun(2)
-	if err := p.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, p.Process.Kill())
 	<-p.done
 	second := b.start()
 	if len(second.Running) != 0 || second.HighestLease != 2 || second.BootId == first.BootId {
@@ -100,13 +94,9 @@ func TestStoppedWorkerIsFencedWhenItResumes(t *testing.T) {
 	p, first := b.startProcess()
 	b.grant(1, "wait")
 	b.begun(1)
-	if err := p.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, p.Process.Signal(syscall.SIGSTOP))
 	<-time.After(2 * time.Second) // the stop itself: the lease passes to another worker meanwhile
-	if err := p.Process.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, p.Process.Signal(syscall.SIGCONT))
 	again := b.hello()
 	if again.BootId != first.BootId || len(again.Running) != 1 || again.Running[0].Lease != 1 {
 		t.Fatalf("hello after SIGCONT: %v", again)

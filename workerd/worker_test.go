@@ -51,9 +51,7 @@ func (b *fixture) config() Config {
 	cfg.Connect, cfg.StateDir = b.cluster.Save(b.t, b.dir), filepath.Join(b.dir, "state")
 	cfg.Name, cfg.Pool, cfg.Slots, cfg.JobUser = "w", "p", 2, "nobody"
 	cfg.DrainWait, cfg.MetricsListen = time.Second, ""
-	if err := cfg.Complete(); err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, cfg.Complete())
 	return cfg
 }
 
@@ -69,9 +67,7 @@ func (b *fixture) start(change ...func(*Config)) *pb.WorkerHello {
 		build = scripted(b.script)
 	}
 	w, err := Open(cfg, build, hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: testWriter{b.t}}))
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, err)
 	b.worker, b.ended = w, make(chan struct{})
 	ctx, cancel := context.WithCancel(b.t.Context())
 	go func() {
@@ -105,9 +101,7 @@ func (b *fixture) grant(lease uint64, what string) {
 func (b *fixture) grantSpec(lease uint64, spec *pb.JobSpec) {
 	b.t.Helper()
 	bytes, err := proto.Marshal(spec)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, err)
 	b.send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: lease, Job: 100 + lease, Attempt: 1, Pool: "p", Spec: bytes}}})
 }
 
@@ -134,9 +128,7 @@ func (b *fixture) ack(lease uint64) {
 
 func (b *fixture) send(m *pb.NodeMessage) {
 	b.t.Helper()
-	if err := b.Send(m); err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, b.Send(m))
 }
 
 // runs waits until the job of a lease has begun.
@@ -303,9 +295,7 @@ func TestLeaseIsNeverStartedTwice(t *testing.T) {
 		t.Errorf("answer to a lease that is over: %v", o)
 	}
 	b.worker.Stop()
-	if err := b.stopped(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.stopped())
 	b.start()
 	b.grant(1, "wait") // after a restart
 	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
@@ -396,9 +386,7 @@ func TestIdentityOutlivesARestart(t *testing.T) {
 		return err == nil
 	})
 	b.worker.Stop()
-	if err := b.stopped(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.stopped())
 	second := b.start()
 	if len(first.InstanceKey) != keySize || string(first.InstanceKey) != string(second.InstanceKey) {
 		t.Error("another instance key")
@@ -419,12 +407,8 @@ func TestIdentityOutlivesARestart(t *testing.T) {
 
 func TestStateDirectoryThatOthersCanReachIsRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Chmod(dir, 0o750); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Mkdir(dir, 0o700))
+	testenv.Must(t, os.Chmod(dir, 0o750))
 	if _, err := openState(dir, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "chmod 700") {
 		t.Errorf("opened: %v", err)
 	}

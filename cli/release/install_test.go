@@ -44,9 +44,7 @@ func newUser(t *testing.T) *user {
 		t.Setenv("GIT_"+who+"_EMAIL", "a@example.org")
 	}
 	r := release{version: "0.1.0", trial: true}
-	if err := r.commitAndTag(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, r.commitAndTag(t.Context()))
 	u.commit = r.commit
 	u.run(u.dir, "git", "clone", "--quiet", "--bare", "--no-local", "file://"+checkout, clone)
 	cache := u.run(u.dir, "go", "env", "GOMODCACHE")
@@ -108,12 +106,8 @@ import (
 func main() {}
 `,
 	} {
-		if err := os.MkdirAll(other, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(other, name), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.MkdirAll(other, 0o755))
+		testenv.Must(t, os.WriteFile(filepath.Join(other, name), []byte(text), 0o644))
 	}
 	u.planGoCommand(other, "build", ".")
 	t.Run("install and run", func(t *testing.T) {
@@ -137,9 +131,7 @@ func (u *user) installAndRunDev() {
 		u.t.Fatal(err)
 	}
 	for _, name := range []string{"sh", "git", "sha256sum", "sleep", "true"} {
-		if err := os.Symlink(testenv.Need(u.t, name, name), filepath.Join(programs, name)); err != nil {
-			u.t.Fatal(err)
-		}
+		testenv.Must(u.t, os.Symlink(testenv.Need(u.t, name, name), filepath.Join(programs, name)))
 	}
 	alone := *u
 	alone.env = append(slices.Clip(u.env), "PATH="+programs)

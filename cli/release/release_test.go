@@ -38,13 +38,9 @@ func TestRefusals(t *testing.T) {
 	}
 	write := func(name, text string) {
 		t.Helper()
-		if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(name, []byte(text), 0o644))
 	}
-	if err := os.Mkdir("cli", 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Mkdir("cli", 0o755))
 	write("CHANGELOG.md", "## 1.2.0\n")
 	run("init", "--quiet")
 	run("add", ".")
@@ -67,9 +63,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	source, err := runGit(t.Context(), dir, "rev-parse", "HEAD")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	write("cli/tag.txt", "v1.2.0 "+source+" 2026-12-21T17:45:46Z\n")
 	run("add", ".")
 	run("commit", "--quiet", "-m", "release 1.2.0")
@@ -94,9 +88,7 @@ func TestRefusals(t *testing.T) {
 func TestArtifactsAreReproducible(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	self, err := os.ReadFile("/proc/self/exe") // a Go program, which tells its modules
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	var made [2]string
 	for i := range made {
 		dir := t.TempDir()
@@ -105,22 +97,14 @@ func TestArtifactsAreReproducible(t *testing.T) {
 		files := map[string][]byte{r.programPath("linux", "amd64"): self, r.programPath("windows", "amd64"): self,
 			filepath.Join(dir, "README.md"): []byte("# weir\n"), filepath.Join(dir, "CHANGELOG.md"): []byte("## 1.2.0\n"), filepath.Join(r.out, "x"): nil}
 		for name, data := range files {
-			if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(name, data, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, os.MkdirAll(filepath.Dir(name), 0o755))
+			testenv.Must(t, os.WriteFile(name, data, 0o600))
 		}
 		for _, step := range []func(context.Context, *release) error{writeArchives, billOfMaterials, writeChecksums} {
-			if err := step(t.Context(), r); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, step(t.Context(), r))
 		}
 		sums, err := os.ReadFile(filepath.Join(r.out, sumsFile))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		made[i] = string(sums)
 		bill, err := os.ReadFile(filepath.Join(r.out, "weir_1.2.0.cdx.json"))
 		if err != nil || !bytes.Contains(bill, []byte(`"pkg:golang/golang.org/x/mod@v`)) {

@@ -13,13 +13,9 @@ import (
 func TestReplaceFileKeepsOldContentOnFailure(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	for _, text := range []string{"first", "old"} {
-		if err := ReplaceFile(path, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, ReplaceFile(path, []byte(text)))
 	}
-	if err := os.Mkdir(path+".new", 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Mkdir(path+".new", 0o700))
 	if err := ReplaceFile(path, []byte("new")); err == nil {
 		t.Error("no error, although the temporary file cannot be written")
 	}

@@ -6,25 +6,19 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestOpenFileCanBeRenamedAndRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("a", 150), strings.Repeat("b", 150)) // too long for Windows' usual paths
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.MkdirAll(dir, 0o700))
 	before, after := filepath.Join(dir, "before"), filepath.Join(dir, "after")
-	if err := os.WriteFile(before, []byte("one "), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(before, []byte("one "), 0o600))
 	f, err := OpenFile(before, os.O_RDWR|os.O_APPEND, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	_, err = f.WriteString("two")
-	if err := errors.Join(err, os.Rename(before, after), SyncFile(after), f.Close()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(err, os.Rename(before, after), SyncFile(after), f.Close()))
 	if got, err := os.ReadFile(after); string(got) != "one two" {
 		t.Errorf("got %q, %v", got, err)
 	}

@@ -5,14 +5,14 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestLock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "lock")
 	unlock, err := Lock(t.Context(), file, Exclusive, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	gone := errors.New("gone")
 	waited := 0
@@ -23,9 +23,7 @@ func TestLock(t *testing.T) {
 	unlock()
 	for range 2 {
 		unlock, err := Lock(t.Context(), file, Shared, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		defer unlock()
 	}
 	if _, err := Try(t.Context(), file); !errors.Is(err, ErrBusy) {

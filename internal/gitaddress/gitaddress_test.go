@@ -38,9 +38,7 @@ func TestParseAccepts(t *testing.T) {
 func TestParseAgreesWithGit(t *testing.T) {
 	testenv.Need(t, "git", "git")
 	dir := t.TempDir()
-	if err := exec.Command("git", "init", "--quiet", dir).Run(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, exec.Command("git", "init", "--quiet", dir).Run())
 	for text, a := range accepted {
 		if a.Transport != "ssh" {
 			continue

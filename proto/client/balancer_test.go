@@ -25,9 +25,7 @@ func TestBalancerIsDialledAgainWhenItsNodeCannotAnswer(t *testing.T) {
 	good := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: 7}, nil }}
 	cluster := newCluster(t, cutOff, good)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	var forwarding sync.WaitGroup
 	defer forwarding.Wait()
 	defer l.Close()
@@ -50,13 +48,9 @@ func TestBalancerIsDialledAgainWhenItsNodeCannotAnswer(t *testing.T) {
 	if err == nil {
 		c, err = c.AtBalancer([]string{l.Addr().String()})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	cl, err := New(c, Options{RetryFor: 20 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer cl.Close()
 	if reply, err := cl.Jobs().Submit(t.Context(), &pb.SubmitRequest{}); reply.GetJob() != 7 {
 		t.Errorf("submit: %v, %v", reply, err)

@@ -28,13 +28,6 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-func mustSucceed(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // artifactMaker has a worker whose jobs wait while the test uploads their artifacts in its name.
 type artifactMaker struct {
 	*clustertest.Cluster
@@ -55,25 +48,25 @@ func startArtifactMaker(t *testing.T, o clustertest.Options) *artifactMaker {
 func (m *artifactMaker) makeArtifacts(t *testing.T, asWorker *client.Client) (checkDownload func(*client.Client)) {
 	t.Helper()
 	root, err := os.OpenRoot(t.TempDir())
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 	defer root.Close()
 	writeRandomFile(t, filepath.Join(root.Name(), "file"), 1<<20)
 	want, err := root.ReadFile("file")
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 	selection, err := bundle.All(root, bundle.Limits{})
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 	scratch, err := os.CreateTemp(t.TempDir(), "")
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 	defer scratch.Close()
 	packed, err := bundle.Pack(t.Context(), root, selection, scratch, bundle.PackOptions{})
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 	key, err := mtls.ReadSecret(filepath.Join(m.stateDir, "instance-key"))
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 
 	ci, gate := m.Client(m.ci), rand.Text()
 	reply, err := ci.Submit(t.Context(), &pb.SubmitRequest{Pool: "linux", Spec: clustertest.Job("hold", gate)})
-	mustSucceed(t, err)
-	mustSucceed(t, ci.Watch(t.Context(), &pb.WatchRequest{Id: reply.Job}, func(e *pb.JobEvent) error {
+	testenv.Must(t, err)
+	testenv.Must(t, ci.Watch(t.Context(), &pb.WatchRequest{Id: reply.Job}, func(e *pb.JobEvent) error {
 		if e.Job.State != pb.JobState_JOB_STATE_RUNNING || packed == nil {
 			return nil
 		}
@@ -87,7 +80,7 @@ func (m *artifactMaker) makeArtifacts(t *testing.T, asWorker *client.Client) (ch
 		t.Helper()
 		dir := filepath.Join(t.TempDir(), "new")
 		_, err := weir.DownloadArtifacts(t.Context(), reply.Job, dir)
-		mustSucceed(t, err)
+		testenv.Must(t, err)
 		if got, err := os.ReadFile(filepath.Join(dir, "file")); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("the file differs: %v", err)
 		}
@@ -114,9 +107,9 @@ func TestDownloadOutlivesEachNode(t *testing.T) {
 func TestPiecesGoToTheBucketOrThroughANode(t *testing.T) {
 	endpoint, dir := s3test.Start(t)
 	s3test.UseKeys(t, "weir", "right")
-	mustSucceed(t, os.Mkdir(filepath.Join(dir, "files"), 0o700))
+	testenv.Must(t, os.Mkdir(filepath.Join(dir, "files"), 0o700))
 	certificate, err := os.ReadFile(os.Getenv("SSL_CERT_FILE"))
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 	m := startArtifactMaker(t, clustertest.Options{Nodes: 1, Change: func(c *scheduler.Config) {
 		clustertest.Steady(c)
 		c.FilesBucket, c.S3.Endpoint = "s3://files/ci", endpoint
@@ -129,7 +122,7 @@ func TestPiecesGoToTheBucketOrThroughANode(t *testing.T) {
 					notices.Add(1)
 				}
 			}})
-			mustSucceed(t, err)
+			testenv.Must(t, err)
 			t.Cleanup(func() { weir.Close() })
 			transport := client.BucketTransport(weir)
 			transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
@@ -154,7 +147,7 @@ func TestDamagedObjectIsReadThroughANode(t *testing.T) {
 	client.BucketTransport(weir).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 	m.makeArtifacts(t, m.Client(m.worker))
 	reader, record, err := weir.OpenBundle(t.Context(), &pb.FindBundleRequest{By: &pb.FindBundleRequest_ArtifactsOf{ArtifactsOf: 1}})
-	mustSucceed(t, err)
+	testenv.Must(t, err)
 	for _, key := range bucket.Keys() {
 		if strings.HasSuffix(key, "/1") {
 			bucket.SetObject(key, make([]byte, record.Manifest.Pieces[1].StoredBytes))

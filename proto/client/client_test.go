@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -48,9 +49,7 @@ func TestClientsSpreadOverTheNodes(t *testing.T) {
 	begin := map[int]int{}
 	for range 100 {
 		p, err := newPool([]string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}, mtls.DialingPinned(nil), nil, "", dial.Dialer{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		begin[p.current]++
 		if err := p.close(); err != nil {
 			t.Error(err)

@@ -59,16 +59,12 @@ func TestBuildsThroughAPipe(t *testing.T) {
 			return err
 		})
 	}
-	if err := g.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, g.Wait())
 	if n := most.Load(); n == 0 || n > inPipe {
 		t.Errorf("%d jobs waited in the cluster at a time, want 1 to %d", n, inPipe)
 	}
 	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, f := range families {
 		if m := f.Metric[0]; (f.GetName() == "weir_client_build_seconds" && m.Histogram.GetSampleCount() != all) ||
 			(f.GetName() != "weir_client_build_seconds" && m.Gauge.GetValue() != 0) {
@@ -104,9 +100,7 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 	c.Wait("other calls to have given up", func() bool { return time.Since(lost) > client.DefaultRetryFor+2*time.Second || ctx.Err() != nil })
 	notices := make(chan string, 100)
 	late, err := client.New(with, client.Options{Notice: func(line string) { notices <- line }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { late.Close() })
 	g.Go(func() error {
 		_, err := client.NewBuilds(late, client.BuildsOptions{}).Run(ctx, &pb.SubmitRequest{Pool: "p", Spec: clustertest.Job("ok", "late")}, new(silentFollower))
@@ -126,9 +120,7 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 		n.Start()
 	}
 	builds.Release("gate")
-	if err := g.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, g.Wait())
 	for _, j := range jobs {
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
 			t.Errorf("%v", j)
@@ -155,9 +147,7 @@ func TestRunningBuildsLeaveThePipe(t *testing.T) {
 	}
 	c.Wait("all slots to be used", func() bool { return len(builds.Started()) == slots || ctx.Err() != nil })
 	builds.Release("gate")
-	if err := g.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, g.Wait())
 }
 
 // count notes how many jobs wait in the cluster.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -103,9 +104,7 @@ func newMemoryCluster(t *testing.T, nodes ...*fakeNode) *cluster {
 func newClusterOn(t *testing.T, memory *dialtest.Memory, nodes []*fakeNode) *cluster {
 	t.Helper()
 	ca, err := mtls.NewAuthority("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	c := &cluster{ca: ca, host: dialtest.NewName(), nodes: nodes, memory: memory, creds: mtls.DialingPinned([]mtls.Pin{mtls.Fingerprint(ca.Cert)})}
 	for _, n := range nodes {
 		c.serve(t, n)
@@ -119,9 +118,7 @@ func (c *cluster) listen(t *testing.T) net.Listener {
 		return c.memory.Listen()
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return l
 }
 
@@ -141,21 +138,13 @@ func (c *cluster) serve(t *testing.T, n *fakeNode) {
 func (c *cluster) serverConfig(t *testing.T) *tls.Config {
 	t.Helper()
 	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "n", Hosts: []string{"127.0.0.1", c.host}, Valid: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := t.TempDir()
 	files := mtls.Files{Cert: filepath.Join(dir, "c.pem"), Key: filepath.Join(dir, "k.pem"), CA: filepath.Join(dir, "ca.pem")}
-	if err := pair.Save(files.Cert, files.Key); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.ca.Save(files.CA, filepath.Join(dir, "ca-key.pem")); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, pair.Save(files.Cert, files.Key))
+	testenv.Must(t, c.ca.Save(files.CA, filepath.Join(dir, "ca-key.pem")))
 	node, err := mtls.LoadNode(files, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return node.ServerConfig()
 }
 
@@ -166,9 +155,7 @@ func (c *cluster) client(t *testing.T, o Options) *Client {
 		addrs = append(addrs, n.addr)
 	}
 	cl, err := NewWithCredentials(addrs, c.creds, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	if c.memory != nil {
 		cl.pool.dialer.Connect = c.memory.Dial

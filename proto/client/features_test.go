@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -32,9 +33,7 @@ func TestSubmitChecksTheFeatureLevel(t *testing.T) {
 		t.Errorf("a new option on an old node: %v", err)
 	}
 	stream, err := cl.Jobs().SubmitStream(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if err := stream.Send(&pb.SubmitRequest{Spec: &pb.JobSpec{Pull: true}}); !Refused(err) {
 		t.Errorf("the same on a stream: %v", err)
 	}

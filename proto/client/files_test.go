@@ -24,9 +24,7 @@ func writeRandomFile(t *testing.T, name string, size int) {
 	t.Helper()
 	data := make([]byte, size)
 	rand.Read(data)
-	if err := os.WriteFile(name, data, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(name, data, 0o644))
 }
 
 func TestUploadDirOutlivesEachNode(t *testing.T) {
@@ -103,15 +101,11 @@ func TestUploadDirSendsLostPiecesAgain(t *testing.T) {
 	c.NewPool("linux", &pb.PoolConfig{})
 	weir := c.Client(c.NewClient("ci", "linux")).RetryFor(clustertest.Timeout)
 	for _, when := range []string{"first", "second"} {
-		if err := weir.UploadDir(t.Context(), &pb.SubmitRequest{Pool: "linux", Spec: &pb.JobSpec{}}, dir, client.UploadOptions{}); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, weir.UploadDir(t.Context(), &pb.SubmitRequest{Pool: "linux", Spec: &pb.JobSpec{}}, dir, client.UploadOptions{}))
 		pieces, err := filepath.Glob(filepath.Join(c.Nodes[0].DataDir(), "files", "*", "*.0"))
 		if err != nil || len(pieces) != 1 {
 			t.Fatalf("after the %s upload, the node has the first pieces %v: %v", when, pieces, err)
 		}
-		if err := os.Remove(pieces[0]); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Remove(pieces[0]))
 	}
 }

@@ -113,9 +113,7 @@ func TestFollowOverTwoAttempts(t *testing.T) {
 	}
 	var got story
 	job, err := newCluster(t, node).client(t, Options{RetryFor: 10 * time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, &got)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if job.State != settled || got.log.String() != "first second" {
 		t.Errorf("ended %v with log %q", job.State, got.log.String())
 	}

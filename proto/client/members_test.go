@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -22,14 +23,10 @@ func nodeAnsweringWithJob(job uint64) *fakeNode {
 func (c *cluster) clientAt(t *testing.T, o Options, addrs ...string) *Client {
 	t.Helper()
 	with, err := capability.New(capability.NewToken(), addrs, []mtls.Pin{mtls.Fingerprint(c.ca.Cert)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	o.RetryFor = time.Minute
 	cl, err := New(with, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	return cl
 }
@@ -37,9 +34,7 @@ func (c *cluster) clientAt(t *testing.T, o Options, addrs ...string) *Client {
 func answeredBy(t *testing.T, cl *Client) uint64 {
 	t.Helper()
 	reply, err := cl.Jobs().Submit(t.Context(), &pb.SubmitRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return reply.Job
 }
 
@@ -82,9 +77,7 @@ func TestSilentAddressesLeaveTimeForMembers(t *testing.T) {
 	var silent []string
 	for range capability.MaxAddresses {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		defer l.Close()
 		silent = append(silent, l.Addr().String())
 	}

@@ -139,9 +139,7 @@ func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
 	}
 	var lines told
 	cl := newCluster(t, node).client(t, Options{RetryFor: time.Minute, Notice: lines.add})
-	if err := cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(*pb.LogData) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(*pb.LogData) error { return nil }))
 	if n := lines.count("does not answer"); n > 0 {
 		t.Errorf("told of an outage: %q", lines.lines)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/weirbuild/weir/internal/s3/s3test"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -62,9 +63,7 @@ func (c *fileCluster) sendSignedOnce(with capability.Capability, ref *pb.PieceRe
 func TestFilesInABucket(t *testing.T) {
 	endpoint, dir := s3test.Start(t)
 	s3test.UseKeys(t, "weir", "right")
-	if err := os.Mkdir(filepath.Join(dir, "files"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Mkdir(filepath.Join(dir, "files"), 0o700))
 	buckets := map[string]string{}
 	options := Options{SweepEvery: 50 * time.Millisecond, Change: func(c *scheduler.Config) {
 		Steady(c)

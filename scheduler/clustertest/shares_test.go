@@ -35,9 +35,7 @@ func TestSharesAndExtraSlotsAfterAnUpgrade(t *testing.T) {
 	c.NewPool("new", nil)
 	const load, ocluster = pb.ShareRule_SHARE_RULE_LOAD, pb.ShareRule_SHARE_RULE_OCLUSTER
 	key, err := seal.NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	c.NewPool("imported", &pb.PoolConfig{Recipient: key.Recipient()}) // as release 0.4.0 imports it
 	for _, step := range []struct {
 		update *pb.UpdatePoolRequest

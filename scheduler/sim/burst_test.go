@@ -1,6 +1,10 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
 
 func TestBurstWithNewHintDoesNotQueueOnOneWorker(t *testing.T) {
 	worst := 0.0
@@ -8,9 +12,7 @@ func TestBurstWithNewHintDoesNotQueueOnOneWorker(t *testing.T) {
 		b := RandomBurst(seed)
 		b.Takes.Joins = seed%4 > 0
 		took, err := b.Run()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		limit := b.FirstFreeSlot()
 		worst = max(worst, float64(took-BurstAllowance)/float64(limit))
 		if took > limit*12/10+BurstAllowance {

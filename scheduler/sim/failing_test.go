@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -53,9 +54,7 @@ func withoutHoldBack() *pb.PoolConfig {
 
 func (f *farm) must(err error) {
 	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	testenv.Must(f.t, err)
 }
 
 // runBuild schedules the end of an attempt. A health command turns a broken worker's failure into a worker

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -103,9 +104,7 @@ func FuzzHistory(f *testing.F) {
 
 func newSilentScript(t *testing.T) *Script {
 	s, err := NewScript()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	s.Print = func(time.Duration, string) {}
 	s.Show = func(time.Time, *pb.PoolView) error { return nil }
 	return s

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -19,14 +20,10 @@ func TestMemoryCountsForShares(t *testing.T) {
 		a := j.Last()
 		slotTime[j.Client] += int64(j.SlotsOf(a)) * (a.Ended - a.Started)
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for i := range 4 {
 		resources := &pb.WorkerResources{MemoryBytes: 8 << (30 + i%2)}
-		if err := c.connectWorker(&pb.RegisterWorker{Name: fmt.Sprint("w", i), Slots: 8, Resources: resources}); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, c.connectWorker(&pb.RegisterWorker{Name: fmt.Sprint("w", i), Slots: 8, Resources: resources}))
 	}
 	for _, client := range []Submission{{Client: "small"}, {Client: "large", Memory: 8 << 30}} {
 		for i := range 2000 {
@@ -37,9 +34,7 @@ func TestMemoryCountsForShares(t *testing.T) {
 			}
 		}
 	}
-	if err := c.Advance(2 * time.Hour); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, c.Advance(2*time.Hour))
 	part := float64(slotTime["large"]) / float64(slotTime["large"]+slotTime["small"])
 	t.Logf("the large jobs got %.1f %% of the slot time", 100*part)
 	if part < 0.4 || part > 0.6 {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -15,9 +16,7 @@ func runLines(t *testing.T, s *Script, lines string) {
 	if err := s.Run(strings.NewReader(strings.ReplaceAll(lines, ";", "\n"))); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.cluster.state.Check(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.cluster.state.Check())
 }
 
 const (
@@ -86,9 +85,7 @@ func TestBuildThatWasCutShortMakesNoCache(t *testing.T) {
 func TestFirstBuildThatTimedOutDoesNotMeasureItsCache(t *testing.T) {
 	s := newScript(t, new([]string))
 	runLines(t, s, "worker w1; submit a client=c hint=x; advance 1h")
-	if err := s.cluster.Finish(s.ids["a"], pb.OutcomeKind_OUTCOME_TIMED_OUT); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.cluster.Finish(s.ids["a"], pb.OutcomeKind_OUTCOME_TIMED_OUT))
 	runLines(t, s, "submit b client=c hint=x takes=1s/3s; submit c client=c hint=x takes=1s/3s; advance 1m")
 	if got := (stateHistory{s.cluster}).Costs("c", "x"); got.Cached != 1000 || got.Uncached != 3000 || !got.Measured {
 		t.Errorf("the costs are %+v, want those of the two later builds", got)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -28,9 +29,7 @@ func TestScripts(t *testing.T) {
 
 func runFile(t *testing.T, path string) {
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	var printed []string
 	s := newScript(t, &printed)
 	var out []string
@@ -56,9 +55,7 @@ func runFile(t *testing.T, path string) {
 		out = append(out, lines+"\n----"+got)
 	}
 	if *update {
-		if err := os.WriteFile(path, []byte(strings.Join(out, "\n\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(path, []byte(strings.Join(out, "\n\n")+"\n"), 0o644))
 	}
 }
 
@@ -66,9 +63,7 @@ func runFile(t *testing.T, path string) {
 // is not 0.
 func newScript(t *testing.T, printed *[]string) *Script {
 	s, err := NewScript()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	s.Print = func(at time.Duration, line string) {
 		if at > 0 {
 			line = fmt.Sprintf("%v %s", at, line)

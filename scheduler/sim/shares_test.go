@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -36,9 +37,7 @@ func newContest(t *testing.T, workers int, slots, extraSlots uint32, rates map[s
 
 func (c *contest) check(err error) {
 	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 }
 
 // submitBatch submits n jobs that take the given time, give or take a third.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -39,9 +40,7 @@ func runRandomHistory(t *testing.T, policy Policy, seed uint64, starts io.Writer
 	c, err := New(config, Observer{Started: func(j *fsm.Job, a *fsm.Attempt) {
 		fmt.Fprintln(starts, j.ID, j.FairStart, a.Worker, a.Started, a.Cached)
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	random := rand.New(rand.NewPCG(seed, 1))
 	for range 400 {
 		if err := takeRandomStep(c, random); err != nil {

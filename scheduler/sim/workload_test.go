@@ -14,14 +14,10 @@ import (
 func readExample(t *testing.T, name string) *Workload {
 	t.Helper()
 	f, err := os.Open("../../examples/sim/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer f.Close()
 	w, err := ReadWorkload(f)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return w
 }
 
@@ -33,9 +29,7 @@ func TestDefaultPolicyReducesWaits(t *testing.T) {
 	figures := map[Policy]*Measured{}
 	for _, p := range []Policy{Fixed, Default} {
 		m, err := RunWorkload(w, p, 3)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		figures[p] = m
 		t.Logf("%v: mean %v, ci p95 %v, health p95 %v, machine time %v", p, m.All.Mean, m.Clients["ci"].P95, m.Clients["health"].P95, m.MachineTime)
 	}
@@ -60,9 +54,7 @@ func TestWorkloadsAreDeterministic(t *testing.T) {
 	w.Lasts = Duration(3 * time.Hour)
 	measure := func(seed uint64) ClientFigures {
 		m, err := RunWorkload(w, Default, seed)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		m.All.waits = nil
 		return m.All
 	}
@@ -104,9 +96,7 @@ func TestWorkloadsAreChecked(t *testing.T) {
 	}
 	never := `{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "slots": 2}]}]}`
 	w, err := ReadWorkload(strings.NewReader(never))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if _, err := RunWorkload(w, Fixed, 1); err == nil || !strings.Contains(err.Error(), "can never run") {
 		t.Errorf("jobs that fit no worker: %v", err)
 	}
@@ -143,9 +133,7 @@ func TestStealingHelps(t *testing.T) {
 	for _, p := range []Policy{Fixed, Default} {
 		for _, seed := range w.Seeds[:2] {
 			m, err := RunWorkload(w, p, seed)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			mean[p] += m.All.Mean
 			p95[p] += m.All.P95
 		}

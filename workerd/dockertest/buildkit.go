@@ -46,9 +46,7 @@ func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	testenv.Need(t, "runc", "runc")
 	b := &BuildKit{t: t, Bin: BuildKitDir(t), root: t.TempDir()}
 	b.Addr = "unix://" + filepath.Join(b.root, "bk.sock")
-	if err := os.WriteFile(filepath.Join(b.root, "buildkitd.toml"), fmt.Appendf(nil, buildkitdConfig, mirror), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(b.root, "buildkitd.toml"), fmt.Appendf(nil, buildkitdConfig, mirror), 0o600))
 	b.Start()
 	t.Cleanup(b.Stop)
 	return b
@@ -71,9 +69,7 @@ func builtProgramsDir(t testing.TB, module string) string {
 		project = filepath.Dir(project)
 	}
 	file, err := os.ReadFile(filepath.Join(project, ".ci/buildkit/go.mod"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	version := regexp.MustCompile(regexp.QuoteMeta(module) + ` (v[0-9.]+)`).FindSubmatch(file)
 	if version == nil {
 		t.Fatalf(".ci/buildkit/go.mod names no version of %s", module)
@@ -86,9 +82,7 @@ func cachedEngineDir(t testing.TB, name string) string {
 	t.Helper()
 	testenv.Slow(t, "needs Docker")
 	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := filepath.Join(cache, "weir", name)
 	if _, err := os.Stat(dir); err != nil {
 		testenv.Missing(t, "this test needs "+name+", which `make test-deps` installs in a few minutes")
@@ -100,9 +94,7 @@ func cachedEngineDir(t testing.TB, name string) string {
 func (b *BuildKit) Start() {
 	b.t.Helper()
 	log, err := os.OpenFile(filepath.Join(b.root, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, err)
 	defer log.Close()
 	b.cmd = exec.Command(filepath.Join(b.Bin, "buildkitd"), "--root", filepath.Join(b.root, "root"), "--addr", b.Addr,
 		"--otel-socket-path", filepath.Join(b.root, "ot.sock"), // by default, all daemons of a machine use the same one
@@ -110,9 +102,7 @@ func (b *BuildKit) Start() {
 	b.cmd.Env = append(os.Environ(), "BUILDKIT_STEP_LOG_MAX_SIZE=-1", "BUILDKIT_STEP_LOG_MAX_SPEED=-1")
 	b.cmd.Stdout, b.cmd.Stderr = log, log
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := b.cmd.Start(); err != nil {
-		b.t.Fatal(err)
-	}
+	testenv.Must(b.t, b.cmd.Start())
 	b.waitUntil("buildkitd to answer", func() bool {
 		return exec.Command(filepath.Join(b.Bin, "buildctl"), "--addr", b.Addr, "debug", "workers").Run() == nil
 	})

@@ -73,9 +73,7 @@ func configWithPlugin(t testing.TB, program string) (config string) {
 	t.Helper()
 	config = t.TempDir()
 	dir := filepath.Join(config, "cli-plugins")
-	if err := errors.Join(os.Mkdir(dir, 0o755), os.Symlink(program, filepath.Join(dir, "docker-buildx"))); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(os.Mkdir(dir, 0o755), os.Symlink(program, filepath.Join(dir, "docker-buildx"))))
 	return config
 }
 
@@ -89,9 +87,7 @@ func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *D
 	d := &Docker{t: t, Bin: filepath.Join(dir, "usr/bin"), dockerd: filepath.Join(dir, "usr/sbin/dockerd"), root: t.TempDir(), extraConfig: more}
 	d.Host = "unix://" + filepath.Join(d.root, "docker.sock")
 	outside, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	d.Registry = outside.Addr().String()
 	inside, err := d.listenInNewNamespace()
 	if err != nil {
@@ -159,9 +155,7 @@ func (d *Docker) Start() {
 		}
 		return d.startDaemon()
 	})
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testenv.Must(d.t, err)
 	d.waitUntil("dockerd to answer", func() bool {
 		c := exec.Command(filepath.Join(d.Bin, "docker"), "version")
 		c.Env = []string{"DOCKER_HOST=" + d.Host}

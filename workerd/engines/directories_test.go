@@ -16,9 +16,7 @@ func TestWorkDirectoryCannotBeShared(t *testing.T) {
 	var first, second Engines
 	defer second.Close()
 	claim := func(x *Engines) error { return x.claimDirectories(workerd.Env{StateDir: t.TempDir(), WorkDir: work}) }
-	if err := claim(&first); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, claim(&first))
 	if err := claim(&second); err == nil || !strings.Contains(err.Error(), "another worker is using") {
 		t.Errorf("the second worker: %v", err)
 	}

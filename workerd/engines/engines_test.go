@@ -25,9 +25,7 @@ func withFlags(t *testing.T, args ...string) *Engines {
 	t.Helper()
 	f := pflag.NewFlagSet("worker", pflag.ContinueOnError)
 	x := New(f)
-	if err := f.Parse(args); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, f.Parse(args))
 	return x
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd"
 )
 
@@ -23,9 +24,7 @@ func TestWorkerWithoutPrivateNetworks(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	for network, starts := range map[string]bool{"host": true, "private": false} {
 		x := withFlags(t, "--host-network="+network)
-		if err := x.networks.checkFlags(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, x.networks.checkFlags())
 		if err := x.probeNetworks(t.Context()); (err == nil) != starts || x.networks.policy.Unavailable == nil {
 			t.Errorf("--host-network %s: %v, %v", network, err, x.networks.policy.Unavailable)
 		}

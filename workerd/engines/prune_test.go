@@ -52,9 +52,7 @@ func TestPruneOBuilderResults(t *testing.T) {
 			return err
 		}
 		for i := range 5 {
-			if err := build(t.Context(), fmt.Sprintf(`(run (shell "dd if=/dev/zero of=/f bs=1M count=%d"))`, 1+i)); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, build(t.Context(), fmt.Sprintf(`(run (shell "dd if=/dev/zero of=/f bs=1M count=%d"))`, 1+i)))
 		}
 		runUntil(t, x.Maintain, func() bool { return o.engine.Count() == 3 })
 

@@ -28,13 +28,9 @@ func busyboxEntries(t testing.TB) []fetchtest.Entry {
 	t.Helper()
 	program := testenv.Need(t, "busybox", "busybox-static")
 	content, err := os.ReadFile(program)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	applets, err := exec.Command(program, "--list").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	entries := []fetchtest.Entry{
 		fetchtest.Dir("bin", 0o755), fetchtest.Dir("etc", 0o755), fetchtest.Dir("tmp", 0o1777),
 		fetchtest.File("bin/busybox", string(content), 0o755),
@@ -99,9 +95,7 @@ func BusyboxTree(t testing.TB) string {
 		default:
 			err = os.WriteFile(path, []byte(e.Content), e.FileInfo().Mode())
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	return dir
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 )
 
@@ -21,14 +22,10 @@ func PushExampleImages(t testing.TB, host string) {
 	postgres, err := mutate.Config(Busybox(t), v1.Config{
 		Env: []string{"PATH=/bin"}, Cmd: []string{"busybox", "httpd", "-f", "-p", "5432"}, ExposedPorts: map[string]struct{}{"5432/tcp": {}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ref, err := name.ParseReference(host+"/postgres:16", name.Insecure)
 	if err == nil {
 		err = remote.Write(ref, postgres)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Accounts of a private registry, with their passwords. Both can log in, but only Ann may read
@@ -47,9 +49,7 @@ func ServePrivate(t testing.TB) (ref string) {
 	if err == nil {
 		err = remote.Write(parsed, Busybox(t), remote.WithAuth(&authn.Basic{Username: Ann, Password: AnnPassword}))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return ref
 }
 

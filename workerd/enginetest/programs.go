@@ -39,9 +39,7 @@ func HostPrograms(t testing.TB, files ...string) (entries []fetchtest.Entry) {
 	slices.Sort(all)
 	for _, file := range slices.Compact(all) {
 		content, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		mode := int64(0o755)
 		if info, err := os.Stat(file); err == nil && info.Mode()&os.ModeSetuid != 0 {
 			mode |= 0o4000
@@ -55,18 +53,12 @@ func HostPrograms(t testing.TB, files ...string) (entries []fetchtest.Entry) {
 func PushBusyboxWith(t testing.TB, image string, files []fetchtest.Entry) {
 	t.Helper()
 	layers, err := fetchtest.Image(t, nil, files).Layers()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	img, err := mutate.AppendLayers(Busybox(t), layers...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ref, err := name.ParseReference(image, name.Insecure)
 	if err == nil {
 		err = remote.Write(ref, img)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 }

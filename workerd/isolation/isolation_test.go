@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func parseFlags(line string) (*Config, error) {
@@ -49,9 +51,7 @@ func TestFlagsAreChecked(t *testing.T) {
 func TestUIDsOfOthersAreRefused(t *testing.T) {
 	etc := t.TempDir()
 	for name, text := range map[string]string{"passwd": "# users\nann:x:1000:1000::/:/bin/sh\n", "group": "staff:x:2000:\n", "subuid": "ann:100000:65536\n"} {
-		if err := os.WriteFile(filepath.Join(etc, name), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(etc, name), []byte(text), 0o644))
 	}
 	for r, want := range map[UIDRange]string{
 		{990, 1000}: "id 1000 to ann", {2000, 2010}: "id 2000 to staff", {165535, 165540}: "id 165535 to ann", {1001, 1999}: "", {165536, 165540}: "",
@@ -77,9 +77,7 @@ func TestOnlyWorkingProtectionsAreChosen(t *testing.T) {
 		{"--isolate", "docker", "", ""},
 	} {
 		config, err := parseFlags(c.flags)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		var log bytes.Buffer
 		set, _ := config.Choose(t.Context(), []string{c.kind}, "", hclog.New(&hclog.LoggerOptions{Output: &log}))
 		var on []string

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -63,9 +64,7 @@ func newLeader(t *testing.T) *leader {
 // serve starts a node on loopback and returns its address.
 func (l *leader) serve() string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	testenv.Must(l.t, err)
 	srv := grpc.NewServer()
 	pb.RegisterWorkerServiceServer(srv, l)
 	var wg sync.WaitGroup
@@ -229,18 +228,14 @@ func startShipping(t *testing.T, cfg Config) {
 
 func newSpool(t *testing.T) *spool.Spool {
 	s, err := spool.Open(t.TempDir(), 1<<30)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return s
 }
 
 func write(t *testing.T, s *spool.Spool, lease uint64, data []byte) *spool.Log {
 	t.Helper()
 	l, err := s.Create(spool.ID{Lease: lease, Job: lease * 10, Attempt: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if _, err := l.Write(data); err != nil {
 		t.Fatal(err)
 	}

@@ -32,9 +32,7 @@ func TestLogsArriveWholeAndLeaveTheSpool(t *testing.T) {
 	for lease, data := range want {
 		finish(t, write(t, s, lease, data))
 	}
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 	for lease, data := range want {
 		if !bytes.Equal(l.logs[lease].data, data) || !l.logs[lease].sealed {
 			t.Errorf("lease %d: other bytes arrived", lease)
@@ -80,9 +78,7 @@ func TestBrokenStreams(t *testing.T) {
 	for lease := uint64(2); lease < 200; lease++ {
 		finish(t, write(t, s, lease, randomBytes(100, byte(lease))))
 	}
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 	if !bytes.Equal(l.logs[1].data, big) {
 		t.Error("the big log arrived with other bytes")
 	}
@@ -118,9 +114,7 @@ func TestBackoffWhenLeaderStoresNothing(t *testing.T) {
 		t.Errorf("%d streams within %v, want at least %v", tries, took, least)
 	}
 	full.Store(false)
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 }
 
 // A leader change ends the backoff.
@@ -156,9 +150,7 @@ func TestNewLeaderWantsItsOwnOffset(t *testing.T) {
 				return b
 			})})
 			finish(t, write(t, s, 1, data))
-			if err := s.WaitEmpty(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.WaitEmpty(t.Context()))
 			if !bytes.Equal(second.logs[1].data, data) {
 				t.Error("the second leader has other bytes")
 			}
@@ -173,18 +165,14 @@ func TestNewLeaderWantsItsOwnOffset(t *testing.T) {
 func TestDamagedSpoolIsNotVouchedFor(t *testing.T) {
 	dir := t.TempDir()
 	s, err := spool.Open(dir, 1<<30)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	finish(t, write(t, s, 1, randomBytes(1<<20, 1)))
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("the spool has the files %v, %v", files, err)
 	}
 	f, err := os.OpenFile(files[0], os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if _, err := f.WriteAt([]byte("damage"), 1<<19); err != nil {
 		t.Fatal(err)
 	}
@@ -212,9 +200,7 @@ func TestLogsOfAnEarlierProcessAreOffered(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	finish(t, write(t, s, 1, []byte("from before")))
 	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 	if string(l.logs[1].data) != "from before" {
 		t.Errorf("arrived: %q", l.logs[1].data)
 	}
@@ -231,17 +217,13 @@ func TestRefusedLogIsDroppedWithoutFailingWrites(t *testing.T) {
 	}
 	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	log := write(t, s, 1, []byte("x"))
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 	if _, err := log.Write([]byte("more")); err != nil {
 		t.Errorf("write to a refused log: %v", err)
 	}
 	finish(t, log)
 	finish(t, write(t, s, 2, []byte("accepted")))
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 }
 
 func TestRedirect(t *testing.T) {
@@ -256,9 +238,7 @@ func TestRedirect(t *testing.T) {
 		Redirected: func(r *pb.Redirect) { at.Store(r.Leader) },
 	})
 	finish(t, write(t, s, 1, []byte("x")))
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 }
 
 // While the leader is slow on a huge log, a small one still gets through, and unacknowledged data
@@ -282,9 +262,7 @@ func TestLogsAreSentRoundRobin(t *testing.T) {
 		finish(t, write(t, s, lease, randomBytes(1<<20, byte(lease))))
 	}
 	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 	if len(l.order) < 16 || len(slices.Compact(slices.Clone(l.order))) < len(l.order) {
 		t.Errorf("logs do not take turns: %v", l.order)
 	}
@@ -296,9 +274,7 @@ func TestResend(t *testing.T) {
 	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	data := randomBytes(6<<20, 5)
 	finish(t, write(t, s, 1, data))
-	if err := s.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.WaitEmpty(t.Context()))
 	if l.forget || !bytes.Equal(l.logs[1].data, data) {
 		t.Errorf("after a resend (asked: %v) other bytes arrived", !l.forget)
 	}

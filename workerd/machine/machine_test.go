@@ -31,9 +31,7 @@ func runCheck(t *testing.T, c Config) (parts map[string]Part, cannot map[string]
 	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none"))
 	c.Dir = filepath.Join(t.TempDir(), "not", "there")
 	r, err := Check(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if left, err := os.ReadDir(filepath.Dir(filepath.Dir(c.Dir))); err != nil || len(left) != 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
@@ -76,9 +74,7 @@ func TestOldBuildKit(t *testing.T) {
 	d := dockertest.StartBuildKit(t, "127.0.0.1:1")
 	bin := t.TempDir()
 	script := "#!/bin/sh\n" + filepath.Join(d.Bin, "buildctl") + " \"$@\" | sed 's/, rawjson//'\n"
-	if err := os.WriteFile(filepath.Join(bin, "buildctl"), []byte(script), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(bin, "buildctl"), []byte(script), 0o755))
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	parts, _ := runCheck(t, Config{BuildkitAddr: d.Addr})
 	if p := parts["buildkit"]; p.OK || !strings.Contains(p.Says, "install BuildKit 0.13 or later") {
@@ -117,9 +113,7 @@ func TestCheckProbesOnlyNamedKinds(t *testing.T) {
 	t.Setenv("DOCKER_HOST", "tcp://"+daemon.Listener.Addr().String())
 	for _, kinds := range [][]string{{"command", "sandbox", "obuilder"}, {"docker"}} {
 		r, err := Check(t.Context(), Config{Dir: t.TempDir(), BuildkitAddr: "unix://" + filepath.Join(t.TempDir(), "none"), Kinds: kinds})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		want := kinds[0] == "docker"
 		hasPart := slices.ContainsFunc(r.Parts, func(p Part) bool { return p.Name == "docker" || p.Name == "buildkit" })
 		if (calls.Load() > 0) != want || hasPart != want || len(r.Kinds) != len(kinds) || (len(r.Protections) == 0) != want {
@@ -187,9 +181,7 @@ func TestCgroups(t *testing.T) {
 // If the state directory cannot be created, the report says so and still covers the other parts.
 func TestCheckWithUnwritableStateDir(t *testing.T) {
 	r, err := Check(t.Context(), Config{Dir: "/proc/weir/state", Kinds: []string{"command"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, p := range r.Parts {
 		if (p.Name == "disk" && (p.OK || !strings.Contains(p.Fix, "--state-dir"))) || (p.Name == "processes" && !p.OK) {
 			t.Errorf("%+v", p)

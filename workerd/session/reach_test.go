@@ -137,8 +137,6 @@ func TestSessionLearnsNewMembers(t *testing.T) {
 	startSession(t, c, nil, c.Nodes[0])
 	receiveWithin(t, old.Hellos, "a session")
 	c.Nodes[0].OnSession(sessiontest.Redirect(""))
-	if err := old.Send(&pb.NodeMessage{HeartbeatAck: &pb.HeartbeatAck{Addresses: c.Addresses()}, Redirect: &pb.Redirect{}}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, old.Send(&pb.NodeMessage{HeartbeatAck: &pb.HeartbeatAck{Addresses: c.Addresses()}, Redirect: &pb.Redirect{}}))
 	receiveWithin(t, moved.Hellos, "a session with the other node")
 }

@@ -34,9 +34,7 @@ func TestRenewSendsNewKeysToLeader(t *testing.T) {
 	w.host.mu.Unlock()
 
 	fresh, err := capability.New(capability.NewToken(), c.Addresses(), c.Capability(t).Pins())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	w.Renew(fresh, []string{"k1", "k2"})
 	hello := receiveWithin(t, l.Hellos, "the second hello")
 	if !slices.Equal(hello.Keys, []string{"k1", "k2"}) || !slices.EqualFunc(hello.Running, []uint64{7}, func(r *pb.RunningAttempt, lease uint64) bool { return r.Lease == lease }) {

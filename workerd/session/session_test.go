@@ -35,9 +35,7 @@ func TestSessionCarriesStateBothWays(t *testing.T) {
 		t.Errorf("authorization: %d values", len(got))
 	}
 
-	if err := l.Send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: 7}}, Probe: &pb.Probe{Nonce: 42}}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, l.Send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: 7}}, Probe: &pb.Probe{Nonce: 42}}))
 	nextWorkerMessage(t, l, "the probe's reply", func(m *pb.WorkerMessage) bool { return m.ProbeReply.GetNonce() == 42 })
 	testenv.WaitUntil(t, "the grant", func() bool {
 		w.host.mu.Lock()
@@ -115,9 +113,7 @@ func TestSessionFollowsLeadershipTransfer(t *testing.T) {
 	c.Nodes[1].OnSession(b.Serve)
 	startSession(t, c, nil, c.Nodes[0])
 	receiveWithin(t, a.Hellos, "the first session")
-	if err := a.Send(&pb.NodeMessage{Redirect: &pb.Redirect{Leader: c.Nodes[1].Addr, Why: "transferred"}}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, a.Send(&pb.NodeMessage{Redirect: &pb.Redirect{Leader: c.Nodes[1].Addr, Why: "transferred"}}))
 	receiveWithin(t, b.Hellos, "a session with the new leader")
 }
 
@@ -144,9 +140,7 @@ func TestPrunedHintsAreSentUntilAcknowledged(t *testing.T) {
 	c.Nodes[0].Start(t)
 	receiveWithin(t, l.Hellos, "another hello")
 	m := nextWorkerMessage(t, l, "that in another session", from(0))
-	if err := l.Send(&pb.NodeMessage{PrunedAcks: m.Pruned}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, l.Send(&pb.NodeMessage{PrunedAcks: m.Pruned}))
 	nextWorkerMessage(t, l, "the rest", from(maxPruned))
 }
 
@@ -163,9 +157,7 @@ func TestResultsAreSentUntilAcknowledged(t *testing.T) {
 	c.Nodes[0].Start(t)
 	receiveWithin(t, l.Hellos, "the second session")
 	nextWorkerMessage(t, l, "the result, in the next session", hasResultFor(3))
-	if err := l.Send(&pb.NodeMessage{FinishAcks: []*pb.FinishAck{{Lease: 3, Recorded: true}}}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, l.Send(&pb.NodeMessage{FinishAcks: []*pb.FinishAck{{Lease: 3, Recorded: true}}}))
 	testenv.WaitUntil(t, "the acknowledgement", func() bool {
 		w.host.mu.Lock()
 		defer w.host.mu.Unlock()

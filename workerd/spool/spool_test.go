@@ -29,9 +29,7 @@ func forEachMedium(t *testing.T, test func(t *testing.T, s *Spool)) {
 func open(t *testing.T, dir string, budget int64) *Spool {
 	t.Helper()
 	s, err := Open(dir, budget)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { s.Close() })
 	return s
 }
@@ -39,9 +37,7 @@ func open(t *testing.T, dir string, budget int64) *Spool {
 func create(t *testing.T, s *Spool, lease uint64) *Log {
 	t.Helper()
 	l, err := s.Create(ID{Lease: lease, Job: lease * 10, Attempt: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return l
 }
 
@@ -55,9 +51,7 @@ func write(t *testing.T, l *Log, text string) {
 func content(t *testing.T, l *Log) string {
 	t.Helper()
 	b, err := io.ReadAll(io.NewSectionReader(l, 0, 1<<40))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return string(b)
 }
 
@@ -94,9 +88,7 @@ func TestDropFreesRoomAndSwallowsWrites(t *testing.T) {
 		l := create(t, s, 7)
 		write(t, l, "one\n")
 		for range 2 {
-			if err := s.Drop(7); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.Drop(7))
 		}
 		write(t, l, "nobody wants this")
 		if logs, used, _ := s.Usage(); logs != 0 || used != 0 {
@@ -126,9 +118,7 @@ func TestWaitEmpty(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if err := s.Drop(1); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Drop(1))
 		wg.Wait()
 	})
 }
@@ -194,9 +184,7 @@ func TestReopen(t *testing.T) {
 		t.Fatalf("used %d", used)
 	}
 	for _, l := range logs {
-		if err := s.Drop(l.ID().Lease); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Drop(l.ID().Lease))
 	}
 	if runtime.GOOS == "windows" {
 		return // it may list a removed file as long as the first spool has it open
@@ -215,9 +203,7 @@ func TestCrashAtEveryPoint(t *testing.T) {
 		dir := t.TempDir()
 		l := create(t, open(t, dir, largeBudget), 5)
 		write(t, l, text)
-		if err := os.Truncate(filepath.Join(dir, openName(l.ID())), int64(cut)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Truncate(filepath.Join(dir, openName(l.ID())), int64(cut)))
 		got, ok := open(t, dir, largeBudget).Get(5)
 		if !ok || content(t, got) != text[:cut] {
 			t.Fatalf("cut at %d: %q", cut, content(t, got))
@@ -245,12 +231,8 @@ func TestMachineCrash(t *testing.T) {
 			write(t, whole, "whole")
 			end, _ := l.Finish()
 			whole.Close()
-			if err := damage(filepath.Join(dir, finishedName(l.ID(), end))); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(filepath.Join(dir, bootIDFile), []byte("another boot\n"), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, damage(filepath.Join(dir, finishedName(l.ID(), end))))
+			testenv.Must(t, os.WriteFile(filepath.Join(dir, bootIDFile), []byte("another boot\n"), 0o600))
 			s = open(t, dir, largeBudget)
 			got, _ := s.Get(5)
 			text := content(t, got)
@@ -274,9 +256,7 @@ func TestUnfinishedLogLosesItsZerosAfterAMachineCrash(t *testing.T) {
 	dir := t.TempDir()
 	l := create(t, open(t, dir, largeBudget), 5)
 	write(t, l, "on disk"+strings.Repeat("\x00", 100_000))
-	if err := os.WriteFile(filepath.Join(dir, bootIDFile), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, bootIDFile), nil, 0o600))
 	got, _ := open(t, dir, largeBudget).Get(5)
 	write(t, got, "last line")
 	const want = "on disk" + DamageNotice + "last line"
@@ -290,9 +270,7 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 	names := []string{"README", "1-2.open", "01-2-3.open", "1-2-3-4-zz.log", "1-2-3.log", "x-2-3.open",
 		fmt.Sprintf("1-2-3-4-%0128x.log", 5), "1-2-3-4-.log"}
 	for _, name := range names {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte("mine"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), []byte("mine"), 0o600))
 	}
 	if logs := open(t, dir, largeBudget).Pending(); len(logs) != 0 {
 		t.Fatalf("taken for logs: %v", logs)
@@ -330,9 +308,7 @@ func TestConcurrentReadersAndWriter(t *testing.T) {
 			if _, err := l.Write(p); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Sync(); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.Sync())
 		}
 		l.Close()
 		wg.Wait()
@@ -351,9 +327,7 @@ func TestSyncSurvivesDrop(t *testing.T) {
 			}
 		})
 		l.Close()
-		if err := s.Drop(lease); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Drop(lease))
 		wg.Wait()
 	}
 }
@@ -401,9 +375,7 @@ func TestInMemoryLogFitsInFullSpool(t *testing.T) {
 		t.Fatalf("a full spool takes a log: %v", err)
 	}
 	l, err := s.CreateInMemory(ID{Lease: 2, Job: 20, Attempt: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	write(t, l, "why")
 	if _, err := l.Finish(); err != nil || !strings.HasSuffix(content(t, l), "why") {
 		t.Errorf("it has %q, %v", content(t, l), err)

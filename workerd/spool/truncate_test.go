@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
@@ -24,9 +25,7 @@ const (
 func finishAndRead(t *testing.T, l *Log) string {
 	t.Helper()
 	end, err := l.Finish()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	text := content(t, l)
 	if end.Bytes != int64(len(text)) || end.SHA256 != sha256.Sum256([]byte(text)) {
 		t.Errorf("the end says %d bytes, the log has %d, or the digest is another", end.Bytes, len(text))
@@ -57,9 +56,7 @@ func TestBudget(t *testing.T) {
 			t.Error("the log within the budget is not whole")
 		}
 		for lease := range uint64(2) {
-			if err := s.Drop(lease + 1); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.Drop(lease+1))
 		}
 		if _, used, _ := s.Usage(); used != 0 {
 			t.Errorf("%d bytes count as used in an empty spool", used)
@@ -107,9 +104,7 @@ func TestFullDisk(t *testing.T) {
 		if end := got[max(0, len(got)-2*tailReserve):]; !strings.Contains(end, diskCut) || !strings.HasSuffix(end, "\nworker restarted\n") {
 			t.Errorf("interrupted: %q", end)
 		}
-		if err := os.Remove(filler); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Remove(filler))
 		l = create(t, again, 4)
 		write(t, l, strings.Repeat(line, 1<<10))
 		if got := finishAndRead(t, l); l.Cut() != nil || len(got) != 1<<20 {

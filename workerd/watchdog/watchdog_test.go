@@ -74,12 +74,8 @@ func startWatched(t *testing.T, length time.Duration, flags uintptr) *watched {
 	w.Stderr = os.Stderr
 	w.SysProcAttr = &syscall.SysProcAttr{Cloneflags: flags}
 	out, err := w.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := w.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
+	testenv.Must(t, w.Start())
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "watched\n" {
 		t.Fatalf("%q, %v", line, err)
 	}
@@ -137,9 +133,7 @@ func TestFrozenProcessIsKilled(t *testing.T) {
 		t.Fatalf("no watchdog among %v", w.children())
 	}
 	begun := time.Now()
-	if err := w.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, w.Process.Signal(syscall.SIGSTOP))
 	testenv.WaitUntil(t, "its death", func() bool { return chans.IsClosed(w.ended) })
 	took := time.Since(begun)
 	t.Logf("killed after %v", took)
@@ -157,9 +151,7 @@ func TestFrozenFirstProcess(t *testing.T) {
 	testenv.NeedRoot(t)
 	w := startWatched(t, 100*time.Millisecond, syscall.CLONE_NEWPID)
 	child := w.children()["sleep"]
-	if err := w.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, w.Process.Signal(syscall.SIGSTOP))
 	testenv.WaitUntil(t, "the death of what it has started", func() bool { return !isAlive(child) })
 	if chans.IsClosed(w.ended) {
 		t.Error("process 1 could be killed: this test tests nothing")
@@ -172,9 +164,7 @@ func TestWatchdogRunsWhileKeysAreHeld(t *testing.T) {
 	self := &watched{t, &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}, nil}
 	allow := func(w *Watchdog, key uint64) int {
 		t.Helper()
-		if err := w.Allow(key, boottime()+time.Hour); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, w.Allow(key, boottime()+time.Hour))
 		return self.children()[processTitle]
 	}
 	var w Watchdog
@@ -186,9 +176,7 @@ func TestWatchdogRunsWhileKeysAreHeld(t *testing.T) {
 	if !isAlive(first) {
 		t.Error("the watchdog has ended before the last key")
 	}
-	if err := syscall.Kill(first, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, syscall.Kill(first, syscall.SIGKILL))
 	testenv.WaitUntil(t, "another one", func() bool { next := allow(&w, 2); return next != 0 && next != first })
 	w.Release(2)
 	if left, ok := self.children()[processTitle]; ok {
@@ -200,9 +188,7 @@ func TestReleaseDisarmsTheDeadline(t *testing.T) {
 	var w Watchdog
 	late := boottime() + 2*time.Hour
 	for key, until := range []time.Duration{late - time.Hour, late} {
-		if err := w.Allow(uint64(key), until); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, w.Allow(uint64(key), until))
 	}
 	defer w.Release(1)
 	w.Release(0)

@@ -110,9 +110,7 @@ func globOne(t *testing.T, data, pattern string) string {
 
 func truncateFiles(pattern string, size int64) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
-		if err := os.Truncate(globOne(t, data, pattern), size); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Truncate(globOne(t, data, pattern), size))
 	}
 }
 
@@ -121,9 +119,7 @@ func truncateToThird(pattern string) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
 		file := globOne(t, data, pattern)
 		info, err := os.Stat(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		truncateFiles(pattern, info.Size()/3)(t, data)
 	}
 }
@@ -133,21 +129,15 @@ func overwriteBytes(pattern string, from, size int) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
 		file := globOne(t, data, pattern)
 		content, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		to := min(from+size, len(content))
 		copy(content[from:to], bytes.Repeat([]byte("damaged "), (to-from)/8+1))
-		if err := os.WriteFile(file, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(file, content, 0o600))
 	}
 }
 
 func removeFiles(pattern string) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
-		if err := os.RemoveAll(globOne(t, data, pattern)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.RemoveAll(globOne(t, data, pattern)))
 	}
 }

@@ -78,21 +78,15 @@ func runDemo(t *testing.T, before string, stop bool) string {
 	dir := weirtest.PublicDir(t)
 	for _, name := range []string{"bin", "tmp", "home"} {
 		path := filepath.Join(dir, name)
-		if err := os.Mkdir(path, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Chown(path, daemon, daemon); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Mkdir(path, 0o755))
+		testenv.Must(t, os.Chown(path, daemon, daemon))
 	}
 	for _, name := range []string{"sh", "git", "sha256sum", "sleep", "true"} {
 		program, err := exec.LookPath(name)
 		if err == nil {
 			err = os.Symlink(program, filepath.Join(dir, "bin", name))
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	user := fmt.Sprint(daemon)
 	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", testenv.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
@@ -107,16 +101,10 @@ func runDemo(t *testing.T, before string, stop bool) string {
 func runUntilExit(t *testing.T, cmd *exec.Cmd, stop bool) string {
 	t.Helper()
 	input, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	output, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
+	testenv.Must(t, cmd.Start())
 	if !stop {
 		input.Close()
 	}

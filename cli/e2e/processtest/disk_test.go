@@ -33,9 +33,7 @@ func newSmallDisk(t *testing.T, dir string, mebibytes int) *smallDisk {
 	if !private {
 		testenv.Missing(t, "needs root, and unshare of util-linux: it mounts a small disk")
 	}
-	if err := errors.Join(os.Mkdir(filepath.Dir(dir), 0o755), os.Mkdir(dir, 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(os.Mkdir(filepath.Dir(dir), 0o755), os.Mkdir(dir, 0o700)))
 	if err := syscall.Mount("weir", dir, "tmpfs", 0, fmt.Sprintf("size=%dm,mode=0700", mebibytes)); err != nil {
 		t.Fatalf("mount a small disk: %v", err)
 	}
@@ -51,9 +49,7 @@ func newSmallDisk(t *testing.T, dir string, mebibytes int) *smallDisk {
 func (d *smallDisk) fill() {
 	d.t.Helper()
 	f, err := os.OpenFile(d.fillerPath(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	testenv.Must(d.t, err)
 	defer f.Close()
 	for err == nil {
 		_, err = f.Write(make([]byte, 4096))
@@ -65,9 +61,7 @@ func (d *smallDisk) fill() {
 
 func (d *smallDisk) freeSpace() {
 	d.t.Helper()
-	if err := os.Remove(d.fillerPath()); err != nil {
-		d.t.Fatal(err)
-	}
+	testenv.Must(d.t, os.Remove(d.fillerPath()))
 }
 
 func (d *smallDisk) fillerPath() string { return filepath.Join(d.dir, "filler") }

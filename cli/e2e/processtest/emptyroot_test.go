@@ -29,9 +29,7 @@ func TestBinaryRunsInEmptyRoot(t *testing.T) {
 	root := weirtest.PublicDir(t)
 	testenv.Must(t, weirtest.CopyProgram(weirtest.Program(t), filepath.Join(root, "weir")))
 	ports, err := local.FreePorts("127.0.0.1", 2)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	weir := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), "/weir", args...)
 		cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", []string{"WEIR_CAPABILITY=/admin.cap"}, &syscall.SysProcAttr{Chroot: root}
@@ -56,9 +54,7 @@ func TestBinaryRunsInEmptyRoot(t *testing.T) {
 	node := weir("server", "--name", "n1", "--data-dir", "/data", "--tls-dir", "/tls/n1", "--listen", ports[0], "--advertise", ports[0],
 		"--http-listen", ports[1], "--bootstrap-expect", "1", "--profile", "local")
 	node.Stdout, node.Stderr = &log, &log
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, node.Start())
 	defer func() { // the test's context ends before its cleanup, and kills the node
 		if err := node.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Error(err)

@@ -62,9 +62,7 @@ for argument; do
 done
 exec ` + testenv.Need(t, "runc", "runc") + ` "$@"
 `
-	if err := os.WriteFile(filepath.Join(dir, "runc"), []byte(script), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "runc"), []byte(script), 0o755))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/pb"
@@ -48,9 +49,7 @@ func startGossipingNodes(t *testing.T, store, program string) *runbook {
 	dir := weirtest.PublicDir(t)
 	key := filepath.Join(dir, "tls", "gossip.key")
 	gossip, err := freeport.Find("127.0.0.1")
-	if err := errors.Join(err, os.Mkdir(filepath.Dir(key), 0o700), gossipkey.Create(key)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(err, os.Mkdir(filepath.Dir(key), 0o700), gossipkey.Create(key)))
 	c := local.Config{
 		Dir: dir, Binary: program, LogStore: store, Profile: "default",
 		Flags: []string{"--snapshot-entries", "500"}, NodeFlags: map[string][]string{}, NodesBy: map[string][]string{},

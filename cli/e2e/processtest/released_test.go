@@ -180,14 +180,10 @@ func hasLine(text string, parts []string) bool {
 func unpackArchive(t *testing.T, archive, dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer f.Close()
 	z, err := zstd.NewReader(f)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer z.Close()
 	if err := os.Mkdir(dir, 0o755); err != nil { // the job user passes through
 		t.Fatal(err)
@@ -197,16 +193,12 @@ func unpackArchive(t *testing.T, archive, dir string) {
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		to := filepath.Join(dir, filepath.Clean("/"+h.Name))
 		if err = extractEntry(r, h, to); err == nil && os.Geteuid() == 0 {
 			err = os.Chown(to, h.Uid, h.Gid) // a worker's caches belong to the job user
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 }
 

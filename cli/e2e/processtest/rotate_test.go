@@ -130,17 +130,13 @@ func TestRotateGossipKey(t *testing.T) {
 	t.Parallel()
 	dir := weirtest.PublicDir(t)
 	oldFile, newFile := filepath.Join(dir, "old.key"), filepath.Join(dir, "new.key")
-	if err := gossipkey.Create(oldFile); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, gossipkey.Create(oldFile))
 	c := local.Config{Dir: dir, Profile: "default", Hosts: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, NodeFlags: map[string][]string{}}
 	free, err := local.FreePorts("127.0.0.1", 1)
 	for i, host := range c.Hosts {
 		name := fmt.Sprint("n", i+1)
 		tls := filepath.Join(dir, name, "tls")
-		if err := errors.Join(err, os.MkdirAll(tls, 0o700), os.Link(oldFile, filepath.Join(tls, "gossip.key"))); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, errors.Join(err, os.MkdirAll(tls, 0o700), os.Link(oldFile, filepath.Join(tls, "gossip.key"))))
 		c.NodeFlags[name] = []string{"--gossip-listen", strings.Replace(free[0], "127.0.0.1", host, 1)}
 	}
 	w := start(t, c)

@@ -100,9 +100,7 @@ func (h *secretSearch) searchFiles(t *testing.T, dir, mark string, memory bool) 
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return with
 }
 
@@ -119,9 +117,7 @@ const snapshotHeader = 24
 func decompressSnapshot(t *testing.T, packed []byte) []byte {
 	t.Helper()
 	z, err := zstd.NewReader(bytes.NewReader(packed))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer z.Close()
 	var text bytes.Buffer
 	_, _ = z.WriteTo(&text)
@@ -194,9 +190,7 @@ func TestSecretSearchFindsPlantedValues(t *testing.T) {
 	const value = "s3cr3t-of-nobody-at-all-0123456789"
 	h.addValue("planted", value)
 	plant := func(name string, text []byte) {
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
 	}
 	finds := func(what string) {
 		t.Helper()
@@ -227,9 +221,7 @@ func TestSecretSearchFindsPlantedValues(t *testing.T) {
 	if err == nil {
 		err = z.Close()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	plant("file", append([]byte("WEIRSNP\x01................"), packed.Bytes()...))
 	finds("in a snapshot")
 
@@ -247,9 +239,7 @@ func TestSecretSearchFindsPlantedValues(t *testing.T) {
 		if err == nil {
 			err = c.Start()
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		testenv.WaitUntil(t, "the value to be found in a process's "+what, func() bool { return len(h.takeFindings()) > 0 })
 		stdin.Close()
 		_ = c.Wait() // there is no such file

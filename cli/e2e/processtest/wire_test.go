@@ -36,9 +36,7 @@ func newWire(t *testing.T) *wire {
 	keeper := exec.Command("cat")
 	keeper.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	stdin, err := keeper.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if err := keeper.Start(); err != nil {
 		testenv.Missing(t, fmt.Sprintf("needs the right to make network namespaces: %v", err))
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -48,9 +49,7 @@ func agent(store Store, c Cluster) *Agent {
 func testStore(t *testing.T, store Store) {
 	ctx := t.Context()
 	put := func(name, text string) error { return store.Put(ctx, name, strings.NewReader(text), int64(len(text))) }
-	if err := errors.Join(put("other.txt", "mine"), put("weir-01234567-yesterday.snap", "mine")); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(put("other.txt", "mine"), put("weir-01234567-yesterday.snap", "mine")))
 	if err := put("other.txt", "again"); !errors.Is(err, ErrExists) {
 		t.Errorf("a name was taken twice: %v", err)
 	}
@@ -60,9 +59,7 @@ func testStore(t *testing.T, store Store) {
 	for i := range 5 {
 		at := slot.Add(time.Duration(i) * time.Hour)
 		for _, a := range []*Agent{first, second} {
-			if err := a.ensureSnapshot(ctx, at); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, a.ensureSnapshot(ctx, at))
 		}
 	}
 	if c.saves != 5 || !first.active || second.active {
@@ -83,9 +80,7 @@ func testStore(t *testing.T, store Store) {
 func TestDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new")
 	store, err := OpenDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	testStore(t, store)
 	text, err := os.ReadFile(filepath.Join(dir, "weir-01234567-20260301T050000Z.snap"))
 	if err != nil || string(text) != "snapshot 6" {
@@ -95,9 +90,7 @@ func TestDirectory(t *testing.T) {
 
 func TestFailedSaveLeavesNothing(t *testing.T) {
 	store, err := OpenDir(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	a := agent(store, &cluster{err: errors.New("no leader")})
 	if err := a.ensureSnapshot(t.Context(), time.Now()); err == nil || !strings.Contains(err.Error(), "no leader") {
 		t.Errorf("%v", err)
@@ -109,9 +102,7 @@ func TestFailedSaveLeavesNothing(t *testing.T) {
 
 func TestAgentWithoutTheRightStops(t *testing.T) {
 	store, err := OpenDir(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	a := agent(store, &cluster{err: status.Error(codes.PermissionDenied, "it needs an admin capability")})
 	if err := a.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "admin") {
 		t.Errorf("%v", err)

@@ -5,14 +5,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 func TestListHostsCombinesPlanAndCluster(t *testing.T) {
 	plan, err := NewPlan([]string{"n1.example.org", "n2.example.org", "n3.example.org"}, "linux", "wan")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	plan.Logins = map[string]string{"n1": "admin@n1", "n3": "n3"}
 	plan.Workers = []PlannedWorker{{"old-name", "arm", "ssh://gate:2201"}, {"gone", "linux", "gone"}}
 	members := []*pb.Member{{Name: "n4", Address: "10.0.0.4:7000"}, {Name: "n1", Address: "n1.example.org:7000"}, {Name: "n2", Address: "moved:7000"}}

@@ -132,9 +132,7 @@ func (w *world) serve(o web.Options) (at, link string) {
 
 func (w *world) must(err error) {
 	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	testenv.Must(w.t, err)
 }
 
 func (w *world) runInBrowser(steps ...chromedp.Action[chromedp.Void]) {

@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestMemoryBudgetRunsLargeReadersAlone(t *testing.T) {
 	budget := newMemoryBudget(100)
 	release, err := budget.reserveMemory(t.Context(), 1000)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	impatient, cancel := context.WithTimeout(t.Context(), memoryTimeout/100)
 	defer cancel()
 	if _, err := budget.reserveMemory(impatient, 1); !errors.Is(err, errArtifactsBusy) {

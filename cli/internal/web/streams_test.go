@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/netip"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // An anonymous visitor uses up only the streams of their own address.
@@ -13,16 +15,12 @@ func TestStreamLimitIsPerAddress(t *testing.T) {
 	var s streamLimiter
 	enter := func(from string, forwarded ...string) error {
 		v, err := p.identifyViewer(&http.Request{RemoteAddr: from + ":1", Header: http.Header{"X-Forwarded-For": forwarded}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		_, err = s.acquireStream(v.streams)
 		return err
 	}
 	for range maxStreamsPerAddress {
-		if err := errors.Join(enter("192.0.2.1"), enter("[2001:db8::1]")); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, errors.Join(enter("192.0.2.1"), enter("[2001:db8::1]")))
 	}
 	for _, c := range []struct {
 		from      string

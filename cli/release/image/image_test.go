@@ -20,6 +20,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 var released = Release{Version: "1.2.0", Revision: "0123456789abcdef", Source: "https://git.example.org/weir", Created: time.Unix(1_700_000_000, 0)}
@@ -30,9 +32,7 @@ func TestTheImageIsReproducible(t *testing.T) {
 	programs := map[string]string{}
 	for _, arch := range []string{"arm64", "amd64"} {
 		programs[arch] = filepath.Join(t.TempDir(), "weir")
-		if err := os.WriteFile(programs[arch], []byte("program for "+arch), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(programs[arch], []byte("program for "+arch), 0o700))
 	}
 	var saved [2][]byte
 	var index v1.ImageIndex
@@ -42,9 +42,7 @@ func TestTheImageIsReproducible(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := filepath.Join(t.TempDir(), "image.tar")
-		if err := Save(file, "1.2.0", index); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, Save(file, "1.2.0", index))
 		if saved[i], err = os.ReadFile(file); err != nil {
 			t.Fatal(err)
 		}
@@ -55,13 +53,9 @@ func TestTheImageIsReproducible(t *testing.T) {
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(saved[0])), nil }
 	for tag, arch := range map[string]string{"weir:1.2.0": "amd64", "weir:1.2.0-arm64": "arm64"} {
 		parsed, err := name.NewTag(tag)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		image, err := tarball.Image(open, &parsed) // as docker load reads it
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if config, err := image.ConfigFile(); err != nil || config.Architecture != arch || config.Config.Labels["org.opencontainers.image.version"] != "1.2.0" {
 			t.Errorf("%s: %v, %+v", tag, err, config)
 		}
@@ -70,17 +64,11 @@ func TestTheImageIsReproducible(t *testing.T) {
 	s := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	defer s.Close()
 	to := strings.TrimPrefix(s.URL, "http://") + "/team/weir:1.2.0"
-	if err := Push(t.Context(), to, index); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, Push(t.Context(), to, index))
 	ref, err := name.ParseReference(to)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	pushed, err := remote.Index(ref)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	want, _ := index.Digest()
 	if got, err := pushed.Digest(); got != want {
 		t.Errorf("the registry has %v, %v; want %v", got, err, want)
@@ -89,9 +77,7 @@ func TestTheImageIsReproducible(t *testing.T) {
 
 func TestTheImageHasPublicAuthorities(t *testing.T) {
 	files, err := released.rootFilesystem(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	r := tar.NewReader(bytes.NewReader(files))
 	for name := ""; name != "etc/ssl/certs/ca-certificates.crt"; { // where Go looks first
 		header, err := r.Next()

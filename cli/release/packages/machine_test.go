@@ -60,18 +60,14 @@ func bootMachine(t *testing.T, name string, files ...string) *machine {
 // ownVersion1Groups makes a separate cgroup in each hierarchy of version 1, if this machine has any.
 func ownVersion1Groups(t *testing.T) (controllers, groups []string) {
 	own, err := os.ReadFile("/proc/self/cgroup")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for line := range strings.Lines(string(own)) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if fields[1] == "" || fields[1] == "cpuset" { // a new group of cpuset has no processors
 			continue
 		}
 		group, err := os.MkdirTemp(filepath.Join("/sys/fs/cgroup", strings.TrimPrefix(fields[1], "name="), fields[2]), "weir-packages-")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		t.Cleanup(func() { run(t, exec.Command("find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+")) })
 		controllers, groups = append(controllers, fields[1]), append(groups, group)
 	}

@@ -23,20 +23,14 @@ var date = time.Unix(1_800_000_000, 0)
 func TestMakeIsReproducible(t *testing.T) {
 	testenv.Slow(t, "compiles nfpm")
 	program, err := exec.LookPath("true")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	packages := func() map[string]string {
 		dir := t.TempDir()
-		if err := (Release{"../../..", "1.2.3-rc.1", date}).Make(t.Context(), program, "arm64", dir); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, (Release{"../../..", "1.2.3-rc.1", date}).Make(t.Context(), program, "arm64", dir))
 		made := map[string]string{}
 		for _, name := range []string{"weir_1.2.3~rc.1_arm64.deb", "weir-1.2.3~rc.1-1.aarch64.rpm"} {
 			data, err := os.ReadFile(filepath.Join(dir, name))
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			made[name] = string(data)
 		}
 		return made
@@ -64,9 +58,7 @@ func TestOnDebian(t *testing.T) {
 		if err == nil {
 			err = os.Rename(filepath.Join(dir, "weir_"+version+"_"+runtime.GOARCH+".deb"), filepath.Join(dir, name))
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	t.Run("setup", func(t *testing.T) {
 		t.Parallel()
@@ -92,9 +84,7 @@ func TestOnDebian(t *testing.T) {
 func checkUpgrade(t *testing.T, dir string) {
 	script, err := os.ReadFile("testdata/check.sh")
 	err = errors.Join(err, os.WriteFile(filepath.Join(dir, "check.sh"), script, 0o600), os.Mkdir(filepath.Join(dir, "root"), 0o755))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	c := exec.CommandContext(t.Context(), "unshare", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net", "--fork", "--kill-child",
 		"sh", "testdata/boot.sh", dir)
 	c.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: ownGroup(t)}
@@ -108,14 +98,10 @@ func checkUpgrade(t *testing.T, dir string) {
 func ownGroup(t *testing.T) (fd int) {
 	top := strings.TrimSpace(run(t, exec.Command("findmnt", "--first-only", "--noheadings", "--types", "cgroup2", "--output", "TARGET")))
 	group, err := os.MkdirTemp(top, "weir-packages-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { run(t, exec.Command("find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+")) })
 	f, err := os.Open(group)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = f.Close() })
 	return int(f.Fd())
 }

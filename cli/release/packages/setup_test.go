@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // step is a command of the manual, and the machine that it runs on.
@@ -18,9 +20,7 @@ const addClient = "weir client add team-b --connect admin.cap --file team-b.cap"
 // machine, unless a comment in their block names another.
 func readInstallSteps(t *testing.T) (steps []step) {
 	page, err := os.ReadFile("../../../docs/operate/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for i, block := range strings.Split(string(page), "```") {
 		on := "own"
 		for line := range strings.Lines(block) {

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const (
@@ -44,9 +46,7 @@ func TestManualShowsTheTestedSSHCommands(t *testing.T) {
 
 func readText(t *testing.T, file string) string {
 	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return string(text)
 }
 

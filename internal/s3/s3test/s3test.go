@@ -37,7 +37,7 @@ func UseKeys(t *testing.T, id, secret string) {
 func Start(t *testing.T) (endpoint, dir string) {
 	testenv.Slow(t, "needs an S3 server")
 	cache, err := os.UserCacheDir()
-	must(t, err)
+	testenv.Must(t, err)
 	program := filepath.Join(cache, "weir", "versitygw-v1.8.0", "versitygw") // as in .ci/s3
 	if _, err := os.Stat(program); err != nil {
 		testenv.Missing(t, "an S3 server: run make test-deps")
@@ -46,10 +46,10 @@ func Start(t *testing.T) (endpoint, dir string) {
 	dir = t.TempDir()
 	t.Setenv("SSL_CERT_FILE", cert)
 	address, err := freeport.Find("127.0.0.1")
-	must(t, err)
+	testenv.Must(t, err)
 	server := exec.CommandContext(t.Context(), program, "--quiet", "--port", address, "--cert", cert, "--key", key, "posix", "--sidecar", t.TempDir(), dir)
 	server.Env, server.Stderr = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=right"}, os.Stderr
-	must(t, server.Start())
+	testenv.Must(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
 	for begun, tick := time.Now(), time.Tick(20*time.Millisecond); ; <-tick {
 		conn, err := net.Dial("tcp", address)
@@ -68,16 +68,9 @@ func writeCertificate(t *testing.T) (certFile, keyFile string) {
 	server := httptest.NewTLSServer(nil)
 	defer server.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
-	must(t, err)
+	testenv.Must(t, err)
 	certFile, keyFile = filepath.Join(t.TempDir(), "cert"), filepath.Join(t.TempDir(), "key")
-	must(t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	must(t, os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
+	testenv.Must(t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	testenv.Must(t, os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
 	return certFile, keyFile
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

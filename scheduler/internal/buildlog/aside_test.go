@@ -69,9 +69,7 @@ const onlyCopy = "the only copy\n"
 func TestRestoreKeepsALogThatItCannotSetAside(t *testing.T) {
 	c, key, undo := displaceOnFullDisk(t)
 	n := c.node("n1")
-	if err := n.dropCopy(key); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, n.dropCopy(key))
 	if _, visible := n.Disk.Stat(key); visible || n.Unmoved() == "" {
 		t.Errorf("the next attempt sees the log: %v; the warning is %q", visible, n.Unmoved())
 	}

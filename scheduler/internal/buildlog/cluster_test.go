@@ -26,6 +26,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -115,9 +116,7 @@ func (c *cluster) listen() net.Listener {
 		return c.memory.Listen()
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 	return listener
 }
 
@@ -135,9 +134,7 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 	opts := c.opts
 	opts.Dir = filepath.Join(dir, "logs")
 	store, err := disk.Open(opts)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 	listener := c.listen()
 	n := &node{c: c, id: id, dir: dir, disk: store, address: listener.Addr().String(), reg: prometheus.NewRegistry()}
 	peers := &dialed{c: c, conns: make(map[string]*grpc.ClientConn)}

@@ -41,9 +41,7 @@ func TestLogIsCompletedOnAMajority(t *testing.T) {
 		writeLog(t, l, want[id])
 		endLog(t, l)
 	}
-	if err := w.spool.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, w.spool.WaitEmpty(t.Context()))
 	for id, text := range want {
 		log := c.logInfo(id)
 		if log.GetBytes() != int64(len(text)) || len(log.Holders) < 2 || !slices.Contains(log.Holders, "n1") {

@@ -191,9 +191,7 @@ func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
 	testenv.WaitUntil(t, "n2 has the log", func() bool { return n2.statLog(keyFor(id)).Size == 8000 })
 	w.stop()
 	c.kill(c.node("n1"))
-	if err := c.node("n3").disk.Drop(keyFor(id)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, c.node("n3").disk.Drop(keyFor(id)))
 	c.makeLeader("n3")
 	got, last, err := c.node("n3").read(t.Context(), &pb.ReadLogRequest{Job: id.Job})
 	if err != nil || got != numberedLines(1000) || last.GetIncompleteWhy() == "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -68,13 +69,9 @@ func TestBadPackedPieces(t *testing.T) {
 			offerLog(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
 			all := &pb.LogChunk{Lease: id.Lease, Packed: packed, End: &pb.LogEnd{Bytes: 4096, Sha256: make([]byte, sha256.Size)}}
 			for again := true; again; {
-				if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{all}}); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{all}}))
 				down, err := s.Recv()
-				if err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, err)
 				again = slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Resend }) // once, says the leader
 				refused := slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Refused && strings.Contains(a.Why, "packed piece") })
 				if !refused && !again {

@@ -208,9 +208,7 @@ func TestFollowBeforeTheStart(t *testing.T) {
 	x := followLog(t.Context(), spool.ID{Job: waiting}, func() []*node { return []*node{c.node("n2")} })
 	r := c.propose(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{Job: waiting, Worker: "w"}}})
 	l, err := w.spool.Create(spool.ID{Lease: uint64(r.Lease), Job: waiting, Attempt: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	writeLog(t, l, "begun\n")
 	endLog(t, l)
 	if err := <-x.done; err != nil || x.text() != "begun\n" || !x.message().Complete {

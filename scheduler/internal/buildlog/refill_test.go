@@ -125,9 +125,7 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 	c, w := startWithoutRecopy(t)
 	gone, away := anyLogID(c.shipCompleteLogs(w, 1, 1000)), anyLogID(c.shipCompleteLogs(w, 1, 1000))
 	for _, n := range c.runningNodes() {
-		if err := n.disk.Drop(keyFor(gone)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, n.disk.Drop(keyFor(gone)))
 	}
 	holders := c.logInfo(away).Holders
 	left := c.findRunningNode(holders[0])

@@ -20,25 +20,17 @@ import (
 func (c *cluster) openLogStream(hello *pb.LogHello) logship.Stream {
 	c.t.Helper()
 	s, _, err := c.dial(c.t.Context())
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	if err := s.Send(&pb.LogUp{Hello: hello}); err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
+	testenv.Must(c.t, s.Send(&pb.LogUp{Hello: hello}))
 	return s
 }
 
 // offerLog offers a log and returns the first answer.
 func offerLog(t *testing.T, s logship.Stream, o *pb.LogOffer) *pb.LogAck {
 	t.Helper()
-	if err := s.Send(&pb.LogUp{Offers: []*pb.LogOffer{o}}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Send(&pb.LogUp{Offers: []*pb.LogOffer{o}}))
 	down, err := s.Recv()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return down.Acks[0]
 }
 
@@ -81,9 +73,7 @@ func TestCompleteLogIsNeverOverwritten(t *testing.T) {
 	if a := offerLog(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}); !a.Sealed {
 		t.Errorf("offered again: %v", a)
 	}
-	if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{{Lease: id.Lease, Data: []byte("a lie"), End: &pb.LogEnd{Bytes: 5}}}}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{{Lease: id.Lease, Data: []byte("a lie"), End: &pb.LogEnd{Bytes: 5}}}}))
 	c.shipCompleteLogs(w, 1, 100) // passes the leader after that
 	for _, n := range c.runningNodes() {
 		n.readComplete(fsm.JobID(id.Job), 1, "the truth\n")
@@ -101,9 +91,7 @@ func TestLogOverItsLimitIsRefused(t *testing.T) {
 	c.awaitCompleteLog(id)
 	over, id := w.beginLog()
 	writeLog(t, over, strings.Repeat("x", 1<<20+limitSlack+1))
-	if err := w.spool.WaitEmpty(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, w.spool.WaitEmpty(t.Context()))
 	got, last, err := c.node("n2").read(t.Context(), readRequest(id))
 	if err != nil || len(got) > 1<<20+limitSlack || last.GetIncompleteWhy() == "" {
 		t.Errorf("read %d bytes, %v, %v", len(got), last, err)
@@ -152,23 +140,17 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 	send := func(chunk *pb.LogChunk) {
 		t.Helper()
 		chunk.Lease = id.Lease
-		if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{chunk}}); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{chunk}}))
 	}
 	send(&pb.LogChunk{Data: []byte("first, then")})
 	for _, n := range c.runningNodes() {
 		testenv.WaitUntil(t, "bytes on "+string(n.id), func() bool { return n.storedLog(keyFor(id)) == "first, then" })
 	}
-	if err := c.findRunningNode(string(c.leaderID())).disk.Drop(keyFor(id)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, c.findRunningNode(string(c.leaderID())).disk.Drop(keyFor(id)))
 	send(&pb.LogChunk{Offset: 11, Data: []byte(" more")})
 	for resent := false; !resent; {
 		down, err := s.Recv()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		resent = slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Resend && a.Want == 0 })
 	}
 	const want = "other bytes"
@@ -194,9 +176,7 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	offer := &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}
 	send := func(s logship.Stream, chunk *pb.LogChunk) {
 		t.Helper()
-		if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{chunk}}); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{chunk}}))
 	}
 	slow, goOn := make(chan struct{}), make(chan struct{})
 	wait := func() { close(slow); <-goOn }
@@ -229,14 +209,10 @@ func TestWrongDigest(t *testing.T) {
 	resends := 0
 	for refused := false; !refused; {
 		chunk := &pb.LogChunk{Lease: id.Lease, Data: []byte("abc"), End: &pb.LogEnd{Bytes: 3, Sha256: make([]byte, 32)}}
-		if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{chunk}}); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{chunk}}))
 		for resent := false; !resent && !refused; {
 			down, err := s.Recv()
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			resent = slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Resend })
 			refused = slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Refused })
 			if resent {
@@ -254,12 +230,8 @@ func TestShipNeedsTheLeader(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	s, hello, err := c.dial(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Send(&pb.LogUp{Hello: hello}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
+	testenv.Must(t, s.Send(&pb.LogUp{Hello: hello}))
 	c.makeLeader("n2")
 	if _, err := s.Recv(); refusalKind(err) != "unavailable" {
 		t.Errorf("after the term: %v", err)

@@ -36,9 +36,7 @@ func (c *cluster) shipCompleteLogs(w *worker, n, size int) map[spool.ID]string {
 		endLog(c.t, l)
 		c.finishAttempt(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	}
-	if err := w.spool.WaitEmpty(c.t.Context()); err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, w.spool.WaitEmpty(c.t.Context()))
 	return logs
 }
 
@@ -118,9 +116,7 @@ func TestRepairReplacesLostCopy(t *testing.T) {
 	logs := c.shipCompleteLogs(w, 3, 1000)
 	for id := range logs {
 		holder := c.findRunningNode(c.logInfo(id).Holders[0])
-		if err := holder.disk.Drop(keyFor(id)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, holder.disk.Drop(keyFor(id)))
 		for _, n := range c.runningNodes() { // a node that is no holder may have a spare copy
 			if !slices.Contains(c.logInfo(id).Holders, string(n.id)) {
 				n.disk.Drop(keyFor(id))
@@ -179,9 +175,7 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	logs := c.shipCompleteLogs(w, 20, 1000)
 	ahead := c.store.Now() + 20*60*1000 // jobs are kept ten minutes at least
 	tick, err := proto.Marshal(&pb.Command{IssuedAtMs: ahead, Op: &pb.Command_Tick{Tick: &pb.Tick{}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if _, err := c.store.Node().Propose(t.Context(), tick); err != nil {
 		t.Fatal(err)
 	}

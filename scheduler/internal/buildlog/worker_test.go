@@ -53,9 +53,7 @@ func (c *cluster) createPoolAndWorker(pool *pb.PoolConfig) {
 func (c *cluster) startJob() (id spool.ID) {
 	c.t.Helper()
 	spec, err := proto.Marshal(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}})
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 	sum := sha256.Sum256(spec)
 	r := c.propose(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 		Client: "c", Pool: "p", Spec: spec, SpecSha256: sum[:], Slots: 1, GrantTo: "w",

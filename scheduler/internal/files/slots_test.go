@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestSlotsLeaveRoomForOtherParties(t *testing.T) {
@@ -17,9 +19,7 @@ func TestSlotsLeaveRoomForOtherParties(t *testing.T) {
 			t.Fatal("one party got two slots, or the whole queue")
 		}
 		releaseOther, err := s.acquire(t.Context(), "other")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := s.acquire(gone, "third"); err == nil {

@@ -27,9 +27,7 @@ func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 		_, err := ledger.Submit(ctx, ci, &pb.SubmitRequest{
 			Pool: "p", Spec: clustertest.Job("hold", "gate"), Key: &pb.RequestKey{Id: key, CreatedMs: time.Now().UnixMilli()},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	c.Wait("the builds to start", func() bool { return len(builds.Started()) == 3 })
 

@@ -84,9 +84,7 @@ func (c *cluster) stepDown() {
 
 func (c *cluster) term() *term {
 	t, err := c.leader.currentTerm()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 	return t
 }
 
@@ -94,9 +92,7 @@ func (c *cluster) term() *term {
 func (c *cluster) mustPropose(cmd *pb.Command) fsm.Result {
 	c.t.Helper()
 	r, err := c.store.Propose(c.t.Context(), cmd)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 	return r
 }
 
@@ -122,9 +118,7 @@ func (c *cluster) job(id fsm.JobID) (j *fsm.Job) {
 	c.t.Helper()
 	var err error
 	c.store.View(func(s *fsm.State) { j, err = s.Job(id) })
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 	return j
 }
 
@@ -149,9 +143,7 @@ func (c *cluster) awaitFinished(id fsm.JobID, want pb.OutcomeKind) {
 // awaitLoopRound waits until the loop has processed all earlier events.
 func (c *cluster) awaitLoopRound() {
 	c.t.Helper()
-	if err := c.leader.AwaitPlanner(c.t.Context()); err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, c.leader.AwaitPlanner(c.t.Context()))
 }
 
 // explain asks the leader about a job as the API does.
@@ -171,9 +163,7 @@ func (c *cluster) advanceTime(by time.Duration) {
 	c.t.Helper()
 	tick := &pb.Command{IssuedAtMs: c.store.Now() + by.Milliseconds(), Op: &pb.Command_Tick{Tick: &pb.Tick{}}}
 	data, err := proto.Marshal(tick)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 	if _, err := c.store.Node().Propose(c.t.Context(), data); err != nil {
 		c.t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -16,9 +17,7 @@ func TestOutboxSharesMessages(t *testing.T) {
 	o := newOutbox()
 	put := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	put(o.queueWelcome(&pb.Welcome{Session: "s"}))
 	put(o.queueProbe(7)) // another worker has connected with that name
@@ -62,9 +61,7 @@ func TestOutboxBoundsMessages(t *testing.T) {
 			o.queueFinishAck(&pb.FinishAck{Lease: i, Outcome: &pb.Outcome{Message: long, Output: strings.Repeat("y", fsm.MaxOutputLen)}}),
 			o.queuePrunedAck([]*pb.PrunedHint{{Lease: i, Hint: long[:fsm.MaxHintLen]}}),
 		} {
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 		}
 	}
 	var grants, stops, acks, pruned []uint64
@@ -111,9 +108,7 @@ func TestSpecLimits(t *testing.T) {
 		},
 	} {
 		data, err := proto.Marshal(spec)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if limit, log := specLimits(data); limit != spec.TimeLimitMs || log != spec.LogLimitBytes {
 			t.Errorf("%v: limits %d, %d", spec, limit, log)
 		}

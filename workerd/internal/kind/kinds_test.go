@@ -62,7 +62,7 @@ var kinds = map[string]struct {
 	"sandbox": {
 		open: func(t *testing.T, s jobdir.Settings, _ *supervise.Runner) executor.Executor {
 			e, err := sandbox.New(sandbox.Config{Settings: s, Engine: openEngine(t)})
-			check(t, err)
+			testenv.Must(t, err)
 			return e
 		},
 		newJob: func(script, dir string) *pb.JobSpec {
@@ -73,7 +73,7 @@ var kinds = map[string]struct {
 	"obuilder": {
 		open: func(t *testing.T, s jobdir.Settings, _ *supervise.Runner) executor.Executor {
 			e, err := job.New(job.Config{Settings: s, Builder: obuilder.Builder{Engine: openEngine(t)}})
-			check(t, err)
+			testenv.Must(t, err)
 			return e
 		},
 		newJob: func(script, _ string) *pb.JobSpec {
@@ -141,14 +141,14 @@ func TestKindsAgree(t *testing.T) {
 
 func newSettings(t *testing.T) (jobdir.Settings, *supervise.Runner) {
 	base := t.TempDir()
-	check(t, errors.Join(os.Chmod(base, 0o711), os.Chmod(filepath.Dir(base), 0o711)))
+	testenv.Must(t, errors.Join(os.Chmod(base, 0o711), os.Chmod(filepath.Dir(base), 0o711)))
 	s := jobdir.Settings{WorkDir: filepath.Join(base, "work"), PassEnv: []string{"PASSED", "UNSET"}}
 	if os.Geteuid() == 0 {
 		s.JobUser = &supervise.User{Name: "nobody", UID: 65534, GID: 65534}
 	}
 	var err error
 	s.Secrets, err = secretdir.Open(s.WorkDir)
-	check(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(s.Secrets.Close)
 	runner := &supervise.Runner{Mode: supervise.Subreaper}
 	t.Cleanup(runner.Close)
@@ -157,7 +157,7 @@ func newSettings(t *testing.T) (jobdir.Settings, *supervise.Runner) {
 
 func openHost(t *testing.T, s jobdir.Settings, r *supervise.Runner) *command.Executor {
 	e, err := command.New(command.Config{Settings: s, Runner: r})
-	check(t, err)
+	testenv.Must(t, err)
 	return e
 }
 
@@ -165,8 +165,8 @@ func openEngine(t *testing.T) *engine.Engine {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
 	e, err := linux.Open(t.Context(), linux.Config{Dir: t.TempDir(), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
-	check(t, err)
-	t.Cleanup(func() { check(t, e.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, e.Close()) })
 	return e.Engine
 }
 
@@ -175,15 +175,8 @@ func openDocker(t *testing.T, s jobdir.Settings, r *supervise.Runner) executor.E
 	daemon := dockertest.StartBuildKit(t, enginetest.ServeBusybox(t))
 	t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))
 	buildkit, err := docker.OpenBuildKit(t.Context(), docker.EngineConfig{BuildkitAddr: daemon.Addr, BuildkitRoot: daemon.Root(), Dir: t.TempDir(), Runner: r})
-	check(t, err)
+	testenv.Must(t, err)
 	e, err := docker.New(docker.Config{Settings: s, Engine: buildkit})
-	check(t, err)
+	testenv.Must(t, err)
 	return e
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -219,9 +219,7 @@ func TestHere(t *testing.T) {
 	testenv.NeedRoot(t)
 	g := Here()
 	home, err := g.Home()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	prefix := filepath.Join(home, "weir-test-of-cgroups-")
 	group := prefix + strconv.Itoa(os.Getpid())
 	t.Cleanup(func() {
@@ -233,9 +231,7 @@ func TestHere(t *testing.T) {
 		}
 	})
 	for _, memory := range []int64{32 << 20, 0, 128 << 20, 64 << 20} { // up and down, with and without swap
-		if err := g.Limit(group, Limits{CPUs: 1, Memory: memory, PIDs: 2}); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, g.Limit(group, Limits{CPUs: 1, Memory: memory, PIDs: 2}))
 	}
 	kills, err := g.Kills(group)
 	used, err2 := g.UsedMemory(group)
@@ -245,9 +241,7 @@ func TestHere(t *testing.T) {
 	}
 	cmd := exec.Command("/bin/sh", "-c", "read x; ((true) && echo three; true); true")
 	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &out, &out, &syscall.SysProcAttr{}
 	if _, err := g.Start(group, cmd.SysProcAttr, func() (int, error) { return 0, cmd.Start() }); err != nil {

@@ -19,9 +19,7 @@ func SmallMachine(t *testing.T, memory int64) (group string) {
 	testenv.NeedRoot(t)
 	groups := cgroup.Here()
 	home, err := groups.Home()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	group = filepath.Join("/", home, fmt.Sprint("weir-test-machine-", os.Getpid()))
 	t.Cleanup(func() {
 		trees, _ := filepath.Glob("/sys/fs/cgroup/*" + group) // with version 1, runc uses all of them
@@ -34,9 +32,7 @@ func SmallMachine(t *testing.T, memory int64) (group string) {
 			t.Error(err)
 		}
 	})
-	if err := groups.Limit(group, cgroup.Limits{Memory: memory}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, groups.Limit(group, cgroup.Limits{Memory: memory}))
 	return group
 }
 

@@ -24,31 +24,21 @@ func TestStore(t *testing.T) {
 func TestUntouchedFilesAreShared(t *testing.T) {
 	testenv.NeedRoot(t)
 	s, err := copystore.Open(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer s.Close()
 	for _, step := range []struct{ id, base string }{{"a", ""}, {"b", "a"}} {
 		d, err := s.Create(step.id, step.base)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		for _, name := range []string{"same", "touched"} {
 			if step.base == "" || name == "touched" { // with equal content and length
-				if err := os.WriteFile(filepath.Join(d.Dir(), name), []byte("x"), 0o644); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, os.WriteFile(filepath.Join(d.Dir(), name), []byte("x"), 0o644))
 			}
 		}
-		if err := d.Commit(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, d.Commit())
 	}
 	for name, want := range map[string]bool{"same": true, "touched": false} {
 		a, err := os.Stat(filepath.Join(s.Tree("a"), name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		b, err := os.Stat(filepath.Join(s.Tree("b"), name))
 		if err != nil || os.SameFile(a, b) != want {
 			t.Errorf("%s is shared: %v, %v", name, !want, err)
@@ -61,20 +51,14 @@ func TestUntouchedFilesAreShared(t *testing.T) {
 func TestImmediateReplacementIsDetected(t *testing.T) {
 	testenv.NeedRoot(t)
 	s, err := copystore.Open(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer s.Close()
 	make := func(id, base string) {
 		d, err := s.Create(id, base)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		file := filepath.Join(d.Dir(), "f")
 		_ = os.Remove(file) // the first has none
-		if err := errors.Join(os.WriteFile(file, []byte(id), 0o644), d.Commit()); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, errors.Join(os.WriteFile(file, []byte(id), 0o644), d.Commit()))
 	}
 	make("base", "")
 	for i := range 20 {

@@ -48,9 +48,7 @@ func serve(t *testing.T, repo string, img v1.Image, handle func(http.Handler) ht
 	if err == nil {
 		err = remote.Write(ref, img)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if handle == nil {
 		return strings.TrimPrefix(plain.URL, "http://")
 	}
@@ -69,9 +67,7 @@ func TestMirror(t *testing.T) {
 	fetchtest.Run(t, func(t *testing.T, img v1.Image) (container.Fetcher, string) {
 		host := serve(t, "library/busybox:latest", img, nil)
 		m, err := fetch.ParseMirror("docker.io=http://" + host + "/")
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return fetch.New(fetch.Config{Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: "127.0.0.1:1", Plain: true}, m}}), "busybox"
 	})
 }
@@ -84,9 +80,7 @@ func TestMirrorWithPath(t *testing.T) {
 	below := serve(t, "library/busybox:latest", img, func(h http.Handler) http.Handler { return http.StripPrefix("/repository/Hub", h) })
 	for _, url := range []string{project + "/hub/cache", project + "/v2/hub/cache/", below + "/repository/Hub", below + "/repository/Hub/v2/"} {
 		m, err := fetch.ParseMirror("127.0.0.1:1=http://" + url)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		var log strings.Builder
 		f := fetch.New(fetch.Config{Mirrors: []fetch.Mirror{m}, Outages: outage.Waiter{Limit: time.Millisecond}})
 		if _, err := f.Fetch(t.Context(), "127.0.0.1:1/library/busybox", nil, t.TempDir(), &log); err != nil || log.Len() > 0 {
@@ -107,9 +101,7 @@ func TestCredentialStoreIsNamed(t *testing.T) {
 		`{"auths":{"https://HOST":{}}}`:                                          "no credentials for " + private,
 	} {
 		l, err := logins.Of(map[string][]byte{logins.Secret: []byte(strings.ReplaceAll(config, "HOST", private))})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if _, err := fetch.New(fetch.Config{}).Resolve(t.Context(), private+"/a:v1", l, io.Discard); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", config, err)
 		}
@@ -123,14 +115,10 @@ func TestLayout(t *testing.T) {
 	fetchtest.Run(t, func(t *testing.T, img v1.Image) (container.Fetcher, string) {
 		dir := t.TempDir()
 		path, err := layout.Write(dir, empty.Index)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		other := fetchtest.Image(t, []string{"OTHER=1"})
 		for tag, img := range map[string]v1.Image{"v1": img, "v2": other} {
-			if err := path.AppendImage(img, layout.WithAnnotations(map[string]string{"org.opencontainers.image.ref.name": tag})); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, path.AppendImage(img, layout.WithAnnotations(map[string]string{"org.opencontainers.image.ref.name": tag})))
 		}
 		return fetch.New(fetch.Config{Local: true}), "oci:" + dir + ":v1"
 	})
@@ -143,9 +131,7 @@ func TestArchive(t *testing.T) {
 		if err == nil {
 			err = tarball.WriteToFile(file, tag, img)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return fetch.New(fetch.Config{Local: true}), "docker-archive:" + file
 	})
 }
@@ -174,9 +160,7 @@ func TestMirrorGetsNoLogins(t *testing.T) {
 	mirror := serve(t, "a:v1", fetchtest.Image(t, []string{"FROM=mirror"}), requireLogin)
 	origin := serve(t, "a:v1", fetchtest.Image(t, []string{"FROM=registry"}), nil)
 	l, err := logins.Of(map[string][]byte{logins.Secret: enginetest.DockerConfig(mirror, "ann", "hunter2")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	c := fetch.Config{Mirrors: []fetch.Mirror{{Registry: origin, Host: mirror, Plain: true}}}
 	for from, keys := range map[string]authn.Keychain{"registry": nil, "mirror": keychain{}} { // the machine's own credentials may be used
 		c.Keychain = keys
@@ -261,9 +245,7 @@ func TestCancelledPull(t *testing.T) {
 func TestWrongReferences(t *testing.T) {
 	host := serve(t, "a:v1", fetchtest.Image(t, nil), nil)
 	file := filepath.Join(t.TempDir(), "x.tar")
-	if err := os.WriteFile(file, []byte("x"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, []byte("x"), 0o644))
 	for ref, says := range map[string]string{
 		"docker-archive:/etc/passwd": "only `weir obuilder build` can read",
 		"oci:./x":                    "only `weir obuilder build` can read",

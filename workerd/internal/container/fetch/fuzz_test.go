@@ -75,9 +75,7 @@ func treeIn(t *testing.T, dir string) tree {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return all
 }
 
@@ -116,12 +114,8 @@ func FuzzLayers(f *testing.F) {
 		layers = append(layers, layer)
 		above := t.TempDir()
 		root, outside := filepath.Join(above, "root"), filepath.Join(above, "outside")
-		if err := os.WriteFile(outside, []byte("as it was"), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Mkdir(root, 0o755); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(outside, []byte("as it was"), 0o644))
+		testenv.Must(t, os.Mkdir(root, 0o755))
 		err := unpackImage(t.Context(), fetchtest.Image(t, nil, layers...), root)
 		if text, err := os.ReadFile(outside); err != nil || string(text) != "as it was" {
 			t.Errorf("a file outside of the tree is %q, %v", text, err)
@@ -151,9 +145,7 @@ func TestWhiteouts(t *testing.T) {
 		return layer
 	}
 	dir := t.TempDir()
-	if err := unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark("a/b/new", "a/"+opaque)), dir); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark("a/b/new", "a/"+opaque)), dir))
 	if got, want := treeIn(t, dir), (tree{"a": directory, "a/b": directory, "a/b/new": ""}); !maps.Equal(got, want) {
 		t.Errorf("the tree is %q, want %q", got, want)
 	}

@@ -50,9 +50,7 @@ func TestLayerCache(t *testing.T) {
 	first, second := serve(t, "a:v1", img, watch)+"/a:v1", serve(t, "a:v1", img, watch)+"/a:v1"
 	dir := t.TempDir()
 	cache, err := fetch.OpenLayerCache(dir, size) // room for one
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	f := fetch.New(fetch.Config{Layers: cache})
 	pull := func(ref string) {
 		into := t.TempDir()
@@ -94,9 +92,7 @@ func TestLayerCache(t *testing.T) {
 	}
 	isDenied.Store(false)
 
-	if err := os.WriteFile(kept[0], make([]byte, size), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(kept[0], make([]byte, size), 0o600))
 	pull(first)
 	pull(first)
 	expect("after a crash has damaged it", 1, 1)
@@ -107,9 +103,7 @@ func TestLayerCache(t *testing.T) {
 	for files, before := range []time.Time{time.Now().Add(time.Hour), time.Now().Add(-time.Hour)} {
 		pull(second)
 		downloads.Store(0)
-		if err := cache.PruneUntil(func() bool { return false }, before); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, cache.PruneUntil(func() bool { return false }, before))
 		expect("after pruning", 0, files)
 	}
 }
@@ -132,9 +126,7 @@ func TestLayerCacheDoesNotWaitForAStalledDownload(t *testing.T) {
 		})
 	}) + "/a:v1"
 	cache, err := fetch.OpenLayerCache(t.TempDir(), 1<<20)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	pull := func() {
@@ -162,9 +154,7 @@ func TestLayerCacheLeavesRoomForImages(t *testing.T) {
 	}
 	defer func() { _ = unix.Unmount(disk, unix.MNT_DETACH) }()
 	cache, err := fetch.OpenLayerCache(disk+"/kept", 1<<30)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	noise := make([]byte, 600<<10)
 	_, _ = rand.Read(noise)
 	for _, c := range []struct {

@@ -203,9 +203,7 @@ func TestBusyMirror(t *testing.T) {
 func TestOldManifest(t *testing.T) {
 	host := serve(t, "a:v1", fetchtest.Image(t, nil), nil)
 	put, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+host+"/v2/a/manifests/old", strings.NewReader(`{"schemaVersion":1}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	put.Header.Set("Content-Type", "application/vnd.docker.distribution.manifest.v1+prettyjws")
 	answer, err := http.DefaultClient.Do(put)
 	if err != nil || answer.Body.Close() != nil || answer.StatusCode != http.StatusCreated {
@@ -253,9 +251,7 @@ func TestPlatforms(t *testing.T) {
 		if err == nil {
 			err = remote.WriteIndex(ref, index)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		// A layout's index may contain another index.
 		dir := t.TempDir()
 		if path, err := layout.Write(dir, empty.Index); err != nil {

@@ -22,9 +22,7 @@ func TestStallingRegistry(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	img := fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("a", "1", 0o644)})
 	manifest, err := img.Manifest()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for path, sendsHeader := range map[string]bool{"/manifests/v1": false, manifest.Config.Digest.Hex: true, manifest.Layers[0].Digest.Hex: true} {
 		var stalled atomic.Bool
 		host := serve(t, "a:v1", img, func(next http.Handler) http.Handler {

@@ -39,9 +39,7 @@ func mustFetch(t *testing.T, publish Publish, img v1.Image) (string, container.I
 	f, ref := publish(t, img)
 	dir := t.TempDir()
 	got, err := f.Fetch(t.Context(), ref, nil, dir, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return dir, got
 }
 
@@ -62,9 +60,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return all
 }
 
@@ -112,9 +108,7 @@ func testLinks(t *testing.T, publish Publish) {
 		}
 	}
 	a, err := os.Stat(filepath.Join(dir, "real/a"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if b, err := os.Stat(filepath.Join(dir, "hard")); err != nil || !os.SameFile(a, b) {
 		t.Errorf("the hard link is another file: %v", err)
 	}

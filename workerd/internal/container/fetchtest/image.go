@@ -13,6 +13,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Entry is an entry of a layer: a header and its content.
@@ -48,13 +50,9 @@ func Image(t testing.TB, env []string, layers ...[]Entry) v1.Image {
 		if err == nil {
 			img, err = mutate.AppendLayers(img, layer)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return img
 }
 
@@ -65,15 +63,11 @@ func buildTar(t testing.TB, entries []Entry) []byte {
 	for _, e := range entries {
 		h := e.Header
 		h.Size = int64(len(e.Content))
-		if err := w.WriteHeader(&h); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, w.WriteHeader(&h))
 		if _, err := io.WriteString(w, e.Content); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, w.Close())
 	return b.Bytes()
 }

@@ -49,9 +49,7 @@ func TestOpen(t *testing.T) {
 		t.Errorf("another kind: %v", err)
 	}
 	e, err := linux.Open(t.Context(), linux.Config{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if err := open(""); err == nil || !strings.Contains(err.Error(), "another process is using it") {
 		t.Errorf("a second one: %v", err)
 	}
@@ -67,9 +65,7 @@ func TestStoreOfUnknownKindIsEmptied(t *testing.T) {
 	cache := filepath.Join(dir, "store/caches/a-b")
 	for _, text := range []string{"", "over", "\x00\x00\x00\x00", linux.Copy} {
 		e, err := linux.Open(t.Context(), linux.Config{Dir: dir, Store: linux.Copy})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if _, err := os.Stat(cache); err == nil {
 			t.Error("the store has kept a cache that it may misread")
 		}
@@ -85,19 +81,13 @@ func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
 	testenv.Need(t, "runc", "runc")
 	dir := t.TempDir()
 	root := filepath.Join(dir, "store/work/1")
-	if err := os.MkdirAll(filepath.Dir(root), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(enginetest.BusyboxTree(t), root); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.MkdirAll(filepath.Dir(root), 0o700))
+	testenv.Must(t, os.Rename(enginetest.BusyboxTree(t), root))
 	if err := os.WriteFile(filepath.Join(dir, "lock"), nil, 0o600); err != nil { // as an engine leaves it
 		t.Fatal(err)
 	}
 	left, err := runc.Open(t.Context(), runc.Config{Dir: filepath.Join(dir, "sandbox")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	out, in := io.Pipe()
 	ended := make(chan struct{})

@@ -20,9 +20,7 @@ func TestRemapShiftsOwnersAndRestoresThem(t *testing.T) {
 	enginetest.NeedUserNamespaces(t)
 	check := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	ownerOf := func(dir string) uint32 {
 		t.Helper()
@@ -59,9 +57,7 @@ func TestCommitWaitsForBrieflyOpenFiles(t *testing.T) {
 	testenv.NeedRoot(t)
 	check := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	s, err := overlay.Open(t.TempDir())
 	check(err)

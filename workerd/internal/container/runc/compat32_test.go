@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
@@ -46,9 +47,7 @@ func Test32BitPrograms(t *testing.T) {
 	s := open(t, Config{Dir: t.TempDir(), FastSync: true})
 	root := enginetest.BusyboxTree(t)
 	file := filepath.Join(root, "narrow")
-	if err := os.WriteFile(file, i386Program(), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, i386Program(), 0o755))
 	var out bytes.Buffer
 	exit, err := s.Run(t.Context(), root, container.Command{Argv: []string{"/narrow"}, Dir: "/"}, &out)
 	if errors.Is(exec.Command(file).Run(), syscall.ENOEXEC) {

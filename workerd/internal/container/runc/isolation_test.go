@@ -59,9 +59,7 @@ func startContainer(t *testing.T, s *Sandbox) uint32 {
 		t.Fatalf("its user is %q, %v", line, err)
 	}
 	pids, err := s.groups.Processes(k.group)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, pid := range pids {
 		if info, err := os.Stat("/proc/" + strconv.Itoa(pid)); err == nil {
 			return info.Sys().(*syscall.Stat_t).Uid
@@ -105,15 +103,11 @@ func TestIsolatedContainerJoinsNetwork(t *testing.T) {
 	root := enginetest.BusyboxTree(t)
 	owner := exec.Command(filepath.Join(root, "bin/sleep"), "1000")
 	owner.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-	if err := owner.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, owner.Start())
 	defer func() { _, _ = owner.Process.Kill(), owner.Wait() }()
 	path := fmt.Sprintf("/proc/%d/ns/net", owner.Process.Pid)
 	name, err := os.Readlink(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	c := shellCommand("readlink /proc/self/ns/net; cat /sys/class/net/lo/flags; tail -n 1 /etc/hosts; cat /etc/resolv.conf; ip link set lo up 2>/dev/null || echo refused")
 	c.Join = &container.JoinedNetwork{Path: path, Hosts: "127.0.0.1 db\n", Resolver: "nameserver 127.0.0.1\n"}
 	var out strings.Builder
@@ -127,9 +121,7 @@ func TestIsolatedContainerStartsWhereProcAndSysAreCovered(t *testing.T) {
 	testenv.NeedRoot(t)
 	disktest.Disk(t, 1<<20, func(t *testing.T, cover string) { // for its mount namespace
 		for _, dir := range []string{"/proc/tty", "/sys/class"} {
-			if err := syscall.Mount(cover, dir, "", syscall.MS_BIND, ""); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, syscall.Mount(cover, dir, "", syscall.MS_BIND, ""))
 		}
 		var out strings.Builder
 		exit, err := openIsolated(t).Run(t.Context(), enginetest.BusyboxTree(t), shellCommand("ls -d /proc/1 /sys/class/net/lo"), &out)
@@ -141,9 +133,7 @@ func TestIsolatedContainerStartsWhereProcAndSysAreCovered(t *testing.T) {
 
 func TestRuntimeMayHaveRelativePath(t *testing.T) {
 	root, dir := enginetest.BusyboxTree(t), t.TempDir()
-	if err := os.Symlink(testenv.Need(t, "runc", "runc"), filepath.Join(dir, "our-runc")); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Symlink(testenv.Need(t, "runc", "runc"), filepath.Join(dir, "our-runc")))
 	t.Chdir(dir)
 	if exit, err := open(t, Config{Dir: t.TempDir(), Program: "./our-runc"}).Run(t.Context(), root, shellCommand("exit 3"), io.Discard); err != nil || exit.Code != 3 {
 		t.Errorf("%+v, %v", exit, err)

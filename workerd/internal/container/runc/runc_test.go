@@ -29,9 +29,7 @@ func open(t *testing.T, c Config) *Sandbox {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
 	s, err := Open(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -57,19 +55,11 @@ func TestLeftoverContainersAreStopped(t *testing.T) {
 	s := open(t, Config{Dir: dir})
 	k := s.newContainer(enginetest.BusyboxTree(t), container.Command{Argv: []string{"/bin/sleep", "1000"}, Dir: "/",
 		Secrets: []container.Secret{{Target: "/s", Value: []byte("x")}}})
-	if err := k.writeBundle(); err != nil {
-		t.Fatal(err)
-	}
-	if err := exec.Command("runc", s.runcArguments("run", "--detach", "--bundle", k.bundle, k.id)...).Run(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.MkdirAll(s.pathTo("state/half-made"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, k.writeBundle())
+	testenv.Must(t, exec.Command("runc", s.runcArguments("run", "--detach", "--bundle", k.bundle, k.id)...).Run())
+	testenv.Must(t, os.MkdirAll(s.pathTo("state/half-made"), 0o700))
 	next, err := Open(t.Context(), Config{Dir: dir})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if err := next.callRunc(t.Context(), "state", k.id); err == nil || !strings.Contains(err.Error(), "does not exist") {
 		t.Errorf("the container is left: %v", err)
 	}
@@ -90,9 +80,7 @@ func TestStateOfAnEarlierBootIsDiscarded(t *testing.T) {
 			dir := t.TempDir()
 			for file, text := range files {
 				path := filepath.Join(dir, file)
-				if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)))
 			}
 			if entries, err := os.ReadDir(open(t, Config{Dir: dir}).pathTo("state")); err != nil || len(entries) != 0 {
 				t.Errorf("left: %v, %v", entries, err)

@@ -28,26 +28,18 @@ func newRunner(t *testing.T) (run *command.Executor, dir string) {
 	t.Helper()
 	testenv.Slow(t, "makes namespaces or mounts")
 	dir, err := os.MkdirTemp("", "weir-custom-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Chmod(dir, 0o755))
 	r, err := supervise.New(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(r.Close)
 	var user *supervise.User
 	if os.Geteuid() == 0 {
 		user = &supervise.User{Name: "nobody", UID: 65534, GID: 65534}
 	}
 	run, err = command.New(command.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(dir, "work"), JobUser: user}, Runner: r, Grace: time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return run, dir
 }
 
@@ -71,18 +63,12 @@ func TestKind(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			program := filepath.Join(dir, strings.ReplaceAll(name, " ", "-"))
-			if err := os.WriteFile(program, []byte("#!/bin/sh\n"+c.script+"\n"), 0o755); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, os.WriteFile(program, []byte("#!/bin/sh\n"+c.script+"\n"), 0o755))
 			kind, err := ParseKind("deploy=" + program)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			var out bytes.Buffer
 			o, err := New(kind, run).Run(t.Context(), task("deploy", c.payload), &out)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			if o.ExitCode != c.code || o.Output != c.output || out.String() != c.log || (o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED) != (c.code == 0) {
 				t.Errorf("%v\n%s", o, out.String())
 			}
@@ -90,9 +76,7 @@ func TestKind(t *testing.T) {
 	}
 	for script, says := range map[string]string{"exit 0": "longer than the limit of 1048576 bytes", "exit 3": "longer than the limit of 1048576 bytes"} {
 		program := filepath.Join(dir, strings.ReplaceAll(script, " ", "-"))
-		if err := os.WriteFile(program, []byte("#!/bin/sh\nhead -c 1048577 /dev/zero | tr '\\0' x >&3\n"+script+"\n"), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(program, []byte("#!/bin/sh\nhead -c 1048577 /dev/zero | tr '\\0' x >&3\n"+script+"\n"), 0o755))
 		o, err := New(Kind{Name: "deploy", Program: program}, run).Run(t.Context(), task("deploy", ""), &bytes.Buffer{})
 		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.Output != "" || !strings.Contains(o.Message, says) {
 			t.Errorf("an output of 1048577 bytes, then %s: %.200v, %v", script, o, err)
@@ -110,9 +94,7 @@ func task(kind, payload string) executor.Task {
 
 func TestParseKind(t *testing.T) {
 	plain := filepath.Join(t.TempDir(), "plain")
-	if err := os.WriteFile(plain, nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(plain, nil, 0o644))
 	for text, says := range map[string]string{
 		"deploy=/bin/sh": "", "deploy": "write KIND=", "=/bin/sh": "write KIND=", "deploy=sh": "write KIND=",
 		"de ploy=/bin/sh": "use a name of 1 to 63", "-=/bin/sh": "use a name of 1 to 63",

@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -33,9 +34,7 @@ func buildkitFixture(t *testing.T) (*fixture, *dockertest.BuildKit) {
 		d = dockertest.StartBuildKit(t, b.registry.host)
 		t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
 		e, err := docker.OpenBuildKit(t.Context(), b.engineConfig(d))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return e
 	})
 	b.engineRetries = true

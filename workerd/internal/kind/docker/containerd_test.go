@@ -37,13 +37,9 @@ root = "%[1]s/root"
 state = "%[1]s/state"
 disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]
 `, dir)
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(config, []byte(text), 0o600))
 	daemon := exec.Command("containerd", "--config", config, "--address", socket)
-	if err := daemon.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, daemon.Start())
 	defer func() {
 		_ = daemon.Process.Kill() // it may have exited
 		_ = daemon.Wait()         // it was killed

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
@@ -44,9 +45,7 @@ func TestClassifyBuildError(t *testing.T) {
 		if c.step != "" {
 			s := n.newStep("a", nil, c.step)
 			s.completed, s.errorText = true, c.fault
-			if err := n.finishStep(s); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, n.finishStep(s))
 			c.said = "failed to load: " + c.fault
 		}
 		n.errorLine = solveError + c.said
@@ -79,9 +78,7 @@ func TestClassifyIgnoresCacheImportErrors(t *testing.T) {
 	for name, fault := range map[string]string{cacheImportPrefix + "r/cache:1": "r/cache:1: not found", "[2/2] RUN x": `process "x" did not complete successfully: exit code: 3`} {
 		s := n.newStep(name, nil, name)
 		s.completed, s.errorText = true, fault
-		if err := n.finishStep(s); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, n.finishStep(s))
 	}
 	n.errorLine = solveError + `process "x" did not complete successfully: exit code: 3`
 	if got := kindOf(n.buildError()); got != "failure 3" {

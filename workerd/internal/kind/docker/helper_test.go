@@ -53,9 +53,7 @@ func runInSubprocess(t *testing.T) bool {
 	testenv.NeedRoot(t)
 	t.Parallel()
 	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.run=^"+t.Name()+"$")
 	if end, ok := t.Deadline(); ok {
 		cmd.Args = append(cmd.Args, "-test.timeout="+(time.Until(end)*9/10).String())
@@ -101,14 +99,10 @@ func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	}
 	t.Cleanup(b.runner.Close)
 	source, err := git.New(t.Context(), git.Config{Dir: filepath.Join(b.dir, "git"), Runner: b.runner})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	work, engine := filepath.Join(b.dir, "work"), open(b)
 	secrets, err := secretdir.Open(work)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if left, err := os.ReadDir(secrets.Dir()); err != nil || len(left) != 0 {
 			t.Errorf("left in memory: %v, %v", left, err)
@@ -119,9 +113,7 @@ func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	b.config = docker.Config{Settings: jobdir.Settings{PassEnv: []string{"PASSED", "NOT_SET", "ftp_proxy"}, Secrets: secrets, WorkDir: work, Source: source}, Engine: engine,
 		AllowPush: []string{b.registry.host + "/app", unreachableAddr, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute, Metrics: docker.NewMetrics(b.measured)}
 	b.executor, err = docker.New(b.config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if left, err := os.ReadDir(work); err != nil || len(left) != 0 {
 			t.Errorf("left of attempts: %v, %v", left, err)
@@ -213,9 +205,7 @@ func newFlakyRegistry(t *testing.T) *flakyRegistry {
 	t.Cleanup(server.Close)
 	s.localHost = strings.TrimPrefix(server.URL, "http://")
 	s.host = s.localHost
-	if err := remote.Write(s.ref(t, "library/busybox"), enginetest.Busybox(t)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, remote.Write(s.ref(t, "library/busybox"), enginetest.Busybox(t)))
 	return s
 }
 
@@ -288,9 +278,7 @@ func (s *flakyRegistry) nextFault(r *http.Request) (fails, cuts bool) {
 func (s *flakyRegistry) ref(t testing.TB, text string) name.Reference {
 	t.Helper()
 	ref, err := name.ParseReference(s.localHost+"/"+text, name.Insecure)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return ref
 }
 
@@ -298,9 +286,7 @@ func (s *flakyRegistry) ref(t testing.TB, text string) name.Reference {
 func (s *flakyRegistry) digest(t testing.TB, text string) string {
 	t.Helper()
 	d, err := remote.Head(s.ref(t, text))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return d.Digest.String()
 }
 
@@ -476,12 +462,8 @@ func isProcessRunning(text string) bool {
 func (s *flakyRegistry) countLayers(t testing.TB, text string) int {
 	t.Helper()
 	img, err := remote.Image(s.ref(t, text))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	layers, err := img.Layers()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return len(layers)
 }

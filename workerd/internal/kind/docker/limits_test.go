@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
@@ -73,9 +74,7 @@ func TestBuildKitWithLimits(t *testing.T) {
 func openEngine(t *testing.T, c docker.EngineConfig) docker.Engine {
 	t.Helper()
 	e, _, err := docker.Open(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return e
 }
 

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -14,9 +15,7 @@ import (
 // A restart cannot install a program, but an engine that is installed may still start.
 func TestOnlyMissingProgramsAreMisconfigurations(t *testing.T) {
 	runner, err := supervise.New(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer runner.Close()
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)

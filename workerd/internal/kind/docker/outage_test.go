@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
@@ -157,9 +158,7 @@ func TestBuildKitIsRestarted(t *testing.T) {
 func (s *flakyRegistry) readImageFile(t testing.TB, image, path string) string {
 	t.Helper()
 	img, err := remote.Image(s.ref(t, image))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	all := mutate.Extract(img)
 	defer all.Close()
 	for files := tar.NewReader(all); ; {

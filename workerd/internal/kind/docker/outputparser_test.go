@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
@@ -20,9 +21,7 @@ import (
 func record(t testing.TB, vertices, logs []map[string]any) string {
 	t.Helper()
 	text, err := json.Marshal(map[string]any{"vertexes": vertices, "logs": logs})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return string(text) + "\n"
 }
 
@@ -88,9 +87,7 @@ func TestOutputParserDoesNotRepeatEarlierTries(t *testing.T) {
 func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 	type m = map[string]any
 	kept, err := openStepLogs(t.TempDir(), 10_000)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ended := m{"completed": time.Unix(2, 0)}
 	input := record(t, []m{vertex("a", ended), vertex("a", nil), vertex("b", nil)}, []m{logEntry("a", "it is hun")}) +
 		record(t, nil, []m{logEntry("b", "hello\n")}) +
@@ -125,23 +122,15 @@ func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 func TestStepLogsArePruned(t *testing.T) {
 	dir := t.TempDir()
 	foreign := filepath.Join(dir, "notes")
-	if err := os.WriteFile(foreign, make([]byte, 20_000), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(foreign, make([]byte, 20_000), 0o600))
 	l, err := openStepLogs(dir, 10_000)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	log := []byte(strings.Repeat("x", 2000))
 	for i := range 4 {
 		key := fmt.Sprint(i)
-		if err := l.saveLog(key, "s", log); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, l.saveLog(key, "s", log))
 		old := time.Now().Add(time.Duration(i-100) * time.Hour)
-		if err := os.Chtimes(l.logPath(key), old, old); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Chtimes(l.logPath(key), old, old))
 	}
 	if got, same := l.loadLog("0", "s"); !bytes.Equal(got, log) || !same {
 		t.Errorf("%d bytes, %v", len(got), same)
@@ -149,9 +138,7 @@ func TestStepLogsArePruned(t *testing.T) {
 	if _, same := l.loadLog("0", "other"); same {
 		t.Error("other sources are said to be the same")
 	}
-	if err := l.saveLog("4", "s", log); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, l.saveLog("4", "s", log))
 	if l, err = openStepLogs(dir, 10_000); err != nil {
 		t.Fatal(err)
 	}
@@ -172,9 +159,7 @@ func TestAllowedRepositories(t *testing.T) {
 		}
 	}
 	allowed, err := parseAllowedRepositories([]string{"docker.io/me", "r.example.org/team/", "localhost:5000"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	e := &Executor{allowed: allowed}
 	for reference, want := range map[string]bool{
 		"me/app:1": true, "docker.io/me/app:1": true, "index.docker.io/me/app": true, "you/app:1": false, "me:1": false,

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
@@ -26,9 +27,7 @@ func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more .
 		t.Setenv("DOCKER_HOST", d.Host)
 		t.Setenv("DOCKER_CONFIG", config)
 		e, what, err := docker.Open(t.Context(), docker.EngineConfig{Kind: docker.Auto, BuildkitAddr: "unix:///nosuch", Dir: b.dir + "/steps", Runner: b.runner})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if !strings.HasPrefix(what, is) || !strings.HasSuffix(what, " with BuildKit") {
 			t.Errorf("it is %s", what)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
@@ -54,9 +55,7 @@ func TestFullDiskIsReported(t *testing.T) {
 func testPruneFullDisk(t *testing.T, dir string) {
 	b, daemon := buildkitFixture(t)
 	engine, err := docker.OpenBuildKit(t.Context(), b.engineConfig(daemon))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if !strings.HasPrefix(engine.Dir(), dir) {
 		t.Fatalf("BuildKit is in %s, not on the small disk", engine.Dir())
 	}

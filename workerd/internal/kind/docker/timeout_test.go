@@ -21,15 +21,11 @@ func scriptedEngine(t *testing.T, script string) EngineConfig {
 	testenv.Slow(t, "makes namespaces or mounts")
 	bin := t.TempDir()
 	for _, name := range []string{"docker", "buildctl"} {
-		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script), 0o755))
 	}
 	t.Setenv("PATH", bin)
 	runner, err := supervise.New(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(runner.Close)
 	return EngineConfig{Dir: t.TempDir(), Runner: runner}
 }
@@ -48,9 +44,7 @@ func TestOpenGivesUpOnAHangingEngine(t *testing.T) {
 func TestLeftoverImageThatCannotBeRemoved(t *testing.T) {
 	dir := t.TempDir()
 	mark, err := workerMarkPrefix(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	c := scriptedEngine(t, `case $1 in version) echo 18.0 18.0;; image) echo `+mark+`1;; rmi) echo it is in use; exit 1;; esac`)
 	c.Dir = dir
 	if _, err := OpenProgram(t.Context(), c); err == nil || !strings.HasSuffix(err.Error(), "interrupted job: it is in use") {

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
@@ -74,9 +75,7 @@ func TestPullMovesTheTag(t *testing.T) {
 
 	// Once the new image is gone, the tag does not return to the old one.
 	newer, _ := b.build(b.request(""))
-	if err := b.Delete(newer); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.Delete(newer))
 	build(false, two+fresh+".*version 2\n---> saved")
 	version("1")
 	build(true, one+fresh+"---> using.*version 1\n---> using")

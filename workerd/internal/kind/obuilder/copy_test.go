@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
@@ -126,9 +127,7 @@ func TestCopyIntoLinks(t *testing.T) {
 func TestCopyRefuses(t *testing.T) {
 	b := newFixture(t, "overlay")
 	dir := b.writeFiles(map[string]string{"f": "", "d/f": "", "out": "->/etc", "in": "->d", "special/x": ""})
-	if err := syscall.Mkfifo(filepath.Join(dir, "special/pipe"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, syscall.Mkfifo(filepath.Join(dir, "special/pipe"), 0o600))
 	for steps, says := range map[string]string{
 		`(copy (src nosuch) (dst /x))`:                                      `line 1, column 36: source "nosuch" does not exist`,
 		`(copy (src out/passwd) (dst /x))`:                                  "out is a symbolic link, which copies do not follow",
@@ -166,9 +165,7 @@ func TestCopyDetectsConcurrentEdit(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(copy (src f) (dst /f))`)
 	r.Context = b.writeFiles(map[string]string{"f": ""})
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.Close())
 	edit := func() error {
 		f, err := os.OpenFile(filepath.Join(r.Context, "f"), os.O_APPEND|os.O_WRONLY, 0)
 		if err != nil {
@@ -180,9 +177,7 @@ func TestCopyDetectsConcurrentEdit(t *testing.T) {
 	var err error
 	b.Engine, err = engine.Open(engine.Config{Dir: b.root, Store: editingStore{b.store, edit}, Sandbox: b.sandbox,
 		Fetcher: fetch.New(fetch.Config{Mirrors: []fetch.Mirror{b.mirror}})})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	b.mustFail(r, `source "f" changed while it was being copied`)
 	if b.Count() != 1 {
 		t.Errorf("%d results, want the base alone", b.Count())

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 )
 
@@ -30,9 +31,7 @@ func TestCrashingEngine(t *testing.T) {
 		t.Skip("it is run by TestCrash")
 	}
 	mirror, err := fetch.ParseMirror(args[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	b := &fixture{T: t, root: args[2], mirror: mirror}
 	b.open(args[1])
 	fmt.Println("engine opened")

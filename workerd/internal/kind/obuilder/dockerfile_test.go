@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
@@ -34,9 +35,7 @@ func TestDockerfileCopiesTheSame(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	id, _ := b.build(r)
 	want := slices.Sorted(strings.Lines(b.listing(id, "t")))
 	got := b.withBuildKit(r.Spec, r.Context)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -262,9 +263,7 @@ func TestFetchingIsNotReplayed(t *testing.T) {
 	away := fetch.Mirror{Registry: "docker.io", Host: "127.0.0.1:1", Plain: true}
 	e, err := engine.Open(engine.Config{Dir: filepath.Join(b.root, "own"), Store: b.store, Sandbox: b.sandbox,
 		Fetcher: fetch.New(fetch.Config{Mirrors: []fetch.Mirror{away, b.mirror}})})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, want := range []int{1, 0} {
 		log := newOutput()
 		if _, err := (obuilder.Builder{Engine: e}).Build(t.Context(), b.request(""), log); err != nil {

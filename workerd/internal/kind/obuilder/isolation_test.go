@@ -36,9 +36,7 @@ func withEngine(t *testing.T, c linux.Config, use func(*linux.Engine)) {
 	testenv.Need(t, "runc", "runc")
 	c.FastSync = true
 	e, err := linux.Open(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer func() {
 		if err := e.Close(); err != nil {
 			t.Error(err)
@@ -54,9 +52,7 @@ func withEngine(t *testing.T, c linux.Config, use func(*linux.Engine)) {
 func buildSteps(t *testing.T, e *linux.Engine, image, steps string) string {
 	t.Helper()
 	s, err := spec.Parse(fmt.Sprintf("((from %s) (shell /bin/sh -ec) (env PATH /usr/bin:/bin) %s)", image, steps))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	var out strings.Builder
 	if _, err := (obuilder.Builder{Engine: e.Engine}).Build(t.Context(), obuilder.Request{Spec: s}, &out); err != nil {
 		t.Fatalf("%v\n%s", err, &out)

@@ -24,6 +24,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -89,9 +90,7 @@ func TestStoredImageNeedsTheJobsOwnAccess(t *testing.T) {
 		layers, _ := fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("secret", content, 0o644)}).Layers()
 		img, _ := mutate.AppendLayers(enginetest.Busybox(t), layers...)
 		ref, _ := name.ParseReference(image)
-		if err := remote.Write(ref, img, remote.WithAuth(&authn.Basic{Username: "owner", Password: "password"})); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, remote.Write(ref, img, remote.WithAuth(&authn.Basic{Username: "owner", Password: "password"})))
 		manifest, _ := img.Manifest()
 		return manifest
 	}
@@ -134,7 +133,5 @@ func checkNoFileContains(t *testing.T, dir, text string) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 }

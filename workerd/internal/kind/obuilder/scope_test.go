@@ -90,9 +90,7 @@ func openReleased(t *testing.T) *fixture {
 	}
 	const base = "store/trees/ccf8c0830e884cb35d4727bef70ae641fc1799da11d6a22fc7de02515b6a63f6"
 	bin := filepath.Join(root, base, "fs/bin")
-	if err := errors.Join(os.Remove(bin), os.Rename(filepath.Join(enginetest.BusyboxTree(t), "bin"), bin)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(os.Remove(bin), os.Rename(filepath.Join(enginetest.BusyboxTree(t), "bin"), bin)))
 	return newFixtureIn(t, "overlay", root)
 }
 

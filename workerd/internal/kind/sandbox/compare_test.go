@@ -46,12 +46,12 @@ func TestCompareWithDocker(t *testing.T) {
 	image := docker.Registry + "/probe"
 	publishProbeImage(t, image)
 	script, err := os.ReadFile("testdata/probe.sh")
-	check(t, err)
+	testenv.Must(t, err)
 	source := serveProject(t, map[string]string{"probe.sh": string(script), "run.sh": "#!/bin/sh\necho ran\n", "README": "text\n"})
 	argv := []string{"busybox", "sh", "probe.sh"}
 
 	clone := t.TempDir()
-	check(t, os.Chmod(clone, 0o755))
+	testenv.Must(t, os.Chmod(clone, 0o755))
 	output(t, "git", "clone", "--quiet", source.Url, clone)
 	want := parseResults(output(t, filepath.Join(docker.Bin, "docker"),
 		append([]string{"--host", docker.Host, "run", "--rm", "--init", "--network", "none", "--volume", clone + ":/workspace", "--workdir", "/workspace", image}, argv...)...))
@@ -124,27 +124,27 @@ func parseResults(out string) map[string]string {
 func (b *fixture) openExecutors() map[string]executor.Executor {
 	t := b.T
 	work := t.TempDir()
-	check(t, os.Chmod(work, 0o711))
-	check(t, os.Chmod(filepath.Dir(work), 0o711))
+	testenv.Must(t, os.Chmod(work, 0o711))
+	testenv.Must(t, os.Chmod(filepath.Dir(work), 0o711))
 	user := &supervise.User{Name: "nobody", UID: 65534, GID: 65534}
 	runner, err := supervise.New(t.Context())
-	check(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(runner.Close)
 	source, err := git.New(t.Context(), git.Config{Dir: filepath.Join(b.dir, "git"), Runner: runner, JobUser: user})
-	check(t, err)
+	testenv.Must(t, err)
 	protected, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(b.dir, "isolated"), FastSync: true,
 		Protections: runc.Protections{UserNamespace: true, Seccomp: true}})
-	check(t, err)
-	t.Cleanup(func() { check(t, protected.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, protected.Close()) })
 	executors := map[string]executor.Executor{}
 	for prefix, engine := range map[string]*linux.Engine{"": b.engine, isolated: protected} {
 		executors[prefix+imageJob], err = sandbox.New(sandbox.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(work, prefix+"sandbox"), Source: source, JobUser: user}, Engine: engine})
-		check(t, err)
+		testenv.Must(t, err)
 		executors[prefix+obuilderStep], err = job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(work, prefix+"obuilder"), Source: source, JobUser: user}, Builder: obuilder.Builder{Engine: engine.Engine}})
-		check(t, err)
+		testenv.Must(t, err)
 	}
 	executors[hostJob], err = command.New(command.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(work, "host"), Source: source, JobUser: user}, Runner: runner})
-	check(t, err)
+	testenv.Must(t, err)
 	return executors
 }
 
@@ -154,7 +154,7 @@ func publishProbeImage(t *testing.T, image string) {
 	t.Helper()
 	read := func(file string) string {
 		content, err := os.ReadFile(file)
-		check(t, err)
+		testenv.Must(t, err)
 		return string(content)
 	}
 	capable := fetchtest.File("opt/weir-probe/grep", read(testenv.Need(t, "busybox", "busybox-static")), 0o755)
@@ -178,11 +178,4 @@ func output(t *testing.T, program string, args ...string) string {
 		t.Fatalf("%s %q: %v\n%s", program, args, err, out)
 	}
 	return string(out)
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -37,9 +37,9 @@ func serveProject(t *testing.T, files map[string]string) *pb.GitContext {
 	}
 	git("init", "--quiet", ".")
 	for name, content := range files {
-		check(t, os.WriteFile(filepath.Join(root, name), []byte(content), 0o644))
+		testenv.Must(t, os.WriteFile(filepath.Join(root, name), []byte(content), 0o644))
 		if strings.HasPrefix(content, "#!") {
-			check(t, os.Chmod(filepath.Join(root, name), 0o755))
+			testenv.Must(t, os.Chmod(filepath.Join(root, name), 0o755))
 		}
 	}
 	git("add", "--all")
@@ -57,9 +57,7 @@ func TestCloneIsReportedAsCache(t *testing.T) {
 	testenv.Slow(t, "makes namespaces or mounts")
 	b := newFixture(t, container.Limits{})
 	runner, err := supervise.New(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer runner.Close()
 	if b.config.Source, err = git.New(t.Context(), git.Config{Dir: filepath.Join(b.dir, "git"), Runner: runner}); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
@@ -26,16 +27,12 @@ func TestKeptCheckoutIsForTheSameContainer(t *testing.T) {
 	failed := w.Run(job("1000", "echo half >build/file; exit 1", 0)).Want(files.Failed, "", "is kept").Job
 	w.Run(job("", "test ! -e build/file", failed)).Want(files.Succeeded, "", "does not have the directory")
 	stored, err := b.engine.Prepare(t.Context(), engine.ImageRequest{Ref: "busybox"}, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer stored.Close()
 	pinned := job("1000", "test -O build/file -a -d /cache && cat build/file", failed)
 	pinned.GetSandbox().Image = stored.Name // as weir shell does
 	same, err := b.engine.Prepare(t.Context(), engine.ImageRequest{Ref: stored.Name}, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer same.Close()
 	if same.ID != stored.ID {
 		t.Errorf("%s was fetched again", stored.Name)

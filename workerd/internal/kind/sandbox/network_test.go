@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
@@ -24,7 +25,7 @@ func (b *fixture) runBoth(network, script string) []string {
 	j := shell(script)
 	j.Network = network
 	steps, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(b.TempDir(), "steps")}, Builder: obuilder.Builder{Engine: b.engine.Engine}, Networks: b.config.Networks})
-	check(b.T, err)
+	testenv.Must(b.T, err)
 	step := b.task(nil)
 	step.Spec.Kind = &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (shell /bin/sh -c) (run (network ` + network + `) (shell "` +
 		strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(script) + `")))`}}

@@ -57,9 +57,7 @@ func newFixtureIn(t *testing.T, dir string, limits container.Limits) *fixture {
 	b := &fixture{T: t, dir: dir, registry: enginetest.ServeBusybox(t)}
 	engine, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(b.dir, "engine"), Limits: limits,
 		Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: b.registry, Plain: true}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if err := engine.Close(); err != nil {
 			t.Error(err)
@@ -125,9 +123,7 @@ func TestCommand(t *testing.T) {
 	j = shell("readlink /proc/self/ns/net")
 	j.Network = "host"
 	ours, err := os.Readlink("/proc/thread-self/ns/net") // the main thread may have stayed in the namespace of a test's Docker
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if _, said := b.run(j); said != ours+"\n" {
 		t.Errorf("it is on the network %q, want the host's, %s", said, ours)
 	}

@@ -42,14 +42,14 @@ const accounts = "root:x:0:0::/root:/bin/sh\npostgres:x:999:998::/var/lib/postgr
 func (b *fixture) publishService(image string, config v1.Config, files ...fetchtest.Entry) {
 	b.Helper()
 	layers, err := fetchtest.Image(b.T, nil, append(files, fetchtest.File("etc/passwd", accounts, 0o644))).Layers()
-	check(b.T, err)
+	testenv.Must(b.T, err)
 	img, err := mutate.AppendLayers(enginetest.Busybox(b.T), layers...)
-	check(b.T, err)
+	testenv.Must(b.T, err)
 	img, err = mutate.Config(img, config)
-	check(b.T, err)
+	testenv.Must(b.T, err)
 	ref, err := name.ParseReference(b.registry+"/library/"+image, name.Insecure)
-	check(b.T, err)
-	check(b.T, remote.Write(ref, img))
+	testenv.Must(b.T, err)
+	testenv.Must(b.T, remote.Write(ref, img))
 }
 
 func exposing(ports ...string) map[string]struct{} {
@@ -69,10 +69,10 @@ func (b *fixture) taskWith(script string, services ...*pb.Service) executor.Task
 // reopenEngine replaces the fixture's engine with one in the same directory.
 func (b *fixture) reopenEngine(c linux.Config) {
 	b.Helper()
-	check(b.T, b.engine.Close())
+	testenv.Must(b.T, b.engine.Close())
 	c.Dir, c.Mirrors = filepath.Join(b.dir, "engine"), []fetch.Mirror{{Registry: "docker.io", Host: b.registry, Plain: true}}
 	engine, err := linux.Open(b.Context(), c)
-	check(b.T, err)
+	testenv.Must(b.T, err)
 	*b.engine = *engine
 	b.open()
 }
@@ -104,7 +104,7 @@ func (b *fixture) publishDatabases() {
 	bin := filepath.Dir(found[0])
 	lib, share := filepath.Join(bin, "../lib"), filepath.Join("/usr/share/postgresql", filepath.Base(filepath.Dir(bin)))
 	files := enginetest.HostPrograms(b.T, bin+"/initdb", bin+"/postgres", bin+"/psql", bin+"/pg_ctl", lib+"/plpgsql.so", lib+"/dict_snowball.so")
-	check(b.T, filepath.WalkDir(share, func(file string, d fs.DirEntry, err error) error {
+	testenv.Must(b.T, filepath.WalkDir(share, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() || strings.Contains(file, "/man/") {
 			return err
 		}
@@ -194,8 +194,8 @@ func TestServicesFollowTheirImage(t *testing.T) {
 		results, _ := filepath.Glob(filepath.Join(b.dir, "engine/results/*.json"))
 		for _, file := range results { // as earlier releases have stored them
 			text, err := os.ReadFile(file)
-			check(t, err)
-			check(t, os.WriteFile(file, bytes.ReplaceAll(text, []byte(`"Entry":`), []byte(`"Unknown":`)), 0o600))
+			testenv.Must(t, err)
+			testenv.Must(t, os.WriteFile(file, bytes.ReplaceAll(text, []byte(`"Entry":`), []byte(`"Unknown":`)), 0o600))
 		}
 		b.reopenEngine(linux.Config{})
 		run()

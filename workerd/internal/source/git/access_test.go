@@ -58,9 +58,7 @@ func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 
 	// The server runs this program for git-lfs, which learns from it where the files are.
 	write(t, home+"/bin/git-lfs-authenticate", fmt.Sprintf("#!/bin/sh\necho '{\"href\": \"%s/info/lfs\"}'\n", sub.url))
-	if err := os.Chmod(home+"/bin/git-lfs-authenticate", 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Chmod(home+"/bin/git-lfs-authenticate", 0o755))
 	t.Setenv("PATH", os.Getenv("PATH")+":"+home+"/bin")
 	host, port, _ := strings.Cut(serveSSH(t, home, os.Getuid()), ":")
 	write(t, home+"/config", fmt.Sprintf("Host forge\n\tHostName %s\n\tPort %s\n\tIdentityFile %s/key\n\tUserKnownHostsFile %[3]s/ssh_known_hosts\n", host, port, home))

@@ -30,13 +30,9 @@ func (b *fixture) cloneDir(t *testing.T) string {
 
 func write(t *testing.T, file, content string) {
 	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.MkdirAll(filepath.Dir(file), 0o755))
 	_ = os.Chmod(file, 0o644)
-	if err := os.WriteFile(file, []byte(content), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, []byte(content), 0o644))
 }
 
 // TestCrashLeftovers damages a clone in the ways that a crash can.
@@ -48,9 +44,7 @@ func TestCrashLeftovers(t *testing.T) {
 	b.mustCheckout(t, r.url, one)
 	two := r.commitAndPush("file", "two")
 	clone, sound := b.cloneDir(t), t.TempDir()
-	if err := os.CopyFS(sound, os.DirFS(clone)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.CopyFS(sound, os.DirFS(clone)))
 	packs := func(t *testing.T, clone string) []string {
 		files, _ := filepath.Glob(filepath.Join(clone, "objects/pack/*.pack"))
 		if len(files) == 0 {
@@ -79,9 +73,7 @@ func TestCrashLeftovers(t *testing.T) {
 		"short packs": func(t *testing.T, clone string) {
 			for _, pack := range packs(t, clone) {
 				data, err := os.ReadFile(pack)
-				if err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, err)
 				write(t, pack, string(data[:len(data)/2]))
 			}
 		},
@@ -94,13 +86,9 @@ func TestCrashLeftovers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, dir := range []string{clone, clone + partialSuffix} {
-				if err := os.RemoveAll(dir); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, os.RemoveAll(dir))
 			}
-			if err := os.CopyFS(clone, os.DirFS(sound)); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, os.CopyFS(clone, os.DirFS(sound)))
 			harm(t, clone)
 			dir, _ := b.mustCheckout(t, r.url, two)
 			wantFile(t, dir, "file", "two")

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A private repository is fetched with the credentials of its host; they are in no
@@ -39,9 +41,7 @@ func TestCredentialsPerHost(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
 	}
 	b.credentials = file
 	write("http://robot:wrong@" + s.Listener.Addr().String() + "\n")
@@ -79,9 +79,7 @@ func TestCredentialsAreReadAsGitReadsThem(t *testing.T) {
 		good + "\r\n", good + " \n", " " + good, "\ufeff" + good, "https://u@corp:sesame@example.org", "https://u:ses@me@example.org",
 		"https://u:sesame/1@example.org", "https://u:sesame#1@example.org", "https://sesame@example.org", "example.org u sesame",
 	} {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
 		git := exec.Command("git", "-c", credentialHelper(file), "credential", "fill")
 		git.Env, git.Stdin = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0"}, strings.NewReader("url=https://example.org\n")
 		found := git.Run() == nil
@@ -90,9 +88,7 @@ func TestCredentialsAreReadAsGitReadsThem(t *testing.T) {
 			t.Errorf("%q: git finds the login: %v; the worker says: %v", text, found, err)
 		}
 	}
-	if err := os.Chmod(file, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Chmod(file, 0o644))
 	if err := checkCredentials(file, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "mode") {
 		t.Errorf("a file that all can read: %v", err)
 	}

@@ -56,9 +56,7 @@ func TestPacksAreVerified(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	flipByte := func(file string) {
 		data, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		data[len(data)-45]++
 		write(t, file, string(data))
 	}
@@ -97,9 +95,7 @@ func TestPacksStayFew(t *testing.T) {
 	for _, b := range []*fixture{with, without} {
 		for _, commit := range commits {
 			request := Request{URL: r.url, Commits: []string{commit}, Bare: b.bare}
-			if err := b.Prepare(t.Context(), request, t.TempDir(), &strings.Builder{}); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, b.Prepare(t.Context(), request, t.TempDir(), &strings.Builder{}))
 		}
 		if packs := packsIn(b.cloneDir(t)); len(packs) > 4 {
 			t.Errorf("without history is %v: %d packs", b.bare, len(packs))
@@ -120,9 +116,7 @@ func TestPacksOfEarlierReleases(t *testing.T) {
 	first, second := r.commitAndPush("file", "one"), r.commitAndPush("file", "two")
 	b.mustCheckout(t, r.url, second)
 	clone := b.cloneDir(t)
-	if err := os.Remove(filepath.Join(clone, packList)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Remove(filepath.Join(clone, packList)))
 	gitOutput(t, clone, "update-ref", "refs/weir/"+second, first)
 	gitOutput(t, clone, "-c", "gc.cruftPacks=false", "gc", "--quiet")
 	if counts := gitOutput(t, clone, "count-objects"); strings.HasPrefix(counts, "0 ") {

@@ -25,9 +25,7 @@ func (s *server) incompressibleRepo(t *testing.T, name string) (url, commit stri
 	r := s.repo(t, name)
 	noise := make([]byte, incompressibleSize)
 	rand.Read(noise)
-	if err := os.WriteFile(filepath.Join(r.work, "noise"), noise, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(r.work, "noise"), noise, 0o600))
 	return r.url, r.commitAndPush()
 }
 
@@ -80,15 +78,11 @@ func TestPruneKeepsClonesInUse(t *testing.T) {
 	b.mustCheckout(t, usedURL, usedCommit)
 	used := b.cloneOf(Request{URL: usedURL, Commits: []string{usedCommit}}, nil)
 	unlock, err := used.lock(t.Context(), fsutil.Shared)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer unlock()
 	lastURL, lastCommit := s.incompressibleRepo(t, "last")
 	b.mustCheckout(t, lastURL, lastCommit)
-	if err := b.Maintain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.Maintain(t.Context()))
 	if b.needsFetch(t, s, usedURL, usedCommit) {
 		t.Error("a clone was pruned while it was in use")
 	}
@@ -96,9 +90,7 @@ func TestPruneKeepsClonesInUse(t *testing.T) {
 		t.Error("the clone that was used last was pruned")
 	}
 	unlock()
-	if err := b.Maintain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, b.Maintain(t.Context()))
 	if !b.needsFetch(t, s, usedURL, usedCommit) {
 		t.Error("a clone over the limit was not pruned once nobody used it")
 	}
@@ -115,9 +107,7 @@ func TestPruneUntil(t *testing.T) {
 		b.mustCheckout(t, url[name], commit[name])
 	}
 	unlock, err := b.cloneOf(Request{URL: url["used"], Commits: []string{commit["used"]}}, nil).lock(t.Context(), fsutil.Shared)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer unlock()
 	has := func(name string) bool {
 		return b.HasClone(b.Clone(Request{URL: url[name], Commits: []string{commit[name]}}))
@@ -131,9 +121,7 @@ func TestPruneUntil(t *testing.T) {
 		{0, "old", []string{"used", "new"}},
 		{0, "used", []string{"used"}},
 	} {
-		if err := b.PruneUntil(t.Context(), step.unused, func() bool { return !has(step.until) }); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, b.PruneUntil(t.Context(), step.unused, func() bool { return !has(step.until) }))
 		var left []string
 		for _, name := range []string{"used", "old", "new"} {
 			if has(name) {

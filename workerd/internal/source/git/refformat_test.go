@@ -19,9 +19,7 @@ import (
 func (b *fixture) useGit3Defaults(t *testing.T) {
 	t.Helper()
 	git, err := exec.LookPath("git")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := filepath.Dir(b.work)
 	script := fmt.Sprintf("#!/bin/sh\nGIT_DEFAULT_REF_FORMAT=reftable GIT_DEFAULT_HASH=sha256 GIT_GRAFT_FILE=none exec '%s' -c safe.bareRepository=explicit \"$@\"\n", git)
 	write := exec.Command("sh", "-c", `printf %s "$1" >git && chmod 755 git`, "sh", script) // no child of the test inherits the open file
@@ -56,9 +54,7 @@ func TestBranchesThatDifferOnlyInCase(t *testing.T) {
 	r.push("refs/heads/login")
 	b.mustCheckout(t, r.url, commit)
 	c := b.cloneOf(Request{URL: r.url, Commits: []string{commit}}, nil)
-	if err := os.WriteFile(strings.TrimSuffix(c.bare, ".git")+".LOCK", nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(strings.TrimSuffix(c.bare, ".git")+".LOCK", nil, 0o644))
 	r.commit("file", "two")
 	r.push("refs/heads/Login")
 	r.push("refs/heads/Main")
@@ -69,9 +65,7 @@ func TestBranchesThatDifferOnlyInCase(t *testing.T) {
 	}
 	for i, fetches := range []bool{true, false, true} {
 		if i == 2 { // the same with a new clone
-			if err := os.RemoveAll(c.bare); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, os.RemoveAll(c.bare))
 		}
 		dir, log := b.mustCheckout(t, r.url, commit)
 		have := strings.Fields(gitOutput(t, dir, "for-each-ref", "--format=%(refname:lstrip=3)", "refs/remotes"))

@@ -133,9 +133,7 @@ func TestThousandsOfTags(t *testing.T) {
 	for i := range tags {
 		tags[i] = ref{name: fmt.Sprintf("refs/tags/build/%04d", i), hash: commit}
 	}
-	if err := writePackedRefs(r.bare, tags); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, writePackedRefs(r.bare, tags))
 	dir, _ := b.mustCheckout(t, r.url, commit)
 	if got := strings.Count(gitOutput(t, dir, "tag", "--list"), "\n") + 1; got != many {
 		t.Errorf("%d tags, want %d", got, many)

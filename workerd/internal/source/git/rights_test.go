@@ -103,9 +103,7 @@ func (r *repo) commitSubmodule(url, commit string) string {
 func writeCredentials(t *testing.T, s *server) (file string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "credentials")
-	if err := os.WriteFile(file, []byte("http://robot:open%20sesame%3A%20100%25@"+s.Listener.Addr().String()+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, []byte("http://robot:open%20sesame%3A%20100%25@"+s.Listener.Addr().String()+"\n"), 0o600))
 	return file
 }
 
@@ -231,9 +229,7 @@ func TestServerIsAskedOnceForPrivateClone(t *testing.T) {
 func startSSHD(t *testing.T, dir, authorized string) (address string) {
 	t.Helper()
 	private, host := newKey(t)
-	if err := os.WriteFile(dir+"/host", private, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(dir+"/host", private, 0o600))
 	address = listen(t, func(conn *net.TCPConn) {
 		defer conn.Close()
 		socket, err := conn.File()
@@ -256,17 +252,13 @@ func TestJobKeyReplacesTheWorkersKeys(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "/usr/sbin/sshd", "openssh-server")
 	me, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := t.TempDir()
 	workerKey, worker := newKey(t)
 	jobKey, job := newKey(t)
 	otherKey, _ := newKey(t)
 	write(t, dir+"/authorized", string(ssh.MarshalAuthorizedKey(worker.PublicKey()))+string(ssh.MarshalAuthorizedKey(job.PublicKey())))
-	if err := os.WriteFile(dir+"/key", workerKey, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(dir+"/key", workerKey, 0o600))
 	_, port, _ := net.SplitHostPort(startSSHD(t, dir, dir+"/authorized"))
 	write(t, dir+"/config", fmt.Sprintf("Host behind\nProxyJump forge\nHost *\nHostName 127.0.0.1\nPort %s\nUser %s\nIdentityFile %s/key\nUserKnownHostsFile %[3]s/known_hosts\n", port, me.Username, dir))
 	b := newLoginFixture(t, Config{Env: []string{"GIT_SSH_COMMAND=ssh -F " + dir + "/config"}, Clients: []string{"ann"}})

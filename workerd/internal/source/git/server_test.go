@@ -144,12 +144,8 @@ func (r *repo) commit(files ...string) string {
 	r.t.Helper()
 	for i := 0; i < len(files); i += 2 {
 		file := filepath.Join(r.work, files[i])
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			r.t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte(files[i+1]), 0o644); err != nil {
-			r.t.Fatal(err)
-		}
+		testenv.Must(r.t, os.MkdirAll(filepath.Dir(file), 0o755))
+		testenv.Must(r.t, os.WriteFile(file, []byte(files[i+1]), 0o644))
 	}
 	r.git("add", "--all", ".")
 	r.git("commit", "--quiet", "--allow-empty", "--message", fmt.Sprintf("change %.200q", files))
@@ -164,18 +160,14 @@ func (r *repo) head() string {
 	if ref, on := strings.CutPrefix(string(text), "ref: "); on && err == nil {
 		text, err = os.ReadFile(filepath.Join(r.work, ".git", strings.TrimSpace(ref)))
 	}
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	testenv.Must(r.t, err)
 	return strings.TrimSpace(string(text))
 }
 
 func (r *repo) push(ref string) {
 	r.t.Helper()
 	file := filepath.Join(r.bare, ref)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(r.head()+"\n"), 0o644)); err != nil {
-		r.t.Fatal(err)
-	}
+	testenv.Must(r.t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(r.head()+"\n"), 0o644)))
 }
 
 // commitAndPush commits files on the main branch and publishes them.

@@ -25,9 +25,7 @@ func TestServerRefsSkipPullRequests(t *testing.T) {
 		for i := range pulls {
 			pulls[i] = ref{name: fmt.Sprintf("refs/pull/%05d/head", i), hash: commit}
 		}
-		if err := writePackedRefs(r.bare, pulls); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, writePackedRefs(r.bare, pulls))
 		b.mustCheckout(t, r.url, commit)
 		sent := s.countBytesSent()
 		for _, branch := range []string{"main", "next", "nächste"} {

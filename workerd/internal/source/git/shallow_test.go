@@ -139,9 +139,7 @@ func (r *repo) serveShallow(depth string) {
 	r.t.Helper()
 	work, whole := r.work, r.bare
 	served := filepath.Join(filepath.Dir(whole), "shallow.git")
-	if err := os.RemoveAll(served); err != nil {
-		r.t.Fatal(err)
-	}
+	testenv.Must(r.t, os.RemoveAll(served))
 	r.work = r.t.TempDir()
 	r.git("--git-dir="+whole, "clone", "--quiet", "--bare", "--no-single-branch", "--depth="+depth, "file://"+whole, served)
 	r.work, r.url = work, strings.TrimSuffix(r.url, filepath.Base(r.url))+"shallow.git"

@@ -52,22 +52,16 @@ func newConfiguredFixture(t *testing.T, c Config) *fixture {
 	t.Helper()
 	base := t.TempDir()
 	for _, dir := range []string{base, filepath.Dir(base)} {
-		if err := os.Chmod(dir, 0o711); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Chmod(dir, 0o711))
 	}
 	c.Dir, c.Runner, c.Outage = filepath.Join(base, "clones"), runner, outage.Waiter{Limit: time.Millisecond}
 	if os.Geteuid() == 0 {
 		c.JobUser = &supervise.User{Name: "nobody", UID: nobody, GID: nobody}
 	}
 	s, err := New(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	b := &fixture{Source: s, work: filepath.Join(base, "work")}
-	if err := os.Mkdir(b.work, 0o711); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Mkdir(b.work, 0o711))
 	return b
 }
 
@@ -129,9 +123,7 @@ func wantFailure(t *testing.T, err error, words ...string) {
 func head(t *testing.T, dir string) string {
 	t.Helper()
 	out, err := exec.Command("git", "-c", "safe.directory=*", "-C", dir, "rev-parse", "HEAD").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return strings.TrimSpace(string(out))
 }
 
@@ -264,9 +256,7 @@ func TestCheckoutOnAnotherDisk(t *testing.T) {
 		testenv.Missing(t, "a second file system: "+err.Error())
 	}
 	t.Cleanup(func() { os.RemoveAll(work) })
-	if err := os.Chmod(work, 0o711); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Chmod(work, 0o711))
 	b.work = work
 	dir, _ := b.mustCheckout(t, r.url, r.commitAndPush("file", "one"))
 	wantFile(t, dir, "file", "one")

@@ -17,6 +17,8 @@ import (
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // serveSSH runs the commands of whoever has the key that it makes for a user, and
@@ -47,22 +49,16 @@ func serveSSH(t *testing.T, etc string, uid int) (address string) {
 		write(t, filepath.Join(etc, name), text)
 	}
 	key := filepath.Join(etc, "key")
-	if err := errors.Join(os.Chmod(etc, 0o755), os.Chmod(key, 0o600), os.Chown(key, uid, uid)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(os.Chmod(etc, 0o755), os.Chmod(key, 0o600), os.Chown(key, uid, uid)))
 	return address
 }
 
 func newKey(t *testing.T) (private []byte, signer ssh.Signer) {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	block, err := ssh.MarshalPrivateKey(key, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if signer, err = ssh.NewSignerFromKey(key); err != nil {
 		t.Fatal(err)
 	}

@@ -35,12 +35,8 @@ func TestSubmodulesRecursively(t *testing.T) {
 func addSubmodule(r *repo, path, url, hash string) {
 	r.t.Helper()
 	config := fmt.Sprintf("[submodule %q]\n\tpath = %s\n\turl = %s\n", path, path, url)
-	if err := os.WriteFile(filepath.Join(r.work, ".gitmodules"), []byte(config), 0o644); err != nil {
-		r.t.Fatal(err)
-	}
-	if err := os.MkdirAll(filepath.Join(r.work, path), 0o755); err != nil {
-		r.t.Fatal(err)
-	}
+	testenv.Must(r.t, os.WriteFile(filepath.Join(r.work, ".gitmodules"), []byte(config), 0o644))
+	testenv.Must(r.t, os.MkdirAll(filepath.Join(r.work, path), 0o755))
 	r.git("add", ".gitmodules")
 	r.git("update-index", "--add", "--cacheinfo", "160000,"+hash+","+path)
 	r.git("commit", "--quiet", "--message", "add submodule")
@@ -72,9 +68,7 @@ func TestHostileSubmodules(t *testing.T) {
 	victim := r.commitAndPush("file", "x")
 	open := t.TempDir() // anybody may write here, so only git's own rules protect it
 	for _, dir := range []string{open, filepath.Dir(open)} {
-		if err := os.Chmod(dir, 0o777); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.Chmod(dir, 0o777))
 	}
 	touched := filepath.Join(open, "touched")
 	cases := map[string]struct{ url, says string }{
@@ -201,9 +195,7 @@ func TestPrivateSubmodules(t *testing.T) {
 	})
 	s.before.Store(&ask)
 	b.credentials = filepath.Join(t.TempDir(), "credentials")
-	if err := os.WriteFile(b.credentials, []byte("http://robot:"+password+"@"+s.Listener.Addr().String()+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(b.credentials, []byte("http://robot:"+password+"@"+s.Listener.Addr().String()+"\n"), 0o600))
 	dir, _ := b.mustCheckout(t, r.url, commit)
 	wantFile(t, dir, "lib/file", "outer")
 	wantFile(t, dir, "lib/deep/file", "inner")

@@ -20,9 +20,7 @@ import (
 func listen(t *testing.T, answer func(*net.TCPConn)) (address string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	var group sync.WaitGroup
 	group.Go(func() {
 		for {
@@ -84,9 +82,7 @@ func TestOverSSH(t *testing.T) {
 			etc := t.TempDir()
 			address := serveSSH(t, etc, uid)
 			self, err := os.Open("/proc/self/exe")
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			defer self.Close()
 			user := strconv.Itoa(uid)
 			cmd := exec.Command("unshare", "--mount", "sh", "-ec",
@@ -119,12 +115,8 @@ func TestAsSomebodyOverSSH(t *testing.T) {
 func tempDirFor(t *testing.T, uid int) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-git")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := errors.Join(os.Chmod(dir, 0o711), os.Chown(dir, uid, uid)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(os.Chmod(dir, 0o711), os.Chown(dir, uid, uid)))
 	return dir
 }

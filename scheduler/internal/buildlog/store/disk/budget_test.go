@@ -104,9 +104,7 @@ func TestExpiredLogsCanBeDroppedAndCopiedAgain(t *testing.T) {
 	if info, _ := s.Stat(k); !info.Expired {
 		t.Fatalf("%+v", info)
 	}
-	if err := s.Drop(k, logstoretest.Key(1)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Drop(k, logstoretest.Key(1)))
 	logstoretest.Put(t, s, k, []byte("again"))
 	for range 3 {
 		tidyStore(t, s)
@@ -147,9 +145,7 @@ func TestSpaceOfDroppedLogsIsReclaimed(t *testing.T) {
 	full := s.Usage()
 	for job := range uint64(400) {
 		if job%8 != 0 { // some remain in every segment
-			if err := s.Drop(logstoretest.Key(job)); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.Drop(logstoretest.Key(job)))
 		}
 	}
 	tidyStore(t, s)
@@ -165,9 +161,7 @@ func TestSpaceOfDroppedLogsIsReclaimed(t *testing.T) {
 		t.Errorf("usage %+v", u)
 	}
 	for job := uint64(0); job < 400; job += 8 {
-		if err := s.Drop(logstoretest.Key(job)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Drop(logstoretest.Key(job)))
 	}
 	logstoretest.Put(t, s, logstoretest.Key(1), text(1)) // so that there is an active segment
 	for range 3 {
@@ -196,9 +190,7 @@ func TestDroppedLogsNeverComeBack(t *testing.T) {
 				logs[k] = logstoretest.Text(store.Key{Job: r.Uint64()}, 1+r.IntN(1200))
 				logstoretest.Put(t, s, k, logs[k])
 			case n < 16:
-				if err := s.Drop(k); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, s.Drop(k))
 				delete(logs, k)
 			case n < 18:
 				tidyStore(t, s)
@@ -282,9 +274,7 @@ func TestSidecarEqualsScan(t *testing.T) {
 	tidyStore(t, s)
 	for _, g := range s.closedSegments() {
 		res, err := scanSegment(g, g.size)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		for i := range res.records {
 			res.records[i].crc = 0
 		}

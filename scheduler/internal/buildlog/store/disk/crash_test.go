@@ -27,9 +27,7 @@ type image map[string][]byte
 func readImage(t testing.TB, dir string) image {
 	t.Helper()
 	names, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	img := image{}
 	for _, n := range names {
 		if n.Name() == "lock" {
@@ -46,9 +44,7 @@ func (img image) restore(t testing.TB) Options {
 	t.Helper()
 	dir := t.TempDir()
 	for name, data := range img {
-		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 	}
 	return testOptions(dir)
 }
@@ -157,13 +153,9 @@ func TestCopyAtRandomPoints(t *testing.T) {
 			case now[k] == nil && n < 8:
 				now[k] = logstoretest.Text(store.Key{Job: r.Uint64()}, 1+r.IntN(3000))
 				appendAll(t, s, k, now[k]) // in parts, often in two segments
-				if err := s.Complete(k, int64(len(now[k])), sha256.Sum256(now[k])); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, s.Complete(k, int64(len(now[k])), sha256.Sum256(now[k])))
 			case n < 5:
-				if err := s.Drop(k); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, s.Drop(k))
 				delete(now, k)
 			case n == 5:
 				tidyStore(t, s)

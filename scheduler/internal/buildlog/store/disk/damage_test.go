@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
@@ -27,9 +28,7 @@ func damagedStore(t *testing.T, sidecars, complete bool) (s *Store, text []byte,
 	logstoretest.Put(t, s, logstoretest.Key(1), []byte("the first"))
 	appendAll(t, s, logstoretest.Key(2), text)
 	if complete {
-		if err := s.Complete(logstoretest.Key(2), 4500, sha256.Sum256(text)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Complete(logstoretest.Key(2), 4500, sha256.Sum256(text)))
 	}
 	logstoretest.Put(t, s, logstoretest.Key(3), []byte("the third"))
 	logstoretest.Sync(t, s)
@@ -47,17 +46,13 @@ func damagedStore(t *testing.T, sidecars, complete bool) (s *Store, text []byte,
 func flipBit(t *testing.T, path string, what []byte) {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	at := bytes.Index(data, what)
 	if at < 0 {
 		t.Fatalf("%s does not hold what is to be damaged", path)
 	}
 	data[at+len(what)/2] ^= 4
-	if err := os.WriteFile(path, data, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(path, data, 0o600))
 }
 
 func TestDamageInTheMiddle(t *testing.T) {
@@ -97,9 +92,7 @@ func repairByCopy(t *testing.T, s *Store, k store.Key, text []byte) {
 	if _, err := s.Append(k, 0, append(bytes.Clone(text), 'x')); !errors.Is(err, store.ErrDamaged) {
 		t.Errorf("append to a damaged log: %v", err)
 	}
-	if err := s.Drop(k); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Drop(k))
 	logstoretest.Put(t, s, k, text)
 	logstoretest.Want(t, s, k, text)
 	for range 3 {
@@ -121,9 +114,7 @@ func TestDamagedIncompleteLogResumes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Complete(k, 4500, sha256.Sum256(text)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Complete(k, 4500, sha256.Sum256(text)))
 	dir := s.opts.Dir
 	closeStore(t, s)
 	s = openStore(t, testOptions(dir))
@@ -214,9 +205,7 @@ func TestDamagedSegmentRevivesNothing(t *testing.T) {
 	drop := func(from, to uint64) {
 		t.Helper()
 		for job := from; job < to; job++ {
-			if err := s.Drop(logstoretest.Key(job)); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.Drop(logstoretest.Key(job)))
 		}
 		for range 3 {
 			tidyStore(t, s)
@@ -252,13 +241,9 @@ func TestUnreadableSegmentIsSetAside(t *testing.T) {
 	closeStore(t, s)
 	path := segmentPath(o.Dir, 2)
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	data[0] ^= 1
-	if err := os.WriteFile(path, data, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(path, data, 0o600))
 	s = openStore(t, o)
 	defer closeStore(t, s)
 	if _, err := os.Stat(path + ".damaged"); err != nil {
@@ -282,9 +267,7 @@ func TestOpenRefuses(t *testing.T) {
 		t.Errorf("opened twice: %v", err)
 	}
 	closeStore(t, s)
-	if err := os.WriteFile(filepath.Join(o.Dir, "notes.seg"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(o.Dir, "notes.seg"), nil, 0o600))
 	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "notes.seg") {
 		t.Errorf("a foreign file: %v", err)
 	}

@@ -75,9 +75,7 @@ func TestFullFileSystem(t *testing.T) {
 		}
 	}()
 	ballast := filepath.Join(dir, "ballast")
-	if err := os.WriteFile(ballast, make([]byte, 128<<10), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(ballast, make([]byte, 128<<10), 0o600))
 	o := testOptions(filepath.Join(dir, "logs"))
 	s := openStore(t, o)
 	kept := map[store.Key][]byte{}
@@ -93,9 +91,7 @@ func TestFullFileSystem(t *testing.T) {
 		t.Fatalf("full: %v", full)
 	}
 	logstoretest.Sync(t, s)
-	if err := os.Remove(ballast); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Remove(ballast))
 	k := logstoretest.Key(999)
 	logstoretest.Put(t, s, k, []byte("there is room"))
 	kept[k] = []byte("there is room")
@@ -127,9 +123,7 @@ func checkFailedSync(t *testing.T, tail int) {
 	disk.set(func(d *faults) { d.syncErr = broken })
 	appendAll(t, s, k, text)
 	logstoretest.Put(t, s, logstoretest.Key(3), text[:300])
-	if err := s.Drop(logstoretest.Key(2)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Drop(logstoretest.Key(2)))
 	if err := s.Sync(t.Context()); !errors.Is(err, broken) {
 		t.Fatalf("sync: %v", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
 
@@ -25,9 +26,7 @@ func TestOpenRefusesNewerSegment(t *testing.T) {
 	b[len(segmentName)] = 2
 	binary.LittleEndian.PutUint32(b[preambleSumAt:], checksum(b[:preambleSumAt]))
 	b = append(b, "records of another kind"...)
-	if err := os.WriteFile(newer, b, fileMode); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(newer, b, fileMode))
 	before := fileNames(t, o.Dir)
 	_, err := Open(o)
 	e, ok := errors.AsType[*NewerError](err)
@@ -39,9 +38,7 @@ func TestOpenRefusesNewerSegment(t *testing.T) {
 	}
 
 	b[len(segmentName)] = 3 // the checksum does not match, so this is damage
-	if err := os.WriteFile(newer, b, fileMode); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(newer, b, fileMode))
 	s = openStore(t, o)
 	logstoretest.Want(t, s, k, logstoretest.Text(k, 900))
 	closeStore(t, s)
@@ -50,9 +47,7 @@ func TestOpenRefusesNewerSegment(t *testing.T) {
 func fileNames(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for _, e := range entries {
 		all = append(all, e.Name())
 	}

@@ -15,24 +15,18 @@ func testOptions(dir string) Options {
 func openStore(t testing.TB, o Options) *Store {
 	t.Helper()
 	s, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return s
 }
 
 func closeStore(t testing.TB, s *Store) {
 	t.Helper()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Close())
 }
 
 func tidyStore(t testing.TB, s store.Store) {
 	t.Helper()
-	if err := s.(*Store).Tidy(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.(*Store).Tidy(t.Context()))
 }
 
 func TestSuite(t *testing.T) {

@@ -25,9 +25,7 @@ func newFilesWorker(t *testing.T, cluster *files.Cluster) *files.Worker {
 	testenv.Need(t, "runc", "runc")
 	dir := t.TempDir()
 	engine, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(dir, "engine"), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if err := engine.Close(); err != nil {
 			t.Error(err)
@@ -37,9 +35,7 @@ func newFilesWorker(t *testing.T, cluster *files.Cluster) *files.Worker {
 		}
 	})
 	e, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(dir, "work")}, Builder: obuilder.Builder{Engine: engine.Engine}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return cluster.NewWorker(t, e, filepath.Join(dir, "files"))
 }
 

@@ -39,9 +39,7 @@ func TestOutcomes(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
 	engine, err := linux.Open(t.Context(), linux.Config{Dir: t.TempDir(), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if err := engine.Close(); err != nil {
 			t.Error(err)
@@ -49,9 +47,7 @@ func TestOutcomes(t *testing.T) {
 	})
 	t.Setenv("JOB_TEST_PASSED", "yes")
 	e, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(t.TempDir(), "work"), PassEnv: []string{"JOB_TEST_PASSED", "JOB_TEST_UNSET"}, Log: hclog.NewNullLogger()}, Builder: obuilder.Builder{Engine: engine.Engine}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Run("processes at the time limit", func(t *testing.T) {
 		var log strings.Builder
 		spec := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (shell /bin/sh -c) (run (shell "sleep $((1000+3)); :")))`}}}
@@ -145,9 +141,7 @@ func (s *scopeRecorder) Build(_ context.Context, r obuilder.Request, _ io.Writer
 func TestCacheScope(t *testing.T) {
 	s := &scopeRecorder{}
 	e, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(t.TempDir(), "work"), Log: hclog.NewNullLogger()}, Builder: s})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for i, scope := range []string{"ann", "bob"} {
 		task := executor.Task{Lease: uint64(i), CacheScope: scope, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "((from a))"}}}}
 		if _, err := e.Run(t.Context(), task, io.Discard); err != nil {
@@ -162,9 +156,7 @@ func TestCacheScope(t *testing.T) {
 // Checkouts that a killed worker left are removed at the next start.
 func TestLeftoverCheckoutsAreRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "work")
-	if err := os.MkdirAll(filepath.Join(dir, "attempt-3", "checkout"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.MkdirAll(filepath.Join(dir, "attempt-3", "checkout"), 0o700))
 	if _, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: dir}}); err != nil {
 		t.Fatal(err)
 	}
@@ -177,9 +169,7 @@ func TestLeftoverCheckoutsAreRemoved(t *testing.T) {
 
 func TestWorkDirOutOfReach(t *testing.T) {
 	closed := filepath.Join(t.TempDir(), "closed")
-	if err := os.Mkdir(closed, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Mkdir(closed, 0o700))
 	_, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(closed, "work"), JobUser: &supervise.User{Name: "nobody", UID: 65534, GID: 65534}}})
 	if err == nil || !strings.Contains(err.Error(), "may not pass "+closed) {
 		t.Error(err)

@@ -48,9 +48,7 @@ func newProject(t *testing.T) *project {
 	t.Cleanup(server.Close)
 	p.server = server.URL
 	runner, err := supervise.New(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(runner.Close)
 	if p.source, err = git.New(t.Context(), git.Config{Dir: t.TempDir(), Runner: runner}); err != nil {
 		t.Fatal(err)
@@ -116,13 +114,9 @@ func (p *project) buildClone(steps string, commits ...string) string {
 	p.runShell(".", "cd "+dir+"; git clone -q -n "+p.server+"/app/.git .; git checkout -q "+strings.Join(commits, "; git merge -q --no-edit ")+
 		"; if [ -e .gitmodules ]; then git submodule -q update --init; fi; find . -name .git -prune -exec rm -rf {} +")
 	s, err := spec.Parse("((from busybox) " + steps + ")")
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	testenv.Must(p.t, err)
 	id, err := obuilder.Builder{Engine: p.engine.Engine}.Build(p.t.Context(), obuilder.Request{Spec: s, Context: dir}, io.Discard)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	testenv.Must(p.t, err)
 	return id
 }
 
@@ -212,8 +206,6 @@ func TestCopiesFindResultsWithoutKeys(t *testing.T) {
 			t.Errorf("checked out: %t, want %t; outcome %v, want the result %s", checkedOut, wantCheckout, o, id)
 		}
 	}
-	if err := p.engine.Delete(id); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, p.engine.Delete(id))
 	p.expectResult("after pruning", steps, true, commit)
 }
