@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -272,7 +273,7 @@ func TestTinyPiecesCannotFillTheState(t *testing.T) {
 // Random commands keep the state sound, and a node that restores a snapshot goes on like the others.
 func TestBundlesUnderRandomCommands(t *testing.T) {
 	reached := map[string]bool{}
-	for seed := range uint64(12) {
+	for seed := range testenv.Shrink(t, uint64(12), 3) {
 		s, restored, g := fsm.New(), fsm.New(), fsmtest.NewGenerator(seed)
 		for i := range 1500 {
 			c := g.NextWithBundles(s)
@@ -294,7 +295,7 @@ func TestBundlesUnderRandomCommands(t *testing.T) {
 			}
 		}
 	}
-	if len(reached) != 7 {
+	if !testenv.IsShrunk(t) && len(reached) != 7 {
 		t.Errorf("the commands reach only these states of bundles: %v", reached)
 	}
 }

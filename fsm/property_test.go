@@ -17,10 +17,7 @@ import (
 // TestModel runs random commands through the state and the naive model: every
 // answer, event and view must agree, and the state must be sound after each.
 func TestModel(t *testing.T) {
-	seeds, commands := 8, 1200
-	if testenv.IsShrunk(t) {
-		seeds, commands = 3, 500
-	}
+	seeds, commands := testenv.Shrink(t, 8, 3), testenv.Shrink(t, 1200, 500)
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed%d", seed), func(t *testing.T) {
 			t.Parallel()

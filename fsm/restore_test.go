@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -213,7 +214,7 @@ func TestRestoreOfDamagedRecords(t *testing.T) {
 	good := snapshot(t, busyState(t, 1200))
 	r := rand.New(rand.NewPCG(1, 2))
 	restored := 0
-	const rounds = 800
+	rounds := testenv.Shrink(t, 800, 200)
 	for n := range rounds {
 		all := splitRecords(t, good)
 		what := damageField(r, all[r.IntN(len(all))].ProtoReflect())

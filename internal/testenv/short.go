@@ -19,6 +19,15 @@ func IsShrunk(t testing.TB) bool {
 	return testing.Short()
 }
 
+// Shrink returns how many seeds or steps a test should play: full, but at most quick under -short.
+func Shrink[N int | uint64](t testing.TB, full, quick N) N {
+	t.Helper()
+	if IsShrunk(t) {
+		return min(full, quick)
+	}
+	return full
+}
+
 // IsPackageShrunk is IsShrunk for a TestMain, after flag.Parse. It counts for all tests of the package.
 func IsPackageShrunk() bool {
 	if testing.Short() {

@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // TestLimitsHold runs random histories of jobs with concurrency keys, priorities and limits. No limit
 // is ever exceeded, and no job waits that could start.
 func TestLimitsHold(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range testenv.Shrink(t, uint64(300), 50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { newLimitFixture(t, seed).run() })
 	}
 }

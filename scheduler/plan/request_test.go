@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -22,7 +23,7 @@ var requestSeeds = flag.Uint64("request-seeds", 30, "how many random histories w
 // that change their size and stay away. No worker may be overcommitted, no job may wait for a worker that
 // is smaller than another, and in the end no job may be left, however large.
 func TestRequestsInRandomHistories(t *testing.T) {
-	for seed := range *requestSeeds {
+	for seed := range testenv.Shrink(t, *requestSeeds, 5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			o := newSimLeader(t, seed)
 			o.hasRequests = true

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -16,7 +17,7 @@ import (
 // arrive late, and the results of grants later still. Whenever everything has arrived, the planner
 // must agree with the state, and in the end no job may be left.
 func TestPlannerAgreesWithState(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range testenv.Shrink(t, uint64(60), 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			o := newSimLeader(t, seed)
 			for range 300 {

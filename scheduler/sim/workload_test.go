@@ -24,6 +24,7 @@ func readExample(t *testing.T, name string) *Workload {
 // Over one day of the example workload, the default policy helps the health check, harms no client,
 // and uses no more machine time. weir sim --workload shows the whole week.
 func TestDefaultPolicyReducesWaits(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	w := readExample(t, "opam-ci.json")
 	w.Lasts = Duration(24 * time.Hour)
 	figures := map[Policy]*Measured{}

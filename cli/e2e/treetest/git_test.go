@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/workspacetest"
 )
@@ -106,7 +107,7 @@ func TestJobsGitAnswersAsTheUsersDoes(t *testing.T) {
 		t.Setenv(role+"EMAIL", "a@localhost")
 		t.Setenv(role+"DATE", "1100000000 +0000")
 	}
-	for i := range *repositories {
+	for i := range testenv.Shrink(t, *repositories, 1) {
 		seed := *firstSeed + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

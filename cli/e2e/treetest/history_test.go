@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -56,7 +57,8 @@ func TestHistories(t *testing.T) {
 	var mu sync.Mutex
 	totals := map[string]int{}
 	t.Cleanup(func() { t.Log(totals) })
-	for _, seed := range listSeeds() {
+	seeds := listSeeds()
+	for _, seed := range seeds[:testenv.Shrink(t, len(seeds), 2)] {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)

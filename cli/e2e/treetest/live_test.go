@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
@@ -22,7 +23,7 @@ import (
 // TestLiveHistories lets the user and a running command change their trees in turns.
 func TestLiveHistories(t *testing.T) {
 	useEmptyHome(t)
-	for i := range *histories / 2 {
+	for i := range testenv.Shrink(t, *histories/2, 2) {
 		seed := *firstSeed + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -53,10 +53,7 @@ func TestExportOfLongHistoryGivesGitsOwnAnswers(t *testing.T) {
 	most, withNames, withFiles := maxCommits, maxCommitsWithNames, maxCommitsWithFiles
 	defer func() { maxCommits, maxCommitsWithNames, maxCommitsWithFiles = most, withNames, withFiles }()
 	maxCommits, maxCommitsWithNames, maxCommitsWithFiles = 5, 2, 2
-	store, rounds, shortened := newStore(t), 12, 0
-	if testenv.IsShrunk(t) {
-		rounds = 3
-	}
+	store, rounds, shortened := newStore(t), testenv.Shrink(t, 12, 3), 0
 	for seed := range uint64(rounds) {
 		dir, random := t.TempDir(), rand.New(rand.NewPCG(seed, 0))
 		askGit(dir, "", "init", "--quiet", "--object-format="+[]string{"sha1", "sha1", "sha256"}[seed%3])

@@ -112,10 +112,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 
 func TestLayersAddUpToTheTree(t *testing.T) {
 	store, dir, random := newStore(t), t.TempDir(), rand.New(rand.NewPCG(1, 2))
-	steps := 80
-	if testenv.IsShrunk(t) {
-		steps = 20
-	}
+	steps := testenv.Shrink(t, 80, 20)
 	for step := range steps {
 		for range 1 + random.IntN(2) {
 			name := filepath.Join(dir, fmt.Sprint("d", random.IntN(8)), []string{"", "a", "a/b", "a.txt", "c"}[random.IntN(5)])

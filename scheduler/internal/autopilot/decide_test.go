@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -152,7 +153,7 @@ func TestSteps(t *testing.T) {
 // zone with a stable candidate has a voter that works.
 func TestComesToRest(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
-	for range 5000 {
+	for range testenv.Shrink(t, 5000, 1000) {
 		text := "a0:leader"
 		for i := range r.IntN(8) {
 			text += fmt.Sprintf(" %c%d", "abcdn"[r.IntN(5)], i+1)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -172,7 +173,7 @@ func (s *sites) checkAtRest() {
 
 // Nodes, links and zones fail and return, beginning with any voters. No zone gets half of the votes, or keeps them.
 func TestHistoriesKeepTheZoneRule(t *testing.T) {
-	for seed := range uint64(*histories) {
+	for seed := range testenv.Shrink(t, uint64(*histories), 5) {
 		s := newSites(t, seed)
 		s.note("seed %d", seed)
 		for range 25 {
@@ -193,7 +194,7 @@ func TestHistoriesKeepTheZoneRule(t *testing.T) {
 
 // A zone's links fail one after another, and then the zone. The others always have a leader afterwards.
 func TestHistoriesSurviveAZoneThatFailsInSteps(t *testing.T) {
-	for seed := range uint64(*histories) {
+	for seed := range testenv.Shrink(t, uint64(*histories), 5) {
 		s := newSites(t, seed)
 		s.note("seed %d", seed)
 		s.removeDeadAfter = 0
