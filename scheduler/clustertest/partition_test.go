@@ -1,6 +1,6 @@
 //go:build linux
 
-package leader_test
+package clustertest
 
 import (
 	"testing"
@@ -10,7 +10,6 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler"
-	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
 // The leader hears from no worker, suspects a partition and transfers leadership. The next leader
@@ -18,14 +17,14 @@ import (
 // killed before they can report, and a second attempt completes each job.
 func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := clustertest.Start(t, clustertest.Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
-	builds := clustertest.NewBuilds()
+	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
+	builds := NewBuilds()
 	c.StartWorker(c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 4500}), "p", "w", 3, builds)
 	ctx, ci := c.Context(), c.Client(c.NewClient("ci"))
 	ledger := c.NewLedger(builds)
 	for _, key := range []string{"a", "b", "c"} {
 		_, err := ledger.Submit(ctx, ci, &pb.SubmitRequest{
-			Pool: "p", Spec: clustertest.Job("hold", "gate"), Key: &pb.RequestKey{Id: key, CreatedMs: time.Now().UnixMilli()},
+			Pool: "p", Spec: Job("hold", "gate"), Key: &pb.RequestKey{Id: key, CreatedMs: time.Now().UnixMilli()},
 		})
 		testenv.Must(t, err)
 	}
@@ -34,8 +33,8 @@ func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 	currentTerm := func() uint64 { return c.Leader().Server.Store().Node().Status().Term }
 	term := currentTerm()
 	for _, n := range c.Nodes {
-		c.Net.Cut(clustertest.Outside, n.Name)
-		c.Net.Cut(n.Name, clustertest.Outside)
+		c.Net.Cut(Outside, n.Name)
+		c.Net.Cut(n.Name, Outside)
 	}
 	// On a busy machine, the same node may win the election after the transfer. That is still a new term.
 	c.Wait("another term", func() bool { return currentTerm() > term })
@@ -57,7 +56,7 @@ func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 }
 
 // lostAttempts counts the first attempts that ended because their worker was lost.
-func lostAttempts(n *clustertest.Node) (lost int) {
+func lostAttempts(n *Node) (lost int) {
 	n.Server.Store().View(func(s *fsm.State) {
 		for j := range s.AllJobs() {
 			if a, ok := j.Attempt(1); ok && a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST {
