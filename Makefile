@@ -9,13 +9,13 @@ PREFIX  ?= /usr/local
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 # Tests wait more than they compute: two packages at once for each processor, and one more.
-# They are vetted by make check.
-TESTFLAGS ?= -timeout 40m -vet=off -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
+# They are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
+TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'env GOGC=400' -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/release/packages ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -85,9 +85,15 @@ release-deps: basic-deps
 	@for version in 0.1.0 0.2.0 0.3.0 0.4.0 0.5.0; do \
 	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
 
-RACE ?= -short ./raftnode/... ./scheduler/... ./workerd/... ./proto/...
+RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/...
+RACE ?= -short $(RACE_PACKAGES)
+RACEFLAGS := -race -gcflags=all=-dwarf=false
 race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'
-	set -o pipefail; CGO_ENABLED=1 $(GO) test -race -json $(TESTFLAGS) $(RACE) | $(REPORT)
+	set -o pipefail; CGO_ENABLED=1 $(GO) test $(RACEFLAGS) -json $(TESTFLAGS) $(RACE) | $(REPORT)
+
+# Fills Go's build cache for make race.
+compile-race:
+	CGO_ENABLED=1 $(GO) list $(RACEFLAGS) -export -test $(RACE_PACKAGES) >/dev/null
 
 FAULTS ?= 100
 SEED   ?= 1
