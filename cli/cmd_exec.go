@@ -2,16 +2,13 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"runtime"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/localpaths"
@@ -23,11 +20,6 @@ import (
 
 type execOptions struct {
 	submitOptions
-	console   attach.Options
-	workspace treesync.WorkspaceOptions
-	live      treesync.LiveOptions
-	job       string
-
 	onlyForwards bool // into a running job, without a command
 }
 
@@ -47,64 +39,22 @@ func newExec(e *cmdenv.Env) *cobra.Command {
 			"  weir exec --job 42 -- cat build/test.log",
 		RunE: func(c *cobra.Command, args []string) error { return runExec(c, e, &o, args) },
 	}
-	c.Flags().StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
+	o.addExecFlags(c, e, inExec, "pool image env include artifact live fresh job")
 	_ = c.RegisterFlagCompletionFunc("job", func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 		return completeJobs(e)(c, nil, word)
 	})
-	c.Flags().BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
-	o.addExecFlags(c, e)
-	c.Flags().SetInterspersed(false)
 	return c
 }
 
 // addExecFlags adds what weir exec and weir shell share.
-func (o *execOptions) addExecFlags(c *cobra.Command, e *cmdenv.Env) {
-	e.AddClientFlags(c)
-	o.gitLogin.addFlags(c.Flags())
+func (o *execOptions) addExecFlags(c *cobra.Command, e *cmdenv.Env, command flagUses, everyday string) {
+	o.addFlags(c, e, command, everydayTitle, everyday)
 	c.Flag("git-credentials").Usage = "`file` with the git credentials for a finished job's repository, as for weir submit"
-	o.addCommandFlags(c)
-	addConsoleFlags(&o.console, c)
-	addWorkspaceFlags(&o.workspace, c.Flags())
-	common, ofKinds := o.kindOptions.Sections()
-	setFlagSections(c,
-		everydayTitle, keepKnownFlags(c, "pool image env include artifact live fresh job"),
-		"What to run", keepKnownFlags(c, common),
-		ofKinds[0], ofKinds[1], // the network and services
-		"Input and output", consoleFlags,
-		"Files", workspaceFlags+" include artifact require-artifacts download cache cache-key",
-		"What people see", "name ref link",
-		"Where and when", "pool label slots cache-hint urgent priority concurrency",
-		"Limits", "timeout wait-limit log-limit cpu memory pids",
-		"Secrets", "secret pool-key allow-shell git-credentials git-credentials-env",
-		"The cluster", "connect http-proxy retry-for",
-	)
 	c.Flag("ref").Usage = "`branch` or tag that lists show (default: the current branch)"
 	c.Flag("name").Usage = "`name` that lists show in place of the command"
 	c.Flag("link").Usage = "`URL` of the pull request or other page behind the command"
-	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
-	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
-}
-
-// unattachedFlags are those flags of weir run that make no sense for a command with the user's streams.
-const unattachedFlags = "obuilder kind payload detach cancel-on-disconnect request-key ci-step ci client retry-exit-codes input keep-failed"
-
-// addCommandFlags adds the flags of weir run that are left for a command that runs once, attached to this process.
-func (o *submitOptions) addCommandFlags(c *cobra.Command) {
-	all := &cobra.Command{}
-	all.Flags().SortFlags = false
-	o.addFlags(all)
-	_, ofKinds := o.kindOptions.Sections()
-	leftOut := strings.Fields(unattachedFlags + " " + strings.Join(ofKinds[2:], " "))
-	all.Flags().VisitAll(func(f *pflag.Flag) {
-		if !slices.Contains(leftOut, f.Name) {
-			c.Flags().AddFlag(f)
-		}
-	})
-}
-
-// keepKnownFlags returns those of the space-separated names that are flags of the command.
-func keepKnownFlags(c *cobra.Command, names string) string {
-	return strings.Join(slices.DeleteFunc(strings.Fields(names), func(name string) bool { return c.Flag(name) == nil }), " ")
+	c.MarkFlagsMutuallyExclusive("tty", "no-tty")
+	passExitCode(c)
 }
 
 func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) error {
@@ -198,9 +148,29 @@ func (o *execOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 	}
 }
 
-const workspaceFlags = "fresh no-write-back"
+const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even if the cluster does not answer."
 
-func addWorkspaceFlags(o *treesync.WorkspaceOptions, f *pflag.FlagSet) {
-	f.BoolVar(&o.Fresh, "fresh", false, "start again with an empty workspace")
-	f.BoolVar(&o.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
+const attachedExitHelp = `Exit codes:
+  the command's own, or 128 and the number of the signal that ended it
+  255 if weir itself fails, or the job reaches a limit, is cancelled or is lost`
+
+const passesExitCodeKey = "passes-exit-code"
+
+// passExitCode gives a command the exit codes of attachedExitHelp.
+func passExitCode(c *cobra.Command) {
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[passesExitCodeKey] = "yes"
+}
+
+// exitCodeOf returns the exit code of a command of the command line.
+func exitCodeOf(c *cobra.Command, err error) int {
+	if own, ok := errors.AsType[*cmdenv.CommandExit](err); ok {
+		return own.Code
+	}
+	if code := cmdenv.ExitCode(err); code == cmdenv.ExitOK || code == cmdenv.ExitInterrupted || c.Annotations[passesExitCodeKey] == "" {
+		return code
+	}
+	return attach.ExitOwnFailure
 }

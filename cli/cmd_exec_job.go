@@ -16,16 +16,11 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/jobview"
+	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-)
-
-// The flags that work for a command in another job. The rest would change what that job has chosen.
-const (
-	runningJobFlags  = "job connect http-proxy retry-for " + consoleFlags
-	finishedJobFlags = runningJobFlags + " secret pool-key allow-shell git-credentials git-credentials-env timeout"
 )
 
 // runInJob runs a command beside a running job's, or in a new job like a finished one. An empty argv is a shell.
@@ -34,7 +29,7 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 	if err != nil {
 		return err
 	}
-	if name := findGivenFlagExcept(c.Flags(), finishedJobFlags); name != "" {
+	if name := findGivenFlagExcept(c.Flags(), withFinishedJob); name != "" {
 		return cmdenv.UsageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
 	}
 	cl, err := attach.NewClient(e, o.retryFor)
@@ -55,7 +50,7 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 	case job.State != pb.JobState_JOB_STATE_RUNNING:
 		return cmdenv.RefusedError("job %d is %s: try again when it runs or has finished (see `weir job explain %[1]d`)", id, ui.State(job))
 	}
-	if name := findGivenFlagExcept(c.Flags(), runningJobFlags); name != "" {
+	if name := findGivenFlagExcept(c.Flags(), withRunningJob); name != "" {
 		return cmdenv.UsageError("--%s does not work in job %d, which is still running: leave it out", name, id)
 	}
 	if o.onlyForwards {
@@ -67,14 +62,27 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 	return attach.JoinAsGuest(c.Context(), e, cl, job, argv, o.console, findLocalTop(&o.console))
 }
 
-// findGivenFlagExcept returns a flag on the command line that is not among the space-separated names, or "".
-func findGivenFlagExcept(flags *pflag.FlagSet, names string) (found string) {
+// findGivenFlagExcept returns a flag on the command line that lacks the use, or "".
+func findGivenFlagExcept(flags *pflag.FlagSet, use flagUses) (found string) {
+	allowed := new(submitOptions).selectFlags(use)
 	flags.Visit(func(f *pflag.Flag) {
-		if !slices.Contains(strings.Fields(names), f.Name) {
+		if allowed.Lookup(f.Name) == nil {
 			found = cmp.Or(found, f.Name)
 		}
 	})
 	return found
+}
+
+// findLocalTop returns the directory that --local-paths shows in place of another job's checkout; empty: there is none.
+func findLocalTop(o *attach.Options) string {
+	if !o.LocalPaths {
+		return ""
+	}
+	tree, err := treesync.FindWorkingTree()
+	if err != nil {
+		return ""
+	}
+	return tree.Top
 }
 
 // reopenJob runs a command in a new job that is like a finished one, or like one of another client.

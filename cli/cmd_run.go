@@ -22,7 +22,7 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. A " +
 			"command gets a short .git, unless you give --include-git=false. The artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
 			"Defaults come from $" + poolEnv + " and from the repository's " + treesync.ProjectFile + ", which may set pool, image, " +
-			"user, network, env, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
+			"user, network, env, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.ReplaceAll(serviceFlags, " ", ", ") + " (see docs/files.md). " +
 			"An empty --image, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +
@@ -35,7 +35,7 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 			return runSubmit(c, e, o, args)
 		},
 	}
-	o.addToCommand(c, e, everydayTitle, "pool image env cache artifact service keep-failed timeout")
+	o.addFlags(c, e, inRun, everydayTitle, "pool image env cache artifact service keep-failed timeout")
 	c.Flag("ref").Usage = "`branch` or tag that lists show (default: from --ci, or the current branch)"
 	return c
 }
@@ -51,23 +51,15 @@ func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
-	o.pool = cmp.Or(o.pool, os.Getenv(poolEnv), project.pool)
+	o.pool = cmp.Or(o.pool, os.Getenv(poolEnv), project.options.pool)
 	if o.pool == "" {
 		return cmdenv.UsageError("no pool: give --pool, set %s, or write \"pool: NAME\" into %s", poolEnv, filepath.Join(tree.Top, treesync.ProjectFile))
 	}
-	if !f.Changed("timeout") {
-		o.timeout = project.timeout
+	if dir := project.options.files.Download.Dir; dir != "" && !f.Changed("download") {
+		o.files.Download = treesync.Destination{Dir: dir, Within: tree.Top}
 	}
-	if !f.Changed("download") && project.download != "" {
-		o.files.Download = treesync.Destination{Dir: project.download, Within: tree.Top}
-	}
-	if err := project.applyToJob(f, o.kindOptions.TakesLimits()); err != nil {
+	if err := project.applyKeys(f, o.kindOptions); err != nil {
 		return err
-	}
-	if o.kindOptions.RunsCommand() {
-		if err := project.applyToCommand(f); err != nil {
-			return err
-		}
 	}
 	isEmpty := func(text string) bool { return text == "" }
 	o.files.Artifacts, o.files.Caches = slices.DeleteFunc(o.files.Artifacts, isEmpty), slices.DeleteFunc(o.files.Caches, isEmpty)

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
@@ -19,48 +18,16 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
 // project is the content of a ProjectFile. Its author may be anybody, so it has no setting that
 // names a cluster or reads something of the user's, and nothing in its values is expanded.
 type project struct {
-	pool, image, network   string
-	user, cacheKey         string
-	env, caches, artifacts []string
-	download               string // relative to the top of the tree
-	timeout                time.Duration
-	services               [len(serviceFlags)][]string
-	labels                 []string
-	// These are values for the flags; "": the file has none.
-	memory, cpu, includeGit string
-}
-
-var serviceFlags = [...]string{"service", "service-env", "service-port", "service-arg", "service-after", "service-file"}
-
-// newFlags returns the file's keys.
-func (p *project) newFlags() *pflag.FlagSet {
-	f := newFlagSet()
-	f.StringVar(&p.pool, "pool", "", "")
-	f.StringVar(&p.image, "image", "", "")
-	f.StringVar(&p.user, "user", "", "")
-	f.StringVar(&p.network, "network", "", "")
-	f.StringArrayVar(&p.env, "env", nil, "")
-	f.StringArrayVar(&p.caches, "cache", nil, "")
-	f.StringVar(&p.cacheKey, "cache-key", "", "")
-	f.StringArrayVar(&p.artifacts, "artifact", nil, "")
-	for i, name := range serviceFlags {
-		f.StringArrayVar(&p.services[i], name, nil, "")
-	}
-	f.StringVar(&p.download, "download", "", "")
-	f.DurationVar(&p.timeout, "timeout", 0, "")
-	f.StringArrayVar(&p.labels, "label", nil, "")
-	f.Var(new(bytesize.Size), "memory", "")
-	f.Float64("cpu", 0, "")
-	f.Bool("include-git", false, "")
-	return f
+	keys    *pflag.FlagSet
+	options submitOptions // as the keys set them; the directory for downloads is relative to the top of the tree
 }
 
 // readProject reads the nearest ProjectFile between the current directory and the top, if there is one.
@@ -73,7 +40,7 @@ func readProject(t *treesync.WorkingTree, e *cmdenv.Env) (*project, error) {
 		case errors.Is(err, fs.ErrNotExist) && misnamedErr == nil:
 			return nil, cmdenv.UsageError("weir does not read %s: rename it to %s", ui.DisplayName(misnamed), treesync.ProjectFile)
 		case errors.Is(err, fs.ErrNotExist) && dir == ".":
-			return &project{}, nil
+			return &project{keys: newFlagSet()}, nil
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err == nil && !info.Mode().IsRegular():
@@ -114,15 +81,10 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 		}
 	}
 	p := &project{}
-	keys := p.newFlags()
-	cmdline.CheckValues(keys, e.Stderr)
-	if err := cmdline.SetFromPairs(keys, file, pairs); err != nil {
+	p.keys = p.options.selectFlags(anyKey)
+	cmdline.CheckValues(p.keys, e.Stderr)
+	if err := cmdline.SetFromPairs(p.keys, file, pairs); err != nil {
 		return nil, err
-	}
-	for name, value := range map[string]*string{"memory": &p.memory, "cpu": &p.cpu, "include-git": &p.includeGit} {
-		if keys.Changed(name) {
-			*value = keys.Lookup(name).Value.String()
-		}
 	}
 	if err := p.checkAndResolve(dir); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
@@ -161,87 +123,102 @@ func flattenVariables(n *yaml.Node) error {
 }
 
 func (p *project) checkAndResolve(dir string) error {
-	for _, variable := range p.env {
+	for _, variable := range listValues(p.keys, "env") {
 		if !strings.Contains(variable, "=") {
 			return fmt.Errorf("env %q: want NAME=VALUE; the file cannot pass on your own variables", variable)
 		}
 	}
-	for _, label := range p.labels {
+	for _, label := range p.options.labels {
 		if label != "" && !strings.Contains(label, "=") {
 			return fmt.Errorf("label %q: want NAME=VALUE", label)
 		}
 	}
-	if p.download == "" {
+	download := p.options.files.Download.Dir
+	if download == "" {
 		return nil
 	}
-	inTree := filepath.Join(dir, filepath.FromSlash(p.download))
+	inTree := filepath.Join(dir, filepath.FromSlash(download))
 	err := treesync.CheckInTree(inTree)
-	if filepath.IsAbs(p.download) || strings.ContainsAny(p.download[:1], `/\~`) {
+	if filepath.IsAbs(download) || strings.ContainsAny(download[:1], `/\~`) {
 		err = errors.New("it is not a relative path")
 	}
 	if err != nil {
-		return fmt.Errorf("download %q: %w; name a directory in the working tree", p.download, err)
+		return fmt.Errorf("download %q: %w; name a directory in the working tree", download, err)
 	}
-	p.download = inTree
+	p.options.files.Download.Dir = inTree
 	return nil
 }
 
-// setUnlessGiven sets a flag to those of some values that are not empty, unless the user has set it.
-func setUnlessGiven(f *pflag.FlagSet, name string, values ...string) (err error) {
-	if f.Changed(name) {
+// listValues returns the values that a flag was given.
+func listValues(f *pflag.FlagSet, name string) []string {
+	if !f.Changed(name) {
 		return nil
 	}
-	for _, value := range values {
-		if value != "" {
-			err = errors.Join(err, f.Set(name, value))
+	value := cmdline.UnwrapValue(f.Lookup(name).Value)
+	if list, ok := value.(pflag.SliceValue); ok {
+		return list.GetSlice()
+	}
+	return []string{value.String()}
+}
+
+// applyKeys sets the flags that the user has not set. Variables are merged by name.
+func (p *project) applyKeys(f *pflag.FlagSet, kind *kinds.Options) (err error) {
+	keys, isIgnored := p.keys, p.findIgnoredKeys(f, kind)
+	if kind.RunsCommand() {
+		err = p.addVariables(f)
+	} else {
+		keys = new(submitOptions).selectFlags(jobKey)
+	}
+	keys.VisitAll(func(key *pflag.Flag) {
+		if isIgnored[key.Name] || f.Lookup(key.Name) == nil || f.Changed(key.Name) {
+			return
 		}
+		for _, value := range listValues(p.keys, key.Name) {
+			if value != "" {
+				err = errors.Join(err, f.Set(key.Name, value))
+			}
+		}
+	})
+	if image := f.Lookup("image"); kind.RunsCommand() && image.Value.String() == "" {
+		image.Changed = false // --image= runs the command on the host
 	}
 	return err
 }
 
-// applyToJob sets the flags that are not only for commands, unless the user has set them.
-func (p *project) applyToJob(f *pflag.FlagSet, takesLimits bool) error {
-	err := setUnlessGiven(f, "label", p.labels...)
-	if takesLimits {
-		err = errors.Join(err, setUnlessGiven(f, "memory", p.memory), setUnlessGiven(f, "cpu", p.cpu))
+// findIgnoredKeys returns the keys that do not fit the job which the command line asks for.
+func (p *project) findIgnoredKeys(f *pflag.FlagSet, kind *kinds.Options) map[string]bool {
+	inFile := func(name string) string { return strings.Join(listValues(p.keys, name), "") }
+	inEffect := func(name string) string {
+		if f.Changed(name) {
+			return strings.Join(listValues(f, name), "")
+		}
+		return inFile(name)
 	}
-	if f.Lookup("include-git") != nil { // weir exec always sends .git
-		err = errors.Join(err, setUnlessGiven(f, "include-git", p.includeGit))
+	isOnHost, hasOwnServices := inEffect("image") == "", f.Changed("service")
+	hasOtherImage := inFile("image") != "" && inEffect("image") != inFile("image")
+	isIgnored := map[string]bool{
+		"pool":      true, // useWorkingTree sets it
+		"download":  true, // likewise
+		"memory":    !kind.TakesLimits(),
+		"cpu":       !kind.TakesLimits(),
+		"user":      isOnHost || hasOtherImage, // another image has other users
+		"network":   inFile("network") != "private" && (isOnHost || hasOwnServices),
+		"cache-key": inEffect("cache") == "",
 	}
-	return err
+	for name := range strings.FieldsSeq(serviceFlags) {
+		isIgnored[name] = hasOwnServices || (isOnHost && hasOtherImage) // --image= leaves out the file's containers
+	}
+	return isIgnored
 }
 
-// applyToCommand sets the flags of a command job that the user has not set. Variables are merged by name.
-func (p *project) applyToCommand(f *pflag.FlagSet) error {
-	var errs []error
-	setDefault := func(name string, values ...string) { errs = append(errs, setUnlessGiven(f, name, values...)) }
-	setDefault("image", p.image)
-	image := f.Lookup("image")
-	isOnHost, hasOwnServices := image.Value.String() == "", f.Changed("service")
-	if isOnHost {
-		image.Changed = false
-	} else if image.Value.String() == p.image || p.image == "" { // another image has other users
-		setDefault("user", p.user)
-	}
-	if p.network == "private" || (!isOnHost && !hasOwnServices) {
-		setDefault("network", p.network)
-	}
-	if !hasOwnServices && (!isOnHost || p.image == "") { // --image= leaves out the file's containers
-		for i, name := range serviceFlags {
-			setDefault(name, p.services[i]...)
-		}
-	}
-	setDefault("cache", p.caches...)
-	if caches := cmdline.UnwrapValue(f.Lookup("cache").Value).(pflag.SliceValue).GetSlice(); strings.Join(caches, "") != "" {
-		setDefault("cache-key", p.cacheKey)
-	}
-	setDefault("artifact", p.artifacts...)
-	given := cmdline.UnwrapValue(f.Lookup("env").Value).(pflag.SliceValue).GetSlice()
-	for _, variable := range p.env {
+// addVariables adds the file's variables to --env, except those that the user has set.
+func (p *project) addVariables(f *pflag.FlagSet) (err error) {
+	given := listValues(f, "env")
+	for _, variable := range listValues(p.keys, "env") {
 		name, _, _ := strings.Cut(variable, "=")
 		if !slices.ContainsFunc(given, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {
-			errs = append(errs, f.Set("env", variable))
+			err = errors.Join(err, f.Set("env", variable))
 		}
 	}
-	return errors.Join(errs...)
+	return err
 }

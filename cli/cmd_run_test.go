@@ -153,7 +153,7 @@ func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 	} {
 		var o submitOptions
 		c, e := &cobra.Command{}, &cmdenv.Env{Now: time.Now}
-		o.addFlags(c)
+		o.addFlags(c, e, inRun)
 		cmdline.CheckValues(c.Flags(), io.Discard)
 		if err := cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())); err != nil {
 			t.Fatal(err)
@@ -188,7 +188,7 @@ func TestArtifactNamesStayText(t *testing.T) {
 func TestRunHelpNamesEveryProjectKey(t *testing.T) {
 	_, keys, _ := strings.Cut(newRun(&cmdenv.Env{}).Long, "which may set")
 	keys, _, _ = strings.Cut(keys, "(")
-	new(project).newFlags().VisitAll(func(key *pflag.Flag) {
+	new(submitOptions).selectFlags(anyKey).VisitAll(func(key *pflag.Flag) {
 		if !slices.Contains(strings.Fields(strings.ReplaceAll(keys, ",", "")), key.Name) {
 			t.Errorf("the help lacks the key %s", key.Name)
 		}

@@ -34,6 +34,6 @@ func newShell(e *cmdenv.Env) *cobra.Command {
 			return o.runInJob(c, e, args[0], nil)
 		},
 	}
-	o.addExecFlags(c, e)
+	o.addExecFlags(c, e, inShell, "pool image env include artifact fresh")
 	return c
 }

@@ -13,53 +13,18 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cistep"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/sealing"
 	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
-
-type submitOptions struct {
-	pool        string
-	hint        string
-	urgent      bool
-	repo        string
-	commits     []string
-	noHistory   bool
-	slots       uint32
-	labels      []string
-	concurrency string
-	priority    uint32
-	retryExits  []int
-	timeout     time.Duration
-	wait        time.Duration
-	logLimit    int64
-	detach      bool
-	disconnect  bool
-	allowShell  bool
-	keepFailed  time.Duration
-	retryFor    time.Duration
-	requestKey  string
-	ciStep      string
-	onBehalf    string
-	ci          string
-	about       aboutOptions
-	secrets     sealing.Secrets
-	gitLogin    gitCredentialOptions
-	files       treesync.FileOptions
-	kindOptions *kinds.Options
-	usedSecrets []string // ids of the secrets that the build uses; nil: any
-}
 
 func newSubmit(e *cmdenv.Env) *cobra.Command {
 	var o submitOptions
@@ -83,65 +48,8 @@ func newSubmit(e *cmdenv.Env) *cobra.Command {
 			"    --push registry.example.org/app:$SHA",
 		RunE: func(c *cobra.Command, args []string) error { return runSubmit(c, e, o, args) },
 	}
-	f := c.Flags()
-	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
-	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
-	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
-	f.StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
-	o.gitLogin.addFlags(f)
-	o.addToCommand(c, e, "Source", "repo commit no-history git-credentials git-credentials-env upload")
+	o.addFlags(c, e, inSubmit)
 	return c
-}
-
-// addToCommand adds what weir submit and weir run share. sections group the flags that the command has already.
-func (o *submitOptions) addToCommand(c *cobra.Command, e *cmdenv.Env, sections ...string) {
-	e.AddClientFlags(c)
-	e.AddOutputFlag(c, &pb.SubmitReply{})
-	o.addFlags(c)
-	common, ofKinds := o.kindOptions.Sections()
-	setFlagSections(c, slices.Concat(sections, []string{
-		"What to build", common,
-		"Files", "include include-git artifact require-artifacts download input cache cache-key keep-failed",
-	}, ofKinds, []string{
-		"What people see", "name ref link",
-		"Where and when", "pool label slots cache-hint urgent priority concurrency",
-		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
-		"Secrets", "secret pool-key allow-shell",
-		"Following the build", "detach cancel-on-disconnect request-key ci-step ci output",
-		"The cluster", "connect http-proxy client retry-for",
-	})...)
-	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
-	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
-	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(cmdenv.CINames, cobra.ShellCompDirectiveNoFileComp))
-	c.Flags().SetInterspersed(false)
-}
-
-func (o *submitOptions) addFlags(c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+poolEnv+")")
-	addFileFlags(&o.files, f)
-	o.about.addFlags(f, "from --ci")
-	o.kindOptions = kinds.AddFlags(f)
-	addSecretFlags(&o.secrets, f)
-	f.BoolVar(&o.allowShell, "allow-shell", false, "allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
-	f.DurationVar(&o.keepFailed, "keep-failed", 0, "if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
-	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
-	f.StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
-	f.StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint` (default with --cache: the repository)")
-	f.BoolVar(&o.urgent, "urgent", false, "run before all builds that are not urgent")
-	f.StringVar(&o.concurrency, "concurrency", "", "as `KEY=N`: run at most N builds with this key at a time in the pool")
-	f.Uint32Var(&o.priority, "priority", 0, "order among this client's waiting builds: higher `number`s go first (0 to 100)")
-	f.IntSliceVar(&o.retryExits, "retry-exit-codes", nil, "retry the build if it ends with one of these `codes`, as often as the pool allows")
-	f.DurationVar(&o.timeout, "timeout", 0, "longest `time` an attempt may run (default: the pool's limit)")
-	f.DurationVar(&o.wait, "wait-limit", 0, "longest `time` the build may wait for a worker (default: the pool's limit)")
-	f.Var((*bytesize.Size)(&o.logLimit), "log-limit", "log `size` to keep, e.g. 1GiB (default: the pool's limit)")
-	f.BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
-	f.BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
-	f.DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
-	f.StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
-	f.StringVar(&o.ciStep, "ci-step", "", "`id` that all tries of a CI step share: a retry follows the step's build, but builds again if that has failed or was cancelled")
-	f.StringVar(&o.ci, "ci", "none", "format the log for a CI `system`, and take --name, --ref and --link from it: auto, github, gitlab, buildkite or none (see examples/ci)")
-	f.StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
 }
 
 func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest, error) {
@@ -406,19 +314,4 @@ func printJobID(e *cmdenv.Env, r *pb.SubmitReply) {
 	default:
 		e.PrintStatus("job %d", r.Job)
 	}
-}
-
-func addFileFlags(o *treesync.FileOptions, f *pflag.FlagSet) {
-	f.StringArrayVar(&o.Includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
-	f.StringArrayVar(&o.Artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
-	f.BoolVar(&o.RequireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
-	f.StringVar(&o.Download.Dir, "download", "", "download the artifacts into this `directory` when the build has finished")
-	f.StringArrayVar(&o.Inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
-	f.StringArrayVar(&o.Caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
-	f.StringVar(&o.CacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
-}
-
-func addSecretFlags(o *sealing.Secrets, f *pflag.FlagSet) {
-	f.StringArrayVar(&o.Files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
-	f.StringVar(&o.Key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }

@@ -29,7 +29,7 @@ func (o *gitCredentialOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.variable, "git-credentials-env", "", "`name` of an environment variable with the git credentials, instead of a file")
 }
 
-// AddToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
+// addToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
 func (o *gitCredentialOptions) addToJob(e *cmdenv.Env, f *pflag.FlagSet, spec *pb.JobSpec, secrets map[string][]byte) error {
 	fromFile, fromVariable := f.Changed("git-credentials"), f.Changed("git-credentials-env")
 	value := []byte(os.Getenv(o.variable))

@@ -1,0 +1,237 @@
+package cli
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/attach"
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
+	"github.com/weirbuild/weir/cli/internal/sealing"
+	"github.com/weirbuild/weir/cli/internal/treesync"
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
+)
+
+// submitOptions are the flags of the commands that submit a job: submit, run, exec and shell.
+type submitOptions struct {
+	pool        string
+	hint        string
+	urgent      bool
+	repo        string
+	commits     []string
+	noHistory   bool
+	slots       uint32
+	labels      []string
+	concurrency string
+	priority    uint32
+	retryExits  []int
+	timeout     time.Duration
+	wait        time.Duration
+	logLimit    int64
+	detach      bool
+	disconnect  bool
+	allowShell  bool
+	keepFailed  time.Duration
+	retryFor    time.Duration
+	requestKey  string
+	ciStep      string
+	onBehalf    string
+	ci          string
+	about       aboutOptions
+	secrets     sealing.Secrets
+	gitLogin    gitCredentialOptions
+	files       treesync.FileOptions
+	kindOptions *kinds.Options
+	usedSecrets []string // ids of the secrets that the build uses; nil: any
+
+	// Only weir exec and weir shell have flags for these.
+	console   attach.Options
+	workspace treesync.WorkspaceOptions
+	live      treesync.LiveOptions
+	job       string
+}
+
+// flagUses is the set of places where a job flag may be given.
+type flagUses uint
+
+const (
+	inSubmit flagUses = 1 << iota
+	inRun
+	inExec
+	inShell
+	withRunningJob  // with exec --job or shell JOB, which refuse flags that would change what that job has chosen
+	withFinishedJob // the same for a job that is reopened
+	jobKey          // as a key of .weir.yaml; with no other use, it is a key without a flag
+	commandKey      // as a key that is ignored unless the job runs a command
+
+	inBuilds   = inSubmit | inRun
+	inAttached = inExec | inShell
+	inAll      = inBuilds | inAttached
+	withAnyJob = withRunningJob | withFinishedJob
+	anyKey     = jobKey | commandKey
+)
+
+const serviceFlags = "service service-env service-port service-arg service-after service-file"
+
+// declareFlags is the table of all job flags, in the order of the help. It returns those that have one of the wanted uses.
+func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted flagUses) []FlagSection {
+	t, ofKinds := &flagTable{wanted: wanted}, newFlagSet()
+	o.kindOptions = kinds.AddFlags(ofKinds)
+	commonOfKinds, kindSections := o.kindOptions.Sections()
+
+	t.beginSection("Source")
+	t.declare(inSubmit).StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
+	t.declare(inSubmit).StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
+	t.declare(inSubmit).BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
+	o.gitLogin.addFlags(t.declare(inSubmit))
+	t.declare(inSubmit).StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
+
+	t.beginSection("What to build")
+	t.adopt(inBuilds, ofKinds, commonOfKinds)
+	t.adopt(inAttached, ofKinds, "dir env image user pull shm-size")
+	t.adopt(commandKey, ofKinds, "env image user")
+	t.declare(inExec|withAnyJob).StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
+
+	if wanted&inAttached == 0 {
+		o.declareFileFlags(t, ofKinds)
+	}
+	t.beginSection("Network and services")
+	t.adopt(inAll|commandKey, ofKinds, "network "+serviceFlags)
+	for titleAndFlags := range slices.Chunk(kindSections[2:], 2) { // those after the network's, such as Dockerfiles
+		t.beginSection(titleAndFlags[0])
+		t.adopt(inBuilds, ofKinds, titleAndFlags[1])
+	}
+
+	t.beginSection("Input and output")
+	t.declare(inAttached|withAnyJob).BoolVarP(&o.console.ForceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
+	t.declare(inAttached|withAnyJob).BoolVarP(&o.console.NoTerminal, "no-tty", "T", false, "never give the command a terminal")
+	t.declare(inAttached|withAnyJob).BoolVar(&o.console.LocalPaths, "local-paths", false, "translate between the worker's paths and your own also if output goes to a pipe or file")
+	t.declare(inAttached|withAnyJob).StringArrayVar(&o.console.Forwards, "forward", nil, "let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
+
+	if wanted&inAttached != 0 {
+		o.declareFileFlags(t, ofKinds) // the help of exec and shell has them later
+	}
+	t.beginSection("What people see")
+	o.about.addFlags(t.declare(inAll), "from --ci")
+
+	t.beginSection("Where and when")
+	t.declare(inAll|jobKey).StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+poolEnv+")")
+	t.declare(inAll|jobKey).StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
+	t.declare(inAll).Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
+	t.declare(inAll).StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint` (default with --cache: the repository)")
+	t.declare(inAll).BoolVar(&o.urgent, "urgent", false, "run before all builds that are not urgent")
+	t.declare(inAll).Uint32Var(&o.priority, "priority", 0, "order among this client's waiting builds: higher `number`s go first (0 to 100)")
+	t.declare(inAll).StringVar(&o.concurrency, "concurrency", "", "as `KEY=N`: run at most N builds with this key at a time in the pool")
+
+	t.beginSection("Limits and retries")
+	t.declare(inAll|withFinishedJob|jobKey).DurationVar(&o.timeout, "timeout", 0, "longest `time` an attempt may run (default: the pool's limit)")
+	t.declare(inAll).DurationVar(&o.wait, "wait-limit", 0, "longest `time` the build may wait for a worker (default: the pool's limit)")
+	t.declare(inAll).Var((*bytesize.Size)(&o.logLimit), "log-limit", "log `size` to keep, e.g. 1GiB (default: the pool's limit)")
+	t.adopt(inAll|jobKey, ofKinds, "cpu memory")
+	t.adopt(inAll, ofKinds, "pids")
+	t.declare(inBuilds).IntSliceVar(&o.retryExits, "retry-exit-codes", nil, "retry the build if it ends with one of these `codes`, as often as the pool allows")
+
+	t.beginSection("Secrets")
+	t.declare(inAll|withFinishedJob).StringArrayVar(&o.secrets.Files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
+	t.declare(inAll|withFinishedJob).StringVar(&o.secrets.Key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
+	t.declare(inAll|withFinishedJob).BoolVar(&o.allowShell, "allow-shell", false, "allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
+	o.gitLogin.addFlags(t.declare(inAttached | withFinishedJob))
+
+	t.beginSection("Following the build")
+	t.declare(inBuilds).BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
+	t.declare(inBuilds).BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
+	t.declare(inBuilds).StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
+	t.declare(inBuilds).StringVar(&o.ciStep, "ci-step", "", "`id` that all tries of a CI step share: a retry follows the step's build, but builds again if that has failed or was cancelled")
+	t.declare(inBuilds).StringVar(&o.ci, "ci", "none", "format the log for a CI `system`, and take --name, --ref and --link from it: auto, github, gitlab, buildkite or none (see examples/ci)")
+	if wanted&inBuilds != 0 {
+		e.AddOutputFlag(c, &pb.SubmitReply{})
+		t.adopt(inBuilds, c.Flags(), "output")
+	}
+
+	t.beginSection("The cluster")
+	e.AddClientFlags(c)
+	t.adopt(inAll|withAnyJob, c.PersistentFlags(), "connect http-proxy")
+	t.declare(inBuilds).StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
+	t.declare(inAll|withAnyJob).DurationVar(&o.retryFor, "retry-for", cmdenv.DefaultRetryFor, "longest `time` to wait for a cluster that does not answer")
+	return t.sections
+}
+
+func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
+	t.beginSection("Files")
+	t.declare(inExec).BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
+	t.declare(inAttached).BoolVar(&o.workspace.Fresh, "fresh", false, "start again with an empty workspace")
+	t.declare(inAttached).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
+	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
+	t.adopt(inBuilds|jobKey, ofKinds, "include-git") // weir exec always sends .git
+	t.declare(inAll|commandKey).StringArrayVar(&o.files.Artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
+	t.declare(inAll).BoolVar(&o.files.RequireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
+	t.declare(inAll|jobKey).StringVar(&o.files.Download.Dir, "download", "", "download the artifacts into this `directory` when the build has finished")
+	t.declare(inBuilds).StringArrayVar(&o.files.Inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
+	t.declare(inAll|commandKey).StringArrayVar(&o.files.Caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
+	t.declare(inAll|commandKey).StringVar(&o.files.CacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
+	t.declare(inBuilds).DurationVar(&o.keepFailed, "keep-failed", 0, "if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
+}
+
+// addFlags gives one of the four commands its flags and their help. The help begins with the given sections.
+func (o *submitOptions) addFlags(c *cobra.Command, e *cmdenv.Env, command flagUses, sections ...string) {
+	for _, section := range o.declareFlags(c, e, command) {
+		var names []string
+		section.Flags.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+		if len(names) > 0 {
+			c.Flags().AddFlagSet(section.Flags)
+			sections = append(sections, section.Title, strings.Join(names, " "))
+		}
+	}
+	setFlagSections(c, sections...)
+	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
+	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
+	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(cmdenv.CINames, cobra.ShellCompDirectiveNoFileComp))
+	c.Flags().SetInterspersed(command == inShell) // the others end with the job's command
+}
+
+// selectFlags returns the flags that have one of the uses. It resets the options.
+func (o *submitOptions) selectFlags(uses flagUses) *pflag.FlagSet {
+	flags := newFlagSet()
+	for _, section := range o.declareFlags(&cobra.Command{}, &cmdenv.Env{}, uses) {
+		flags.AddFlagSet(section.Flags)
+	}
+	return flags
+}
+
+// flagTable collects the flags that have one of the wanted uses. The other flags only set their defaults.
+type flagTable struct {
+	wanted   flagUses
+	sections []FlagSection
+}
+
+// attachedTitles are the headings that weir exec and weir shell word differently.
+var attachedTitles = map[string]string{"What to build": "What to run", "Limits and retries": "Limits"}
+
+func (t *flagTable) beginSection(title string) {
+	if t.wanted&inAttached != 0 {
+		title = cmp.Or(attachedTitles[title], title)
+	}
+	t.sections = append(t.sections, FlagSection{title, newFlagSet()})
+}
+
+// declare returns the set in which to declare a flag with these uses.
+func (t *flagTable) declare(uses flagUses) *pflag.FlagSet {
+	if uses&t.wanted == 0 {
+		return newFlagSet()
+	}
+	return t.sections[len(t.sections)-1].Flags
+}
+
+// adopt adds flags that another package has declared, by their space-separated names.
+func (t *flagTable) adopt(uses flagUses, from *pflag.FlagSet, names string) {
+	for name := range strings.FieldsSeq(names) {
+		t.declare(uses).AddFlag(from.Lookup(name))
+	}
+}
