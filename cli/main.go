@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -120,4 +121,11 @@ func addToGroup(root *cobra.Command, group string, commands ...*cobra.Command) {
 		setHelpPosition(c, i+1)
 		root.AddCommand(c)
 	}
+}
+
+// Commands returns the command tree for generating documentation. Use Main to run a command.
+func Commands() *cobra.Command {
+	root := newRoot(&cmdenv.Env{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Now: time.Now})
+	root.InitDefaultCompletionCmd()
+	return root
 }
