@@ -123,7 +123,7 @@ func (a *debugArchive) collectAll(ctx context.Context, e *cmdenv.Env, cl *client
 		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
 	}
 	_ = health.AddStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
-	a.addMessage("status", all, func(t *ui.Table) { health.ListNodes(t, all, math.MaxInt) })
+	a.addMessage("status", all, func(t *ui.Table) { health.PrintNodes(t, all, math.MaxInt) })
 	var asking sync.WaitGroup
 	for _, n := range all.Nodes {
 		if n.Status == nil {

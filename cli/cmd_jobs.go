@@ -90,7 +90,7 @@ func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 	}
 	return e.WithClient(func(cl *client.Client) error {
 		onlyCancelling := normalizeState(o.state) == "cancelling"
-		list, err := jobview.FindWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
+		list, err := jobview.FindJobsWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
 		if err != nil {
 			return err
 		}

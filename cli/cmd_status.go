@@ -35,14 +35,14 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 				all.ZoneTolerance = health.FetchZoneTolerance(c.Context(), cl, all)
 				all.Workers = health.VisibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
-					health.ListNodes(t, all, width)
+					health.PrintNodes(t, all, width)
 					health.PrintRemarks(t, health.DescribeZoneTolerance(all.ZoneTolerance), width)
 					if ready && all.Quorum {
 						health.PrintRemarks(t, health.DescribeFailingWorkers(all.Workers), width)
 						health.PrintRemarks(t, health.DescribeUnrunnable(c.Context(), cl), width)
 						health.PrintRemarks(t, health.DescribeSharedPools(c.Context(), cl, all.Workers), width)
 					}
-					health.ListVersions(t, all)
+					health.PrintVersions(t, all)
 				})
 				if err == nil && !ready {
 					err = cmdenv.WithExitCode(cmdenv.ExitUnreachable, cmdenv.MarkReported(errors.New("no node is ready")))

@@ -129,7 +129,7 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	}
 	req.Key.CreatedMs = e.Now().UnixMilli() // an upload can take longer than a key lasts
 	if o.ciStep != "" {
-		req.Key.Id, err = cistep.StepKey(o.ciStep, req, o.secrets.SortedIDs())
+		req.Key.Id, err = cistep.RequestKey(o.ciStep, req, o.secrets.SortedIDs())
 	}
 	return err
 }

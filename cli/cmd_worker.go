@@ -118,7 +118,7 @@ func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.E
 	upkeep, endUpkeep := context.WithCancel(c.Context())
 	var background sync.WaitGroup
 	background.Go(func() { x.Maintain(upkeep) })
-	background.Go(func() { workerproc.Control(upkeep, w, log.Named("worker")) })
+	background.Go(func() { workerproc.ObeySignals(upkeep, w, log.Named("worker")) })
 	defer func() { endUpkeep(); background.Wait() }()
 	ended := make(chan struct{})
 	listened := make(chan struct{})

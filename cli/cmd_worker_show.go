@@ -113,7 +113,7 @@ const shownPastJobs = 10
 
 // showPastJobs lists a worker's newest finished jobs, each with the result of its attempt on that worker.
 func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Worker) {
-	list, err := jobview.Find(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
+	list, err := jobview.FindJobs(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
 	if err != nil {
 		health.PrintRemarks(t, []string{"Its past jobs cannot be listed: " + cmdenv.ErrorMessage(err)}, 80)
 		return

@@ -71,6 +71,7 @@ func pendingToken(file, pending string) (t capability.Token, earlier bool, err e
 // Finisher adds parameters to a capability.
 type Finisher func(capability.Capability) (capability.Capability, error)
 
+// Assemble makes a capability from the cluster's answer and the secret token, and applies the finishers.
 func Assemble(made *pb.NewCapability, t capability.Token, finish []Finisher) (capability.Capability, error) {
 	c, err := client.Assemble(made, t)
 	for _, f := range finish {

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// OutdatedAdminAdvice is the advice for an error that IsUntrustedCA recognizes.
 const OutdatedAdminAdvice = "A capability that missed a rotation of the CA cannot be refreshed. If every admin capability missed it, " +
 	"'weir admin init --again' makes a new one from a node's TLS files."
 
@@ -29,6 +30,7 @@ type RefreshOptions struct {
 	NoBalancer    bool
 }
 
+// RefreshFile brings the addresses and CAs in a capability file up to date.
 func (o RefreshOptions) RefreshFile(ctx context.Context, e *cmdenv.Env, file string) error {
 	old, err := capability.Load(file)
 	if err != nil {

@@ -18,9 +18,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// StepKey returns the request key of a CI step's build. It depends on the build, because the entries
+// RequestKey returns the request key of a CI step's build. It depends on the build, because the entries
 // of a matrix and the commands of a script often share the step's id.
-func StepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
+func RequestKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
 	bare := proto.CloneOf(req.Spec)
 	bare.Layers = nil // the same files may have been uploaded in others
 	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(bare)
@@ -48,7 +48,7 @@ func isFirstAttempt() bool {
 // variablesAdvice names the usual reason why the entries of a matrix submit equal builds.
 const variablesAdvice = "the step's variables reach the job only with --env NAME=VALUE."
 
-// Submit returns the job of a CI step, whose StepKey is in req. Builds with different names are
+// Submit returns the job of a CI step, whose RequestKey is in req. Builds with different names are
 // separate, except that a retry under a new name finds the step's only build. A build with secrets
 // is found only under its own name: the values may differ, as between staging and production.
 func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {

@@ -10,7 +10,7 @@ import (
 func TestStepKeyDependsOnSecretIDsButNotTheirFiles(t *testing.T) {
 	keyWith := func(files ...string) string {
 		secrets := sealing.Secrets{Files: files}
-		key, err := StepKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.SortedIDs())
+		key, err := RequestKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.SortedIDs())
 		if err != nil {
 			t.Fatal(err)
 		}

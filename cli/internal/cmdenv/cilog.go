@@ -50,6 +50,7 @@ type ciSystem struct {
 	outputs  string                      // the variable that names the file of the step's outputs
 }
 
+// CISystems are the systems that --ci names.
 var CISystems = map[string]ciSystem{
 	"github":    {Variable: "GITHUB_ACTIONS", begin: beginGitHub, end: endGitHub, fail: failGitHub, warn: warnGitHub, outputs: "GITHUB_OUTPUT"},
 	"gitlab":    {Variable: "GITLAB_CI", begin: beginGitLab, end: endGitLab},

@@ -21,10 +21,12 @@ func (e *Env) AskConfirmation(yes bool, question string) error {
 	return nil
 }
 
+// AnnounceRisk prints a paragraph about what may go wrong, before AskToGoOn.
 func (e *Env) AnnounceRisk(risk string) {
 	fmt.Fprintf(e.Stderr, "\n%s\n", strings.Join(ui.Wrap(risk, 78), "\n"))
 }
 
+// AskToGoOn reports whether the user types yes.
 func (e *Env) AskToGoOn() bool {
 	fmt.Fprint(e.Stderr, "Go on? Type yes: ")
 	var answer string

@@ -62,6 +62,7 @@ func WithExitCode(code int, err error) error { return &CodedError{code, err} }
 // MarkReported keeps weir from printing an error that the user has already been told about.
 func MarkReported(err error) error { return &quietError{err} }
 
+// UsageError returns an error with which a command exits with ExitUsage.
 func UsageError(format string, args ...any) error {
 	return WithExitCode(ExitUsage, fmt.Errorf(format, args...))
 }
@@ -123,10 +124,12 @@ var (
 	deniedMethod  = lazyregexp.New(`\b[A-Z][A-Za-z]+ is not allowed with a`)
 )
 
+// RefusedError returns an error with which a command exits with ExitRefused, as if the cluster had refused.
 func RefusedError(format string, args ...any) error {
 	return WithExitCode(ExitRefused, fmt.Errorf(format, args...))
 }
 
+// PrintError prints a command's error, unless it has passed through MarkReported.
 func PrintError(w io.Writer, err error) {
 	var quiet *quietError
 	if errors.As(err, &quiet) {

@@ -15,9 +15,10 @@ const duplicateSignalWindow = 500 * time.Millisecond
 // Interrupts receives the signals that ask a command to end.
 type Interrupts struct {
 	Signals chan os.Signal
-	Last    time.Time
+	Last    time.Time // of the last signal that counted
 }
 
+// NotifyInterrupts catches SIGINT and SIGTERM until Stop is called.
 func NotifyInterrupts() *Interrupts {
 	i := &Interrupts{Signals: make(chan os.Signal, 2)}
 	signal.Notify(i.Signals, syscall.SIGINT, syscall.SIGTERM)

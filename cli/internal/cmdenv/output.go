@@ -62,6 +62,7 @@ func (e *Env) PrintStatus(format string, args ...any) {
 	e.progress.writeAbove(e.Stderr, fmt.Sprintf("weir: "+format+"\n", args...))
 }
 
+// PrintNotice is PrintStatus in the form of client.Options.Notice.
 func (e *Env) PrintNotice(line string) { e.PrintStatus("%s", line) }
 
 // ReportSuccess reports a change on standard error if it succeeded.

@@ -34,6 +34,7 @@ func RunTransfer(ctx context.Context, interrupted string, f func(context.Context
 // maxWarnings limits the lines about single files of a transfer.
 const maxWarnings = 20
 
+// PrintSkipped warns of the first few files that a transfer has left out.
 func (e *Env) PrintSkipped(skipped []bundle.Skipped) {
 	for _, s := range skipped[:min(len(skipped), maxWarnings)] {
 		e.PrintStatus("warning: skipped %s: %s", ui.DisplayName(s.Name), ui.Clean(s.Reason))

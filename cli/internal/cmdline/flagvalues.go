@@ -127,6 +127,7 @@ func normalizeValue(flagType, text string) (string, error) {
 	return text, nil
 }
 
+// ParseSwitch parses a boolean, which may also be written as yes, no, on or off.
 func ParseSwitch(text string) (bool, error) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "t", "1", "yes", "y", "on":

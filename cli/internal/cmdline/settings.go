@@ -27,7 +27,7 @@ const ConfigFlag = "config"
 // environment, where --data-dir is WEIR_DATA_DIR, and then the --config file, whose keys
 // are the flags' names. An unknown key is an error. Call it after the flags are parsed.
 func LoadSettings(fs *pflag.FlagSet, environ []string) error {
-	CheckValues(fs, os.Stderr) // for flags that did not come through Main
+	CheckValues(fs, os.Stderr) // for flags that did not come through cli.Main
 	if err := loadEnvironment(fs, environ); err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 	return SetFromPairs(fs, file, pairs)
 }
 
-// SetFromPairs is loadFile for the keys and values that ReadPairs has found in file.
+// SetFromPairs sets the flags that are not set yet from the keys and values that ReadPairs has found in file.
 func SetFromPairs(fs *pflag.FlagSet, file string, pairs []*yaml.Node) error {
 	const maxErrors = 20
 	var errs []error
@@ -144,6 +144,7 @@ func ReadPairs(text string) (pairs []*yaml.Node, err error) {
 	}
 }
 
+// IsNull reports whether a YAML value is null, as it is after a key with nothing behind it.
 func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
 // hasContent reports whether an item of a list is neither null nor the empty string.

@@ -26,7 +26,7 @@ func DescribeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 			continue
 		}
 		text := fmt.Sprintf("Problem: pool %s has %s that no worker can run", p.Name, ui.Count(int(p.Unrunnable), "job", "jobs"))
-		if found, err := jobview.Find(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}); err == nil && len(found.Jobs) > 0 {
+		if found, err := jobview.FindJobs(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}); err == nil && len(found.Jobs) > 0 {
 			if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: found.Jobs[0].Id}); err == nil {
 				text += fmt.Sprintf(" (job %d: %s)", r.Job.Id, r.Why)
 			}

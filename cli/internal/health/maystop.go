@@ -19,6 +19,7 @@ const (
 	StopCheckInterval = time.Second     // between two questions with --wait
 )
 
+// MayStopOptions say how to ask whether a node may be stopped. They are the flags of weir raft may-stop.
 type MayStopOptions struct {
 	Wait      time.Duration
 	VotesOnly bool

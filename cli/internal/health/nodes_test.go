@@ -26,7 +26,7 @@ func statusText(t *testing.T, all *pb.StatusOfNodes, width int) string {
 	t.Helper()
 	var out bytes.Buffer
 	now := time.UnixMilli(1_800_000_000_000)
-	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { ListNodes(t, all, width) }); err != nil {
+	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { PrintNodes(t, all, width) }); err != nil {
 		t.Fatal(err)
 	}
 	return out.String()
@@ -201,7 +201,7 @@ func TestStatusListsVersions(t *testing.T) {
 		Workers: []*pb.Worker{{Pool: "linux", Name: "w1", Version: "1.2.0", Revision: now}, {Pool: "linux", Name: "w2", Version: "1.1.0"}},
 	}
 	var out bytes.Buffer
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { ListVersions(t, all) }); err != nil {
+	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { PrintVersions(t, all) }); err != nil {
 		t.Fatal(err)
 	}
 	var rows []string

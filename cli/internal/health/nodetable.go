@@ -66,9 +66,9 @@ func (n nodeCells) lastContactCell() string {
 	return ui.DashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
 }
 
-// ListNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
+// PrintNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
 // of at most width characters.
-func ListNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
+func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(NodeName(a), NodeName(b)) })
 	committed, newest := uint64(0), uint32(0)
 	for _, n := range nodes {

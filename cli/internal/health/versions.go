@@ -32,8 +32,8 @@ type versionGroup struct {
 	nodes, workers       []string
 }
 
-// ListVersions prints a row for each version in use, starting with the one that most nodes run.
-func ListVersions(t *ui.Table, all *pb.StatusOfNodes) {
+// PrintVersions prints a row for each version in use, starting with the one that most nodes run.
+func PrintVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	var versions []*versionGroup
 	of := func(version string, r *pb.Revision) *versionGroup {
 		this := versionGroup{version: ui.OrUnknown(version), commit: ui.OrDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: ui.OrDash(ui.CommitDay(r))}

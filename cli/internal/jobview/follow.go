@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// CancelReason is kept in the job's history.
+// CancelReason is the reason in the history of a job that its submitter has cancelled with a signal.
 const CancelReason = "interrupted by the submitter"
 
 // Follow shows a job until it finishes, and returns it with its outcome as an error. The first

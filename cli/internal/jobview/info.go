@@ -35,6 +35,7 @@ func ParseIDs(texts []string) (ids []uint64, err error) {
 
 func FormatID(id uint64) string { return strconv.FormatUint(id, 10) }
 
+// LastAttempt returns nil if the job has never started.
 func LastAttempt(j *pb.Job) *pb.Attempt {
 	if len(j.Attempts) == 0 {
 		return nil
@@ -83,14 +84,14 @@ func DescribeArtifacts(j *pb.Job) string {
 	return fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
 }
 
-// Find fills a page with several requests, because a node returns an incomplete page
+// FindJobs fills a page with several requests, because a node returns an incomplete page
 // after searching many jobs. Pages start below an id, so that new jobs do not shift them.
-func Find(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
-	return FindWhere(ctx, cl, req, func(*pb.Job) bool { return true })
+func FindJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
+	return FindJobsWhere(ctx, cl, req, func(*pb.Job) bool { return true })
 }
 
-// FindWhere is Find with a filter that nodes do not have.
-func FindWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
+// FindJobsWhere is FindJobs with a filter that nodes do not have.
+func FindJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
 	found := &pb.ListJobsReply{}
 	for want := req.Limit; ; {
 		page, err := cl.Jobs().ListJobs(ctx, req)

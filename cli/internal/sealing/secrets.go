@@ -18,8 +18,8 @@ import (
 
 // Secrets name the secrets of a job.
 type Secrets struct {
-	Files []string
-	Key   string
+	Files []string // as ID:FILE
+	Key   string   // id of the pool's key; empty: the one in the capability
 }
 
 // SortedIDs returns the ids of the secrets, without reading them.
@@ -68,6 +68,7 @@ func (o *Secrets) Read(e *cmdenv.Env) (map[string][]byte, error) {
 	return secrets, nil
 }
 
+// ReadFile reads one secret; the file - is standard input.
 func ReadFile(e *cmdenv.Env, file string) ([]byte, error) {
 	from := e.Stdin
 	if file != "-" {

@@ -47,6 +47,7 @@ func (o WorkloadOptions) parsePolicies() ([]sim.Policy, error) {
 	return parsed, nil
 }
 
+// Compare simulates the workload under each policy, and prints the results.
 func Compare(e *cmdenv.Env, o WorkloadOptions) error {
 	policies, err := o.parsePolicies()
 	if err != nil {

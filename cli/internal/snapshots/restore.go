@@ -30,6 +30,7 @@ type RestoreOptions struct {
 	S3           s3.Options
 }
 
+// Run replaces the cluster's state with the snapshot at source: a file, a bucket, or - for standard input.
 func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) error {
 	if source == "-" && !o.Yes {
 		return cmdenv.UsageError("the snapshot is on standard input, so weir cannot ask: use --yes")

@@ -26,6 +26,7 @@ const (
 	GossipFile  = "gossip.key"
 )
 
+// CreateCA writes a new CA and a gossip key to a directory.
 func CreateCA(dir, name string, valid time.Duration) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
@@ -40,6 +41,7 @@ func CreateCA(dir, name string, valid time.Duration) error {
 	return gossipkey.Create(filepath.Join(dir, GossipFile))
 }
 
+// CreateCert issues a node's certificate, and writes the node's files to the directory out.
 func CreateCert(caDir, out string, r mtls.Request) error {
 	ca, err := LoadCA(caDir)
 	if err != nil {

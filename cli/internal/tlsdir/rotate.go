@@ -110,7 +110,7 @@ func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
 	return files
 }
 
-// RevokeCertificates revokes those of the node whose certificate is in a file, and updates the nodes' directories.
+// RevokeCertificates revokes the certificates of the node that a certificate file names, and updates the nodes' directories.
 func RevokeCertificates(e *cmdenv.Env, dir, file string) error {
 	nodes, err := findNodeDirs(dir)
 	if err != nil {

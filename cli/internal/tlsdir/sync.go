@@ -121,6 +121,7 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 	return nodes, nil
 }
 
+// GlobIn is filepath.Glob below a directory whose own name is not a pattern.
 func GlobIn(dir, pattern string) []string {
 	files, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
 	for i := range files {

@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// Control obeys the signals that only a worker knows, until ctx ends.
-func Control(ctx context.Context, w *workerd.Worker, log hclog.Logger) {
+// ObeySignals obeys the signals that only a worker knows, until ctx ends.
+func ObeySignals(ctx context.Context, w *workerd.Worker, log hclog.Logger) {
 	var draining sync.WaitGroup
 	defer draining.Wait()
 	draining.Go(func() { onSignal(ctx, syscall.SIGUSR2, w.Drain) })

@@ -29,8 +29,8 @@ const (
 	orderDrain, orderStop = 'd', 's'
 )
 
-// Control obeys the worker's parent, if it has one, until ctx ends.
-func Control(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
+// ObeySignals obeys the worker's parent, if it has one, until ctx ends. On Windows, its requests stand in for signals.
+func ObeySignals(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
 	if os.Getenv(childVariable) == "" {
 		return
 	}
