@@ -1,30 +1,46 @@
-package fsm
+package fsm_test
 
 import (
 	"slices"
 	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // A client's jobs are listed newest first, starting at any id.
 func TestClientJobsListNewestFirst(t *testing.T) {
-	s := New()
-	for id := JobID(1); id <= 200; id += 3 {
-		s.addClientJob("ci", id)
+	s := fsmtest.State(t, fsmtest.CreatePool("linux", &pb.PoolConfig{KeepJobs: 1}), fsmtest.AddClient("ci", 0), fsmtest.AddClient("other", 0))
+	for range 67 {
+		for _, client := range []string{"ci", "other", "other"} {
+			job := fsmtest.Apply(t, s, fsmtest.Submit(client, "linux", "")).Job
+			fsmtest.Apply(t, s, fsmtest.Cancel(job, ""))
+		}
+	}
+	trimOldest := func(count int) {
+		fsmtest.Apply(t, s, fsmtest.At(fsm.MinKeep, fsmtest.Trim(s.Trimmable(fsm.MinKeep, "linux", count)...)))
 	}
 	c := s.Clone()
-	for id := JobID(1); id <= 100; id += 3 {
-		s.dropClientJob("ci", id)
-	}
-	if got := slices.Collect(s.jobsOf("ci", 110)); !slices.Equal(got, []JobID{109, 106, 103}) {
+	trimOldest(100)
+	if got := listJobsOfCI(s, 111); !slices.Equal(got, []fsm.JobID{109, 106, 103}) {
 		t.Errorf("got %v", got)
 	}
-	if got := slices.Collect(c.jobsOf("ci", 7)); !slices.Equal(got, []JobID{7, 4, 1}) {
+	if got := listJobsOfCI(c, 8); !slices.Equal(got, []fsm.JobID{7, 4, 1}) {
 		t.Errorf("the copy has %v", got)
 	}
-	for id := JobID(1); id <= 200; id++ {
-		s.dropClientJob("ci", id)
-	}
-	if s.byClient.len() != 0 || len(slices.Collect(c.jobsOf("ci", 1000))) != 67 {
+	trimOldest(100)
+	testenv.Must(t, s.Check()) // it compares the index with one that it builds from the jobs
+	if len(listJobsOfCI(s, 1000)) != 0 || len(listJobsOfCI(c, 1000)) != 67 {
 		t.Error("a client without jobs is still there, or the copy has changed")
 	}
+}
+
+func listJobsOfCI(s *fsm.State, before fsm.JobID) (ids []fsm.JobID) {
+	jobs, _ := s.Jobs(fsm.Filter{Client: "ci", Before: before, Limit: 100})
+	for _, j := range jobs {
+		ids = append(ids, j.ID)
+	}
+	return ids
 }
