@@ -123,8 +123,8 @@ proto: ## generate Go from the .proto files, with pinned tools
 	cd proto && $(BUF) lint && $(BUF) generate && ./unmarshalvt.sh
 
 proto-check: ## fail when the generated code is stale
-	@tmp=$$(mktemp -d) && cp -r proto/pb $$tmp/was && $(MAKE) -s proto && \
-	  { diff -r $$tmp/was proto/pb >/dev/null || { rm -rf $$tmp; echo "proto/pb was stale: commit what 'make proto' made"; exit 1; }; }; rm -rf $$tmp
+	@tmp=$$(mktemp -d) && trap 'rm -rf '$$tmp EXIT && cp -r proto/pb $$tmp/was && $(MAKE) -s proto && \
+	  { diff -r $$tmp/was proto/pb >/dev/null || { echo "proto/pb was stale: commit what 'make proto' made"; exit 1; }; }
 
 api-check: ## fail when a stable Go package would break programs written against a release
 	@.ci/apidiff
