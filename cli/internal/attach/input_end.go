@@ -8,15 +8,18 @@ import (
 	"github.com/weirbuild/weir/proto/console"
 )
 
-// Ctrl-C ends all programs of a pipeline, so weir's input ends too. A command that saw that end before its own signal
-// would take a part of its input for the whole.
+// In "producer | weir exec -- consumer", Ctrl-C kills the producer, so weir gets SIGINT and the end of its input at the
+// same moment. If the remote consumer saw the end of the input before the signal, it would take half of its input for
+// the whole. So the signal must reach the remote command first.
 
-// heldInput passes on the end of the input only once it is clear that no signal came with it, or the process has that.
+// heldInput is a reader that delays io.EOF until weir is sure that it has got no signal, or until the remote command has
+// got the signal too.
 type heldInput struct {
 	io.Reader
 	a *attachment
 }
 
+// holdEndOfInput wraps input in a heldInput, unless weir reads a regular file or the null device, which Ctrl-C cannot cut short.
 func (a *attachment) holdEndOfInput(input io.Reader) io.Reader {
 	if file, isFile := a.env.Stdin.(*os.File); isFile {
 		if info, err := file.Stat(); err == nil && !info.Mode().IsRegular() && !isNullDevice(info) {
@@ -36,12 +39,12 @@ func (in heldInput) Read(p []byte) (int, error) {
 	if err != io.EOF {
 		return n, err
 	}
-	cmdenv.AwaitPendingSignals()
+	cmdenv.AwaitPendingSignals() // the signal may be a moment behind the end of the input
 	if len(in.a.seenSignals) == 0 {
 		return n, err
 	}
 	select {
-	case <-in.a.signalled:
+	case <-in.a.signalled: // the remote command has the signal
 		return n, err
 	case <-in.a.ctx.Done():
 		return n, console.ErrClosed
