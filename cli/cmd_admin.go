@@ -18,8 +18,7 @@ import (
 )
 
 func newAdmin(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "admin", Short: "Create the first admin capability, and set up the cluster", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("admin", "Create the first admin capability, and set up the cluster")
 	c.AddCommand(newAdminInit(e), newAdminSet(e))
 	return c
 }
@@ -82,11 +81,7 @@ func newAdminSet(e *cmdenv.Env) *cobra.Command {
 		Example: "  weir admin set --web-url https://ci.example.org",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				req := &pb.ChangeSettingsRequest{}
 				if c.Flags().Changed("web-url") {
 					req.WebUrl = new(strings.TrimRight(url, "/"))

@@ -14,8 +14,7 @@ import (
 )
 
 func newCache(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "cache", Short: "List and clear build caches", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("cache", "List and clear build caches")
 	e.AddClientFlags(c)
 	c.AddCommand(newCacheList(e), newCacheClear(e))
 	return c
@@ -28,11 +27,7 @@ func newCacheList(e *cmdenv.Env) *cobra.Command {
 		Long: "List the caches that workers have saved in the cluster, so that other workers start warm. A cache appears " +
 			"shortly after a successful build has changed it. Caches that are only on a worker are not listed.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				list, err := listCaches(c.Context(), cl, &req)
 				return cmdenv.PrintReply(out, list, err, func(t *ui.Table) { showCaches(t, list.Caches) })
 			})

@@ -17,8 +17,7 @@ import (
 )
 
 func newCap(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "cap", Short: "Create, refresh, list and revoke capabilities", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("cap", "Create, refresh, list and revoke capabilities")
 	e.AddClientFlags(c)
 	c.AddCommand(newCapCreate(e), newCapDerive(e), newCapRefresh(e), newCapOCluster(e), newCapList(e), newCapRevoke(e))
 	return c
@@ -128,11 +127,7 @@ func newCapList(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List capabilities, without their secrets", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				req.Stale = e.Stale
 				list, err := cl.Admin().ListCapabilities(c.Context(), &req)
 				if err != nil {

@@ -16,8 +16,7 @@ import (
 )
 
 func newClient(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "client", Short: "Add, list and remove build clients, and set their rates and limits", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("client", "Add, list and remove build clients, and set their rates and limits")
 	e.AddClientFlags(c)
 	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientCacheReader(e), newClientShare(e), newClientRemove(e))
 	return c
@@ -228,11 +227,7 @@ func newClientList(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List clients", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				list, err := cl.Admin().ListClients(c.Context(), &pb.ListClientsRequest{Stale: e.Stale})
 				if err != nil {
 					return err

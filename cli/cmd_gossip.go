@@ -18,8 +18,7 @@ import (
 )
 
 func newGossip(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "gossip", Short: "Rotate the key that encrypts gossip", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("gossip", "Rotate the key that encrypts gossip")
 	e.AddClientFlags(c)
 	keys := &cobra.Command{Use: "keys", Short: "List and change the gossip keys of all nodes", Args: cobra.NoArgs,
 		Long: "To rotate the gossip key, add a new one, use it, and remove the old one. Every node must answer. " +

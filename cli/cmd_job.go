@@ -19,8 +19,7 @@ import (
 )
 
 func newJob(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "job", Short: "Show, wait for, cancel and rerun jobs, and get their artifacts", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("job", "Show, wait for, cancel and rerun jobs, and get their artifacts")
 	e.AddClientFlags(c)
 	c.AddCommand(newJobShow(e), newJobExplain(e), newJobWait(e), newJobArtifacts(e), newJobDownload(e), newJobDeleteArtifacts(e), newJobCancel(e), newJobRerun(e))
 	return c
@@ -138,11 +137,7 @@ func onJobs(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, ui
 		if err != nil {
 			return err
 		}
-		out, err := e.OutputPrinter()
-		if err != nil {
-			return err
-		}
-		return e.WithClient(func(cl *client.Client) error {
+		return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 			var errs []error
 			for _, id := range ids {
 				err := f(c, cl, out, id)

@@ -84,11 +84,7 @@ func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 	if err != nil {
 		return err
 	}
-	out, err := e.OutputPrinter()
-	if err != nil {
-		return err
-	}
-	return e.WithClient(func(cl *client.Client) error {
+	return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 		onlyCancelling := normalizeState(o.state) == "cancelling"
 		list, err := jobview.FindJobsWhere(c.Context(), cl, req, func(j *pb.Job) bool { return !onlyCancelling || j.CancelRequested })
 		if err != nil {

@@ -15,12 +15,7 @@ import (
 )
 
 func newOBuilder(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "obuilder",
-		Short: "Check, format, translate and build OBuilder specs locally",
-		Args:  cobra.NoArgs,
-		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
+	c := newParentCommand("obuilder", "Check, format, translate and build OBuilder specs locally")
 	c.AddCommand(newOBuilderCheck(e), newOBuilderFmt(e), newOBuilderDockerfile(e), withUsualUmask(newOBuilderBuild(e)))
 	return c
 }

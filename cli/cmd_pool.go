@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
@@ -19,53 +17,11 @@ import (
 )
 
 func newPool(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "pool", Short: "Create, list, show, change, pause and delete pools", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("pool", "Create, list, show, change, pause and delete pools")
 	e.AddClientFlags(c)
 	c.AddCommand(newPoolCreate(e), newPoolList(e), newPoolShow(e), newPoolSet(e), newPoolRotateKey(e),
 		newPoolPause(e), newPoolUnpause(e), newPoolDelete(e))
 	return c
-}
-
-// onOff is a flag that takes on or off.
-type onOff pb.Switch
-
-func (s *onOff) String() string {
-	switch pb.Switch(*s) {
-	case pb.Switch_SWITCH_ON:
-		return "on"
-	case pb.Switch_SWITCH_OFF:
-		return "off"
-	}
-	return "" // the help text states the default
-}
-func (s *onOff) Type() string { return "on|off" }
-func (s *onOff) Set(text string) error {
-	on, err := cmdline.ParseSwitch(text)
-	*s = onOff(pb.Switch_SWITCH_OFF)
-	if on {
-		*s = onOff(pb.Switch_SWITCH_ON)
-	}
-	return err
-}
-
-// millis is a flag in Go's duration syntax, kept in milliseconds.
-type millis int64
-
-func (m *millis) String() string {
-	if *m == 0 {
-		return "" // the help text states the default
-	}
-	return (time.Duration(*m) * time.Millisecond).String()
-}
-func (m *millis) Type() string { return "duration" }
-func (m *millis) Set(s string) error {
-	d, err := time.ParseDuration(s)
-	if err == nil && d < 0 {
-		err = fmt.Errorf("%q is negative", s)
-	}
-	*m = millis(d.Milliseconds())
-	return err
 }
 
 func newPoolCreate(e *cmdenv.Env) *cobra.Command {
@@ -126,11 +82,7 @@ func newPoolList(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List pools", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: e.Stale})
 				if err != nil {
 					return err
@@ -153,8 +105,6 @@ func newPoolList(e *cmdenv.Env) *cobra.Command {
 	e.AddStaleFlag(c)
 	return c
 }
-
-func onOffWord(s pb.Switch) string { return (*onOff)(&s).String() }
 
 func newPoolSet(e *cmdenv.Env) *cobra.Command {
 	var config pb.PoolConfig

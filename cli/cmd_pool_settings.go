@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
@@ -63,7 +64,7 @@ func (s setting) formatValue(n int64) string {
 	case s.isShareRule() && n < int64(len(shareRuleNames)):
 		return shareRuleNames[n]
 	case s.IsSwitch():
-		return onOffWord(pb.Switch(n))
+		return switchWords[pb.Switch(n)]
 	case unit == "_ms":
 		d := (time.Duration(n) * time.Millisecond).String()
 		if short, ok := strings.CutSuffix(d, "m0s"); ok {
@@ -132,13 +133,9 @@ func (f settingFlag) Set(text string) (err error) {
 			err = errors.New("want load or ocluster")
 		}
 	case f.IsSwitch():
-		var s onOff
-		err = s.Set(text)
-		n = int64(s)
+		n, err = parseSwitchSetting(text)
 	case unit == "_ms":
-		var ms millis
-		err = ms.Set(text)
-		n = int64(ms)
+		n, err = parseMillis(text)
 	case unit == "_bytes":
 		var size bytesize.Size
 		err = size.Set(text)
@@ -236,4 +233,25 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 		}
 	}
 	return strings.TrimSpace(set + inherited), strings.TrimSpace(defaults)
+}
+
+// switchWords has no word for an unset switch, whose default the help states.
+var switchWords = map[pb.Switch]string{pb.Switch_SWITCH_ON: "on", pb.Switch_SWITCH_OFF: "off"}
+
+// parseSwitchSetting returns the number of a pb.Switch.
+func parseSwitchSetting(text string) (int64, error) {
+	isOn, err := cmdline.ParseSwitch(text)
+	if isOn {
+		return int64(pb.Switch_SWITCH_ON), err
+	}
+	return int64(pb.Switch_SWITCH_OFF), err
+}
+
+// parseMillis returns the milliseconds of a duration in Go's syntax.
+func parseMillis(text string) (int64, error) {
+	d, err := time.ParseDuration(text)
+	if err == nil && d < 0 {
+		err = fmt.Errorf("%q is negative", text)
+	}
+	return d.Milliseconds(), err
 }

@@ -28,11 +28,7 @@ func newPoolShow(e *cmdenv.Env) *cobra.Command {
 			"RECENTLY their average over the last minutes. With --shares ocluster, AHEAD says how far a client has run ahead of its rate.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				if !e.Stale {
 					view, err := cl.Admin().ShowPool(c.Context(), &pb.ShowPoolRequest{Name: args[0], Limit: limit})
 					if client.Reason(err) != reason.Denied {

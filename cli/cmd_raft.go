@@ -14,8 +14,7 @@ import (
 )
 
 func newRaft(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "raft", Short: "List and change the cluster's nodes", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("raft", "List and change the cluster's nodes")
 	e.AddClientFlags(c)
 	c.AddCommand(newRaftList(e), newRaftMayStop(e), newRaftAdd(e), newRaftRemove(e), newRaftPromote(e), newRaftDemote(e), newRaftTransfer(e),
 		newAutopilot(e), newRaftSetTime(e))
@@ -27,11 +26,7 @@ func newRaftList(e *cmdenv.Env) *cobra.Command {
 		Use: "list", Short: "List the nodes, their roles and their health", Args: cobra.NoArgs,
 		Long: "List the nodes, their roles and their health. The column MAY STOP has the answers of weir raft may-stop, which also says why.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				list, err := cl.Members().ListMembers(c.Context(), &pb.ListMembersRequest{Stale: e.Stale, CheckStop: true})
 				if err != nil {
 					return err

@@ -42,11 +42,7 @@ func autopilotCommand[M proto.Message](e *cmdenv.Env, name, short string, text f
 	c := &cobra.Command{
 		Use: name, Short: short, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				answer, err := call(c.Context(), cl.Members())
 				return cmdenv.PrintReply(out, answer, err, func(t *ui.Table) { text(t, answer) })
 			})

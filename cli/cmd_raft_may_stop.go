@@ -34,11 +34,7 @@ func newRaftMayStop(e *cmdenv.Env) *cobra.Command {
 			if o.JSON {
 				e.Output = "json=v2"
 			}
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				check, verdict := o.AwaitYes(c.Context(), e, cl, args[0])
 				if check == nil {
 					return verdict

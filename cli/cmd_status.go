@@ -20,11 +20,7 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 			"members that those nodes know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				all, err := health.StatusOfNodes(c.Context(), e, cl)
 				if err != nil {
 					return err

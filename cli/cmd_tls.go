@@ -14,13 +14,10 @@ import (
 )
 
 func newTLS(e *cmdenv.Env) *cobra.Command {
-	c := &cobra.Command{Use: "tls", Short: "Create the cluster's CA and node certificates", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	ca := &cobra.Command{Use: "ca", Short: "Create and rotate the certificate authority (CA)", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c := newParentCommand("tls", "Create the cluster's CA and node certificates")
+	ca := newParentCommand("ca", "Create and rotate the certificate authority (CA)")
 	ca.AddCommand(newCACreate(e), newCARotate(e), newCARetire(e))
-	cert := &cobra.Command{Use: "cert", Short: "Create and revoke node certificates", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	cert := newParentCommand("cert", "Create and revoke node certificates")
 	cert.AddCommand(newCertCreate(e), newCertRevoke(e))
 	c.AddCommand(ca, cert, newTLSSync(e))
 	return c

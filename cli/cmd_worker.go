@@ -134,8 +134,7 @@ func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.E
 	err = w.Run(c.Context())
 	close(ended)
 	<-listened
-	var refused *workerd.RefusedError
-	if errors.As(err, &refused) {
+	if _, ok := errors.AsType[*workerd.RefusedError](err); ok {
 		return false, cmdenv.WithExitCode(cmdenv.ExitRefused, err)
 	}
 	return w.Restart(), err

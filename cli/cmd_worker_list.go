@@ -36,11 +36,7 @@ func newWorkerList(e *cmdenv.Env) *cobra.Command {
 			if quiet && pool == "" {
 				return cmdenv.UsageError("--quiet needs a pool: worker names are unique only within a pool")
 			}
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: pool, Stale: e.Stale})
 				if err != nil {
 					return err

@@ -27,11 +27,7 @@ func newWorkerShow(e *cmdenv.Env) *cobra.Command {
 		Use: "show POOL NAME", Short: "Show a worker, with its running, reserved and past jobs",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: completeWorkers(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.OutputPrinter()
-			if err != nil {
-				return err
-			}
-			return e.WithClient(func(cl *client.Client) error {
+			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
 				v, err := cl.Admin().ShowWorker(c.Context(), &pb.ShowWorkerRequest{Pool: args[0], Name: args[1]})
 				return cmdenv.PrintReply(out, v, err, func(t *ui.Table) {
 					ids := joblookup.IDs(v.Running, v.Reserved)

@@ -53,8 +53,7 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 
 // wrongCommandLine is the error for an invalid command line.
 func wrongCommandLine(c *cobra.Command, err error) error {
-	var coded *cmdenv.CodedError
-	if errors.As(err, &coded) {
+	if _, ok := errors.AsType[*cmdenv.CodedError](err); ok {
 		return err
 	}
 	return cmdenv.UsageError("%w; see `%s --help`", err, c.CommandPath())
@@ -128,4 +127,10 @@ func Commands() *cobra.Command {
 	root := newRoot(&cmdenv.Env{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard, Now: time.Now})
 	root.InitDefaultCompletionCmd()
 	return root
+}
+
+// newParentCommand returns a command that only holds subcommands, and prints its help when it is run.
+func newParentCommand(use, short string) *cobra.Command {
+	return &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/forward"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -114,7 +115,7 @@ func (f *portForwarder) startInRunningJob(ctx context.Context, cl *client.Client
 	}
 	f.runInBackground(ctx, func(ctx context.Context) error {
 		err := f.keepRelayRunning(ctx, cl, job, notice)
-		if err != nil && isClosedChannel(f.ready) {
+		if err != nil && chans.IsClosed(f.ready) {
 			notice("no port is forwarded: " + cmdenv.ErrorMessage(err))
 		}
 		return err
@@ -169,7 +170,7 @@ func (f *portForwarder) runInBackground(ctx context.Context, run func(context.Co
 
 // stopForwarding ends the relay, and frees the local ports. It may be called again.
 func (f *portForwarder) stopForwarding() {
-	if f == nil || isClosedChannel(f.hangup) {
+	if f == nil || chans.IsClosed(f.hangup) {
 		return
 	}
 	close(f.hangup)
@@ -191,13 +192,13 @@ func (f *portForwarder) keepRelayRunning(ctx context.Context, cl *client.Client,
 		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 		attempts = cmp.Or(attempts, len(job.GetAttempts()))
 		switch {
-		case isClosedChannel(f.hangup):
+		case chans.IsClosed(f.hangup):
 			return nil
 		case err != nil:
 			return err
 		case job.State != pb.JobState_JOB_STATE_RUNNING || job.CancelRequested || len(job.Attempts) != attempts:
 			return nil
-		case whyEnded != nil && (shortRelays >= maxShortRelays || !isClosedChannel(f.ready)):
+		case whyEnded != nil && (shortRelays >= maxShortRelays || !chans.IsClosed(f.ready)):
 			return whyEnded
 		}
 		begun := time.Now()
@@ -222,7 +223,7 @@ func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb
 	fromRelay, output := io.Pipe()
 	hangup, tunnelEnded := make(chan struct{}), make(chan struct{})
 	tunnel := forward.Tunnel{Listeners: f.listeners, Notice: notice, Ready: func() {
-		if !isClosedChannel(f.ready) {
+		if !chans.IsClosed(f.ready) {
 			close(f.ready)
 		}
 	}}
@@ -275,13 +276,4 @@ type textStart []byte
 func (t *textStart) Write(p []byte) (int, error) {
 	*t = append(*t, p[:min(len(p), maxRelayErrorBytes-len(*t))]...)
 	return len(p), nil
-}
-
-func isClosedChannel(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

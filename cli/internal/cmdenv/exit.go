@@ -131,8 +131,7 @@ func RefusedError(format string, args ...any) error {
 
 // PrintError prints a command's error, unless it has passed through MarkReported.
 func PrintError(w io.Writer, err error) {
-	var quiet *quietError
-	if errors.As(err, &quiet) {
+	if _, ok := errors.AsType[*quietError](err); ok {
 		return
 	}
 	fmt.Fprintf(w, "weir: %s\n", ErrorMessage(err))

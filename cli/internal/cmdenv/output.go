@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
 )
 
 // AddOutputFlag gives a command -o; answers are the messages that it prints as JSON.
@@ -43,6 +44,15 @@ func (e *Env) OutputPrinter() (ui.Printer, error) {
 		return ui.Document{W: e.Stdout}, nil
 	}
 	return nil, e.unknownOutput()
+}
+
+// WithClientAndPrinter is like WithClient, for commands that print an answer. It checks -o before it connects.
+func (e *Env) WithClientAndPrinter(f func(*client.Client, ui.Printer) error) error {
+	out, err := e.OutputPrinter()
+	if err != nil {
+		return err
+	}
+	return e.WithClient(func(cl *client.Client) error { return f(cl, out) })
 }
 
 func (e *Env) unknownOutput() error {

@@ -10,8 +10,7 @@ const WorkerPollInterval = 500 * time.Millisecond
 
 // PollUntil calls ask repeatedly until it returns true or an error, or ctx ends.
 func PollUntil(ctx context.Context, every time.Duration, ask func() (bool, error)) error {
-	ticker := time.NewTicker(every)
-	defer ticker.Stop()
+	tick := time.Tick(every)
 	for {
 		done, err := ask()
 		if ctx.Err() != nil {
@@ -21,7 +20,7 @@ func PollUntil(ctx context.Context, every time.Duration, ask func() (bool, error
 			return err
 		}
 		select {
-		case <-ticker.C:
+		case <-tick:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
