@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/seal"
@@ -12,16 +13,12 @@ import (
 func TestRedact(t *testing.T) {
 	token := capability.NewToken()
 	key, err := seal.NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	c, err := capability.New(token, []string{"n1:7000"}, []mtls.Pin{{1}})
 	if err == nil {
 		c, err = c.With(capability.ParamKey, key.Reveal())
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	text := "a reason: " + c.Reveal() + "\nfetch https://ci:hunter2@git.example.org/x and postgres://:hunter2@db\n" +
 		"-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----\nafter it\n-----BEGIN EC PRIVATE KEY-----\nhunter2"
 	got := string(redactSecrets([]byte(text)))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -58,9 +59,7 @@ func TestJobShowPrintsWholeSpec(t *testing.T) {
 func showsSpec(t *testing.T, spec *pb.JobSpec, parts ...string) {
 	t.Helper()
 	var out strings.Builder
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showSpec(t, spec) }); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showSpec(t, spec) }))
 	shown := strings.Join(strings.Fields(out.String()), " ")
 	for _, part := range parts {
 		if !strings.Contains(shown, part) {

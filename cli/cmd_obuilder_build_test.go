@@ -37,9 +37,7 @@ func TestOBuilderBuild(t *testing.T) {
 	}
 
 	secret := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(secret, []byte("hunter2\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(secret, []byte("hunter2\n"), 0o600))
 	t.Setenv("PASSED", "from outside")
 	spec := writeSpec(t, `((from busybox) (shell /bin/sh -c) (run (secrets (pw (target /pw))) (shell "wc -c < /pw; cat /pw; echo $PASSED; exit 7")))`)
 	code, out, said := build(spec, "--secret", "pw:"+secret, "--pass-env", "PASSED")

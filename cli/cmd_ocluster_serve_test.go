@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestOClusterServeRefusesWrongSettings(t *testing.T) {
@@ -17,9 +18,7 @@ func TestOClusterServeRefusesWrongSettings(t *testing.T) {
 	if _, err := identity.Load(key); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(ids, []byte(`{"ids":[{"hash":"`+strings.Repeat("00", 32)+`"}]}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(ids, []byte(`{"ids":[{"hash":"`+strings.Repeat("00", 32)+`"}]}`), 0o600))
 	for want, args := range map[string][]string{
 		"is missing or empty":      {"--key", key, "--ids", missing},
 		"read the server's key":    {"--key", missing, "--ids", ids},

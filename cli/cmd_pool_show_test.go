@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 )
@@ -41,9 +42,7 @@ func TestPoolWithoutWorkersDoesNotBlameItsJobs(t *testing.T) {
 	for _, p := range []*pb.Pool{{Queued: 2, Unrunnable: 2}, {Queued: 2, Unrunnable: 2, WorkersKnown: 1}} {
 		var out strings.Builder
 		p.Effective = &pb.PoolConfig{}
-		if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPool(t, p) }); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPool(t, p) }))
 		isEmpty := p.WorkersKnown == 0
 		if text := out.String(); strings.Contains(text, "has no workers") != isEmpty || strings.Contains(text, "no worker can run") == isEmpty {
 			t.Errorf("with %d workers: %s", p.WorkersKnown, text)
@@ -55,9 +54,7 @@ func TestPoolShowFits80Columns(t *testing.T) {
 	var out strings.Builder
 	print := func(text func(*ui.Table)) string {
 		out.Reset()
-		if err := (ui.Text{W: &out, Now: time.UnixMilli(1e12)}).Print(nil, text); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, (ui.Text{W: &out, Now: time.UnixMilli(1e12)}).Print(nil, text))
 		for line := range strings.Lines(out.String()) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 80 {
 				t.Errorf("a line of %d columns: %s", n, line)
@@ -84,9 +81,7 @@ func TestPoolShowFits80Columns(t *testing.T) {
 func TestPoolShowPrintsWholeReason(t *testing.T) {
 	var out strings.Builder
 	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{Job: 1, Why: "the job needs 8 slots on one worker, but the largest suitable worker has 4"}}}
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) }); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) }))
 	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, v.Queue[0].Why) {
 		t.Errorf("shown as %s", fmt.Sprintf("%q", got))
 	}
@@ -111,9 +106,7 @@ func TestPoolShowPrintsBackoff(t *testing.T) {
 func TestPoolShowPrintsLimits(t *testing.T) {
 	var out strings.Builder
 	p := &pb.Pool{Config: &pb.PoolConfig{TimeLimitMs: 7_200_000}, Effective: &pb.PoolConfig{TimeLimitMs: 7_200_000, LogLimitBytes: 256 << 20}}
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPool(t, p) }); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPool(t, p) }))
 	got := strings.Join(strings.Fields(out.String()), " ")
 	for _, want := range []string{"settings time-limit=2h defaults ", " max-running=none ", " log-limit=256MiB"} {
 		if !strings.Contains(got, want) {

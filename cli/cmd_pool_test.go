@@ -10,15 +10,14 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Every choice of a pool has a flag, and each can be reset by its flag's name.
 func TestPoolSettingsCanAllBeReset(t *testing.T) {
 	fields, err := poolFields(poolFlagNames())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	known := (&pb.PoolConfig{}).ProtoReflect().Descriptor().Fields()
 	for i := range known.Len() {
 		name := string(known.Get(i).Name())
@@ -51,9 +50,7 @@ func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 	}
 	fs := pflag.NewFlagSet("pool", pflag.ContinueOnError)
 	addPoolFlags(fs, &pb.PoolConfig{})
-	if err := fs.Parse([]string{"--max-running=0", "--wait-limit=0s", "--attempts=2", "--steal=off"}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, fs.Parse([]string{"--max-running=0", "--wait-limit=0s", "--attempts=2", "--steal=off"}))
 	if lifted, err := settingsGivenAsZero(fs); err != nil || !slices.Equal(lifted, []string{"max-running", "wait-limit"}) {
 		t.Errorf("limits that 0 lifts: %v, %v", lifted, err)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdline"
 	"github.com/weirbuild/weir/cli/internal/treesync"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
@@ -34,9 +35,7 @@ func enterTree(t *testing.T) (top string) {
 		os.Mkdir(filepath.Join(top, ".git"), 0o755), os.Mkdir(filepath.Join(top, "sub"), 0o755),
 		os.Symlink(".git", filepath.Join(top, "to-git")), os.Symlink("..", filepath.Join(top, "up")),
 	} {
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	t.Chdir(top)
 	return top
@@ -119,22 +118,16 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 		"download: to-git/new":  "is a link",
 		"download: up":          "is a link",
 	} {
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(file, []byte(text), 0o644))
 		if code, _, said := run(t, "run", "--artifact", "x", "--", "true"); code != cmdenv.ExitUsage || !strings.Contains(said, says) {
 			t.Errorf("%q: exit code %d, said %q; want %q", text, code, said, says)
 		}
 	}
-	if err := os.WriteFile(".weir.yml", nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(".weir.yml", nil, 0o644))
 	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "rename it") {
 		t.Errorf("a file with the other suffix: %s", said)
 	}
-	if err := os.Symlink(file, treesync.ProjectFile); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Symlink(file, treesync.ProjectFile))
 	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "only if it is a file") {
 		t.Errorf("a link in place of the file: %s", said)
 	}
@@ -155,13 +148,9 @@ func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
 		c, e := &cobra.Command{}, &cmdenv.Env{Now: time.Now}
 		o.addFlags(c, e, inRun)
 		cmdline.CheckValues(c.Flags(), io.Discard)
-		if err := cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())))
 		req, err := o.buildRequest(e, c.Flags().Args())
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if got := fmt.Sprint(len(req.Spec.Labels), req.Spec.Limits.GetMemoryBytes(), req.Spec.Limits.GetCpuMillis(), o.files.IncludeGit); got != want {
 			t.Errorf("weir run %s: labels, memory, processors and git are %s, want %s", args, got, want)
 		}
@@ -173,9 +162,7 @@ func TestArtifactNamesStayText(t *testing.T) {
 		{Name: "a\x1b[2J\n\xff", Type: bundle.File, Mode: 0o755, Size: 3}, {Name: "é x", Type: bundle.Symlink, Mode: 0o777, Link: "\tb"},
 	}
 	var text, document strings.Builder
-	if err := (ui.Text{W: &text}).Print(nil, func(table *ui.Table) { showArtifacts(table, entries) }); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (ui.Text{W: &text}).Print(nil, func(table *ui.Table) { showArtifacts(table, entries) }))
 	want := "MODE        SIZE  NAME\n" + `-rwxr-xr-x  3 B   "a\x1b[2J\n\xff"` + "\n" + `lrwxrwxrwx  -     é x -> "\tb"` + "\n"
 	if text.String() != want {
 		t.Errorf("got\n%swant\n%s", &text, want)

@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/bench"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -81,17 +82,13 @@ func sampleMessages(of proto.Message) []proto.Message {
 // names and forms. testdata/json-v1.json is what that release printed of the samples.
 func TestJSONStaysAsReleased(t *testing.T) {
 	text, err := os.ReadFile("testdata/json-v1.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	figure, err := json.Marshal(bench.Figure{Section: "s", Name: "n", Value: 1, Unit: "u", Limit: 2, Ratio: 3, Want: "w", Detail: "d"})
 	if want := `{"section":"s","name":"n","value":1,"unit":"u","limit":2,"ratio":3,"want":"w","met":false,"detail":"d"}`; err != nil || string(figure) != want {
 		t.Errorf("weir bench: %s, %v, was released as %s", figure, err, want)
 	}
 	var released map[string][][]any // of each command: its messages, and the samples of each
-	if err := json.Unmarshal(text, &released); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, json.Unmarshal(text, &released))
 	e := &cmdenv.Env{}
 	newRoot(e)
 	now := map[string][]proto.Message{}
@@ -106,13 +103,9 @@ func TestJSONStaysAsReleased(t *testing.T) {
 			}
 			for j, m := range sampleMessages(now[command][i]) {
 				var out bytes.Buffer
-				if err := (ui.JSON{W: &out}).Print(m, nil); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, (ui.JSON{W: &out}).Print(m, nil))
 				var got any
-				if err := json.Unmarshal(out.Bytes(), &got); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, json.Unmarshal(out.Bytes(), &got))
 				checkJSONSubset(t, command, want[j], got)
 			}
 		}
@@ -151,9 +144,7 @@ func TestSchemaIsTrue(t *testing.T) {
 	for _, a := range e.JSONOutputs {
 		path := a.Command.CommandPath()
 		s, err := buildSchema(e, strings.TrimPrefix(path, "weir "))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		for _, def := range s.Defs {
 			def.AdditionalProperties = &jsonschema.Schema{Not: &jsonschema.Schema{}}
 		}
@@ -165,24 +156,18 @@ func TestSchemaIsTrue(t *testing.T) {
 		for _, of := range a.Messages {
 			for _, m := range sampleMessages(of) {
 				var out bytes.Buffer
-				if err := (ui.Document{W: &out, Line: true}).Print(m, nil); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, (ui.Document{W: &out, Line: true}).Print(m, nil))
 				printed = append(printed, out.String())
 			}
 		}
 		if len(a.Messages) == 0 {
 			text, err := json.Marshal([]bench.Figure{{Name: "x"}, {Limit: 1, Ratio: 1, Want: "x", Detail: "x"}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			printed = append(printed, string(text))
 		}
 		for _, text := range printed {
 			var got any
-			if err := json.Unmarshal([]byte(text), &got); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, json.Unmarshal([]byte(text), &got))
 			if err := valid.Validate(got); err != nil {
 				t.Errorf("%s prints what its schema refuses: %v\n%s", path, err, text)
 			}
@@ -199,9 +184,7 @@ func TestDocumentOfAJob(t *testing.T) {
 		Spec: &pb.JobSpec{TimeLimitMs: 1500, Kind: &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: "k", Payload: []byte("hi")}}},
 	}
 	var out bytes.Buffer
-	if err := (ui.Document{W: &out, Line: true}).Print(job, nil); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (ui.Document{W: &out, Line: true}).Print(job, nil))
 	want := `{"id":7,"pool":"linux","client":"a<b>\u001b\ufffd","spec":{"custom":{"kind":"k","payload":"aGk="},"urgent":false,` +
 		`"time_limit_ms":1500,"labels":[],"retry_exit_codes":[],"cancel_on_disconnect":false,"pull":false,"artifacts":[],"inputs":[],"caches":[],"services":[],"require_artifacts":false,"streams":false,"joins_errors":false,"allow_shell":false,"forwards_ports":false},"state":"succeeded",` +
 		`"outcome":{"kind":"succeeded","exit_code":0,"phases":[]},"submitted_at":"2026-03-01T09:30:00.250Z","cancel_requested":false,` +

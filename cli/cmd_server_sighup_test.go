@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Service managers send SIGHUP for a reload.
@@ -25,9 +26,7 @@ func TestServerSurvivesSIGHUP(t *testing.T) {
 		}
 	}
 	address, err := freeport.Find("127.0.0.1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer stop()
 	log, stderr := io.Pipe()

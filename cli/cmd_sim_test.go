@@ -14,14 +14,13 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/simreport"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func runSim(t *testing.T, script string, flags ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "test.sim")
-	if err := os.WriteFile(file, []byte(script), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, []byte(script), 0o600))
 	return run(t, append([]string{"sim", file}, flags...)...)
 }
 
@@ -96,9 +95,7 @@ const smallLoad = `{
 
 func TestSimComparesPolicies(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "load.json")
-	if err := os.WriteFile(file, []byte(smallLoad), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(file, []byte(smallLoad), 0o600))
 	code, out, said := run(t, "sim", "--workload", file, "--seeds", "2")
 	for _, want := range []string{"2 seeds", "CHANGE", "jobs", "54", "utilisation", "short p95", "+0.00 %"} {
 		if code != cmdenv.ExitOK || !strings.Contains(out, want) {
@@ -138,14 +135,10 @@ func TestSimComparesPolicies(t *testing.T) {
 func checkPNG(t *testing.T, file string) {
 	t.Helper()
 	f, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer f.Close()
 	drawn, err := png.Decode(f)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	size := drawn.Bounds().Size()
 	if size != image.Pt(simreport.ChartWidth, simreport.ChartHeight) {
 		t.Errorf("the chart has %v points", size)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestAboutComesFromTheCISystem(t *testing.T) {
@@ -38,9 +39,7 @@ func TestAutomaticAboutIsAlwaysValid(t *testing.T) {
 	var o aboutOptions
 	f := newFlagSet()
 	o.addFlags(f, "")
-	if err := f.Parse([]string{"--ref="}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, f.Parse([]string{"--ref="}))
 	o.findAutomatic(t.Context(), f, "gitlab", nil)
 	if a := o.automatic; fsm.ValidateAbout(a) != nil || !strings.HasSuffix(a.GetName(), "ü…") || a.Ref != "" || a.Link != "" {
 		t.Errorf("got %v", a)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
@@ -25,9 +26,7 @@ func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
 	}
 	read := func(path ...string) string {
 		text, err := os.ReadFile(filepath.Join(path...))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return string(text)
 	}
 	checkCopies := func(name, said string) {
@@ -62,13 +61,9 @@ func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
 	checkCopies(tlsdir.CAFile, tls(0, "ca retire"))
 
 	for _, dir := range []string{"tls/n1", "tls/n2", "elsewhere"} { // as release 0.2.0 left them
-		if err := os.WriteFile(filepath.Join(dir, tlsdir.CAFile), []byte(read("tls/ca.pem")+oldest), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, tlsdir.CAFile), []byte(read("tls/ca.pem")+oldest), 0o600))
 	}
-	if err := os.Rename("other/gossip.key", "tls/gossip.key"); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Rename("other/gossip.key", "tls/gossip.key"))
 	said = tls(0, "sync")
 	checkCopies(tlsdir.CAFile, said)
 	checkCopies(tlsdir.GossipFile, said)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -25,9 +26,7 @@ import (
 // With a certificate, weir web serves TLS. It never serves others without TLS or a proxy.
 func TestWebServesTLS(t *testing.T) {
 	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Setenv(cmdenv.CapabilityEnv, nowhere.Reveal())
 	t.Setenv("STATE_DIRECTORY", t.TempDir())
 	for _, c := range []struct{ args, says string }{
@@ -50,14 +49,10 @@ func TestWebServesTLS(t *testing.T) {
 	defer known.Close()
 	made := known.TLS.Certificates[0]
 	secret, err := x509.MarshalPKCS8PrivateKey(made.PrivateKey)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
 	for file, block := range map[string]*pem.Block{cert: {Type: "CERTIFICATE", Bytes: made.Certificate[0]}, key: {Type: "PRIVATE KEY", Bytes: secret}} {
-		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(file, pem.EncodeToMemory(block), 0o600))
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	said, stderr := io.Pipe()
@@ -73,9 +68,7 @@ func TestWebServesTLS(t *testing.T) {
 		t.Fatalf("it said %q, %v", line, err)
 	}
 	reply, err := known.Client().Get("https://" + address + "/healthz")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	reply.Body.Close()
 	if reply.StatusCode != http.StatusOK {
 		t.Errorf("the answer is %s", reply.Status)
@@ -89,13 +82,9 @@ func TestWebServesTLS(t *testing.T) {
 // weir web reads a configuration file, starts without a place for its key, and says what --public shows.
 func TestWebReadsConfigurationAndWarns(t *testing.T) {
 	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	config := filepath.Join(t.TempDir(), "web.yaml")
-	if err := os.WriteFile(config, []byte("connect: "+nowhere.Reveal()+"\nlisten: 127.0.0.1:0\npublic: yes\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(config, []byte("connect: "+nowhere.Reveal()+"\nlisten: 127.0.0.1:0\npublic: yes\n"), 0o600))
 	t.Setenv("STATE_DIRECTORY", filepath.Join(config, "no directory"))
 	t.Setenv("WEIR_BASE_URL", "https://ci.example.org")
 	t.Setenv("WEIR_CONFIG", "node.yaml")
@@ -115,13 +104,9 @@ func TestWebReadsConfigurationAndWarns(t *testing.T) {
 
 func TestWebSaysThatSIGHUPChangesNothing(t *testing.T) {
 	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	config := filepath.Join(t.TempDir(), "web.yaml")
-	if err := os.WriteFile(config, []byte("connect: "+nowhere.Reveal()+"\nlisten: 127.0.0.1:0\nno-browser: yes\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(config, []byte("connect: "+nowhere.Reveal()+"\nlisten: 127.0.0.1:0\nno-browser: yes\n"), 0o600))
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	said, stderr := io.Pipe()

@@ -23,23 +23,15 @@ func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
 	base := t.TempDir()
 	open, closed := filepath.Join(base, "open"), filepath.Join(base, "closed")
 	for dir, mode := range map[string]os.FileMode{base: 0o755, filepath.Dir(base): 0o755, open: 0o755, closed: 0o700} {
-		if err := os.MkdirAll(dir, mode); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Chmod(dir, mode); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.MkdirAll(dir, mode))
+		testenv.Must(t, os.Chmod(dir, mode))
 	}
 	program := filepath.Join(closed, "deploy")
-	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(program, []byte("#!/bin/sh\n"), 0o755))
 	theirs := []string{"disk/docker/volumes/db", "home/git/project.git/HEAD", "diary/journal"}
 	for _, file := range theirs {
 		file = filepath.Join(base, file)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("mine"), 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("mine"), 0o600)))
 		defer func() {
 			if text, err := os.ReadFile(file); string(text) != "mine" {
 				t.Errorf("a worker changed %s: %q, %v", file, text, err)

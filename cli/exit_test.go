@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The manual has every exit code that the help lists, in the same words.
@@ -52,9 +53,7 @@ func TestMisconfiguredServerExitsWithTwo(t *testing.T) {
 					t.Fatal(said)
 				}
 			}
-			if err := test.spoil(dir); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, test.spoil(dir))
 			args := []string{"server", "--data-dir", dir + "/data", "--tls-dir", dir + "/tls/n1", "--listen", "127.0.0.1:0",
 				"--advertise", "127.0.0.1:7000", "--http-listen", ""}
 			for _, args := range [][]string{append(args, "--check"), args} {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/seal"
@@ -104,9 +105,7 @@ func settingsTable() string {
 func document(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return string(text)
 }
 

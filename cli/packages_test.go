@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Every package says what it promises and what it refuses to do.
@@ -25,9 +27,7 @@ func TestEveryPackageIsDocumented(t *testing.T) {
 // weir dev fetches no other.
 func TestReadmeGoVersionIsSufficient(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	_, asked, _ := strings.Cut(string(readme), "With Go ")
 	asked, _, _ = strings.Cut(asked, ",")
 	mod, err := os.ReadFile("../go.mod")

@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const referencePage = "../docs/reference/cli.md"
@@ -37,14 +39,10 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 	page.WriteString(referenceIntroduction)
 	describeCommands(&page, Commands())
 	if *updateReference {
-		if err := os.WriteFile(referencePage, []byte(page.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(referencePage, []byte(page.String()), 0o644))
 	}
 	stored, err := os.ReadFile(referencePage)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if defaultColumn.ReplaceAllString(string(stored), "") != defaultColumn.ReplaceAllString(page.String(), "") {
 		t.Errorf("%s is out of date: run go test ./cli -run CommandReference -update-reference", referencePage)
 	}

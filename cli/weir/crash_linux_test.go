@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const crashEnv = "TEST_CRASH"
@@ -32,9 +34,7 @@ func TestCrashAbortsWithoutACoreDump(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			program, err := os.Executable()
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			// The shell undoes what the child would inherit from this process.
 			child := exec.Command("sh", "-c", `ulimit -S -c 0; ulimit -c unlimited; echo 0x33 >/proc/self/coredump_filter; exec "$0" -test.run=^TestCrashAborts`, program)
 			child.Dir, child.Env = t.TempDir(), append(os.Environ(), crashEnv+"="+name)

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -115,9 +116,7 @@ func (c *Cluster) stop() {
 
 func (c *Cluster) must(err error) {
 	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testenv.Must(c.t, err)
 }
 
 // Context ends with the test's timeout.
@@ -312,9 +311,7 @@ func testLog(t testing.TB, dir string, level hclog.Level) hclog.Logger {
 	}
 	path := filepath.Join(dir, logFile)
 	file, err := os.Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() {
 		file.Close()
 		if text, err := os.ReadFile(path); err == nil && t.Failed() {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -42,23 +43,15 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 		t.Fatalf("an unknown outcome: %v", err)
 	}
 	inTheWay := func() {
-		if err := os.MkdirAll(filepath.Join(file, "x"), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.MkdirAll(filepath.Join(file, "x"), 0o700))
 	}
 	if err := Mint(e, file, answer(nil, inTheWay)); err == nil || !strings.Contains(err.Error(), "made capability cap-1") {
 		t.Fatalf("a file that cannot be written: %v", err)
 	}
-	if err := os.RemoveAll(file); err != nil {
-		t.Fatal(err)
-	}
-	if err := Mint(e, file, answer(nil, nothing)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.RemoveAll(file))
+	testenv.Must(t, Mint(e, file, answer(nil, nothing)))
 	c, err := capability.Load(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for i, hash := range asked {
 		if !bytes.Equal(hash, client.TokenHash(c.Token())) {
 			t.Errorf("try %d asked for another secret than the one in the file", i+1)
@@ -88,9 +81,7 @@ func TestMintKeepsSecretIfOutcomeIsUnknown(t *testing.T) {
 	e := &cmdenv.Env{Stdout: io.Discard, Stderr: io.Discard}
 	for _, why := range []error{statusError(t, codes.Unavailable, reason.UnknownOutcome), statusError(t, codes.AlreadyExists, reason.Conflict)} {
 		_, forget, err := PendingKey(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		err = Mint(e, file, func([]byte) (*pb.NewCapability, error) { return nil, why })
 		if err == nil || !strings.Contains(err.Error(), file+".pending") {
 			t.Errorf("it says %v", err)
@@ -105,9 +96,7 @@ func TestMintKeepsSecretIfOutcomeIsUnknown(t *testing.T) {
 func expectFiles(t *testing.T, dir string, want ...string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	var names []string
 	for _, entry := range entries {
 		names = append(names, entry.Name())
@@ -121,8 +110,6 @@ func expectFiles(t *testing.T, dir string, want ...string) {
 func statusError(t *testing.T, code codes.Code, why string) error {
 	t.Helper()
 	s, err := status.New(code, "said so").WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return s.Err()
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/sealing"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -11,9 +12,7 @@ func TestStepKeyDependsOnSecretIDsButNotTheirFiles(t *testing.T) {
 	keyWith := func(files ...string) string {
 		secrets := sealing.Secrets{Files: files}
 		key, err := RequestKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.SortedIDs())
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return key
 	}
 	if keyWith("staging:file") == keyWith("production:file") {

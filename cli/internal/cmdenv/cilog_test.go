@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -21,9 +22,7 @@ func shownBy(t *testing.T, variable string) string {
 	t.Setenv(variable, "true")
 	var out, errOut bytes.Buffer
 	e := &Env{Stdout: &out, Stderr: &errOut, Now: func() time.Time { return time.Unix(7, 0) }}
-	if err := e.UseCI("auto", false); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, e.UseCI("auto", false))
 	e.CI.BeginJob(3, nil, "")
 	e.PrintStatus("job 3 waits")
 	for _, text := range []string{"one\n::error::100% mine\n", "no end"} {
@@ -75,9 +74,7 @@ func TestGitLabFoldsSections(t *testing.T) {
 func TestBuildkiteGetsAnAnnotation(t *testing.T) {
 	dir := t.TempDir()
 	agent := "#!/bin/sh\necho \"$@\" >" + dir + "/said\ncat >>" + dir + "/said\n"
-	if err := os.WriteFile(filepath.Join(dir, "buildkite-agent"), []byte(agent), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "buildkite-agent"), []byte(agent), 0o755))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	shown := shownBy(t, "BUILDKITE")
 	if want := "--- weir job 3\nweir: job 3 waits\n+++ weir job 3: log\none\n::error::100% mine\nno end"; shown != want {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -17,9 +18,7 @@ func TestRememberedMembers(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", cache)
 	of := func(ca byte, address string) client.Options {
 		c, err := capability.New(capability.NewToken(), []string{address}, []mtls.Pin{{ca}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return WithMemberCache(c, client.Options{})
 	}
 	files := func() []string {
@@ -37,9 +36,7 @@ func TestRememberedMembers(t *testing.T) {
 	expect("the same cluster", of(1, "n1:7000").Remembered, moved...)
 	expect("another CA", of(2, "n1:7000").Remembered)
 	expect("another cluster of the same CA", of(1, "staging:7000").Remembered)
-	if err := os.WriteFile(files()[0], []byte("\x00damaged"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(files()[0], []byte("\x00damaged"), 0o600))
 	expect("a damaged file", of(1, "n1:7000").Remembered)
 	of(1, "n1:7000").Remember(nil)
 	expect("files for a capability that names all members", files())

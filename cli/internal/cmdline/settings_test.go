@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/workerd"
 )
@@ -23,14 +24,10 @@ func settings(t *testing.T, file string, environ []string, args ...string) (sche
 	AddConfigFlag(fs)
 	if file != "" {
 		path := filepath.Join(t.TempDir(), "weir.yaml")
-		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(path, []byte(file), 0o600))
 		environ = append(environ, "WEIR_CONFIG="+path)
 	}
-	if err := fs.Parse(args); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, fs.Parse(args))
 	err := LoadSettings(fs, environ)
 	return c, err
 }
@@ -38,9 +35,7 @@ func settings(t *testing.T, file string, environ []string, args ...string) (sche
 func TestFlagsBeatEnvironmentBeatsFile(t *testing.T) {
 	file := "data-dir: /file\nname: file\nprofile: wan\njoin: [a:1, b:2]\nlog-budget: 5GiB\nlog-json: true\n"
 	c, err := settings(t, file, []string{"WEIR_NAME=env", "WEIR_DATA_DIR=/env", "WEIR_CAPABILITY=other", "HOME=/"}, "--data-dir", "/flag")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if c.DataDir != "/flag" || c.Name != "env" || c.Profile != "wan" || strings.Join(c.Join, " ") != "a:1 b:2" || c.LogBudget != 5<<30 || !c.LogJSON {
 		t.Errorf("have %+v", c)
 	}
@@ -90,15 +85,9 @@ func TestListsOfAFile(t *testing.T) {
 	c.AddFlags(fs)
 	AddConfigFlag(fs)
 	path := filepath.Join(t.TempDir(), "weir.yaml")
-	if err := os.WriteFile(path, []byte("label:\n  - os=linux\n  - arch=amd64\npass-env: [A, B]\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := fs.Parse([]string{"--config", path}); err != nil {
-		t.Fatal(err)
-	}
-	if err := LoadSettings(fs, nil); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(path, []byte("label:\n  - os=linux\n  - arch=amd64\npass-env: [A, B]\n"), 0o600))
+	testenv.Must(t, fs.Parse([]string{"--config", path}))
+	testenv.Must(t, LoadSettings(fs, nil))
 	if len(c.Labels) != 2 || c.Labels[1] != "arch=amd64" || len(c.PassEnv) != 2 {
 		t.Errorf("labels %q, variables %q", c.Labels, c.PassEnv)
 	}
@@ -110,9 +99,7 @@ func TestEmptyListClearsADefault(t *testing.T) {
 		kinds := fs.StringSlice("kinds", []string{"a", "b"}, "")
 		AddConfigFlag(fs)
 		path := filepath.Join(t.TempDir(), "weir.yaml")
-		if err := os.WriteFile(path, []byte("kinds: "+value), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(path, []byte("kinds: "+value), 0o600))
 		if err := LoadSettings(fs, []string{"WEIR_CONFIG=" + path}); err != nil || len(*kinds) != want {
 			t.Errorf("%s gives %q, %v", value, *kinds, err)
 		}
@@ -132,9 +119,7 @@ func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
 		environ := []string{setting}
 		if strings.HasPrefix(setting, key) {
 			path := filepath.Join(t.TempDir(), "weir.yaml")
-			if err := os.WriteFile(path, []byte(setting), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, os.WriteFile(path, []byte(setting), 0o600))
 			environ = []string{"WEIR_CONFIG=" + path}
 		}
 		if err := LoadSettings(fs, environ); err != nil || len(c.GitClients) > 0 || (c.GitClients == nil) != wantAll {

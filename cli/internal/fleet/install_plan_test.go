@@ -12,9 +12,7 @@ func TestSetupSSHGivesWorkersOfSeparateRunsDifferentNames(t *testing.T) {
 		"w1": "w1", "w1.eu": "w1.eu", "admin@w1.us": "w1.us", "ssh://admin@gate:2201": "gate-2201", "ssh://gate": "gate", "fd00::5": "fd00--5",
 	} {
 		s := &installer{InstallOptions: InstallOptions{Workers: []string{text}}}
-		if err := s.planWorkers(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.planWorkers(t.Context()))
 		if got := s.machines[0].workerName; got != want {
 			t.Errorf("--worker %s is called %s, want %s", text, got, want)
 		}

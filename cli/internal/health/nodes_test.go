@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,9 +27,7 @@ func statusText(t *testing.T, all *pb.StatusOfNodes, width int) string {
 	t.Helper()
 	var out bytes.Buffer
 	now := time.UnixMilli(1_800_000_000_000)
-	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { PrintNodes(t, all, width) }); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { PrintNodes(t, all, width) }))
 	return out.String()
 }
 
@@ -201,9 +200,7 @@ func TestStatusListsVersions(t *testing.T) {
 		Workers: []*pb.Worker{{Pool: "linux", Name: "w1", Version: "1.2.0", Revision: now}, {Pool: "linux", Name: "w2", Version: "1.1.0"}},
 	}
 	var out bytes.Buffer
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { PrintVersions(t, all) }); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { PrintVersions(t, all) }))
 	var rows []string
 	for line := range strings.Lines(out.String()) {
 		rows = append(rows, strings.Join(strings.Fields(line), " "))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -27,9 +28,7 @@ func TestFollowPrintsEachStatusOnce(t *testing.T) {
 		{Job: &pb.Job{Id: 7, State: resting, Attempts: ended}, Why: "attempt 2 of 3 may start in 1s; attempt 1 on worker w1 ended: worker restarted"},
 		{Job: &pb.Job{Id: 7, State: resting, Attempts: ended}, Why: "attempt 2 of 3 may start in 200ms"},
 	} {
-		if err := p.Event(ev); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, p.Event(ev))
 	}
 	want := "weir: job 7 is waiting\nweir: job 7 is waiting: all slots are taken\n" +
 		"weir: attempt 1 on w1 ended: worker restarted\nweir: job 7 is waiting\nweir: job 7 is waiting: attempt 2 of 3 may start in 1s\n"
@@ -42,13 +41,9 @@ func TestFollowPrintsEachStatusOnce(t *testing.T) {
 // of reach: that is the moment when it ends.
 func TestFollowDescribesUnreachableJob(t *testing.T) {
 	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	cl, err := client.New(nowhere, client.Options{RetryFor: 50 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	defer cl.Close()
 	for disconnect, want := range map[bool]string{
 		false: "weir: job 7 keeps running; `weir logs -f 7` follows it again\n",

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/logtime"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -47,9 +48,7 @@ func TestTimestamperStampsEachLineOnce(t *testing.T) {
 		{Attempt: 1, Offset: 7, Data: []byte("..\ntwo"), Times: times},
 		{Attempt: 2, Data: []byte("new\n")},
 	} {
-		if err := s.WriteData(d); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.WriteData(d))
 	}
 	if want := "(none) old\n1970-01-01T00:00:01.000Z one..\n1970-01-01T00:00:02.500Z two\nnew\n"; out.String() != want {
 		t.Errorf("have %q, want %q", out.String(), want)
@@ -64,9 +63,7 @@ func TestTimestampsSurviveCarriageReturns(t *testing.T) {
 		var out strings.Builder
 		s := &Timestamper{To: &out}
 		for _, d := range []*pb.LogData{{Data: []byte(log[:cut]), Times: times}, {Offset: int64(cut), Data: []byte(log[cut:]), Times: times}} {
-			if err := s.WriteData(d); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.WriteData(d))
 		}
 		if out.String() != want {
 			t.Errorf("cut at %d: have %q, want %q", cut, out.String(), want)

@@ -6,33 +6,25 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestMakeDirRemovesAbandonedDirs(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	live, remove, err := MakeDir("weir-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	parent := filepath.Dir(live)
 	left, kept, other := filepath.Join(parent, "weir-test-left"), filepath.Join(parent, "weir-test-results"), filepath.Join(parent, "weir-other-left")
 	for _, dir := range []string{left, kept, other} {
-		if err := os.MkdirAll(filepath.Join(dir, "data"), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.MkdirAll(filepath.Join(dir, "data"), 0o755))
 	}
 	for _, dir := range []string{left, other} {
-		if err := os.WriteFile(filepath.Join(dir, markerFile), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, markerFile), nil, 0o600))
 	}
-	if err := os.Chmod(filepath.Join(left, "data"), 0o500); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.Chmod(filepath.Join(left, "data"), 0o500))
 	second, removeSecond, err := MakeDir("weir-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for dir, want := range map[string]bool{live: true, left: false, kept: true, other: true, second: true} {
 		if _, err := os.Stat(dir); (err == nil) != want {
 			t.Errorf("%s is there: %v, want %v", filepath.Base(dir), err == nil, want)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
 )
@@ -19,9 +20,7 @@ import (
 func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 	snapshot := func(cluster string, index uint64) string {
 		var b bytes.Buffer
-		if err := backup.Write(&b, &pb.SnapshotFile{ClusterId: cluster, Index: index}, fsm.New()); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, backup.Write(&b, &pb.SnapshotFile{ClusterId: cluster, Index: index}, fsm.New()))
 		return b.String()
 	}
 	e, next := &cmdenv.Env{Stderr: io.Discard, Now: time.Now}, &pb.SnapshotFile{ClusterId: "own", Index: 10}
@@ -30,9 +29,7 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 		snapshot("own", 11): "newer snapshot", snapshot("other", 1): "another cluster", "my notes": "not a snapshot",
 	} {
 		file := filepath.Join(t.TempDir(), "weir.snap")
-		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(file, []byte(content), 0o600))
 		if err := ProtectFile(e, file, next, strings.NewReader(snapshot("own", 10)), false); (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("got %v, want %q", err, refusal)
 		}
@@ -49,14 +46,10 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 func TestSnapshotSaveKeepsFileFromBeforeRestore(t *testing.T) {
 	state, header := fsm.New(), &pb.SnapshotFile{ClusterId: "own"}
 	var before, after, said bytes.Buffer
-	if err := backup.Write(&before, header, state); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, backup.Write(&before, header, state))
 	state.Apply(&pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{}}})
 	file := filepath.Join(t.TempDir(), "weir.snap")
-	if err := errors.Join(backup.Write(&after, header, state), os.WriteFile(file, before.Bytes(), 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(backup.Write(&after, header, state), os.WriteFile(file, before.Bytes(), 0o600)))
 	err := ProtectFile((&cmdenv.Env{Stderr: &said, Now: time.Now}), file, header, &after, false)
 	kept, _ := filepath.Glob(file + ".replaced-*")
 	if err != nil || len(kept) != 1 || !strings.Contains(said.String(), "restored or recovered; it is kept as "+kept[0]) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestSnapshotFromS3(t *testing.T) {
@@ -25,9 +26,7 @@ func TestSnapshotFromS3(t *testing.T) {
 	}))
 	defer server.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	for name, value := range map[string]string{
 		"SSL_CERT_FILE": ca, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "r1", "AWS_CONFIG_FILE": os.DevNull,
 	} {

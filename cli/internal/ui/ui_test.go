@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -73,15 +74,11 @@ func TestPrinters(t *testing.T) {
 	job := &pb.Job{Id: 18446744073709551615, Pool: "linux", State: pb.JobState_JOB_STATE_QUEUED}
 	var text, raw bytes.Buffer
 	row := func(table *Table) { table.Row("ID", "POOL"); table.Row(job.Id, job.Pool) }
-	if err := (Text{W: &text}).Print(job, row); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (Text{W: &text}).Print(job, row))
 	if want := "ID                    POOL\n18446744073709551615  linux\n"; text.String() != want {
 		t.Errorf("text is %q, want %q", text.String(), want)
 	}
-	if err := (JSON{W: &raw}).Print(job, row); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, (JSON{W: &raw}).Print(job, row))
 	var got map[string]any
 	if err := json.Unmarshal(raw.Bytes(), &got); err != nil || got["id"] != "18446744073709551615" {
 		t.Errorf("JSON is %s: %v", raw.String(), err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -60,9 +61,7 @@ func TestEndsWithClient(t *testing.T) {
 		spec := validSpec()
 		spec.CancelOnDisconnect, spec.Limits, spec.Git = with, &pb.Limits{Pids: 1}, &pb.GitContext{Url: "https://example.org/a"}
 		text, err := marshal.Marshal(spec)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if endsWithClient(text) != with {
 			t.Errorf("a job with cancel_on_disconnect = %v is taken for another", with)
 		}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
@@ -66,9 +67,7 @@ func TestStatus(t *testing.T) {
 // A reason that is added to the contract must be given a code here.
 func TestEveryReasonHasACode(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "../../../proto/reason/reason.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	found := 0
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
@@ -76,9 +75,7 @@ func TestEveryReasonHasACode(t *testing.T) {
 			return true
 		}
 		value, err := strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		found++
 		if _, ok := reasonCodes[value]; !ok {
 			t.Errorf("reason %q has no code", value)

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -14,9 +15,7 @@ func TestJobsAreFoundBySourceAndOutcome(t *testing.T) {
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make"}}}, CacheHint: "h", Slots: 2,
 		Git: &pb.GitContext{Url: "https://git.example.org/app", Commits: []string{"aaaa", "bbbb"}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	built := &fsm.Job{Submission: &fsm.Submission{Spec: spec}, Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED}}
 	plain := &fsm.Job{Submission: &fsm.Submission{Spec: []byte{}}}
 	if extraFilterOf(&pb.ListJobsRequest{Pool: "p"}) != nil {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -19,9 +20,7 @@ func searchedSpec(t testing.TB, n int) []byte {
 		}}},
 		Git: &pb.GitContext{Url: "https://git.example.org/acme/api", Commits: []string{fmt.Sprintf("abcdef%034x", n)}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return spec
 }
 

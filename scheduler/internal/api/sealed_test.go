@@ -4,15 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 )
 
 func TestSealedSecrets(t *testing.T) {
 	key, err := seal.NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for name, c := range map[string]struct {
 		change func(*pb.SealedSecrets)
 		want   string
@@ -29,9 +28,7 @@ func TestSealedSecrets(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := validSpec()
-			if err := seal.Seal(key.Recipient(), "p", spec, map[string][]byte{"a": []byte("1"), "b": []byte("2")}); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, seal.Seal(key.Recipient(), "p", spec, map[string][]byte{"a": []byte("1"), "b": []byte("2")}))
 			c.change(spec.Sealed)
 			checkError(t, validateSpec(spec), c.want)
 		})
@@ -49,21 +46,13 @@ func TestRepeatedSealIsTheSameSubmit(t *testing.T) {
 	digest := func(secrets map[string][]byte) [32]byte {
 		t.Helper()
 		key, err := seal.NewKey()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		spec := validSpec()
-		if err := seal.Seal(key.Recipient(), "p", spec, secrets); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, seal.Seal(key.Recipient(), "p", spec, secrets))
 		text, err := marshal.Marshal(seal.WithoutBox(spec))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		sum, err := digestOf(spec, text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return sum
 	}
 	one := map[string][]byte{"a": []byte("1")}

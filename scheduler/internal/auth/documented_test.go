@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
@@ -68,9 +69,7 @@ func TestManualHasWhoMayDoWhat(t *testing.T) {
 	told := map[string]auth.Kind{}
 	rows := 0
 	page, err := os.ReadFile("../../../docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Who may do what\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for line := range strings.Lines(section) {

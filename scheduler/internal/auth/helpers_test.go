@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -119,9 +120,7 @@ func newFixture(t *testing.T) *fixture {
 		Logger: hclog.New(&hclog.LoggerOptions{Name: "weir", Output: f.audit, Level: hclog.Info}),
 	})
 	ca, err := mtls.NewAuthority("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	f.ca = ca
 	f.node = f.certificate(t, ca, "n1")
 	f.serve(t)
@@ -131,30 +130,20 @@ func newFixture(t *testing.T) *fixture {
 func (f *fixture) certificate(t *testing.T, ca *mtls.Authority, name string) *mtls.Node {
 	t.Helper()
 	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := t.TempDir()
 	files := mtls.Files{Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "key.pem"), CA: filepath.Join(dir, "ca.pem")}
-	if err := pair.Save(files.Cert, files.Key); err != nil {
-		t.Fatal(err)
-	}
-	if err := mtls.WriteSecret(files.CA, ca.CertPEM()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, pair.Save(files.Cert, files.Key))
+	testenv.Must(t, mtls.WriteSecret(files.CA, ca.CertPEM()))
 	node, err := mtls.LoadNode(files, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return node
 }
 
 func (f *fixture) serve(t *testing.T) {
 	t.Helper()
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	f.addr = tcp.Addr().String()
 	mux := raftnode.NewMux(tcp, f.node.ServerConfig(), hclog.NewNullLogger(), nil)
 	ctx, stop := context.WithCancel(context.Background())
@@ -199,9 +188,7 @@ func (f *fixture) conn(t *testing.T, node *mtls.Node) *grpc.ClientConn {
 		creds = mtls.DialingPinned([]mtls.Pin{mtls.Fingerprint(f.ca.Cert)})
 	}
 	c, err := grpc.NewClient("passthrough:///"+f.addr, grpc.WithTransportCredentials(creds))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }

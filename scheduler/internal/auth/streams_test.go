@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -27,12 +28,8 @@ func TestRevocationEndsStreams(t *testing.T) {
 					use = other
 				}
 				s, err := client.SubmitStream(contextWithToken(t, use))
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := s.Send(&pb.SubmitRequest{Pool: "wait"}); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, err)
+				testenv.Must(t, s.Send(&pb.SubmitRequest{Pool: "wait"}))
 				return s
 			}
 			mine := open(0)
@@ -49,9 +46,7 @@ func TestRevocationEndsStreams(t *testing.T) {
 			if stays.Err() != nil {
 				t.Error("another capability's stream has ended too")
 			}
-			if err := theirs.CloseSend(); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, theirs.CloseSend())
 			if !strings.Contains(f.audit.String(), "streams ended: capability="+id) {
 				t.Errorf("no audit line in %q", f.audit)
 			}
@@ -85,12 +80,8 @@ func TestConfirmedStreamEndsOnRevocation(t *testing.T) {
 	f.leads = false
 	token := capability.NewToken()
 	s, err := pb.NewJobServiceClient(f.conn(t, nil)).SubmitStream(contextWithToken(t, token))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Send(&pb.SubmitRequest{Pool: "wait"}); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
+	testenv.Must(t, s.Send(&pb.SubmitRequest{Pool: "wait"}))
 	handler := <-f.sent
 	if kind := From(handler).Kind; kind != Unverified {
 		t.Fatalf("the stream is %v", kind)

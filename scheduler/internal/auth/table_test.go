@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -65,14 +66,10 @@ func TestTableMatchesGoldenFile(t *testing.T) {
 		fmt.Fprintf(&b, "%s: %s\n", strings.TrimPrefix(name, "/weir.v1."), may)
 	}
 	if *update {
-		if err := os.WriteFile(file, []byte(b.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, os.WriteFile(file, []byte(b.String()), 0o644))
 	}
 	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if b.String() != string(want) {
 		t.Errorf("the table differs from %s (-update rewrites it); it is\n%s", file, &b)
 	}

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -30,18 +31,12 @@ const testTimeout = 20 * time.Second
 func newNode(t *testing.T, ca *mtls.Authority, name string, hosts ...string) *mtls.Node {
 	t.Helper()
 	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: append(hosts, "127.0.0.1"), Valid: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	dir := t.TempDir()
 	files := mtls.Files{Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "key.pem"), CA: filepath.Join(dir, "ca.pem")}
-	if err := errors.Join(pair.Save(files.Cert, files.Key), mtls.WriteSecret(files.CA, ca.CertPEM())); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, errors.Join(pair.Save(files.Cert, files.Key), mtls.WriteSecret(files.CA, ca.CertPEM())))
 	n, err := mtls.LoadNode(files, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	return n
 }
 
@@ -59,9 +54,7 @@ func (status) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.NodeStatus, 
 func serve(t *testing.T, node *mtls.Node, address string) (at string, stop func()) {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	s := grpc.NewServer(grpc.Creds(credentials.NewTLS(node.ServerConfig())))
 	pb.RegisterMembershipServer(s, status{})
 	ended := make(chan struct{})
@@ -71,9 +64,7 @@ func serve(t *testing.T, node *mtls.Node, address string) (at string, stop func(
 
 func TestConnections(t *testing.T) {
 	ca, err := mtls.NewAuthority("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	one, two := newNode(t, ca, "n1"), newNode(t, ca, "n2")
 	address, stop := serve(t, two, "127.0.0.1:0")
 	cluster := "cluster-a"
@@ -83,9 +74,7 @@ func TestConnections(t *testing.T) {
 	defer cancel()
 
 	byID, err := set.Conn("id-2")
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if byAddress, err := set.Conn(address); err != nil || byAddress != byID {
 		t.Errorf("another connection by address: %v", err)
 	}
@@ -130,9 +119,7 @@ func TestRunPrunes(t *testing.T) {
 		conn, err := spread.New(func() (*grpc.ClientConn, error) {
 			return grpc.NewClient("passthrough:///127.0.0.1:1", grpc.WithTransportCredentials(mtls.Dialing(nil)))
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		set.conns[target{address: "127.0.0.1:1"}] = conn
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
@@ -154,18 +141,14 @@ func TestRunPrunes(t *testing.T) {
 // callByName calls a peer that has a host name.
 func callByName(t *testing.T) {
 	ca, err := mtls.NewAuthority("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	host := dialtest.NewName()
 	address, stop := serve(t, newNode(t, ca, "n2", host), "127.0.0.1:0")
 	defer stop()
 	set := New(Config{Credentials: newNode(t, ca, "n1").Dialing(), Cluster: func() string { return "" }, Members: func() []raftnode.Member { return nil }})
 	defer set.Close()
 	conn, err := set.Conn(strings.Replace(address, "127.0.0.1", host, 1))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if _, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true)); err != nil {
@@ -195,9 +178,7 @@ func TestProxyIsNeverUsed(t *testing.T) {
 
 func TestAnotherNodeAtAMembersAddressIsRefused(t *testing.T) {
 	ca, err := mtls.NewAuthority("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	address, stop := serve(t, newNode(t, ca, "n2"), "127.0.0.1:0")
 	defer stop()
 	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "id-2", Name: "n2", Address: address}}, {Peer: raftnode.Peer{ID: "id-3", Name: "n3", Address: address}}}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func entryEvents(events ...int) (pieces [][]fsm.Event) {
@@ -34,9 +35,7 @@ func TestHistory(t *testing.T) {
 		at, got := Position{Index: 1}, []Past(nil)
 		for {
 			found, next, wait, err := h.readEvents(at, most)
-			if err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, err)
 			got, at = append(got, found...), next
 			if wait != nil {
 				break

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -21,9 +22,7 @@ func newMachine(log hclog.Logger) *machine {
 func TestUnknownCommandsStopTheNode(t *testing.T) {
 	encode := func(c *pb.Command) []byte {
 		data, err := proto.Marshal(c)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		return data
 	}
 	tests := map[string][]byte{

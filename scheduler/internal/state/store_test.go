@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/state/statetest"
@@ -36,9 +37,7 @@ func TestPropose(t *testing.T) {
 			t.Errorf("pool: %+v, %v", p, ok)
 		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 
 	_, err = s.Propose(t.Context(), createPool("no spaces allowed"))
 	if r, ok := errors.AsType[*fsm.Refusal](err); !ok || r.Kind != fsm.Invalid {

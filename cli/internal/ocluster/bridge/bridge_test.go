@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A worker may be back before the end of its last connection is noticed.
@@ -18,9 +19,7 @@ func TestClaimNameWaitsForOldConnection(t *testing.T) {
 			return &queue{bridge: b, conn: vat.New(nil, nil), pool: "p", name: "w", ended: make(chan struct{})}
 		}
 		old := connect()
-		if err := old.claimName(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, old.claimName(t.Context()))
 		back := make(chan error, 1)
 		go func() { back <- connect().claimName(t.Context()) }()
 		synctest.Wait()

@@ -25,6 +25,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -86,9 +87,7 @@ func (w *fixture) listen() net.Listener {
 
 func (w *fixture) must(err error) {
 	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	testenv.Must(w.t, err)
 }
 
 // startGateway starts a gateway, which ends with the test.

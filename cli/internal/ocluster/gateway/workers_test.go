@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -107,9 +108,7 @@ func (j *oclusterJob) Call(c *vat.Call) vat.Work {
 func (o *oclusterWorker) pop(j vat.Object) capnp.Struct {
 	o.t.Helper()
 	r, err := o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{Pointers: 1, Objects: []vat.Object{j}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}).Wait(o.t.Context())
-	if err != nil {
-		o.t.Fatal(err)
-	}
+	testenv.Must(o.t, err)
 	return r.Content.Struct().Pointer(0).Struct()
 }
 

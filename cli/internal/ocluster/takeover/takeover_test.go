@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
 	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,9 +27,7 @@ func writeDatabase(t *testing.T, statements ...string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "scheduler of 2024.db")
 	db, err := sql.Open("sqlite", file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	t.Cleanup(func() { db.Close() })
 	db.SetMaxOpenConns(1)
 	for _, s := range append([]string{
@@ -57,9 +56,7 @@ func TestImport(t *testing.T) {
 	}
 	c := clustertest.Start(t, clustertest.Options{Nodes: 1})
 	key, err := identity.Load(filepath.Join(t.TempDir(), "key.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	admin := c.Client(c.Admin)
 	var ids *IDs
 	idsFile := filepath.Join(t.TempDir(), "ids.json")
@@ -68,9 +65,7 @@ func TestImport(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := Import{Setup: setup, Key: key, Cluster: admin, Home: c.Admin, IDs: ids, Logf: t.Logf}
-		if err := m.Run(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, m.Run(t.Context()))
 	}
 	caps, err := admin.Admin().ListCapabilities(t.Context(), &pb.ListCapabilitiesRequest{})
 	if err != nil || len(caps.Capabilities) != 1+3+1+1 {
@@ -85,17 +80,13 @@ func TestImport(t *testing.T) {
 		t.Errorf("%v, %v", clients, err)
 	}
 	pool, err := admin.Admin().GetPool(t.Context(), &pb.GetPoolRequest{Name: "linux"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	if _, err := loadSealKeys(ids.WorkerFile("linux"), pool.Config.Recipient); err != nil {
 		t.Errorf("weir's workers cannot open secrets: %v", err)
 	}
 	// OCluster's ids now stand for weir's capabilities.
 	table, err := ids.Table()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	for id, kind := range map[string]string{clientID: "submit", key.ServiceID("admin"): "admin", key.ServiceID("pool-arm"): "worker"} {
 		card, err := gateway.ParseObjectID(table[sha256.Sum256([]byte(id))], c.Admin)
 		if err != nil || card.Param(capability.ParamKind) != kind {
@@ -106,9 +97,7 @@ func TestImport(t *testing.T) {
 			continue
 		}
 		cl, err := client.New(card, client.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 		if _, err := cl.Admin().ListPools(t.Context(), &pb.ListPoolsRequest{}); err != nil {
 			t.Errorf("%s: %v", kind, err)
 		}
@@ -119,9 +108,7 @@ func TestImport(t *testing.T) {
 func TestImportIntoAPoolThatExists(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, err)
 	}
 	c := clustertest.Start(t, clustertest.Options{Nodes: 1})
 	secret, err := seal.NewKey()
@@ -149,9 +136,7 @@ func TestProblemsListsInvalidSetup(t *testing.T) {
 	setup, err := Read(writeDatabase(t, "INSERT INTO workers VALUES ('linux x86', 'w_', 0)",
 		"INSERT INTO sturdy_refs VALUES (x'"+strings.Repeat("00", 32)+"', 'ocluster-client', x'"+hexOf([]byte("ann@example.org"))+"', '')",
 		"INSERT INTO pool_user_rate VALUES ('linux x86', 'ann@example.org', 0)"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	all := setup.Problems()
 	for i, want := range []string{`pool name "linux x86"`, `worker name "w_"`, `client name "ann@example.org"`, "rate 0"} {
 		if i >= len(all) || !strings.Contains(all[i].Error(), want) {

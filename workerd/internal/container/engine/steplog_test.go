@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
@@ -18,9 +19,7 @@ import (
 func TestStepLogIsLimited(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "log")
 	l, err := createLog(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	l.size = maxStepLog - 5 // as if so much had been written
 	for _, text := range []string{"123", "45789", "89"} {
 		if n, err := l.Write([]byte(text)); n != len(text) || err != nil {
@@ -47,9 +46,7 @@ func TestDiskErrorIsWorkersFault(t *testing.T) {
 // Readers get the whole log, whenever they join.
 func TestStepLogIsFollowed(t *testing.T) {
 	l, err := createLog(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	logs := make(chan string)
 	read := func() {
 		var out bytes.Buffer

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -29,17 +30,13 @@ func Put(t testing.TB, s store.Store, k store.Key, text []byte) {
 	if _, err := s.Append(k, 0, text); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Complete(k, int64(len(text)), sha256.Sum256(text)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Complete(k, int64(len(text)), sha256.Sum256(text)))
 }
 
 // Sync makes everything durable.
 func Sync(t testing.TB, s store.Store) {
 	t.Helper()
-	if err := s.Sync(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Sync(t.Context()))
 }
 
 // Read returns a whole log as it is now.

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
@@ -40,9 +41,7 @@ func testModel(t *testing.T, m Maker) {
 				t.Fatalf("seed %d, step %d", seed, step)
 			}
 		}
-		if err := x.s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, x.s.Close())
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
@@ -122,14 +123,10 @@ func testPacked(t *testing.T, m Maker) {
 		if u := s.Usage(); u.LiveBytes > int64(len(text)/2+len(half)) {
 			t.Errorf("%d bytes are kept of %d", u.LiveBytes, len(text)+len(half))
 		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Close())
 		s = m.Open(t, dir)
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Close())
 }
 
 // testVoucher completes logs whose pieces were only packed. If one voucher sent the whole log, its
@@ -172,9 +169,7 @@ func testVoucher(t *testing.T, m Maker) {
 				t.Fatalf("%s: %v", c.what, err)
 			}
 			if c.reopen {
-				if err := s.Close(); err != nil {
-					t.Fatal(err)
-				}
+				testenv.Must(t, s.Close())
 				s = m.Open(t, dir)
 			}
 			err := put(n, c.second, cut-c.again, len(text), digest)
@@ -182,9 +177,7 @@ func testVoucher(t *testing.T, m Maker) {
 				t.Errorf("%s, digest %v: %v", c.what, digest, err)
 			}
 			Want(t, s, Key(n), text)
-			if err := s.Drop(Key(n)); err != nil {
-				t.Fatal(err)
-			}
+			testenv.Must(t, s.Drop(Key(n)))
 		}
 	}
 }

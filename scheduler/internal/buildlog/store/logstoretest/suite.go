@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -147,9 +148,7 @@ func testComplete(t *testing.T, m Maker) {
 	refused(10, sum)
 	refused(9, store.Digest{})
 	for range 2 {
-		if err := s.Complete(k, 9, sum); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Complete(k, 9, sum))
 	}
 	refused(9, store.Digest{})
 	refused(8, sum)
@@ -177,9 +176,7 @@ func testEmpty(t *testing.T, m Maker) {
 	if end, err := s.Append(k, 0, nil); end != 0 || err != nil {
 		t.Errorf("append nothing: %d, %v", end, err)
 	}
-	if err := s.Complete(k, 0, sha256.Sum256(nil)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Complete(k, 0, sha256.Sum256(nil)))
 	for range 2 {
 		if info, ok := s.Stat(k); !ok || !info.Complete || info.Size != 0 {
 			t.Errorf("an empty log: %+v, %v", info, ok)
@@ -190,17 +187,11 @@ func testEmpty(t *testing.T, m Maker) {
 		if _, err := s.Append(k, 0, []byte("x")); !errors.Is(err, store.ErrComplete) {
 			t.Errorf("append to an empty complete log: %v", err)
 		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Close())
 		s = m.Open(t, dir)
 	}
-	if err := s.Drop(k); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Drop(k))
+	testenv.Must(t, s.Close())
 }
 
 func testDrop(t *testing.T, m Maker) {
@@ -212,9 +203,7 @@ func testDrop(t *testing.T, m Maker) {
 	if _, err := s.Append(Key(9), 0, []byte("not complete")); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Drop(Key(1), Key(2), Key(9), Key(77)); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Drop(Key(1), Key(2), Key(9), Key(77)))
 	again := []byte("another life")
 	if _, err := s.Append(Key(1), 0, again); err != nil {
 		t.Fatal(err)
@@ -231,14 +220,10 @@ func testDrop(t *testing.T, m Maker) {
 				t.Errorf("read of a dropped log: %v", err)
 			}
 		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Close())
 		s = m.Open(t, dir)
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Close())
 }
 
 func testDurable(t *testing.T, m Maker) {
@@ -271,9 +256,7 @@ func testReopen(t *testing.T, m Maker) {
 			t.Fatalf("append %d: %d, %v", i, end, err)
 		}
 		Put(t, s, Key(uint64(100+i)), text[:i*1000])
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		testenv.Must(t, s.Close())
 		s = m.Open(t, dir)
 		Want(t, s, Key(1), text[:(i+1)*20_000])
 	}
@@ -286,9 +269,7 @@ func testReopen(t *testing.T, m Maker) {
 			t.Errorf("complete log after restarts: %+v", info)
 		}
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Close())
 }
 
 func testWatch(t *testing.T, m Maker) {
@@ -312,13 +293,9 @@ func testWatch(t *testing.T, m Maker) {
 		}
 	}
 	wait("append")
-	if err := s.Complete(k, 1, sha256.Sum256([]byte("x"))); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Complete(k, 1, sha256.Sum256([]byte("x"))))
 	wait("complete")
-	if err := s.Drop(k); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Drop(k))
 	wait("drop")
 	cancel()
 	if _, err := s.Append(k, 0, []byte("y")); err != nil {
@@ -360,9 +337,7 @@ func testKeys(t *testing.T, m Maker) {
 func testClosed(t *testing.T, m Maker) {
 	s := m.Open(t, t.TempDir())
 	Put(t, s, Key(1), []byte("text"))
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, s.Close())
 	_, appendErr := s.Append(Key(1), 0, []byte("text"))
 	_, readErr := s.ReadAt(Key(1), make([]byte, 1), 0)
 	for what, err := range map[string]error{
