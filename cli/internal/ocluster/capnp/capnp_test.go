@@ -35,7 +35,7 @@ func readAllFields(t *testing.T, m *Message) (all []any) {
 	s := m.Root().Struct()
 	i, ok := s.Pointer(5).Capability()
 	all = append(all, s.Uint16(0), s.Uint32(4), s.Uint64(8), s.Bit(16), s.Bit(17), s.Pointer(0).Text(), string(s.Pointer(1).Bytes()),
-		strings.Join(s.Pointer(2).Texts(), "|"), s.Pointer(4).IsNull(), i, ok, s.Uint32(16), s.Pointer(6).IsNull())
+		strings.Join(s.Pointer(2).Texts(), "|"), s.Pointer(4).kind == kindNull, i, ok, s.Uint32(16), s.Pointer(6).kind == kindNull)
 	for e := range s.Pointer(3).Structs() {
 		all = append(all, e.Uint32(0), e.Pointer(0).Text())
 	}

@@ -135,9 +135,6 @@ type Pointer struct {
 	size     int // the element size code in the list's pointer
 }
 
-// IsNull reports whether p is a null pointer.
-func (p Pointer) IsNull() bool { return p.kind == kindNull }
-
 // followPointer follows the pointer at a byte offset in a segment.
 func (m *Message) followPointer(segment, at, depth int) Pointer {
 	if depth > maxDepth {
