@@ -10,7 +10,7 @@ import (
 const rateWindow = time.Minute
 
 // Rate is in jobs per minute.
-type Rate struct{ Queued, Started, Ended, Failed float64 }
+type Rate struct{ Started, Ended, Failed float64 }
 
 // eventCounts holds the events of the last window, by pool and second.
 type eventCounts struct {
@@ -19,8 +19,8 @@ type eventCounts struct {
 }
 
 type secondCounts struct {
-	at                             int64 // in seconds since the epoch
-	queued, started, ended, failed int
+	at                     int64 // in seconds since the epoch
+	started, ended, failed int
 }
 
 func newEventCounts(now time.Time) *eventCounts {
@@ -40,8 +40,6 @@ func (c *eventCounts) countEvent(now time.Time, e *pb.Event) {
 	}
 	s := &list[len(list)-1]
 	switch e.Kind {
-	case "job-queued":
-		s.queued++
 	case "job-started":
 		s.started++
 	case "job-ended":
@@ -67,7 +65,6 @@ func (c *eventCounts) perMinute(now time.Time) map[string]Rate {
 			if s.at <= now.Add(-rateWindow).Unix() {
 				continue
 			}
-			r.Queued += float64(s.queued) * scale
 			r.Started += float64(s.started) * scale
 			r.Ended += float64(s.ended) * scale
 			r.Failed += float64(s.failed) * scale

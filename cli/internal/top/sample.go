@@ -123,7 +123,7 @@ func (s *sampler) samplePools(ctx context.Context, next *Sample) error {
 // watchEvents counts events for the rates until ctx ends. After a permanent error, there are no rates.
 func (s *sampler) watchEvents(ctx context.Context) {
 	s.setRates(newEventCounts(time.Now()))
-	req := &pb.WatchEventsRequest{Pool: s.pool, Kinds: []string{"job-queued", "job-started", "job-ended"}}
+	req := &pb.WatchEventsRequest{Pool: s.pool, Kinds: []string{"job-started", "job-ended"}}
 	_ = s.cluster.Events(ctx, req, func(batch *pb.Events) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
