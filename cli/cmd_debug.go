@@ -3,6 +3,7 @@ package cli
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -52,9 +53,7 @@ func newDebug(e *cmdenv.Env) *cobra.Command {
 
 func writeDebugArchive(ctx context.Context, e *cmdenv.Env, file string) error {
 	name := "weir-debug-" + e.Now().UTC().Format("20060102-150405")
-	if file == "" {
-		file = name + ".tar.gz"
-	}
+	file = cmp.Or(file, name+".tar.gz")
 	a := &debugArchive{name: name, now: e.Now()}
 	err := e.WithClient(func(cl *client.Client) error {
 		ctx, cancel := context.WithTimeout(ctx, debugTimeout)

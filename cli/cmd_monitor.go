@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -188,9 +189,7 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.Stat
 		}
 		told = true
 		begun()
-		select {
-		case <-time.After(monitorRetryInterval):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, monitorRetryInterval) != nil {
 			return
 		}
 	}

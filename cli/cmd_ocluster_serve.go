@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -103,10 +104,7 @@ func (o *oclusterOptions) gatewayConfig(e *cmdenv.Env) (c gateway.Config, err er
 	if c.HTTPProxy, err = e.ProxyURL(); err != nil {
 		return c, err
 	}
-	c.Advertise = o.advertise
-	if c.Advertise == "" {
-		c.Advertise = o.listen
-	}
+	c.Advertise = cmp.Or(o.advertise, o.listen)
 	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" || net.ParseIP(host).IsUnspecified() {
 		return c, cmdenv.UsageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
 	}

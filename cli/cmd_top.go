@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"os"
 	"time"
 
@@ -29,9 +30,7 @@ func newTop(e *cmdenv.Env) *cobra.Command {
 				if !ok || !term.IsTerminal(out.Fd()) {
 					return top.Text(c.Context(), cl, o, e.Stdout)
 				}
-				if o.Interval == 0 {
-					o.Interval = time.Second
-				}
+				o.Interval = cmp.Or(o.Interval, time.Second)
 				return top.Live(c.Context(), cl, o, e.Stdin, e.Stdout)
 			})
 		},

@@ -104,12 +104,10 @@ const fencedExitTimeout = 30 * time.Second
 
 // awaitTurn waits until the attempt has its slots or was stopped.
 func (t *attemptTable) awaitTurn(a *attempt) error {
-	timer := time.NewTimer(fencedExitTimeout)
-	defer timer.Stop()
 	select {
 	case <-a.turn:
 	case <-a.ctx.Done():
-	case <-timer.C:
+	case <-time.After(fencedExitTimeout):
 		return fmt.Errorf("the worker has no free slot for the job: an earlier job did not end within %v after its lease", fencedExitTimeout)
 	}
 	return nil

@@ -103,14 +103,13 @@ func (g *LineGate) awaitDelivery() bool {
 		defer close(delivered)
 		g.Deliver(g.Context)
 	}()
-	late := time.NewTimer(HeldLineNoticeDelay)
-	defer late.Stop()
+	late := time.After(HeldLineNoticeDelay)
 	for mayDrop := false; ; {
 		select {
 		case <-delivered:
 			g.released, g.held = g.held[:covered], g.held[covered:]
 			return g.Context.Err() == nil
-		case <-late.C:
+		case <-late:
 			mayDrop = g.HasKeys
 			if g.Announce != nil {
 				g.Announce()

@@ -112,10 +112,8 @@ func (c *Config) movedSignal() <-chan struct{} {
 // sleepUnlessMoved sleeps for d, or until the route to the leader changes.
 func sleepUnlessMoved(ctx context.Context, d time.Duration, moved <-chan struct{}) {
 	_ = retry.Sleep(ctx, min(d, minBackoff/2))
-	t := time.NewTimer(d - minBackoff/2)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d - minBackoff/2):
 	case <-moved:
 	case <-ctx.Done():
 	}

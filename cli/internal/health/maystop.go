@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
@@ -39,10 +40,8 @@ func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl Cluster
 			e.PrintStatus("waiting: %s", ui.Clean(why))
 			said = why
 		}
-		select {
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		case <-time.After(StopCheckInterval):
+		if err := retry.Sleep(ctx, StopCheckInterval); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -317,10 +317,8 @@ func (f *Forwarder) pauseForLeader(ctx context.Context, giveUp time.Time) error 
 	if time.Now().After(giveUp) {
 		return f.Survey.NoLeader()
 	}
-	timer := time.NewTimer(leaderPoll)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(leaderPoll):
 		return nil
 	case <-f.Stopping:
 		return fmt.Errorf("node %s is stopping, ask another node: %w", f.Name, raftnode.ErrClosed)

@@ -65,11 +65,9 @@ func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) (*
 	t.mu.Lock()
 	f := t.openFlow(r.logKey(), uint64(a.Lease), a.Started > t.began, r.statLog(r.logKey()).Size)
 	t.mu.Unlock()
-	timer := time.NewTimer(placeWait)
-	defer timer.Stop()
 	select {
 	case <-f.placed:
-	case <-timer.C:
+	case <-time.After(placeWait):
 	case <-t.ctx.Done():
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)

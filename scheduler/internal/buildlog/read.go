@@ -302,13 +302,11 @@ func (r *reader) waitToRetry(ctx context.Context, cause error) error {
 			return err
 		}
 	}
-	timer := time.NewTimer(retryDelay)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-r.wake:
-	case <-timer.C:
+	case <-time.After(retryDelay):
 	}
 	return nil
 }

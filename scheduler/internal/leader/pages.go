@@ -70,8 +70,6 @@ func (l *Leader) Page(ctx context.Context, poolName, worker, page string) ([]byt
 	}
 	defer s.pages.cancelRequest(nonce)
 	s.endOnError(s.out.queuePageRequest(&pb.PageRequest{Nonce: nonce, Name: page}))
-	timer := time.NewTimer(pageTimeout)
-	defer timer.Stop()
 	select {
 	case p := <-answer:
 		switch {
@@ -81,7 +79,7 @@ func (l *Leader) Page(ctx context.Context, poolName, worker, page string) ([]byt
 			return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("worker %s of pool %s sent a page of %d bytes; at most %d", worker, poolName, len(p.Gzip), maxPageBytes)}
 		}
 		return p.Gzip, nil
-	case <-timer.C:
+	case <-time.After(pageTimeout):
 		return nil, fmt.Errorf("worker %s of pool %s did not send page %s within %v", worker, poolName, page, pageTimeout)
 	case <-s.ctx.Done():
 		return nil, fmt.Errorf("the session of worker %s of pool %s ended: %w", worker, poolName, context.Cause(s.ctx))

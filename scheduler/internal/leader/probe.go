@@ -41,12 +41,10 @@ func (s *session) respondsToProbe(ctx context.Context, timeout time.Duration) bo
 	if s.out.queueProbe(nonce) != nil {
 		return false
 	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
 	select {
 	case <-answered:
 		return true
-	case <-timer.C:
+	case <-time.After(timeout):
 	case <-s.ctx.Done():
 	case <-ctx.Done():
 	}

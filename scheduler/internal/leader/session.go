@@ -70,11 +70,9 @@ func (s *session) start(stream SessionStream) {
 // waitForEnd returns when the session has ended, with the reason.
 func (s *session) waitForEnd() error {
 	<-s.ctx.Done()
-	timer := time.NewTimer(flushTimeout)
-	defer timer.Stop()
 	select {
 	case <-s.flushed:
-	case <-timer.C: // returning ends the stream, which unblocks the sender
+	case <-time.After(flushTimeout): // returning ends the stream, which unblocks the sender
 	}
 	if err := context.Cause(s.ctx); !errors.Is(err, io.EOF) {
 		return err

@@ -53,8 +53,6 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 	if err != nil {
 		return executor.Failed("%v", err), nil
 	}
-	late := time.NewTimer(popTimeout)
-	defer late.Stop()
 	select {
 	case p := <-r.queue.requests:
 		r.queue.adjustCounts(-1, 1)
@@ -62,7 +60,7 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 		p.task <- describe
 		defer p.job.Release()
 		return followJob(ctx, p.job, out)
-	case <-late.C:
+	case <-time.After(popTimeout):
 		return executor.Returned(fmt.Sprintf("the OCluster worker did not request a job within %v", popTimeout)), nil
 	case <-ctx.Done():
 		if outcome, err := executor.Ended(ctx); err == nil {

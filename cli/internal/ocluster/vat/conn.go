@@ -110,8 +110,7 @@ func (c *Conn) receiveMessages() error {
 }
 
 func (c *Conn) runEventLoop(ctx context.Context, ended <-chan error) error {
-	greeting := time.NewTimer(bootstrapTimeout)
-	defer greeting.Stop()
+	greeting := time.After(bootstrapTimeout)
 	for c.broken == nil {
 		select {
 		case m := <-c.messages:
@@ -125,7 +124,7 @@ func (c *Conn) runEventLoop(ctx context.Context, ended <-chan error) error {
 				return nil
 			}
 			return err
-		case <-greeting.C:
+		case <-greeting:
 			if !c.used {
 				return fmt.Errorf("the peer asked for nothing within %v", bootstrapTimeout)
 			}
