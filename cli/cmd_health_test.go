@@ -76,7 +76,7 @@ func TestHealthOfContainer(t *testing.T) {
 	}
 	web := httptest.NewTLSServer(http.StripPrefix("/healthz", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer web.Close()
-	if _, err := health.CheckPage(t.Context(), []health.Page{{web.Listener.Addr().String(), true}}, false); err != nil {
+	if _, err := health.CheckPage(t.Context(), []health.Page{{Address: web.Listener.Addr().String(), LiveOnly: true}}, false); err != nil {
 		t.Errorf("a process without /readyz: %v", err)
 	}
 }
