@@ -54,6 +54,8 @@ const (
 	Workspace
 	Forward
 	LiveEdits
+	Prompts
+	Prepare
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -102,6 +104,8 @@ var features = []struct {
 	{Workspace, "workspace", 13, "workspaces", func(s *pb.JobSpec) bool { return s.GetWorkspace() != nil }},
 	{Forward, "forward", 14, "--forward", (*pb.JobSpec).GetForwardsPorts},
 	{LiveEdits, "live-edits", 14, "--live", func(s *pb.JobSpec) bool { return s.GetWorkspace().GetFollowsEdits() }},
+	{Prompts, "prompts", 15, "a shell whose changes come back at its prompt", func(s *pb.JobSpec) bool { return s.GetWorkspace().GetHasPrompts() }},
+	{Prepare, "prepare", 15, "the key prepare of .weir.yaml", func(s *pb.JobSpec) bool { return s.GetPrepare() != "" }},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

@@ -544,13 +544,16 @@ func (x *LayerListing) GetTimeSteps() []int64 {
 // TreeEdit brings a layer to the workspace of a running job. On its stream, it has its length before it, and
 // the layer's pieces after it. An EditReceipt answers it.
 type TreeEdit struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Layer         *Manifest              `protobuf:"bytes,1,opt,name=layer,proto3" json:"layer,omitempty"`
-	IsGit         bool                   `protobuf:"varint,2,opt,name=is_git,json=isGit,proto3" json:"is_git,omitempty"`         // the layer speaks for the names in .git, and not for the others
-	SavedNs       int64                  `protobuf:"zigzag64,3,opt,name=saved_ns,json=savedNs,proto3" json:"saved_ns,omitempty"` // when the first of its changes was made, by the client's clock
-	Delivered     *EditsDelivered        `protobuf:"bytes,4,opt,name=delivered,proto3" json:"delivered,omitempty"`               // in place of all else; it gets no receipt
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Layer     *Manifest              `protobuf:"bytes,1,opt,name=layer,proto3" json:"layer,omitempty"`
+	IsGit     bool                   `protobuf:"varint,2,opt,name=is_git,json=isGit,proto3" json:"is_git,omitempty"`         // the layer speaks for the names in .git, and not for the others
+	SavedNs   int64                  `protobuf:"zigzag64,3,opt,name=saved_ns,json=savedNs,proto3" json:"saved_ns,omitempty"` // when the first of its changes was made, by the client's clock
+	Delivered *EditsDelivered        `protobuf:"bytes,4,opt,name=delivered,proto3" json:"delivered,omitempty"`               // in place of all else; it gets no receipt
+	// In place of all else, with Workspace.has_prompts:
+	FetchesChanges bool         `protobuf:"varint,5,opt,name=fetches_changes,json=fetchesChanges,proto3" json:"fetches_changes,omitempty"` // after a Prompt; the receipt has the changes
+	WrittenBack    *WrittenBack `protobuf:"bytes,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`           // after those
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TreeEdit) Reset() {
@@ -611,6 +614,179 @@ func (x *TreeEdit) GetDelivered() *EditsDelivered {
 	return nil
 }
 
+func (x *TreeEdit) GetFetchesChanges() bool {
+	if x != nil {
+		return x.FetchesChanges
+	}
+	return false
+}
+
+func (x *TreeEdit) GetWrittenBack() *WrittenBack {
+	if x != nil {
+		return x.WrittenBack
+	}
+	return nil
+}
+
+// WrittenBack lists the fetched changes that the user's tree now has. Both sides count them as sent from then on.
+type WrittenBack struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Taken         []*TakenChange         `protobuf:"bytes,1,rep,name=taken,proto3" json:"taken,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WrittenBack) Reset() {
+	*x = WrittenBack{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WrittenBack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WrittenBack) ProtoMessage() {}
+
+func (x *WrittenBack) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
+func (*WrittenBack) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *WrittenBack) GetTaken() []*TakenChange {
+	if x != nil {
+		return x.Taken
+	}
+	return nil
+}
+
+// TakenChange is a name that was written, touched or removed.
+type TakenChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TimeNs        int64                  `protobuf:"zigzag64,2,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // by the client's clock
+	Digest        []byte                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`                  // of a written file or link, as it has arrived
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakenChange) Reset() {
+	*x = TakenChange{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakenChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakenChange) ProtoMessage() {}
+
+func (x *TakenChange) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakenChange.ProtoReflect.Descriptor instead.
+func (*TakenChange) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *TakenChange) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *TakenChange) GetTimeNs() int64 {
+	if x != nil {
+		return x.TimeNs
+	}
+	return 0
+}
+
+func (x *TakenChange) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+// Prompt says that a shell waits for its next line.
+type Prompt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HasChanges    bool                   `protobuf:"varint,1,opt,name=has_changes,json=hasChanges,proto3" json:"has_changes,omitempty"` // that the client has not fetched yet
+	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`                              // about changes that cannot come back
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Prompt) Reset() {
+	*x = Prompt{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Prompt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Prompt) ProtoMessage() {}
+
+func (x *Prompt) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Prompt.ProtoReflect.Descriptor instead.
+func (*Prompt) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Prompt) GetHasChanges() bool {
+	if x != nil {
+		return x.HasChanges
+	}
+	return false
+}
+
+func (x *Prompt) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 // EditsDelivered says that all that was saved before a worker's request has arrived, unless a warning says otherwise.
 type EditsDelivered struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -622,7 +798,7 @@ type EditsDelivered struct {
 
 func (x *EditsDelivered) Reset() {
 	*x = EditsDelivered{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +810,7 @@ func (x *EditsDelivered) String() string {
 func (*EditsDelivered) ProtoMessage() {}
 
 func (x *EditsDelivered) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +823,7 @@ func (x *EditsDelivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsDelivered.ProtoReflect.Descriptor instead.
 func (*EditsDelivered) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *EditsDelivered) GetRequest() uint64 {
@@ -670,14 +846,19 @@ type EditReceipt struct {
 	Refused []*RefusedEdit         `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
 	Error   string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why it has got nothing
 	// Unless 0, this is no receipt: a second process of the job waits for EditsDelivered. It counts from 1.
-	Request       uint64 `protobuf:"varint,3,opt,name=request,proto3" json:"request,omitempty"`
+	Request uint64  `protobuf:"varint,3,opt,name=request,proto3" json:"request,omitempty"`
+	Prompt  *Prompt `protobuf:"bytes,4,opt,name=prompt,proto3" json:"prompt,omitempty"` // if present, this is no receipt either
+	// The answer to fetches_changes: a bundle like that of a job's artifacts; absent if there are no changes, or the
+	// shell is busy again. One message for each of its pieces follows.
+	Changes       *Manifest `protobuf:"bytes,5,opt,name=changes,proto3" json:"changes,omitempty"`
+	Piece         []byte    `protobuf:"bytes,6,opt,name=piece,proto3" json:"piece,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EditReceipt) Reset() {
 	*x = EditReceipt{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -689,7 +870,7 @@ func (x *EditReceipt) String() string {
 func (*EditReceipt) ProtoMessage() {}
 
 func (x *EditReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -702,7 +883,7 @@ func (x *EditReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditReceipt.ProtoReflect.Descriptor instead.
 func (*EditReceipt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EditReceipt) GetRefused() []*RefusedEdit {
@@ -726,6 +907,27 @@ func (x *EditReceipt) GetRequest() uint64 {
 	return 0
 }
 
+func (x *EditReceipt) GetPrompt() *Prompt {
+	if x != nil {
+		return x.Prompt
+	}
+	return nil
+}
+
+func (x *EditReceipt) GetChanges() *Manifest {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *EditReceipt) GetPiece() []byte {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
 // RefusedEdit is a name that stays as it is in a workspace.
 type RefusedEdit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -737,7 +939,7 @@ type RefusedEdit struct {
 
 func (x *RefusedEdit) Reset() {
 	*x = RefusedEdit{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +951,7 @@ func (x *RefusedEdit) String() string {
 func (*RefusedEdit) ProtoMessage() {}
 
 func (x *RefusedEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +964,7 @@ func (x *RefusedEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedEdit.ProtoReflect.Descriptor instead.
 func (*RefusedEdit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RefusedEdit) GetName() []byte {
@@ -795,7 +997,7 @@ type WorkspaceChanges struct {
 
 func (x *WorkspaceChanges) Reset() {
 	*x = WorkspaceChanges{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[9]
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +1009,7 @@ func (x *WorkspaceChanges) String() string {
 func (*WorkspaceChanges) ProtoMessage() {}
 
 func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[9]
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +1022,7 @@ func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkspaceChanges.ProtoReflect.Descriptor instead.
 func (*WorkspaceChanges) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WorkspaceChanges) GetRemoved() [][]byte {
@@ -876,7 +1078,7 @@ type FileTime struct {
 
 func (x *FileTime) Reset() {
 	*x = FileTime{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[10]
+	mi := &file_weir_v1_bundle_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +1090,7 @@ func (x *FileTime) String() string {
 func (*FileTime) ProtoMessage() {}
 
 func (x *FileTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[10]
+	mi := &file_weir_v1_bundle_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +1103,7 @@ func (x *FileTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileTime.ProtoReflect.Descriptor instead.
 func (*FileTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FileTime) GetName() []byte {
@@ -929,7 +1131,7 @@ type IgnoredMove struct {
 
 func (x *IgnoredMove) Reset() {
 	*x = IgnoredMove{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[11]
+	mi := &file_weir_v1_bundle_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1143,7 @@ func (x *IgnoredMove) String() string {
 func (*IgnoredMove) ProtoMessage() {}
 
 func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[11]
+	mi := &file_weir_v1_bundle_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1156,7 @@ func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IgnoredMove.ProtoReflect.Descriptor instead.
 func (*IgnoredMove) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *IgnoredMove) GetOldName() []byte {
@@ -984,7 +1186,7 @@ type Artifacts struct {
 
 func (x *Artifacts) Reset() {
 	*x = Artifacts{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	mi := &file_weir_v1_bundle_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1198,7 @@ func (x *Artifacts) String() string {
 func (*Artifacts) ProtoMessage() {}
 
 func (x *Artifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	mi := &file_weir_v1_bundle_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1211,7 @@ func (x *Artifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifacts.ProtoReflect.Descriptor instead.
 func (*Artifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Artifacts) GetBundle() string {
@@ -1084,19 +1286,34 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x14\n" +
 	"\x05dated\x18\x02 \x03(\fR\x05dated\x12\x1d\n" +
 	"\n" +
-	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\x9c\x01\n" +
+	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\xfe\x01\n" +
 	"\bTreeEdit\x12'\n" +
 	"\x05layer\x18\x01 \x01(\v2\x11.weir.v1.ManifestR\x05layer\x12\x15\n" +
 	"\x06is_git\x18\x02 \x01(\bR\x05isGit\x12\x19\n" +
 	"\bsaved_ns\x18\x03 \x01(\x12R\asavedNs\x125\n" +
-	"\tdelivered\x18\x04 \x01(\v2\x17.weir.v1.EditsDeliveredR\tdelivered\"F\n" +
+	"\tdelivered\x18\x04 \x01(\v2\x17.weir.v1.EditsDeliveredR\tdelivered\x12'\n" +
+	"\x0ffetches_changes\x18\x05 \x01(\bR\x0efetchesChanges\x127\n" +
+	"\fwritten_back\x18\x06 \x01(\v2\x14.weir.v1.WrittenBackR\vwrittenBack\"9\n" +
+	"\vWrittenBack\x12*\n" +
+	"\x05taken\x18\x01 \x03(\v2\x14.weir.v1.TakenChangeR\x05taken\"R\n" +
+	"\vTakenChange\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x17\n" +
+	"\atime_ns\x18\x02 \x01(\x12R\x06timeNs\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\"?\n" +
+	"\x06Prompt\x12\x1f\n" +
+	"\vhas_changes\x18\x01 \x01(\bR\n" +
+	"hasChanges\x12\x14\n" +
+	"\x05notes\x18\x02 \x03(\tR\x05notes\"F\n" +
 	"\x0eEditsDelivered\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\x04R\arequest\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"m\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xd9\x01\n" +
 	"\vEditReceipt\x12.\n" +
 	"\arefused\x18\x01 \x03(\v2\x14.weir.v1.RefusedEditR\arefused\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
-	"\arequest\x18\x03 \x01(\x04R\arequest\"9\n" +
+	"\arequest\x18\x03 \x01(\x04R\arequest\x12'\n" +
+	"\x06prompt\x18\x04 \x01(\v2\x0f.weir.v1.PromptR\x06prompt\x12+\n" +
+	"\achanges\x18\x05 \x01(\v2\x11.weir.v1.ManifestR\achanges\x12\x14\n" +
+	"\x05piece\x18\x06 \x01(\fR\x05piece\"9\n" +
 	"\vRefusedEdit\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x97\x02\n" +
@@ -1143,7 +1360,7 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_weir_v1_bundle_proto_goTypes = []any{
 	(BundleKind)(0),          // 0: weir.v1.BundleKind
 	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
@@ -1153,30 +1370,37 @@ var file_weir_v1_bundle_proto_goTypes = []any{
 	(*UploadDetails)(nil),    // 5: weir.v1.UploadDetails
 	(*LayerListing)(nil),     // 6: weir.v1.LayerListing
 	(*TreeEdit)(nil),         // 7: weir.v1.TreeEdit
-	(*EditsDelivered)(nil),   // 8: weir.v1.EditsDelivered
-	(*EditReceipt)(nil),      // 9: weir.v1.EditReceipt
-	(*RefusedEdit)(nil),      // 10: weir.v1.RefusedEdit
-	(*WorkspaceChanges)(nil), // 11: weir.v1.WorkspaceChanges
-	(*FileTime)(nil),         // 12: weir.v1.FileTime
-	(*IgnoredMove)(nil),      // 13: weir.v1.IgnoredMove
-	(*Artifacts)(nil),        // 14: weir.v1.Artifacts
+	(*WrittenBack)(nil),      // 8: weir.v1.WrittenBack
+	(*TakenChange)(nil),      // 9: weir.v1.TakenChange
+	(*Prompt)(nil),           // 10: weir.v1.Prompt
+	(*EditsDelivered)(nil),   // 11: weir.v1.EditsDelivered
+	(*EditReceipt)(nil),      // 12: weir.v1.EditReceipt
+	(*RefusedEdit)(nil),      // 13: weir.v1.RefusedEdit
+	(*WorkspaceChanges)(nil), // 14: weir.v1.WorkspaceChanges
+	(*FileTime)(nil),         // 15: weir.v1.FileTime
+	(*IgnoredMove)(nil),      // 16: weir.v1.IgnoredMove
+	(*Artifacts)(nil),        // 17: weir.v1.Artifacts
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
 	0,  // 1: weir.v1.Bundle.kind:type_name -> weir.v1.BundleKind
 	2,  // 2: weir.v1.Bundle.manifest:type_name -> weir.v1.Manifest
 	2,  // 3: weir.v1.TreeEdit.layer:type_name -> weir.v1.Manifest
-	8,  // 4: weir.v1.TreeEdit.delivered:type_name -> weir.v1.EditsDelivered
-	10, // 5: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
-	12, // 6: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
-	12, // 7: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
-	13, // 8: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
-	12, // 9: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	11, // 4: weir.v1.TreeEdit.delivered:type_name -> weir.v1.EditsDelivered
+	8,  // 5: weir.v1.TreeEdit.written_back:type_name -> weir.v1.WrittenBack
+	9,  // 6: weir.v1.WrittenBack.taken:type_name -> weir.v1.TakenChange
+	13, // 7: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
+	10, // 8: weir.v1.EditReceipt.prompt:type_name -> weir.v1.Prompt
+	2,  // 9: weir.v1.EditReceipt.changes:type_name -> weir.v1.Manifest
+	15, // 10: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
+	15, // 11: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
+	16, // 12: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
+	15, // 13: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_bundle_proto_init() }
@@ -1190,7 +1414,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -459,6 +459,7 @@ type JobSpec struct {
 	KeepFailedMs       int64          `protobuf:"varint,39,opt,name=keep_failed_ms,json=keepFailedMs,proto3" json:"keep_failed_ms,omitempty"`                   // how long the worker keeps the job's directory if the build fails; from level 13
 	Reopens            uint64         `protobuf:"varint,40,opt,name=reopens,proto3" json:"reopens,omitempty"`                                                   // the finished job that this one looks into; such a job saves no cache; from level 13
 	KeptOn             string         `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`                                        // the worker that has kept the directory of that job; empty: start from the source
+	Prepare            string         `protobuf:"bytes,51,opt,name=prepare,proto3" json:"prepare,omitempty"`                                                    // a shell command that runs before the job's own; in a workspace, until it has succeeded there; from level 15
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -776,6 +777,13 @@ func (x *JobSpec) GetKeptOn() string {
 	return ""
 }
 
+func (x *JobSpec) GetPrepare() string {
+	if x != nil {
+		return x.Prepare
+	}
+	return ""
+}
+
 type isJobSpec_Kind interface {
 	isJobSpec_Kind()
 }
@@ -996,6 +1004,7 @@ type Workspace struct {
 	WrittenBack   uint64                 `protobuf:"varint,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`         // the last command whose changes have reached the working tree
 	WrittenBackNs int64                  `protobuf:"varint,7,opt,name=written_back_ns,json=writtenBackNs,proto3" json:"written_back_ns,omitempty"` // the latest time that one of those files got there
 	FollowsEdits  bool                   `protobuf:"varint,20,opt,name=follows_edits,json=followsEdits,proto3" json:"follows_edits,omitempty"`     // its client changes the files while it runs, so the upload is only its beginning; from level 14
+	HasPrompts    bool                   `protobuf:"varint,21,opt,name=has_prompts,json=hasPrompts,proto3" json:"has_prompts,omitempty"`           // with follows_edits and write_back: the command is a shell, whose changes come back at each prompt; from level 15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1082,6 +1091,13 @@ func (x *Workspace) GetWrittenBackNs() int64 {
 func (x *Workspace) GetFollowsEdits() bool {
 	if x != nil {
 		return x.FollowsEdits
+	}
+	return false
+}
+
+func (x *Workspace) GetHasPrompts() bool {
+	if x != nil {
+		return x.HasPrompts
 	}
 	return false
 }
@@ -2931,11 +2947,13 @@ type Pool struct {
 	WorkersConnected int32       `protobuf:"varint,13,opt,name=workers_connected,json=workersConnected,proto3" json:"workers_connected,omitempty"`
 	WorkersKnown     int32       `protobuf:"varint,14,opt,name=workers_known,json=workersKnown,proto3" json:"workers_known,omitempty"`
 	FreeSlots        int64       `protobuf:"varint,15,opt,name=free_slots,json=freeSlots,proto3" json:"free_slots,omitempty"`
-	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`                         // the configuration with every default filled in
-	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                // of the connected workers
-	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                      // waiting jobs that no worker known to the pool could run
-	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"` // it has workers, and those that may get a job understand JobSpec.layers
-	TakesEdits       bool        `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`    // likewise for Workspace.follows_edits
+	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`                            // the configuration with every default filled in
+	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                   // of the connected workers
+	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                         // waiting jobs that no worker known to the pool could run
+	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`    // it has workers, and those that may get a job understand JobSpec.layers
+	TakesEdits       bool        `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`       // likewise for Workspace.follows_edits
+	TakesPrompts     bool        `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"` // likewise for Workspace.has_prompts
+	TakesPrepare     bool        `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"` // likewise for JobSpec.prepare
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3071,6 +3089,20 @@ func (x *Pool) GetTakesLayers() bool {
 func (x *Pool) GetTakesEdits() bool {
 	if x != nil {
 		return x.TakesEdits
+	}
+	return false
+}
+
+func (x *Pool) GetTakesPrompts() bool {
+	if x != nil {
+		return x.TakesPrompts
+	}
+	return false
+}
+
+func (x *Pool) GetTakesPrepare() bool {
+	if x != nil {
+		return x.TakesPrepare
 	}
 	return false
 }
@@ -4359,7 +4391,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\x95\v\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xaf\v\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -4401,7 +4433,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0eforwards_ports\x182 \x01(\bR\rforwardsPorts\x12$\n" +
 	"\x0ekeep_failed_ms\x18' \x01(\x03R\fkeepFailedMs\x12\x18\n" +
 	"\areopens\x18( \x01(\x04R\areopens\x12\x17\n" +
-	"\akept_on\x18) \x01(\tR\x06keptOnB\x06\n" +
+	"\akept_on\x18) \x01(\tR\x06keptOn\x12\x18\n" +
+	"\aprepare\x183 \x01(\tR\aprepareB\x06\n" +
 	"\x04kind\"G\n" +
 	"\bTerminal\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +
@@ -4414,7 +4447,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05files\x18\x01 \x03(\tR\x05files\x12\x10\n" +
 	"\x03git\x18\x02 \x03(\tR\x03git\x12\x12\n" +
 	"\x04tree\x18\x03 \x01(\tR\x04tree\x12\x18\n" +
-	"\aproject\x18\x04 \x01(\tR\aproject\"\xfb\x01\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\"\x9c\x02\n" +
 	"\tWorkspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\x04R\acommand\x12\x14\n" +
@@ -4425,7 +4458,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"lastWorker\x12!\n" +
 	"\fwritten_back\x18\x06 \x01(\x04R\vwrittenBack\x12&\n" +
 	"\x0fwritten_back_ns\x18\a \x01(\x03R\rwrittenBackNs\x12#\n" +
-	"\rfollows_edits\x18\x14 \x01(\bR\ffollowsEdits\"\xc2\x01\n" +
+	"\rfollows_edits\x18\x14 \x01(\bR\ffollowsEdits\x12\x1f\n" +
+	"\vhas_prompts\x18\x15 \x01(\bR\n" +
+	"hasPrompts\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
@@ -4593,7 +4628,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05place\x18\x03 \x01(\tR\x05place\"\xf6\x03\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\xc0\x04\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -4615,7 +4650,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"unrunnable\x12!\n" +
 	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\x12\x1f\n" +
 	"\vtakes_edits\x18\x14 \x01(\bR\n" +
-	"takesEdits\"\xe5\t\n" +
+	"takesEdits\x12#\n" +
+	"\rtakes_prompts\x18\x15 \x01(\bR\ftakesPrompts\x12#\n" +
+	"\rtakes_prepare\x18\x16 \x01(\bR\ftakesPrepare\"\xe5\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +

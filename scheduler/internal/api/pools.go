@@ -266,8 +266,17 @@ func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
 // releaseWithoutLayers is the only release whose workers run uploads, but not those in layers.
 const releaseWithoutLayers = "0.3.0"
 
-// releaseWithoutEdits is the only release whose workers keep workspaces, but take no edits while a job runs.
-const releaseWithoutEdits = "0.4.0"
+// takesFeature reports whether the cluster, and the workers that may get a job of a pool, have a feature. If all workers
+// are away, as just after an election, only their versions tell: releasesWithout are those that lack it.
+func (s *Server) takesFeature(pool string, workers []*pb.Worker, feature jobkind.Features, releasesWithout ...string) bool {
+	if !s.hasLevel(feature.Level()) || len(workers) == 0 {
+		return false
+	}
+	if slices.ContainsFunc(workers, (*pb.Worker).GetConnected) {
+		return s.Leader.AllSupport(pool, feature)
+	}
+	return !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return slices.Contains(releasesWithout, w.Version) })
+}
 
 // addLive fills in what only the leader knows of a pool's workers.
 func (s *Server) addLive(p *pb.Pool) {
@@ -277,12 +286,11 @@ func (s *Server) addLive(p *pb.Pool) {
 	workers := s.Leader.Workers(p.Name)
 	areAllAway := len(workers) > 0 && !slices.ContainsFunc(workers, (*pb.Worker).GetConnected) // as just after an election
 	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers) || (areAllAway && s.hasLevel(jobkind.Layers.Level()))
-	p.TakesEdits = s.hasLevel(jobkind.LiveEdits.Level()) && (areAllAway || s.Leader.AllSupport(p.Name, jobkind.LiveEdits))
+	p.TakesEdits = s.takesFeature(p.Name, workers, jobkind.LiveEdits, "0.4.0")
+	p.TakesPrompts = s.takesFeature(p.Name, workers, jobkind.Prompts, "0.4.0", "0.5.0")
+	p.TakesPrepare = s.takesFeature(p.Name, workers, jobkind.Prepare, "0.3.0", "0.4.0", "0.5.0")
 	ready := map[string]bool{}
 	for _, w := range workers {
-		if areAllAway && w.Version == releaseWithoutEdits {
-			p.TakesEdits = false
-		}
 		if w.Version == releaseWithoutLayers { // if it is away, it may come back as the only one that can take a job
 			p.TakesLayers = false
 		}
