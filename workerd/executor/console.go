@@ -29,6 +29,8 @@ type Console struct {
 	// Started is called just before the command starts, with the checkout's path as the command
 	// sees it. It may be nil.
 	Started func(checkout string)
+	// Running is supervise.Streams.Running. It may be nil.
+	Running func(ancestor int)
 	// Stopping is called when the attempt is stopped, or a guest's job has ended. It may be nil.
 	Stopping func()
 	// Signalled is called when a process that is being stopped has got its first signal. It may be nil.
@@ -89,7 +91,7 @@ func (c *Console) Streams() *supervise.Streams {
 		return nil
 	}
 	return &supervise.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal, Notice: c.ShowNotice,
-		Signalled: c.Signalled, Hurry: c.Hurry}
+		Signalled: c.Signalled, Hurry: c.Hurry, Running: c.Running}
 }
 
 // Variables returns the variables that describe the console's terminal, if it has one. The console may be nil.

@@ -135,6 +135,9 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	if err != nil {
 		return Exit{}, errors.Join(p.reapAfterFailure(err), streams.finishCopying())
 	}
+	if c.Streams != nil && c.Streams.Running != nil {
+		c.Streams.Running(p.supervisor.Pid)
+	}
 	defer c.serveGuests(p.runGuest)()
 	var stopping sync.WaitGroup
 	defer stopping.Wait()

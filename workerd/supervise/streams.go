@@ -30,6 +30,8 @@ type Streams struct {
 	Signalled func()
 	// Hurry, once closed, ends the wait of PassSignal. It may be nil.
 	Hurry <-chan struct{}
+	// Running gets the id of a process from which the command descends, except on Windows. It may be nil.
+	Running func(ancestor int)
 
 	// TerminalSocket is for a command that makes the terminal itself, and sends its master side to this
 	// socket, as runc does. What that command prints goes to Run's writer. Run closes the socket.

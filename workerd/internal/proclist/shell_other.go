@@ -1,0 +1,8 @@
+//go:build !linux
+
+package proclist
+
+import "errors"
+
+// ReadState fails, since only Linux tells what a process waits for.
+func (s *Shell) ReadState() (ShellState, error) { return ShellState{}, errors.ErrUnsupported }
