@@ -45,18 +45,23 @@ func SendEdit(to io.Writer, layer *bundle.Packed, isGit bool, savedAt time.Time)
 
 // SendDelivered answers a worker's request for edits.
 func SendDelivered(to io.Writer, answer *pb.EditsDelivered) error {
-	_, err := protodelim.MarshalTo(to, &pb.TreeEdit{Delivered: answer})
+	return SendWithoutLayer(to, &pb.TreeEdit{Delivered: answer})
+}
+
+// SendWithoutLayer writes a message of the client's that has no files.
+func SendWithoutLayer(to io.Writer, message *pb.TreeEdit) error {
+	_, err := protodelim.MarshalTo(to, message)
 	return err
 }
 
 // ReceiveEdit reads the beginning of the next edit, and returns the rest of it, which the caller must read to its end.
-// There is no rest if the header has Delivered.
+// There is no rest if the header has something in place of a layer.
 func ReceiveEdit(from *bufio.Reader) (header *pb.TreeEdit, pieces io.Reader, err error) {
 	header = &pb.TreeEdit{}
 	if err := protodelim.UnmarshalFrom(from, header); err != nil {
 		return nil, nil, err
 	}
-	if header.Delivered != nil {
+	if header.Delivered != nil || header.FetchesChanges || header.WrittenBack != nil {
 		return header, nil, nil
 	}
 	if err := bundle.CheckManifest(header.Layer); err != nil {
@@ -75,6 +80,23 @@ func SendReceipt(to io.Writer, receipt *pb.EditReceipt) error {
 	return err
 }
 
+// SendChanges answers a client that fetches a shell's changes.
+func SendChanges(ctx context.Context, to io.Writer, packed *bundle.Packed) error {
+	if err := SendReceipt(to, &pb.EditReceipt{Changes: packed.Manifest}); err != nil {
+		return err
+	}
+	for i := range packed.Manifest.Pieces {
+		piece, err := packed.ReadPiece(ctx, i)
+		if err != nil {
+			return err
+		}
+		if err := SendReceipt(to, &pb.EditReceipt{Piece: piece}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // ReceiveReceipt waits for the answer to an edit, or for a request.
 func ReceiveReceipt(from *bufio.Reader) (*pb.EditReceipt, error) {
 	receipt := &pb.EditReceipt{}
@@ -87,15 +109,7 @@ func OpenEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader, scratc
 	if _, err := io.CopyN(scratch, pieces, bundle.StoredBytes(header.Layer)); err != nil {
 		return nil, err
 	}
-	offsets := []int64{0}
-	for i, piece := range header.Layer.Pieces {
-		offsets = append(offsets, offsets[i]+piece.StoredBytes)
-	}
-	reader, err := bundle.NewReader(header.Layer, func(_ context.Context, i int) ([]byte, error) {
-		stored := make([]byte, offsets[i+1]-offsets[i])
-		_, err := scratch.ReadAt(stored, offsets[i])
-		return stored, err
-	})
+	reader, err := OpenPieces(header.Layer, scratch)
 	if err != nil {
 		return nil, err
 	}
@@ -118,6 +132,19 @@ func OpenEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader, scratc
 		}
 	}
 	return edit, edit.addListing(listing)
+}
+
+// OpenPieces returns a reader for a bundle whose pieces follow each other in a file.
+func OpenPieces(manifest *pb.Manifest, file *os.File) (*bundle.Reader, error) {
+	offsets := []int64{0}
+	for i, piece := range manifest.Pieces {
+		offsets = append(offsets, offsets[i]+piece.StoredBytes)
+	}
+	return bundle.NewReader(manifest, func(_ context.Context, i int) ([]byte, error) {
+		stored := make([]byte, offsets[i+1]-offsets[i])
+		_, err := file.ReadAt(stored, offsets[i])
+		return stored, err
+	})
 }
 
 func (e *Edit) speaksFor(name string) bool {

@@ -90,7 +90,17 @@ func (w *Workspace) ServeEdits(ctx context.Context, stream io.ReadWriter) error 
 			return err
 		}
 		receipt := &pb.EditReceipt{}
-		receipt.Refused, err = w.applyEdit(ctx, header, pieces)
+		switch {
+		case header.FetchesChanges:
+			if err := w.sendChanges(ctx, stream); err != nil {
+				return err
+			}
+			continue
+		case header.WrittenBack != nil:
+			w.update.NoteWriteBack(header.WrittenBack)
+		default:
+			receipt.Refused, err = w.applyEdit(ctx, header, pieces)
+		}
 		if err != nil {
 			receipt.Error = err.Error()
 		}
@@ -98,6 +108,40 @@ func (w *Workspace) ServeEdits(ctx context.Context, stream io.ReadWriter) error 
 			return err
 		}
 	}
+}
+
+// HasNews reports whether a shell at its prompt would announce changes.
+func (w *Workspace) HasNews() (bool, error) {
+	root, err := os.OpenRoot(w.Checkout())
+	if err != nil {
+		return false, err
+	}
+	defer root.Close()
+	changes, err := w.update.FindChanges(root, w.Dir)
+	return err == nil && w.update.HasNews(changes), err
+}
+
+func (w *Workspace) sendChanges(ctx context.Context, to io.Writer) error {
+	root, err := os.OpenRoot(w.Checkout())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	changes, err := w.update.FindChanges(root, w.Dir)
+	if err != nil {
+		return err
+	}
+	scratch, err := os.Create(filepath.Join(w.Dir, "offer"))
+	if err != nil {
+		return err
+	}
+	defer scratch.Close()
+	packed, err := packChanges(ctx, root, changes, scratch)
+	if err != nil {
+		return err
+	}
+	w.update.OfferChanges(changes)
+	return layers.SendChanges(ctx, to, packed)
 }
 
 func (w *Workspace) applyEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader) ([]*pb.RefusedEdit, error) {
@@ -142,6 +186,10 @@ func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, 
 	if err != nil || changes.IsEmpty() || changes.HasMissedHistory {
 		return nil, err
 	}
+	return packChanges(ctx, root, changes, scratch)
+}
+
+func packChanges(ctx context.Context, root *os.Root, changes *workspace.Changes, scratch *os.File) (*bundle.Packed, error) {
 	selection, open, err := changes.AddToArtifacts(&bundle.Selection{}, true, func(name string) (io.ReadCloser, error) { return tree.Open(root, name) })
 	if err != nil {
 		return nil, err

@@ -15,8 +15,9 @@ import (
 // A client's edits have a console of their own. So they never wait behind input that nobody reads, and no key
 // waits behind a large file.
 
-// serveEdits passes the edits to a job's workspace, until closeEdits is called.
-func (j *Job) serveEdits(files *jobfiles.Attempt) {
+// serveEdits passes the edits to a job's workspace, and a shell's changes back, until closeEdits is called.
+func (j *Job) serveEdits(t *executor.Task) {
+	files := t.Files
 	ctx, cancel := context.WithCancel(context.Background())
 	j.edits = newProcess(j.hub.awayLimit, false, func(*executor.CancelledError) {})
 	j.closeEdits = func() {
@@ -29,8 +30,14 @@ func (j *Job) serveEdits(files *jobfiles.Attempt) {
 		io.Reader
 		io.Writer
 	}{&inputReader{from: j.edits.endpoint}, toClient}
+	hooks := jobfiles.EditHooks{NoteAnswer: j.requests.noteAnswer}
+	if t.Spec.Workspace.HasPrompts {
+		prompts := newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient) })
+		hooks.IsStillAtPrompt = prompts.isStillAtPrompt
+		j.serving.Go(func() { prompts.watchShell(ctx) })
+	}
 	j.serving.Go(func() {
-		j.hub.log.Debug("stream of edits ended", "lease", j.lease, "why", files.ServeEdits(ctx, stream, j.requests.noteAnswer))
+		j.hub.log.Debug("stream of edits ended", "lease", j.lease, "why", files.ServeEdits(ctx, stream, hooks))
 		if ctx.Err() == nil {
 			j.requests.noteAnswer(&pb.EditsDelivered{Request: math.MaxUint64, Warnings: []string{"warning: your edits no longer reach the job"}})
 		}

@@ -15,7 +15,7 @@ import (
 // asks that client to deliver what is saved.
 
 const (
-	// repeatWarningDelay is how long a guest is not shown the same warning again.
+	// repeatWarningDelay is how long a guest is not shown the same warning again, unless it is a shell: its lines may be mere data.
 	repeatWarningDelay = time.Minute
 	// maxWarningBytes limits all warnings to one guest, which the worker keeps until they are read. It lasts for weeks.
 	maxWarningBytes = 8 << 20
@@ -68,6 +68,7 @@ func (d *deliveryRequests) requestDelivery(ctx context.Context) []string {
 type editWaiter struct {
 	guest    *process
 	requests *deliveryRequests
+	isShell  bool
 
 	mu         sync.Mutex
 	warnedAt   map[string]time.Time // by the warnings of the last answer
@@ -81,7 +82,8 @@ func (w *editWaiter) awaitEdits(ctx context.Context) {
 	warnedAt := map[string]time.Time{}
 	for _, line := range warnings {
 		warnedAt[line] = w.warnedAt[line]
-		if time.Since(warnedAt[line]) > repeatWarningDelay && w.shownBytes < maxWarningBytes {
+		isDue := w.isShell || time.Since(warnedAt[line]) > repeatWarningDelay
+		if isDue && w.shownBytes < maxWarningBytes {
 			const frameBytes = 128
 			w.shownBytes += frameBytes + len(line)
 			warnedAt[line] = time.Now()

@@ -71,7 +71,7 @@ func (h *Hub) Open(t *executor.Task, cancel func(*executor.CancelledError)) *Job
 	}
 	j.announceTimeLimit(t.TimeLimit)
 	if jobkind.TakesEdits(t.Spec) {
-		j.serveEdits(t.Files)
+		j.serveEdits(t)
 	}
 	h.addJob(t.Lease, j)
 	return j
@@ -159,7 +159,7 @@ func (j *Job) runGuest(p *process, spec *pb.GuestProcess) *pb.Outcome {
 	if j.edits != nil && len(spec.ForwardedPorts) == 0 {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		waiter := &editWaiter{guest: p, requests: j.requests}
+		waiter := &editWaiter{guest: p, requests: j.requests, isShell: len(spec.Argv) == 0}
 		guest.Console.Stdin = waiter.holdLines(ctx, guest.Console.Stdin)
 		if !waiter.awaitEditsBeforeStart(j.ended) {
 			offers = nil

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -25,6 +26,9 @@ type editGate struct {
 	tree   Tree
 	owner  *bundle.Owner
 	dir    string // for scratch files; "": the gate is closed
+
+	notice      func(line string) // nil: the job's changes never come back
+	promptNotes []string          // of the last prompt
 }
 
 // admitEdits is called when the job's files are ready.
@@ -33,6 +37,9 @@ func (a *Attempt) admitEdits(t Tree, owner *bundle.Owner) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.update, g.tree, g.owner, g.dir = a.update, t, owner, a.workspace.copy.Dir
+	if a.workspace.request.WriteBack {
+		g.notice = a.workspace.Notice
+	}
 }
 
 // endEdits waits for an edit that is being applied, and refuses all later ones.
@@ -43,31 +50,49 @@ func (a *Attempt) endEdits() {
 	g.update, g.dir = nil, ""
 }
 
+// EditHooks connect a stream of edits to the job's consoles.
+type EditHooks struct {
+	NoteAnswer func(*pb.EditsDelivered) // gets the client's answers to requests
+	// IsStillAtPrompt reports whether the shell has run nothing since its last prompt was announced. nil: it has no prompts.
+	IsStillAtPrompt func() bool
+}
+
 // ServeEdits applies the edits on a stream to the job's workspace, and answers each. It returns when the stream
-// ends, or has something else. The client's answers to requests go to noteAnswer.
-func (a *Attempt) ServeEdits(ctx context.Context, stream io.ReadWriter, noteAnswer func(*pb.EditsDelivered)) error {
+// ends, or has something else.
+func (a *Attempt) ServeEdits(ctx context.Context, stream io.ReadWriter, hooks EditHooks) error {
 	from := bufio.NewReader(stream)
 	for {
 		header, pieces, err := layers.ReceiveEdit(from)
+		switch {
+		case err != nil:
+		case header.Delivered != nil:
+			hooks.NoteAnswer(header.Delivered)
+		case pieces != nil:
+			err = a.answerEdit(ctx, stream, header, pieces)
+		case hooks.IsStillAtPrompt == nil:
+			err = errors.New("the client asks for changes, but the job has no prompts")
+		case header.FetchesChanges:
+			err = a.sendChanges(ctx, stream, hooks.IsStillAtPrompt)
+		default:
+			a.edits.noteWriteBack(header.WrittenBack)
+			err = layers.SendReceipt(stream, &pb.EditReceipt{})
+		}
 		if err != nil {
-			return err
-		}
-		if header.Delivered != nil {
-			noteAnswer(header.Delivered)
-			continue
-		}
-		receipt := &pb.EditReceipt{}
-		receipt.Refused, err = a.takeEdit(ctx, header, pieces)
-		if err != nil {
-			receipt.Error = strings.ToValidUTF8(err.Error(), "?")
-		}
-		if _, err := io.Copy(io.Discard, pieces); err != nil {
-			return err
-		}
-		if err := layers.SendReceipt(stream, receipt); err != nil {
 			return err
 		}
 	}
+}
+
+func (a *Attempt) answerEdit(ctx context.Context, to io.Writer, header *pb.TreeEdit, pieces io.Reader) error {
+	refused, err := a.takeEdit(ctx, header, pieces)
+	receipt := &pb.EditReceipt{Refused: refused}
+	if err != nil {
+		receipt.Error = strings.ToValidUTF8(err.Error(), "?")
+	}
+	if _, err := io.Copy(io.Discard, pieces); err != nil {
+		return err
+	}
+	return layers.SendReceipt(to, receipt)
 }
 
 // takeEdit holds the gate only once all of an edit is here, so a slow client cannot delay the job's end.
@@ -108,5 +133,17 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(scratchDir) }() // what stays goes with the workspace
-	return g.update.ApplyEdit(ctx, root, edit, scratchDir, g.owner)
+	refused, err := g.update.ApplyEdit(ctx, root, edit, scratchDir, g.owner)
+	if err == nil && workspace.MovesHead(edit) && g.notice != nil {
+		g.warnOfMissingChanges()
+	}
+	return refused, err
+}
+
+// warnOfMissingChanges tells a user who has just committed of the job's changes that the commit cannot have.
+func (g *editGate) warnOfMissingChanges() {
+	changes, err := g.findChanges()
+	if err == nil && changes.HasFiles() {
+		g.notice(fmt.Sprintf("warning: your HEAD has moved without the command's changes to %s, which have not come back yet", describeChanges(changes)))
+	}
 }

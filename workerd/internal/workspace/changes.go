@@ -36,6 +36,7 @@ type Changes struct {
 	HasMissedHistory bool
 
 	details pb.WorkspaceChanges // all but Removed
+	files   []tree.File         // the record with the changes
 }
 
 // HasFiles reports whether a file was written or removed. Only such changes are undone if they do not come back.
@@ -48,6 +49,7 @@ func (c *Changes) IsEmpty() bool {
 
 // EndJob looks at the directory after the job. It brings the record up to date, and returns the job's changes.
 func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
+	u.doubtOffered()
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	read := preferTexts(u.gitSettings, readFromDisk(root))
@@ -118,6 +120,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 			return nil, err
 		}
 	}
+	changes.files = files
 	u.files = files
 	u.HasChanges = changes.HasFiles()
 	u.Ended, err = filetimes.Now(clockDir)

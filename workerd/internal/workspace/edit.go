@@ -26,10 +26,10 @@ const editLayer = noLayer - 1
 
 // Why an edit is refused.
 var (
-	errChangedByJob = errors.New("the command has changed it too; to get yours, delete it there")
-	errDeletedByJob = errors.New("the command has moved or deleted it")
-	errLostParent   = errors.New("the command has moved or deleted its directory")
-	errHasOutputs   = errors.New("the command has files of its own in that directory")
+	errChangedByJob = errors.New("the command has changed it too; to get yours, delete it there; to get its version, undo yours")
+	errDeletedByJob = errors.New("the command has moved or deleted it; restore it there, or delete yours")
+	errLostParent   = errors.New("the command has moved or deleted its directory; make that again there, or delete your file")
+	errHasOutputs   = errors.New("the command has files of its own in that directory; delete them there")
 	errMovedHead    = errors.New("the command has moved HEAD")
 )
 
@@ -72,7 +72,7 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	for _, f := range edit.Touched {
 		e.noteRefusal(f.Name, e.touchFile(f, times[f.Time]))
 	}
-	e.updateRecord()
+	e.patchRecord(e.changed)
 	if edit.IsGit {
 		e.refreshRepositories()
 		return e.refused, nil
@@ -94,6 +94,8 @@ func (u *Update) CountWith(edit *layers.Edit) (names, bytes int64) {
 
 func (e *editor) noteRefusal(name string, why error) {
 	if why == nil {
+		delete(e.conflicts, name)
+		delete(e.declined, name) // the user's tree may take it now
 		return
 	}
 	if pathErr, ok := errors.AsType[*fs.PathError](why); ok {
@@ -207,6 +209,8 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 		if err := e.replaceEntry(old, f, t); err != nil {
 			return err
 		}
+	case old != nil && old.HasSameContent(f): // the user has undone an edit, so the job's change can come back
+		return e.touchFile(*f, t)
 	case f.Type == tree.Regular && e.hasOnlyNewMode(old): // which stays, and comes back at the end
 		if err := os.Chmod(e.paths[f.Name], chooseMode(!old.IsExecutable)); err != nil {
 			return err
@@ -224,7 +228,6 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 			return err
 		}
 	}
-	delete(e.conflicts, f.Name)
 	f.Layer = editLayer
 	e.recordArrival(*f)
 	return nil
@@ -282,37 +285,48 @@ func (e *editor) recordArrival(f tree.File) {
 	e.changed[f.Name] = f
 }
 
-func (e *editor) updateRecord() {
-	for _, f := range slices.Collect(maps.Values(e.changed)) {
-		old := tree.Find(e.files, f.Name)
+// patchRecord notes some names as the user's tree now has them. A removed one has the type tree.Absent.
+func (u *Update) patchRecord(changed map[string]tree.File) {
+	for _, f := range slices.Collect(maps.Values(changed)) {
+		old := tree.Find(u.files, f.Name)
 		if f.Type == tree.Absent {
-			e.Departed.noteDeparture(old, nil)
+			u.Departed.noteDeparture(old, nil)
 		} else if f.Type != tree.Directory {
-			e.Departed.noteReturn(&arrival{}, &f)
+			u.Departed.noteReturn(&arrival{}, &f)
 		}
-		if parent := tree.Find(e.files, path.Dir(f.Name)); parent != nil {
+		if parent := tree.Find(u.files, path.Dir(f.Name)); parent != nil {
 			parent.Stamp = 0
 		}
 		if f.Type != tree.Directory {
-			for _, below := range tree.Below(e.files, f.Name) {
-				e.changed[below.Name] = tree.File{Name: below.Name}
+			for _, below := range tree.Below(u.files, f.Name) {
+				changed[below.Name] = tree.File{Name: below.Name}
 			}
 		}
 	}
-	e.files = tree.Patch(e.files, slices.Collect(maps.Values(e.changed)))
-	e.hasEdits = true
+	u.files = tree.Patch(u.files, slices.Collect(maps.Values(changed)))
+	u.hasEdits = true
 }
 
 // hasMovedHead reports whether the job has made a commit or checked one out, which the edit would undo.
 func (e *editor) hasMovedHead() bool {
 	for old, f := range tree.Pair(e.files, e.edit.Written) {
 		file := cmp.Or(old, f)
-		isRef := file.Type == tree.Regular && (path.Base(file.Name) == "HEAD" || strings.Contains(file.Name, ".git/refs/heads/"))
-		if isRef && !e.isOnDisk(file.Name, old) && isMoveOfHead(e.root, e.files, file.Name) {
+		if isHeadOrBranch(file) && !e.isOnDisk(file.Name, old) && isMoveOfHead(e.root, e.files, file.Name) {
 			return true
 		}
 	}
 	return false
+}
+
+func isHeadOrBranch(f *tree.File) bool {
+	return f.Type == tree.Regular && (path.Base(f.Name) == "HEAD" || strings.Contains(f.Name, ".git/refs/heads/"))
+}
+
+// MovesHead reports whether an edit brings another commit or branch of the user's.
+func MovesHead(edit *layers.Edit) bool {
+	return edit.IsGit && slices.ContainsFunc(edit.Written, func(f tree.File) bool {
+		return isHeadOrBranch(&f) && !strings.Contains(f.Name, ".git/refs/remotes/")
+	})
 }
 
 // refreshRepositories writes git's indexes again, and notes the user's new settings for EndJob.

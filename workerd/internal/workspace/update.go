@@ -47,6 +47,8 @@ type Update struct {
 	conflicts   map[string]bool     // the job's version of these names has kept the user's out
 	deletedDirs map[string]bool     // the user's edits have removed them, but the job has files there
 	formerRules map[string][]byte   // each file with ignore rules, as it was before an edit first changed it
+	offered     *Changes            // the client has fetched them at a prompt, and has not answered yet
+	declined    map[string]version  // the changes that the user's tree has not taken at the last prompt
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and

@@ -1,0 +1,166 @@
+package consoles
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/internal/chans"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
+)
+
+// The worker asks the kernel whether a shell is at its prompt. A hook in the shell would not do: a shell on a pipe has
+// none, and the user's start-up files may replace it. Where the kernel cannot tell, a pause in the output counts as a prompt.
+
+const (
+	// firstPollDelay is how long after a line the worker first looks at the shell. The delay doubles up to maxPollDelay.
+	firstPollDelay = 2 * time.Millisecond
+	maxPollDelay   = 50 * time.Millisecond
+	// lineDelay is how long a line may take from the worker to the shell, which is at its old prompt meanwhile.
+	lineDelay = 300 * time.Millisecond
+	// promptPause is the pause in the output that counts as a prompt.
+	promptPause = time.Second
+)
+
+// promptWatcher notices when a shell has returned to its prompt. It polls only from a line until that prompt.
+type promptWatcher struct {
+	announce func()
+	woken    chan struct{} // buffer 1
+
+	mu             sync.Mutex
+	shell          proclist.Shell
+	isHidden       bool // the kernel could not tell, the last time since a line
+	lastActive     time.Time
+	lines          int
+	announcedLines int    // how many lines had been entered at the last prompt
+	announced      string // the shell's activity then
+}
+
+// newPromptWatcher hooks into the console of a shell. announce is called at each prompt.
+func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
+	w := &promptWatcher{announce: announce, woken: make(chan struct{}, 1)}
+	c.Running = func(ancestor int) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.shell = proclist.Shell{Ancestor: ancestor}
+		w.lastActive = time.Now()
+		chans.Wake(w.woken) // what has prepared the workspace may have changed files
+	}
+	c.Stdin = &watchedInput{from: c.Stdin, watcher: w}
+	c.Stdout = watchedOutput{c.Stdout, w}
+	if c.Stderr != nil {
+		c.Stderr = watchedOutput{c.Stderr, w}
+	}
+	return w
+}
+
+// watchShell returns when ctx ends.
+func (w *promptWatcher) watchShell(ctx context.Context) {
+	var wokenAt time.Time
+	var delay time.Duration
+	var poll <-chan time.Time // nil: the shell stays at its prompt until the next line
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.woken:
+			wokenAt = time.Now()
+			delay = firstPollDelay
+		case <-poll:
+			hasGotLine := time.Since(wokenAt) > lineDelay
+			isAtPrompt, isNew := w.checkPrompt()
+			if isNew {
+				w.announce()
+			}
+			if isAtPrompt && hasGotLine {
+				poll = nil
+				continue
+			}
+			delay = min(2*delay, maxPollDelay)
+		}
+		poll = time.After(delay)
+	}
+}
+
+// checkPrompt reports whether the shell is at a prompt, and whether that has yet to be announced.
+func (w *promptWatcher) checkPrompt() (isAtPrompt, isNew bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	state := w.readState()
+	if !state.IsAtPrompt || (state.Activity == w.announced && w.lines == w.announcedLines) {
+		return state.IsAtPrompt, false
+	}
+	w.announced = state.Activity
+	w.announcedLines = w.lines
+	return true, true
+}
+
+// isStillAtPrompt is jobfiles.EditHooks.IsStillAtPrompt. If it is false, the next prompt is announced in any case.
+func (w *promptWatcher) isStillAtPrompt() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.lines == w.announcedLines && w.readState().IsAtPrompt {
+		return true
+	}
+	w.announced = ""
+	chans.Wake(w.woken)
+	return false
+}
+
+// readState is called with the lock held.
+func (w *promptWatcher) readState() proclist.ShellState {
+	isPaused := time.Since(w.lastActive) >= promptPause
+	if w.isHidden && !isPaused { // a search for the shell reads all processes
+		return proclist.ShellState{}
+	}
+	state, err := w.shell.ReadState()
+	w.isHidden = err != nil
+	if w.isHidden {
+		return proclist.ShellState{IsAtPrompt: isPaused, Activity: w.lastActive.String()}
+	}
+	return state
+}
+
+// watchedInput wakes the watcher after each line.
+type watchedInput struct {
+	from    io.Reader
+	watcher *promptWatcher
+	hadLine bool // the last Read
+}
+
+func (in *watchedInput) Read(p []byte) (int, error) {
+	w := in.watcher
+	if in.hadLine { // only now has the caller passed it on
+		chans.Wake(w.woken)
+	}
+	n, err := in.from.Read(p)
+	in.hadLine = bytes.ContainsAny(p[:n], "\r\n")
+	if in.hadLine {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.lines++
+		w.isHidden = false
+		w.lastActive = time.Now()
+	}
+	return n, err
+}
+
+// watchedOutput tells the watcher that there is no pause.
+type watchedOutput struct {
+	to      io.Writer
+	watcher *promptWatcher
+}
+
+func (out watchedOutput) Write(p []byte) (int, error) {
+	w := out.watcher
+	w.mu.Lock()
+	w.lastActive = time.Now()
+	if w.isHidden {
+		chans.Wake(w.woken)
+	}
+	w.mu.Unlock()
+	return out.to.Write(p)
+}

@@ -1,0 +1,147 @@
+package jobfiles
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
+)
+
+// A shell's changes come back at its prompts, on the stream of edits. The worker only announces them. The client
+// fetches them between two of its edits, so that both sides agree on the version that each change was made to.
+
+// maxScans is how often the worker looks at a directory in which a process in the background keeps replacing files.
+const maxScans = 3
+
+// AnnounceChanges tells the client of a shell at its prompt what is new, if anything is.
+func (a *Attempt) AnnounceChanges(to io.Writer) {
+	prompt := a.edits.describePrompt()
+	if prompt.HasChanges || len(prompt.Notes) > 0 {
+		_ = layers.SendReceipt(to, &pb.EditReceipt{Prompt: prompt}) // it fails only after the job
+	}
+}
+
+func (g *editGate) describePrompt() *pb.Prompt {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	prompt := &pb.Prompt{}
+	var notes []string
+	changes, err := g.findChanges()
+	switch {
+	case errors.Is(err, errNotRunning):
+	case err != nil:
+		notes = []string{fmt.Sprintf("warning: the shell's changes do not come back for now: %v", err)}
+	case whyWithheld(changes) == "":
+		prompt.HasChanges = g.update.HasNews(changes)
+		notes = changes.Notes
+	case changes.HasFiles():
+		notes = []string{fmt.Sprintf("warning: %s, so the shell's changes to %s do not come back", whyWithheld(changes), describeChanges(changes))}
+	}
+	for _, note := range notes {
+		if !slices.Contains(g.promptNotes, note) {
+			prompt.Notes = append(prompt.Notes, strings.ToValidUTF8(note, "?"))
+		}
+	}
+	g.promptNotes = notes
+	return prompt
+}
+
+// whyWithheld says why changes must not reach the user's tree, or returns "".
+func whyWithheld(changes *workspace.Changes) string {
+	switch {
+	case changes.HasMissedHistory:
+		return "git has lacked history or a filter"
+	case changes.HasMovedHead:
+		return "HEAD or the stash has moved on the worker"
+	}
+	return ""
+}
+
+// findChanges returns what the running job has changed. The gate's lock is held.
+func (g *editGate) findChanges() (changes *workspace.Changes, err error) {
+	if g.dir == "" {
+		return nil, errNotRunning
+	}
+	root, err := g.tree.OpenCheckout()
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	for range maxScans {
+		changes, err = g.update.FindChanges(root, g.dir)
+		if !isPassing(err) {
+			break
+		}
+	}
+	return changes, err
+}
+
+// isPassing reports whether an error comes from a file that was removed or cut short while the worker read it.
+func isPassing(err error) bool { return tree.IsGone(err) || errors.Is(err, io.ErrUnexpectedEOF) }
+
+// sendChanges answers a client that fetches the shell's changes.
+func (a *Attempt) sendChanges(ctx context.Context, to io.Writer, isStillAtPrompt func() bool) error {
+	var packed *artifacts.Packed
+	var err error
+	for range maxScans {
+		packed, err = a.packChanges(ctx, isStillAtPrompt)
+		if !isPassing(err) {
+			break
+		}
+	}
+	if packed == nil {
+		receipt := &pb.EditReceipt{}
+		if err != nil && !errors.Is(err, errNotRunning) {
+			receipt.Error = strings.ToValidUTF8(err.Error(), "?")
+		}
+		return layers.SendReceipt(to, receipt)
+	}
+	defer packed.Close()
+	return layers.SendChanges(ctx, to, packed.Content)
+}
+
+// packChanges returns nil if there is nothing to send now.
+func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) (*artifacts.Packed, error) {
+	g := &a.edits
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	changes, err := g.findChanges()
+	if err != nil || whyWithheld(changes) != "" || !g.update.HasNews(changes) {
+		return nil, err
+	}
+	changes.Commits = nil // they are stored at the end
+	checkout, _, _ := strings.Cut(g.tree.Dir, "/")
+	packed, err := artifacts.Pack(ctx, artifacts.Request{
+		Limits: a.limits(), Store: a.manager.store,
+		Changes: &artifacts.Changes{Changes: changes, Root: g.tree.Root, Checkout: checkout},
+	})
+	if _, isOverLimit := errors.AsType[*bundle.LimitError](err); isOverLimit {
+		return nil, errors.New("they are over the pool's --max-upload or --max-upload-files; list in .gitignore what need not come back")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !isStillAtPrompt() { // the changes may include half of the next command's
+		packed.Close()
+		return nil, nil
+	}
+	g.update.OfferChanges(changes)
+	return packed, nil
+}
+
+func (g *editGate) noteWriteBack(answer *pb.WrittenBack) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.dir != "" {
+		g.update.NoteWriteBack(answer)
+	}
+}

@@ -1,0 +1,145 @@
+package workspace
+
+import (
+	"cmp"
+	"os"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+)
+
+// A shell's changes come back whenever it is at its prompt: FindChanges, OfferChanges, and NoteWriteBack with the
+// client's answer. Only that answer changes the record, so what the user's tree has not taken is still a change at the
+// job's end.
+
+// version tells one state of a changed name from another. The zero value stands for a removed name.
+type version struct {
+	fileType     tree.Type
+	isExecutable bool
+	digest       tree.Digest
+	modified     int64 // of a file that was only touched
+}
+
+// FindChanges returns what a running job has changed so far.
+func (u *Update) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
+	scannedAt, err := filetimes.Now(clockDir)
+	if err != nil {
+		return nil, err
+	}
+	record, trial := *u.Record, *u
+	record.Departed = departures{}
+	trial.Record = &record
+	trial.offered = nil
+	changes, err := trial.EndJob(root, clockDir)
+	if err != nil {
+		return nil, err
+	}
+	u.keepStamps(root, changes.files, scannedAt)
+	return changes, nil
+}
+
+// keepStamps saves the next scan from reading the unchanged files again, such as those that have come with edits. It
+// leaves out a file that the job could still change without changing its stamp.
+func (u *Update) keepStamps(root *os.Root, scanned []tree.File, scannedAt int64) {
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	for old, f := range tree.Pair(u.files, scanned) {
+		if old == nil || f == nil || f.Type == tree.Directory || f.Stamp == old.Stamp || !f.HasSameContent(old) {
+			continue
+		}
+		if stat, err := disk.Stat(f.Name); err == nil && stat.Stamp() == f.Stamp && stat.Changed < scannedAt {
+			old.Stamp = f.Stamp
+		}
+	}
+}
+
+// listVersions returns all names that would come back.
+func (c *Changes) listVersions() map[string]version {
+	versions := map[string]version{}
+	for _, name := range c.Removed {
+		versions[name] = version{}
+	}
+	for _, e := range c.Written {
+		f := tree.Find(c.files, e.Name)
+		versions[e.Name] = version{fileType: f.Type, isExecutable: f.IsExecutable, digest: f.Digest}
+	}
+	for _, f := range c.details.Touched {
+		versions[string(f.Name)] = version{fileType: tree.Regular, modified: f.TimeNs}
+	}
+	for _, name := range c.details.MadeDirs {
+		versions[string(name)] = version{fileType: tree.Directory}
+	}
+	return versions
+}
+
+// HasNews reports whether there is a change that the user's tree has not declined already.
+func (u *Update) HasNews(changes *Changes) bool {
+	for name, now := range changes.listVersions() {
+		if earlier, isDeclined := u.declined[name]; !isDeclined || now != earlier {
+			return true
+		}
+	}
+	return false
+}
+
+// OfferChanges notes that the client is about to get the result of FindChanges.
+func (u *Update) OfferChanges(changes *Changes) { u.offered = changes }
+
+// NoteWriteBack records the offered changes that the user's tree has taken, as if they had come from there.
+func (u *Update) NoteWriteBack(answer *pb.WrittenBack) {
+	offered := u.offered
+	if offered == nil {
+		return
+	}
+	u.offered = nil
+	u.declined = offered.listVersions()
+	changed := map[string]tree.File{}
+	for _, taken := range answer.Taken {
+		name := string(taken.Name)
+		delete(u.declined, name)
+		delete(u.conflicts, name)
+		changed[name] = describeTaken(tree.Find(offered.files, name), taken)
+	}
+	u.patchRecord(changed)
+}
+
+// describeTaken returns the record of a name that the user's tree has got. scanned is nil if the job has removed it.
+func describeTaken(scanned *tree.File, taken *pb.TakenChange) tree.File {
+	if scanned == nil || len(taken.Digest) == 0 {
+		return tree.File{Name: string(taken.Name)}
+	}
+	f := *scanned
+	f.Time = taken.TimeNs
+	f.Stamp = 0 // see recordArrival
+	f.Flags &^= touchedByLastCommand
+	isOnlyTouched := f.Type == tree.Regular && f.Flags&byLastCommand == 0
+	if isOnlyTouched {
+		return f
+	}
+	f.Layer = editLayer
+	f.Flags &= byCommand | hasOldTime
+	copy(f.Digest[:], taken.Digest) // the job may have written to the file between the scan and its packing
+	return f
+}
+
+// doubtOffered is for a job that ends before the client's answer. The user's tree may have either version of the
+// offered files, so the record gets a content that no file has, and each of them comes back once more.
+func (u *Update) doubtOffered() {
+	if u.offered == nil {
+		return
+	}
+	doubtful := map[string]tree.File{}
+	for old, f := range tree.Diff(u.files, u.offered.files) {
+		file := *cmp.Or(f, old)
+		file.Stamp = 0
+		if file.Type != tree.Directory {
+			file.Digest = tree.Digest{}
+		}
+		if !tree.IsInGit(file.Name) {
+			doubtful[file.Name] = file
+		}
+	}
+	u.offered = nil
+	u.patchRecord(doubtful)
+}
