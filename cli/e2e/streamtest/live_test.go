@@ -92,6 +92,20 @@ func (s *pipedShell) expectEnd(texts ...string) {
 	}
 }
 
+// expectEndWith closes the input. weir must have printed some texts, and may have printed more.
+func (s *pipedShell) expectEndWith(texts ...string) {
+	s.w.Helper()
+	s.w.Must(s.lines.Close())
+	code := awaitExitCode(s.cmd)
+	isMissing := func(text string) bool { return !strings.Contains(s.errs.String(), text) }
+	if code != 0 || slices.ContainsFunc(texts, isMissing) {
+		s.w.Errorf("exit code %d and %q, want %q", code, &s.errs, texts)
+	}
+}
+
+// startLiveShell starts a shell as a command with --live, so that its changes come back only at its end.
+func (w *world) startLiveShell() *pipedShell { return w.startPipedShell("exec", "--live", "sh") }
+
 func (w *world) saveFile(name, text string) {
 	w.Must(os.WriteFile(filepath.Join(w.tree, name), []byte(text), 0o644))
 }
@@ -120,7 +134,7 @@ func editsArriveBeforeLine(w *world) {
 func gitFollows(w *world) {
 	const describe = "git status --short --branch; git log -1 --format='%H %s'"
 	w = w.inNewTree("echo 1 >a; echo 1 >b; git config user.name me; git config user.email me@example.org" + commitAll)
-	s := w.startPipedShell("shell")
+	s := w.startLiveShell()
 	for _, step := range []string{"echo 2 >a", "git add a", "git commit -qm two", "git switch -qc topic/x; git rm -q b; git commit -qm three", "git switch -q -"} {
 		w.editTree(step)
 		s.expectLine(describe, w.runScript(describe).Out)
@@ -131,12 +145,12 @@ func gitFollows(w *world) {
 	s.expectLine("git -c user.name=a -c user.email=a@example.org commit -qm theirs --allow-empty", "")
 	w.editTree("git commit -qm five --allow-empty")
 	s.expectLine("git log -1 --format=%s", "theirs\n")
-	s.expectEnd("git does not follow yours: the command has moved HEAD", "its changes to \"b\" do not come back", "commits and stashes do not come back")
+	s.expectEnd(`your HEAD has moved without the command's changes to "b"`, "git does not follow yours: the command has moved HEAD", "its changes to \"b\" do not come back", "commits and stashes do not come back")
 }
 
 func commandsChangesStay(w *world) {
 	w = w.inNewTree("echo 1 >a; echo 1 >b")
-	s := w.startPipedShell("shell")
+	s := w.startLiveShell()
 	s.expectLine("echo theirs >a", "")
 	w.editTree("echo mine >a; echo mine >b")
 	s.expectLine("cat a b", "theirs\nmine\n")
@@ -161,7 +175,7 @@ func datesSuitLocalMake(w *world) {
 		{steps: []string{"rm dir/a", "> make -s list", "rm dir/b"}, backdated: "list"},
 	} {
 		remote, local := w.inNewTree(setup), w.inNewTree(setup)
-		s := remote.startPipedShell("shell")
+		s := remote.startLiveShell()
 		for _, step := range history.steps {
 			remote.awaitNextTick()
 			line, isRemote := strings.CutPrefix(step, "> ")
@@ -191,7 +205,7 @@ func (w *world) awaitNextTick() {
 
 func commandsModeStays(w *world) {
 	w = w.inNewTree("echo echo 1 >a")
-	s := w.startPipedShell("shell")
+	s := w.startLiveShell()
 	s.expectLine("chmod +x a", "")
 	w.saveFile("a", "echo 2\n")
 	s.expectLine("./a", "2\n")
@@ -201,7 +215,7 @@ func commandsModeStays(w *world) {
 
 func refusedFilesAreRetried(w *world) {
 	w = w.inNewTree("echo 1 >a; echo 1 >b; echo 1 >c")
-	s := w.startPipedShell("shell")
+	s := w.startLiveShell()
 	s.expectLine("echo theirs >a; echo theirs >b; rm c", "")
 	for _, name := range []string{"a", "b", "c"} {
 		w.editTree("echo mine >../saved; mv ../saved " + name)
@@ -245,7 +259,7 @@ func ignoredFileIsDeleted(w *world) {
 
 func outputsOfDeletedDirsStayAway(w *world) {
 	w = w.inNewTree("mkdir web api; echo out >web/.gitignore; echo 1 >api/a; echo /api/out >.gitignore")
-	s := w.startPipedShell("shell")
+	s := w.startLiveShell()
 	s.expectLine("mkdir web/out; touch web/out/o api/out api/work", "")
 	w.editTree("rm -r web")
 	s.expectLine("true", "")
@@ -266,13 +280,13 @@ func gitFollowsAfterGC(w *world) {
 func poppedStashIsNoCommit(w *world) {
 	const stashAndPop = "git -c user.name=a -c user.email=a@example.org stash -q; git stash pop -q"
 	w = w.inNewTree("echo 1 >a" + commitAll)
-	s := w.startPipedShell("shell")
+	s := w.startLiveShell()
 	s.expectLine("echo 2 >a; "+stashAndPop, "")
 	s.expectEnd("changed a;")
-	s = w.startPipedShell("shell")
+	s = w.startLiveShell()
 	s.expectLine(stashAndPop, "")
 	s.expectEnd()
-	s = w.startPipedShell("shell")
+	s = w.startLiveShell()
 	s.expectLine("echo 3 >a; "+stashAndPop+"; git add a", "")
 	s.expectEnd("changed a;", "your index lacks what the command has staged")
 }
@@ -343,9 +357,9 @@ func secondShellWaitsForEdits(w *world) {
 	w.editTree("echo mine >../saved; mv ../saved b")
 	second.expectLine("cat b", "theirs\n")
 	second.expectLine("true", "")
-	second.expectEnd("left b alone")
+	second.expectEnd("left b alone", "left b alone", "left b alone") // at each line, and at the end of the input
 	w.expect("seq 300000 | weir exec --job "+job+" -- wc -l", result{Out: "300000\n", Err: "left b alone"})
-	first.expectEnd("left b alone", "did not get your edits of b")
+	first.expectEnd("left b alone", "left b alone", "did not get your edits of b")
 }
 
 func secondTerminalNamesItsWait(w *world) {
@@ -415,7 +429,7 @@ func failedEditsAreReported(w *world) {
 	s.expectLine("ls", "a\n")
 	w.editTree("rm huge")
 	s.expectLine("cat a", "2\n")
-	s.expectEnd("your edits do not reach the command: the total size of the files exceeds the limit", "your edits reach the command again")
+	s.expectEndWith("your edits do not reach the command: the total size of the files exceeds the limit", "your edits reach the command again")
 }
 
 func unseenEditsAreNamed(w *world) {

@@ -4,6 +4,7 @@ package treetest
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"os/exec"
@@ -107,32 +108,38 @@ func (c *liveCommand) checkBeginning(last *liveCommand, said notes) {
 }
 
 func (c *liveCommand) startFollowing(polls bool) (stop func()) {
+	c.follower, _, stop = c.followEdits(c.result, upload.FollowOptions{Polls: polls}, func(name string) { c.isWarned[name] = true })
+	return stop
+}
+
+// followEdits joins a follower with the workspace. noteWarning gets the names that the worker leaves alone.
+func (h *history) followEdits(sent *upload.Result, o upload.FollowOptions, noteWarning func(name string)) (_ *upload.Follower, toClient io.Writer, stop func()) {
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
-	c.must(err)
+	h.must(err)
 	client, worker := os.NewFile(uintptr(ends[0]), "client"), os.NewFile(uintptr(ends[1]), "worker")
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = c.workspace.ServeEdits(c.t.Context(), worker) })
-	c.follower = c.result.Follow(client, upload.FollowOptions{
-		Polls:  polls,
-		Failed: func(err error) { c.failf("the edits have failed: %v", err) },
-		Note:   func(line string) { c.failf("weir: %s", line) },
-		Refused: func(refused []bundle.Skipped) {
-			for _, s := range refused {
-				c.noteStep("weir: left %s alone: %s", s.Name, s.Reason)
-				c.isWarned[s.Name] = true
-			}
-		},
+	serving.Go(func() {
+		_ = h.workspace.ServeEdits(h.t.Context(), worker)
+		worker.Close()
 	})
-	serving.Go(func() { c.follower.Serve(c.t.Context()) })
+	o.Failed = func(err error) { h.t.Errorf("the edits have failed: %v", err) }
+	o.Note = func(line string) { h.t.Errorf("weir: %s", line) }
+	o.Refused = func(refused []bundle.Skipped) {
+		for _, s := range refused {
+			h.noteStep("weir: left %s alone: %s", s.Name, s.Reason)
+			noteWarning(s.Name)
+		}
+	}
+	follower := sent.Follow(client, o)
+	serving.Go(func() { follower.Serve(h.t.Context()) })
 	stop = sync.OnceFunc(func() {
 		client.Close()
 		serving.Wait()
-		c.follower.Close()
-		worker.Close()
+		follower.Close()
 	})
-	c.t.Cleanup(stop)
-	c.follower.Deliver(c.t.Context())
-	return stop
+	h.t.Cleanup(stop)
+	follower.Deliver(h.t.Context())
+	return follower, worker, stop
 }
 
 func (c *liveCommand) playCommandsTurn() {

@@ -47,6 +47,7 @@ type Job struct {
 	Console  Options
 	LocalTop string         // the directory here that matches the job's checkout; empty: there is none
 	Followed *upload.Result // the tree whose edits reach the command; nil: none do
+	IsShell  bool
 
 	HasStarted atomic.Bool // the command
 	// ReleaseMark is set once the job is submitted. Call it for a job with a workspace.
@@ -149,7 +150,7 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 		j.HasStarted.Store(true)
 		starting(checkout)
 	}
-	stopFollowing := a.followEdits(j.Followed, &local, spec.Terminal != nil && tty.File(e.Stdin) != nil)
+	stopFollowing := a.followEdits(j, reply.Job, &local, spec.Terminal != nil && tty.File(e.Stdin) != nil)
 	forwarder.startWithCommand(ctx, cl, reply.Job, &local)
 	job, err := cl.Attach(ctx, reply, local)
 	stopFollowing()

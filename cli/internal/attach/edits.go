@@ -14,11 +14,12 @@ import (
 	"github.com/weirbuild/weir/proto/console"
 )
 
-// followEdits makes a console deliver the edits of an uploaded tree, which may be nil. Call stop when the command has ended.
-func (a *attachment) followEdits(sent *upload.Result, local *client.Console, hasKeys bool) (stop func()) {
-	if sent == nil {
+// followEdits makes a console deliver the edits of a job's tree, if it follows them. Call stop when the command has ended.
+func (a *attachment) followEdits(j *Job, id uint64, local *client.Console, hasKeys bool) (stop func()) {
+	if j.Followed == nil {
 		return func() {}
 	}
+	notes := &promptNotes{print: a.printLine, areHeld: hasKeys}
 	ctx, cancel := context.WithCancel(a.ctx)
 	var mu sync.Mutex // after an interruption, the console's functions may be called late
 	var follower *upload.Follower
@@ -26,17 +27,26 @@ func (a *attachment) followEdits(sent *upload.Result, local *client.Console, has
 	local.Edits = func(stream io.ReadWriter) {
 		mu.Lock()
 		defer mu.Unlock()
-		follower = sent.Follow(stream, upload.FollowOptions{
+		follower = j.Followed.Follow(stream, upload.FollowOptions{
 			Note:     a.printLine,
 			Failed:   func(err error) { a.warnOfMissingEdits(err, nil) },
 			Refused:  func(refused []bundle.Skipped) { a.warnOfMissingEdits(nil, refused) },
 			Describe: describeMissingEdits,
+
+			WarnsAtEachLine: j.IsShell || hasKeys,
+
+			Job:        id,
+			WroteBack:  func(applied *upload.Applied) { notes.addLines(DescribeWriteBack(applied)...) },
+			PromptNote: func(line string) { notes.addLines(line) },
 		})
 		running.Go(func() { follower.Serve(ctx) })
 		running.Go(func() { follower.Run(ctx) })
 	}
 	if local.Stdin != nil {
-		gate := &console.LineGate{From: local.Stdin, Context: ctx, HasKeys: hasKeys, Deliver: func(ctx context.Context) { follower.Deliver(ctx) }}
+		gate := &console.LineGate{From: local.Stdin, Context: ctx, HasKeys: hasKeys, Deliver: func(ctx context.Context) {
+			follower.Deliver(ctx)
+			notes.printHeld()
+		}}
 		if hasKeys {
 			gate.Announce = func() { a.printLine("your line waits for your edits to arrive; Ctrl-C drops it") }
 		}
@@ -50,12 +60,13 @@ func (a *attachment) followEdits(sent *upload.Result, local *client.Console, has
 		if follower != nil {
 			follower.Close()
 		}
+		notes.printHeld()
 	}
 }
 
 func (a *attachment) warnOfMissingEdits(failure error, refused []bundle.Skipped) {
 	for _, line := range describeMissingEdits(failure, refused) {
-		a.printLine(line)
+		a.printNotice(line)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -46,6 +47,7 @@ type attachment struct {
 	rewriters  []*localpaths.Writer
 	waitNotice *time.Timer
 	waitReason string
+	lastShown  []string // the latest notices
 }
 
 // newConsole returns this process's side of the console. localTop may be empty.
@@ -54,7 +56,7 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 	stdout, stderr := &outputStream{a: a, to: patientWriter{e.Stdout}}, &outputStream{a: a, to: patientWriter{e.Stderr}}
 	local := client.Console{
 		Stdin: a.chooseInput(hasTerminal), Stdout: stdout, Stderr: stderr,
-		Notice: a.printLine, Event: a.showWaiting, Detached: a.reportDetached,
+		Notice: a.printNotice, Event: a.showWaiting, Detached: a.reportDetached,
 		Hurry: a.hurry, Signalled: sync.OnceFunc(func() { close(a.signalled) }),
 	}
 	a.hasTerminal.Store(hasTerminal)
@@ -200,6 +202,22 @@ func (a *attachment) printLine(line string) {
 		return
 	}
 	a.env.PrintStatus("%s", ui.Clean(line))
+}
+
+// printNotice is printLine, but does not repeat a line while a program has the whole screen: in an editor, each Enter
+// would bring a warning again.
+func (a *attachment) printNotice(line string) {
+	const maxRemembered = 16
+	a.mu.Lock()
+	isRepeat := slices.Contains(a.lastShown, line)
+	isUnwanted := isRepeat && a.screen != nil && a.screen.IsTakenOver()
+	if !isRepeat {
+		a.lastShown = append(a.lastShown[max(0, len(a.lastShown)-maxRemembered):], line)
+	}
+	a.mu.Unlock()
+	if !isUnwanted {
+		a.printLine(line)
+	}
 }
 
 // reportDetached tells a person why nothing happens. Programs get no line in the middle of the errors.

@@ -3,6 +3,7 @@ package cmdenv
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os/signal"
 	"syscall"
 
@@ -36,12 +37,20 @@ const maxWarnings = 20
 
 // PrintSkipped warns of the first few files that a transfer has left out.
 func (e *Env) PrintSkipped(skipped []bundle.Skipped) {
+	for _, line := range DescribeSkipped(skipped) {
+		e.PrintStatus("%s", line)
+	}
+}
+
+// DescribeSkipped returns the lines that PrintSkipped prints.
+func DescribeSkipped(skipped []bundle.Skipped) (lines []string) {
 	for _, s := range skipped[:min(len(skipped), maxWarnings)] {
-		e.PrintStatus("warning: skipped %s: %s", ui.DisplayName(s.Name), ui.Clean(s.Reason))
+		lines = append(lines, fmt.Sprintf("warning: skipped %s: %s", ui.DisplayName(s.Name), ui.Clean(s.Reason)))
 	}
 	if more := len(skipped) - maxWarnings; more > 0 {
-		e.PrintStatus("warning: skipped %d more", more)
+		lines = append(lines, fmt.Sprintf("warning: skipped %d more", more))
 	}
+	return lines
 }
 
 // PrintWarnings prints the first few of a transfer's notes, whose names are already quoted.

@@ -48,7 +48,7 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 		return nil
 	})
 	if backupDir != "" {
-		defer e.PrintStatus("%s", describeBackups(backupDir))
+		defer e.PrintStatus("%s", ui.DescribeBackups(backupDir))
 	}
 	if bad != nil {
 		command := slices.Concat([]string{"weir", "job", "download", jobview.FormatID(job), to.String()}, patterns)
@@ -65,10 +65,6 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	}
 	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), ui.DisplayName(to.String()), unchanged)
 	return unmatchedError(job, got.Unmatched)
-}
-
-func describeBackups(dir string) string {
-	return "your versions stay for a day in " + ui.CommandLine([]string{dir})
 }
 
 // errBadNames marks a download that would fail again, unless it leaves some files out.

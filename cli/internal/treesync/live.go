@@ -33,8 +33,20 @@ func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *attach.Job, files *FileOption
 	case o.IsAsked, o.IsShell && files.pool.GetTakesEdits():
 		run.Request.Spec.Workspace.FollowsEdits = true
 		run.Followed = files.sent
+		run.IsShell = o.IsShell
+		if o.IsShell {
+			askForPrompts(e, run.Request.Spec.Workspace, files.pool)
+		}
 	case o.IsShell:
 		e.PrintStatus("warning: this shell does not follow your edits, since pool %s has an older node or worker, or no worker", files.pool.GetName())
+	}
+}
+
+// askForPrompts lets a shell's changes come back at each prompt, if they come back at all.
+func askForPrompts(e *cmdenv.Env, workspace *pb.Workspace, pool *pb.Pool) {
+	workspace.HasPrompts = workspace.WriteBack && pool.GetTakesPrompts()
+	if workspace.WriteBack && !workspace.HasPrompts {
+		e.PrintStatus("this shell's changes come back only when it exits, since pool %s has an older node or worker", pool.GetName())
 	}
 }
 

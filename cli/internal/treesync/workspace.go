@@ -10,7 +10,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
-	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -66,7 +65,7 @@ func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl
 		applied, result = nil, fmt.Errorf("bring back the changes of job %d: %w; weir job download %[1]d has them in %[3]s", job.Id, err, layers.ChangedFiles)
 	}
 	if attempts := job.Attempts; o.state != nil && len(attempts) > 0 {
-		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, applied)
+		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, applied, files.sent.ListWriteBacks()...)
 	}
 	// An artifact that git does not ignore has come back already.
 	isInTree := files.Download.String() == filepath.Join(files.Tree.Top, filepath.FromSlash(files.Tree.jobDir))
@@ -98,28 +97,11 @@ func (o *FileOptions) writeBack(ctx context.Context, e *cmdenv.Env, cl *client.C
 		}
 		if err == nil && slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangeList }) {
 			applied, err = o.sent.WriteBack(ctx, job, reader, o.sent.ChooseNewestTime(ctx))
-			printApplied(e, applied)
+			for _, line := range attach.DescribeWriteBack(applied) {
+				e.PrintStatus("%s", line)
+			}
 		}
 		return err
 	})
 	return applied, entries, err
-}
-
-func printApplied(e *cmdenv.Env, a *upload.Applied) {
-	var parts []string
-	for i, names := range [][]string{a.Changed, slices.Concat(a.Made, a.MadeDirs), a.Deleted} {
-		if len(names) > 0 {
-			parts = append(parts, []string{"changed ", "made ", "deleted "}[i]+ui.ListNames(names))
-		}
-	}
-	if a.BackupDir != "" {
-		parts = append(parts, describeBackups(a.BackupDir))
-	}
-	if names := a.ListBackdated(); len(names) > 0 {
-		parts = append(parts, "if you have run make here meanwhile, touch the sources, but no generated file, among those dated before your later edits: "+ui.ListNames(names))
-	}
-	if len(parts) > 0 {
-		e.PrintStatus("%s", strings.Join(parts, "; "))
-	}
-	e.PrintSkipped(a.Skipped)
 }

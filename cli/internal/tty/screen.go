@@ -66,9 +66,18 @@ func (s *Screen) noteModes(p []byte) {
 // IsEditing reports whether a program that counts columns is drawing: one that has taken over the screen, or
 // a line editor.
 func (s *Screen) IsEditing() bool {
+	return s.hasChanged(pasteMode) || s.IsTakenOver()
+}
+
+// IsTakenOver reports whether a program has the whole screen.
+func (s *Screen) IsTakenOver() bool {
+	return slices.ContainsFunc(screenModes[:alternateScreens], s.hasChanged)
+}
+
+func (s *Screen) hasChanged(mode string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.changed[pasteMode] || slices.ContainsFunc(screenModes[:alternateScreens], func(mode string) bool { return s.changed[mode] })
+	return s.changed[mode]
 }
 
 // ResetModes undoes what a program that was cut off has left behind.

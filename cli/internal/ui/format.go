@@ -128,3 +128,8 @@ func DisplayName(name string) string {
 	}
 	return name
 }
+
+// DescribeBackups says where the copies of replaced files are.
+func DescribeBackups(dir string) string {
+	return "your versions stay for a day in " + CommandLine([]string{dir})
+}

@@ -24,7 +24,7 @@ const (
 	maxRest = time.Second
 	// repeatWarningDelay is how long the same failure is not reported again.
 	repeatWarningDelay = 5 * time.Second
-	// repeatRefusalDelay is the same for a file that is still refused. It is longer, since the user may be in an editor there.
+	// repeatRefusalDelay is the same for a file that is still refused, if the lines of input may be mere data.
 	repeatRefusalDelay = time.Minute
 	// maxRetriedBytes limits the refused files that a line waits for again.
 	maxRetriedBytes = 1 << 20
@@ -38,6 +38,13 @@ type FollowOptions struct {
 	// Describe returns the lines that tell a second terminal of a failure, which may be nil, and of refused names.
 	Describe func(failure error, refused []bundle.Skipped) []string
 	Polls    bool // although the system reports changes
+	// WarnsAtEachLine repeats what the job lacks whenever Deliver is called.
+	WarnsAtEachLine bool
+
+	// For a shell whose changes come back at its prompts. The user may be typing when these are called.
+	Job        uint64
+	WroteBack  func(*Applied)
+	PromptNote func(line string)
 }
 
 // Follower keeps the workspace of a running job equal to the working tree. What has arrived counts as sent for the
@@ -57,11 +64,16 @@ type Follower struct {
 	refusals  map[string]refusal // of the names that the worker has left alone
 	failure   error              // of the last delivery
 	warnedAt  time.Time
+
+	toldSkips        map[bundle.Skipped]bool // of the last write-back
+	writeBackFailure string
 }
 
 type refusal struct {
 	reason string
 	toldAt time.Time // when the user was last told
+	// isConflict means that the job has another version of a file. That is repeated until it ends. A directory or .git is named once.
+	isConflict bool
 }
 
 // Follow returns a follower that sends edits to the stream of client.Console.Edits.
@@ -82,8 +94,10 @@ func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 // Run delivers edits as they are made, until ctx ends.
 func (f *Follower) Run(ctx context.Context) {
 	for ctx.Err() == nil {
+		f.mu.Lock()
 		startedAt := time.Now()
 		f.deliverEdits(ctx, false)
+		f.mu.Unlock()
 		restsUntil := time.Now().Add(min(time.Since(startedAt), maxRest))
 		f.monitor.awaitChange(ctx)
 		_ = retry.Sleep(ctx, max(settleDelay, time.Until(restsUntil))) // the loop sees that ctx has ended
@@ -91,7 +105,31 @@ func (f *Follower) Run(ctx context.Context) {
 }
 
 // Deliver returns once all that was saved before the call has arrived, or the user has been told otherwise.
-func (f *Follower) Deliver(ctx context.Context) { f.deliverEdits(ctx, true) }
+func (f *Follower) Deliver(ctx context.Context) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	calledAt := time.Now()
+	f.deliverEdits(ctx, true)
+	if ctx.Err() != nil {
+		return
+	}
+	dueBefore := calledAt.Add(-repeatRefusalDelay)
+	if f.options.WarnsAtEachLine {
+		dueBefore = calledAt
+		if f.failure != nil && f.warnedAt.Before(calledAt) {
+			f.options.Failed(f.failure)
+		}
+	}
+	conflicts := f.listRefused(func(r refusal) bool { return r.isConflict && r.toldAt.Before(dueBefore) })
+	for _, c := range conflicts {
+		r := f.refusals[c.Name]
+		r.toldAt = time.Now()
+		f.refusals[c.Name] = r
+	}
+	if len(conflicts) > 0 {
+		f.options.Refused(conflicts)
+	}
+}
 
 // Close waits for a delivery, which ends with its context and the stream. Run and Serve must have returned.
 func (f *Follower) Close() {
@@ -100,9 +138,8 @@ func (f *Follower) Close() {
 	f.monitor.closeWatcher()
 }
 
+// deliverEdits is called with the lock held.
 func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	if ctx.Err() != nil {
 		return
 	}
@@ -147,17 +184,35 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	return nil
 }
 
-// listRetried returns the refused files to send again, since the command may have made way for them.
+// listRetried returns the refused files and deletions to send again, since the command may have made way for them.
 func (f *Follower) listRetried() (names []string) {
 	var bytes int64
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
-		file := tree.Find(f.view.files, name)
-		if file != nil && file.Type == tree.Regular && bytes+file.Size+entryCost <= maxRetriedBytes {
-			bytes += file.Size + entryCost
+		cost := int64(entryCost)
+		if file := tree.Find(f.view.files, name); file != nil {
+			cost += file.Size
+		}
+		if f.refusals[name].isConflict && bytes+cost <= maxRetriedBytes {
+			bytes += cost
 			names = append(names, name)
 		}
 	}
 	return names
+}
+
+// listRefused returns some of the names that the worker has left alone.
+func (f *Follower) listRefused(isWanted func(refusal) bool) (refused []bundle.Skipped) {
+	retried := f.listRetried()
+	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
+		r := f.refusals[name]
+		if _, isRetried := slices.BinarySearch(retried, name); r.isConflict && !isRetried {
+			r.reason += "; then save yours again"
+		}
+		if isWanted(r) {
+			refused = append(refused, bundle.Skipped{Name: name, Reason: r.reason})
+		}
+	}
+	return refused
 }
 
 // deliverFiles looks again if it has found new directories, since those were not watched during the first look.
@@ -179,6 +234,9 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 			return nil
 		}
 		f.view.unlisted = now.unlisted
+		for name := range now.unlisted { // git now ignores it, and such files are never compared
+			delete(f.refusals, name)
+		}
 		if !f.monitor.watchDirs() {
 			return nil
 		}
@@ -217,8 +275,10 @@ func (f *Follower) deliverGit(ctx context.Context) error {
 	defer release()
 	changes, err := f.sendListing(ctx, now, &f.result.gitFiles)
 	if refused, ok := errors.AsType[*editError](err); ok { // it would be the same until git's state changes again
-		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
-		f.refusals[".git"] = refusal{refused.why, time.Now()}
+		if time.Since(f.refusals[".git"].toldAt) > repeatWarningDelay { // one commit changes it several times
+			f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
+			f.refusals[".git"] = refusal{reason: refused.why, toldAt: time.Now()}
+		}
 		return nil
 	}
 	if err == nil {

@@ -33,15 +33,24 @@ func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, t
 	if err := layers.SendEdit(s.follower.stream, packed, s.isGit, s.savedAt); err != nil {
 		return fmt.Errorf("send them to the worker: %w", err)
 	}
-	receipt, ok := <-s.follower.receipts
-	if !ok {
-		return fmt.Errorf("read the worker's answer: %w", s.follower.readError)
-	}
-	if receipt.Error != "" {
-		return &editError{receipt.Error}
+	receipt, err := s.follower.awaitReceipt()
+	if err != nil {
+		return err
 	}
 	s.refused = receipt.Refused
 	return nil
+}
+
+// awaitReceipt returns the worker's next answer.
+func (f *Follower) awaitReceipt() (*pb.EditReceipt, error) {
+	receipt, ok := <-f.receipts
+	if !ok {
+		return nil, fmt.Errorf("read the worker's answer: %w", f.readError)
+	}
+	if receipt.Error != "" {
+		return nil, &editError{receipt.Error}
+	}
+	return receipt, nil
 }
 
 // sendListing sends what has changed since the last look, and brings the list of what the job has up to date. It
@@ -87,10 +96,19 @@ func (f *Follower) dropRefused(before, files []tree.File, refused []*pb.RefusedE
 	for _, r := range refused {
 		name := string(r.Name)
 		isRefused[name] = true
-		if !isUnchanged(tree.Find(before, name), tree.Find(files, name)) || time.Since(f.refusals[name].toldAt) > repeatRefusalDelay {
-			f.refusals[name] = refusal{r.Reason, time.Now()}
-			skipped = append(skipped, bundle.Skipped{Name: name, Reason: r.Reason})
+		old, file := tree.Find(before, name), tree.Find(files, name)
+		isDeletion := file == nil || file.Type == tree.Absent
+		isRetry := isUnchanged(old, file) || (old == nil && isDeletion)
+		told, wasTold := f.refusals[name]
+		if isRetry && wasTold && told.reason == r.Reason {
+			continue
 		}
+		isConflict := isFileOrLink(file)
+		if isDeletion {
+			isConflict = isFileOrLink(f.result.findSent(name))
+		}
+		f.refusals[name] = refusal{reason: r.Reason, toldAt: time.Now(), isConflict: isConflict && !tree.IsInGit(name)}
+		skipped = append(skipped, bundle.Skipped{Name: name, Reason: r.Reason})
 	}
 	if len(skipped) > 0 {
 		f.options.Refused(skipped)
@@ -111,6 +129,11 @@ func (l *listing) selectChanges(root *os.Root, sent []tree.File) (changes []tree
 	var left []string
 	for name := range l.unlisted {
 		if tree.Find(l.files, name) == nil {
+			left = append(left, name)
+		}
+	}
+	for _, name := range l.retried {
+		if tree.Find(l.before, name) == nil && tree.Find(l.files, name) == nil && !l.unlisted[name] { // a refused deletion
 			left = append(left, name)
 		}
 	}

@@ -171,7 +171,8 @@ func (w *writeBack) createFile(f *stagedFile, e *bundle.Entry, content io.Reader
 	} else if isRenamed && wasExecutable == f.IsExecutable {
 		err = w.root.Chmod(f.temp, earlier.mode|0o200)
 	}
-	if err == nil && earlier.flags&isConverted != 0 {
+	f.Flags = earlier.flags & isConverted
+	if err == nil && f.Flags != 0 {
 		err = w.restoreLineEnds(f.temp)
 	}
 	return err

@@ -26,13 +26,23 @@ type writtenFile struct {
 	At   int64  `json:"at"` // the time that it has got
 }
 
-// rememberWriteBack notes what the next report needs to know of a command. applied may be nil.
-func (s *workspaceState) rememberWriteBack(p *placeState, applied *Applied) {
+// rememberWriteBack notes what the next report needs to know of a command. last may be nil.
+func (s *workspaceState) rememberWriteBack(p *placeState, atPrompts []*Applied, last *Applied) {
 	s.Written = s.Written[:min(len(s.Written), maxOlderNames)]
+	for _, applied := range atPrompts {
+		s.rememberWritten(applied)
+	}
 	p.Receipt = nil
-	if applied == nil {
+	if last == nil {
 		return
 	}
+	s.rememberWritten(last)
+	if len(last.receipt.Refused) > 0 {
+		p.Receipt = &last.receipt
+	}
+}
+
+func (s *workspaceState) rememberWritten(applied *Applied) {
 	var latest []writtenFile
 	isLatest := map[string]bool{}
 	for _, name := range slices.Concat(applied.Made, applied.Changed) {
@@ -46,9 +56,6 @@ func (s *workspaceState) rememberWriteBack(p *placeState, applied *Applied) {
 	}
 	older := slices.DeleteFunc(s.Written, func(f writtenFile) bool { return isLatest[string(f.Name)] })
 	s.Written = append(latest, older...)
-	if len(applied.receipt.Refused) > 0 {
-		p.Receipt = &applied.receipt
-	}
 }
 
 // makeReport returns the layers.Report of the working tree at top, whose upload has some entries.

@@ -31,6 +31,8 @@ type Result struct {
 	gitFiles []tree.File
 	skipped  []bundle.Skipped
 	hasEdits bool // a Follower has sent some
+
+	writeBacks []*Applied // at a shell's prompts
 }
 
 // findSent returns a file as it was uploaded, or nil.

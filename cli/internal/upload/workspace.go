@@ -103,12 +103,12 @@ func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) erro
 	})
 }
 
-// EndCommand notes where a command has run. applied is nil unless its changes were written back.
-func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, applied *Applied) error {
+// EndCommand notes where a command has run. applied is nil unless its changes were written back at its end.
+func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, applied *Applied, atPrompts ...*Applied) error {
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
 		p.Worker = worker
-		s.rememberWriteBack(p, applied)
+		s.rememberWriteBack(p, atPrompts, applied)
 		if applied == nil {
 			return
 		}

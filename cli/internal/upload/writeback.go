@@ -42,27 +42,35 @@ type Applied struct {
 // WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. The files get
 // their times from newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest NewestTime) (*Applied, error) {
-	w := &writeBack{
+	w := r.newWriteBack(job, newest)
+	return w.Applied, w.applyAll(ctx, artifacts)
+}
+
+func (r *Result) newWriteBack(job uint64, newest NewestTime) *writeBack {
+	return &writeBack{
 		Result: r, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
 		skippedAs: map[tree.Digest]string{}, movedTo: map[string]string{},
 		removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{},
 	}
+}
+
+func (w *writeBack) applyAll(ctx context.Context, artifacts *bundle.Reader) error {
 	artifacts = artifacts.KeepingOnePiece() // the list shares it with files
 	changes, list, err := readChanges(ctx, artifacts)
 	if err != nil {
-		return w.Applied, err
+		return err
 	}
-	if w.root, err = os.OpenRoot(r.dir); err != nil {
-		return w.Applied, err
+	if w.root, err = os.OpenRoot(w.dir); err != nil {
+		return err
 	}
 	defer w.root.Close()
 	w.writer = &tree.Writer{Root: w.root, MakeBackupDir: func() (dir string, err error) {
-		w.BackupDir, err = MakeBackupDir(ctx, job, r.dir)
+		w.BackupDir, err = MakeBackupDir(ctx, w.job, w.dir)
 		return w.BackupDir, err
 	}}
 	defer w.writer.Close()
 	if err := w.findBareSubmodules(ctx); err != nil {
-		return w.Applied, err
+		return err
 	}
 	w.written = changes.written
 	w.list = list
@@ -75,7 +83,7 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 		w.touchFiles(list.Touched)
 	}
 	slices.SortFunc(w.Deleted, tree.CompareNames)
-	return w.Applied, cmp.Or(err, FindWorkspace(r.dir).rememberModes(ctx, w.isExecutable))
+	return cmp.Or(err, FindWorkspace(w.dir).rememberModes(ctx, w.isExecutable))
 }
 
 // applyByRules refuses the names that git ignores both before and after the other changes, which may include a .gitignore.
@@ -155,6 +163,7 @@ type writeBack struct {
 	*Result
 	*Applied
 	job             uint64
+	isAtPrompt      bool                    // the job goes on
 	written         map[string]bundle.Entry // by their names in the tree
 	list            *pb.WorkspaceChanges
 	root            *os.Root
@@ -183,6 +192,9 @@ func (w *writeBack) refuseName(name, reason string) {
 }
 
 func (w *writeBack) adviseDownload() string {
+	if w.isAtPrompt {
+		return "; the shell keeps its version"
+	}
 	return fmt.Sprintf("; weir job download %d has the command's version in %s", w.job, layers.ChangedFiles)
 }
 

@@ -1,0 +1,60 @@
+package attach
+
+import (
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
+)
+
+// DescribeWriteBack returns the lines that tell the user what a write-back has done and left out.
+func DescribeWriteBack(a *upload.Applied) []string {
+	var parts []string
+	for i, names := range [][]string{a.Changed, slices.Concat(a.Made, a.MadeDirs), a.Deleted} {
+		if len(names) > 0 {
+			parts = append(parts, []string{"changed ", "made ", "deleted "}[i]+ui.ListNames(names))
+		}
+	}
+	if a.BackupDir != "" {
+		parts = append(parts, ui.DescribeBackups(a.BackupDir))
+	}
+	if names := a.ListBackdated(); len(names) > 0 {
+		parts = append(parts, "if you have run make here meanwhile, touch the sources, but no generated file, among those dated before your later edits: "+ui.ListNames(names))
+	}
+	lines := cmdenv.DescribeSkipped(a.Skipped)
+	if len(parts) > 0 {
+		lines = slices.Insert(lines, 0, strings.Join(parts, "; "))
+	}
+	return lines
+}
+
+// promptNotes are the lines about a shell's prompt. On a terminal they wait for the next Enter, since they would
+// break up the line that the user is typing.
+type promptNotes struct {
+	print   func(line string)
+	areHeld bool
+
+	mu   sync.Mutex
+	held []string
+}
+
+func (n *promptNotes) addLines(lines ...string) {
+	n.mu.Lock()
+	n.held = append(n.held, lines...)
+	n.mu.Unlock()
+	if !n.areHeld {
+		n.printHeld()
+	}
+}
+
+func (n *promptNotes) printHeld() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, line := range n.held {
+		n.print(line)
+	}
+	n.held = nil
+}

@@ -1,0 +1,182 @@
+package upload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A shell's changes come back at its prompts. The follower holds its lock from the request until the worker has
+// recorded the answer, so no edit and no line of input comes in between.
+
+// ListWriteBacks returns what has come back at a shell's prompts.
+func (r *Result) ListWriteBacks() []*Applied { return r.writeBacks }
+
+// takeChanges fetches the changes that the worker has announced, and writes them back.
+func (f *Follower) takeChanges(ctx context.Context) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.deliverEdits(ctx, true) // the user may just have ended a conflict by deleting the shell's version
+	if ctx.Err() != nil {
+		return
+	}
+	err := f.fetchAndWriteBack(ctx)
+	switch {
+	case err == nil:
+		f.writeBackFailure = ""
+	case ctx.Err() != nil, errors.Is(err, console.ErrClosed): // the changes come back with the job's result
+	case err.Error() != f.writeBackFailure:
+		f.writeBackFailure = err.Error()
+		f.options.PromptNote(fmt.Sprintf("warning: the shell's changes do not come back for now: %v", err))
+	}
+}
+
+func (f *Follower) fetchAndWriteBack(ctx context.Context) error {
+	scratch, err := fsutil.CreateNameless(os.TempDir(), "changes-")
+	if err != nil {
+		return fmt.Errorf("make a scratch file: %w", err)
+	}
+	defer scratch.Close()
+	if err := layers.SendWithoutLayer(f.stream, &pb.TreeEdit{FetchesChanges: true}); err != nil {
+		return err
+	}
+	receipt, err := f.awaitReceipt()
+	if err != nil || receipt.Changes == nil {
+		return err
+	}
+	var taken []tree.File
+	changes, err := f.receiveChanges(receipt.Changes, scratch)
+	if err == nil {
+		taken, err = f.writeBack(context.WithoutCancel(ctx), changes) // the shell's end must not leave half of it
+	}
+	return cmp.Or(err, f.confirmChanges(taken))
+}
+
+// receiveChanges reads all pieces of a bundle, also after an error: the worker's next answer comes behind them.
+func (f *Follower) receiveChanges(manifest *pb.Manifest, scratch *os.File) (*bundle.Reader, error) {
+	failure := bundle.CheckManifest(manifest)
+	for range manifest.Pieces {
+		message, err := f.awaitReceipt()
+		if err != nil {
+			return nil, err
+		}
+		if failure == nil {
+			_, failure = scratch.Write(message.Piece)
+		}
+	}
+	if failure != nil {
+		return nil, failure
+	}
+	return layers.OpenPieces(manifest, scratch)
+}
+
+// writeBack returns the names that the tree now has as the job has them, also after an error.
+func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tree.File, error) {
+	w := f.result.newWriteBack(f.options.Job, f.result.ChooseNewestTime(ctx))
+	w.isAtPrompt = true
+	err := w.applyAll(ctx, changes)
+	taken := w.listTaken(err == nil)
+	f.result.writeBacks = append(f.result.writeBacks, w.Applied)
+
+	told := f.toldSkips
+	f.toldSkips = map[bundle.Skipped]bool{}
+	w.Skipped = slices.DeleteFunc(w.Skipped, func(s bundle.Skipped) bool {
+		f.toldSkips[s] = true
+		return told[s] || f.refusals[s.Name].isConflict
+	})
+	f.options.WroteBack(w.Applied)
+	return taken, err
+}
+
+// confirmChanges makes both sides count some files as sent.
+func (f *Follower) confirmChanges(taken []tree.File) error {
+	f.result.files = tree.Patch(f.result.files, taken)
+	f.view.files = tree.Patch(f.view.files, taken)
+	answer := &pb.WrittenBack{}
+	for _, file := range taken {
+		delete(f.refusals, file.Name)
+		delete(f.view.unlisted, file.Name)
+		change := &pb.TakenChange{Name: []byte(file.Name), TimeNs: file.Time}
+		if file.Type != tree.Absent {
+			change.Digest = file.Digest[:]
+		}
+		answer.Taken = append(answer.Taken, change)
+	}
+	if err := layers.SendWithoutLayer(f.stream, &pb.TreeEdit{WrittenBack: answer}); err != nil {
+		return err
+	}
+	_, err := f.awaitReceipt()
+	return err
+}
+
+// listTaken describes the changes that the tree has got, or has had already. A removed name has the type tree.Absent.
+// Without isComplete, the write-back may have stopped before it came to a name.
+func (w *writeBack) listTaken(isComplete bool) []tree.File {
+	root, err := os.OpenRoot(w.dir)
+	if err != nil {
+		return nil
+	}
+	defer root.Close()
+	t := &takenList{disk: tree.NewCursor(root), files: map[string]tree.File{}}
+	defer t.disk.Close()
+	isSkipped, isDeleted := map[string]bool{}, map[string]bool{}
+	for _, s := range w.Skipped {
+		isSkipped[s.Name] = true
+	}
+	for _, name := range w.Deleted {
+		isDeleted[name] = true
+	}
+	for _, listed := range w.list.GetRemoved() {
+		name := string(listed)
+		_, isReplaced := w.written[name]
+		if w.findSent(name) == nil || isReplaced {
+			continue
+		}
+		if _, err := t.disk.Stat(name); isDeleted[name] || tree.IsGone(err) {
+			t.files[name] = tree.File{Name: name}
+		}
+	}
+	for _, f := range w.staged {
+		isWritten := f.change != nil && f.change.IsDone
+		if isWritten || (isComplete && !isSkipped[f.Name]) {
+			t.addFile(f.File)
+		}
+	}
+	for _, name := range w.list.GetMadeDirs() {
+		if isComplete && !isSkipped[string(name)] {
+			t.addFile(tree.File{Name: string(name), Type: tree.Directory})
+		}
+	}
+	for name := range w.isTouched {
+		t.addFile(*w.findSent(name))
+	}
+	return slices.Collect(maps.Values(t.files))
+}
+
+type takenList struct {
+	disk  *tree.Cursor
+	files map[string]tree.File
+}
+
+// addFile adds a file with its time on disk, and the directories above it.
+func (t *takenList) addFile(f tree.File) {
+	stat, _ := t.disk.Stat(f.Name) // if the user has deleted it already, that is the next edit
+	f.Time = stat.Modified
+	f.Stamp = 0
+	t.files[f.Name] = f
+	if dir := path.Dir(f.Name); dir != "." && t.files[dir].Type != tree.Directory {
+		t.addFile(tree.File{Name: dir, Type: tree.Directory})
+	}
+}
