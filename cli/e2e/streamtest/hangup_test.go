@@ -152,6 +152,7 @@ func deletionsAreListed(w *world) {
 func secondWorkspaceIsNamed(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	w.startBash()
-	w.expect("weir exec -- true", result{Err: "another command is using"})
+	first := w.findLastJob().Id
+	w.expect("weir exec -- true", result{Err: fmt.Sprintf("since job %d is using this working tree's; --job %[1]d runs", first)})
 	w.expect("weir exec -- true", result{Err: "this is a second workspace"})
 }

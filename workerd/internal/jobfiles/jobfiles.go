@@ -47,6 +47,8 @@ type Manager struct {
 	metrics *metrics
 	store   *copies.Store
 	saver   *saver
+
+	workspaceJobs sync.Map // the first running job of each working tree, by the id of its workspace's key
 }
 
 // Open loads the caches that an earlier process has left, and removes its scratch files.

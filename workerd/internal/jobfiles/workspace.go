@@ -95,6 +95,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 		return "", err
 	}
 	a.workspace = w
+	a.manager.workspaceJobs.LoadOrStore(w.key.ID(), a.grant.Proof.GetJob())
 	if a.update.IsCold() {
 		a.update.AddSources(sources)
 	}
@@ -146,13 +147,22 @@ func refreshRecord(last *workspace.Record, kept *copies.Copy) error {
 func (a *Attempt) explainMissingWorkspace(w *openWorkspace, note string) string {
 	switch last := w.request.LastWorker; {
 	case a.manager.store.HasCache(w.key.ID()):
-		return "another command is using this working tree's"
+		return a.describeOtherUser(w, "this working tree's")
 	case last != "" && last != a.grant.Proof.GetWorker():
 		return fmt.Sprintf("it has none for this working tree; the last command ran on %s", last)
 	case note != "":
 		return note
 	}
 	return "it has none for this working tree; an earlier one may have expired or been cleared"
+}
+
+// describeOtherUser says which job is using another workspace of the same working tree, and how to run a command there.
+func (a *Attempt) describeOtherUser(w *openWorkspace, workspace string) string {
+	job, isKnown := a.manager.workspaceJobs.Load(w.key.ID())
+	if !isKnown || job == a.grant.Proof.GetJob() {
+		return "another command is using " + workspace
+	}
+	return fmt.Sprintf("job %d is using %s; --job %[1]d runs a command there", job, workspace)
 }
 
 // startEmptyWorkspace gives the attempt a new workspace in place of any that it has.
@@ -240,7 +250,7 @@ func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer)
 		w.tellUser(log, "%s starts with an empty workspace, since %s", worker, whyCold)
 	}
 	if w.isSpare && !u.IsCold() {
-		w.tellUser(log, "this is a second workspace, with its own ignored files, since another command is using the first; --job runs a command there")
+		w.tellUser(log, "this is a second workspace, with its own ignored files, since %s", a.describeOtherUser(w, "the first"))
 	}
 	for _, note := range u.Notes {
 		w.tellUser(log, "%s", note)
@@ -328,6 +338,7 @@ func (a *Attempt) CloseWorkspace(ctx context.Context, end WorkspaceEnd) {
 	}
 	a.endEdits()
 	w := a.workspace
+	defer a.manager.workspaceJobs.CompareAndDelete(w.key.ID(), a.grant.Proof.GetJob())
 	switch {
 	case end.WasKilled:
 		a.dropWorkspace(w, "the last command had to be killed, and may have left half-written files")
@@ -372,6 +383,7 @@ func (a *Attempt) keepWorkspace(ctx context.Context, w *openWorkspace, hasStarte
 
 // dropWorkspace gives up a workspace. The next command is told why.
 func (a *Attempt) dropWorkspace(w *openWorkspace, why string) {
+	a.manager.workspaceJobs.CompareAndDelete(w.key.ID(), a.grant.Proof.GetJob())
 	a.manager.store.DiscardCopies(w.copy)
 	a.manager.store.AddNote(w.key, "%s", why)
 	a.workspace, a.update = nil, nil
