@@ -48,7 +48,7 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 	for _, r := range repositories {
 		x := &export{
 			from: r.dir, to: filepath.Join(dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
-			hasExcludesFile: r.hasExcludesFile, filters: r.filters, pinned: pins[r.prefix],
+			hasExcludesFile: r.hasExcludesFile, filters: r.filters, origins: r.origins, pinned: pins[r.prefix],
 			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
 		}
 		for _, other := range repositories {
@@ -86,6 +86,7 @@ type export struct {
 	nested   []string // the repositories in it
 	settings string   // see repository.formatSettings
 	filters  []string // see repository.filters
+	origins  []string // see repository.origins
 	pinned   string   // the commit that the outer repository's index has for it; "": none
 	refs     *refs
 	files    map[string][]byte // of the copy, apart from its packs
@@ -126,7 +127,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	shallow, _ := os.ReadFile(x.refs.shallowFile)
 	attributes, _ := os.ReadFile(x.refs.attributesFile)
 	note.Boot = digestValues(bootid.Read())
-	note.History = digestValues(x.refs.listing, x.settings, x.filters, x.pinned, string(shallow))
+	note.History = digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, string(shallow))
 	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)

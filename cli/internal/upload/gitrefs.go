@@ -176,19 +176,23 @@ func (x *export) addConfig() {
 	// Windows has no executable bit, so git there would call every script modified. A drive letter tells that system.
 	config = append(config, "[includeIf \"gitdir:[A-Za-z]:/\"]\n\tpath = weir-windows\n"...)
 	x.files["weir-windows"] = []byte("[core]\n\tfileMode = false\n")
-	quote := strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`).Replace
 	for _, name := range x.nested {
-		config = fmt.Appendf(config, "[submodule]\n\tactive = \":(literal)%s\"\n", quote(name))
+		config = fmt.Appendf(config, "[submodule]\n\tactive = \":(literal)%s\"\n", escapeConfigValue(name))
 	}
-	if theirs, isOrigin := strings.CutPrefix(r.upstream, "refs/remotes/origin/"); isOrigin && r.branches[r.upstream] != "" {
-		config = fmt.Appendf(config, "[remote \"origin\"]\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n[branch \"%s\"]\n\tremote = origin\n\tmerge = \"refs/heads/%s\"\n",
-			quote(strings.TrimPrefix(r.branch, "refs/heads/")), quote(theirs))
+	theirs, isOrigin := strings.CutPrefix(r.upstream, "refs/remotes/origin/")
+	hasUpstream := isOrigin && r.branches[r.upstream] != ""
+	if hasUpstream || len(x.origins) > 0 {
+		config = fmt.Appendf(config, "[remote \"origin\"]\n%s\tfetch = +refs/heads/*:refs/remotes/origin/*\n", formatOrigin(x.origins))
+	}
+	if hasUpstream {
+		config = fmt.Appendf(config, "[branch \"%s\"]\n\tremote = origin\n\tmerge = \"refs/heads/%s\"\n",
+			escapeConfigValue(strings.TrimPrefix(r.branch, "refs/heads/")), escapeConfigValue(theirs))
 	}
 	if len(x.filters) > 0 { // in a file of their own, so that git lfs install --local finds no conflict
 		config = append(config, "[include]\n\tpath = weir-filters\n"...)
 	}
 	for _, name := range x.filters {
-		x.files["weir-filters"] = fmt.Appendf(x.files["weir-filters"], "[filter \"%s\"]\n\tsmudge = \"%s\"\n", quote(name), missingFilter)
+		x.files["weir-filters"] = fmt.Appendf(x.files["weir-filters"], "[filter \"%s\"]\n\tsmudge = \"%s\"\n", escapeConfigValue(name), missingFilter)
 	}
 	x.files["config"] = config
 }

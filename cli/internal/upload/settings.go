@@ -26,9 +26,10 @@ type repository struct {
 	hasExcludesFile  bool   // core.excludesFile
 
 	filters []string // the names of those that git runs when it checks a file out
+	origins []string // the addresses of origin, see removeLogin
 }
 
-const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$`
+const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$|^remote\.origin\.url$`
 
 func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
 	for _, name := range names {
@@ -40,6 +41,10 @@ func readRepositories(ctx context.Context, top string, names []string) (all []re
 				r.filters = append(r.filters, key[len("filter."):strings.LastIndex(key, ".")])
 			}
 			switch key {
+			case "remote.origin.url":
+				if address := removeLogin(value); address != "" {
+					r.origins = append(r.origins, address)
+				}
 			case "core.excludesfile":
 				r.hasExcludesFile = true
 			case "core.autocrlf":
