@@ -208,3 +208,16 @@ func TestExportOfPartialCloneFetchesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestExportNamesFileThatIsHeldBack(t *testing.T) {
+	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
+	store, dir := newStore(t), newRepository(t)
+	askGit(dir, commit+"from b9^0\nM 644 inline it's a key\ndata 6\nsecret\n"+commit+"D it's a key\n"+commit, "fast-import", "--quiet")
+	askGit(dir, "", "remote", "add", "origin", dir) // which has the file, and must not be asked for it
+	log := exec.Command("git", "log", "--stat")
+	log.Dir, log.Env = exportRepository(t, store, dir), append(os.Environ(), "GIT_NO_LAZY_FETCH=0")
+	said, err := log.CombinedOutput()
+	if err == nil || !strings.Contains(string(said), "weir: held back it's a key: a file that was committed and deleted again") {
+		t.Errorf("git log has ended with %v and %q", err, said)
+	}
+}

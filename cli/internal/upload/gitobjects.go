@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -65,16 +66,17 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 		}
 		if size <= maxOlderBytes {
 			withdrawn, err := x.listWithdrawnFiles(ctx, h.commits)
-			sent := subtractIDs(older, withdrawn)
+			x.explainWithdrawnFiles(older, withdrawn)
+			sent := slices.DeleteFunc(older, func(id string) bool { return withdrawn[id] != "" })
 			return append(ids, sent...), len(sent) < len(older), err
 		}
 	}
 	return slices.DeleteFunc(append(ids, names...), isMissing), true, nil
 }
 
-// listWithdrawnFiles returns the ids of the files that commits have added and deleted again without any remote having
-// them. They may be secrets that were committed by mistake.
-func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (ids []string, err error) {
+// listWithdrawnFiles returns the files that commits have added and deleted again without any remote having them.
+// They may be secrets that were committed by mistake. It maps their ids to their names, as git quotes them.
+func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[string]string, error) {
 	if len(commits) == 0 {
 		return nil, nil
 	}
@@ -96,10 +98,34 @@ func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (ids 
 			versions[name] = append(versions[name], fields[3])
 		}
 	}
-	for name := range isDeleted {
-		ids = append(ids, versions[name]...)
+	names := map[string]string{}
+	for _, name := range slices.Sorted(maps.Keys(isDeleted)) {
+		for _, id := range versions[name] {
+			names[id] = strings.TrimSuffix(name, "\n")
+		}
 	}
-	return ids, nil
+	return names, nil
+}
+
+// explainWithdrawnFiles adds the lines with which missingScript names the withdrawn ones among some older files.
+func (x *export) explainWithdrawnFiles(older []string, withdrawn map[string]string) {
+	const maxNames = 20
+	var names []string
+	for _, id := range older {
+		if withdrawn[id] != "" {
+			names = append(names, withdrawn[id])
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if len(names) > maxNames {
+		names = append(names[:maxNames], fmt.Sprint("and ", len(names)-maxNames, " more"))
+	}
+	const text = "weir: held back %s: a file that was committed and deleted again may be a secret, so it is not sent until you have pushed that commit\n"
+	x.files[heldBackName] = fmt.Appendf(nil, text, strings.Join(names, ", "))
 }
 
 // subtractIDs removes others from ids, in place.
