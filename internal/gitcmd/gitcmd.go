@@ -35,7 +35,8 @@ func findOwnIndex(dir string) string {
 	if index == "" {
 		return ""
 	}
-	top, currentTop := findTop(dir), findTop(".")
+	top, _ := FindTopAndPrefix(dir)
+	currentTop, _ := FindTopAndPrefix(".")
 	if top == "" {
 		return ""
 	}
@@ -52,21 +53,23 @@ func findOwnIndex(dir string) string {
 	return index
 }
 
-// findTop returns the nearest directory with a .git from dir upwards, without links, or "".
-func findTop(dir string) string {
+// FindTopAndPrefix returns the nearest directory with a .git from dir upwards, without links, or "". prefix leads from there
+// to dir, and is empty or ends with a slash.
+func FindTopAndPrefix(dir string) (top, prefix string) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
 		dir, err = filepath.EvalSymlinks(dir)
 	}
 	for ; err == nil; dir = filepath.Dir(dir) {
 		if _, err := os.Lstat(filepath.Join(dir, ".git")); err == nil {
-			return dir
+			return dir, prefix
 		}
 		if dir == filepath.Dir(dir) {
 			break
 		}
+		prefix = filepath.Base(dir) + "/" + prefix
 	}
-	return ""
+	return "", ""
 }
 
 func isSameDir(a, b string) bool {

@@ -17,7 +17,7 @@ import (
 
 // WorkingTree is the one answer to which of a user's files belong to a job: those that git tracks or would add, also
 // in submodules and nested repositories. A directory that is in no repository, or that its repository ignores, is
-// treated like the top of a new one.
+// treated like the top of a new one. Held files do not belong, see HeldFile.
 type WorkingTree struct {
 	Root         *os.Root
 	ListsIgnored bool // fill in Ignored
@@ -62,7 +62,10 @@ func (t *WorkingTree) statName(name string) (fs.FileInfo, error) {
 func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
 	git := &gitDir{dir: t.makePath(top)}
 	defer git.close()
-	names, isTop, err := git.listFiles(ctx)
+	names, isTop, err := git.listFilesAndHeld(ctx)
+	if err == nil {
+		names, err = git.dropHeld(ctx, names, func(name string) { t.Skip(joinName(top, name), HeldReason) })
+	}
 	if err != nil {
 		return err
 	}

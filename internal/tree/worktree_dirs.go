@@ -32,7 +32,7 @@ func (w *repositoryWalk) visitOtherDirs(ctx context.Context) error {
 		for _, candidate := range candidates {
 			name := joinName(w.top, candidate)
 			info, err := w.statName(name)
-			if isIgnored[candidate] || err != nil || !info.IsDir() {
+			if isIgnored[candidate] || w.git.isHeld(candidate) || err != nil || !info.IsDir() {
 				continue
 			}
 			if err := w.Visit(name, info, false); err != nil {

@@ -18,6 +18,9 @@ import (
 type gitDir struct {
 	dir     string
 	scratch string // an empty repository, if the directory has none that lists it
+
+	held   NameSet // see listFilesAndHeld
+	prefix string  // of the directory's names in held
 }
 
 func (g *gitDir) close() {

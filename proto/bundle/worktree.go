@@ -12,7 +12,8 @@ import (
 
 // WorkingTree selects the files in dir that git tracks or would add, also in submodules and nested
 // repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
-// its repository ignores all of it, it is treated like the top of a new one.
+// its repository ignores all of it, it is treated like the top of a new one. It skips the untracked files that git
+// has stopped ignoring through a command of weir exec.
 func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
 	return WorkingTreeWith(ctx, dir, limits, TreeOptions{ListIgnored: true})
 }
@@ -74,6 +75,10 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 		}
 	}
 	sortEntries(all.Entries)
+	all.Skipped = slices.DeleteFunc(all.Skipped, func(skipped Skipped) bool {
+		_, found := findEntry(all.Entries, skipped.Name)
+		return found && skipped.Reason == tree.HeldReason
+	})
 	all.Unmatched, all.Skipped = listUnmatched(set.include), append(all.Skipped, more.selection.Skipped...)
 	all.Ignored = slices.DeleteFunc(all.Ignored, func(name string) bool {
 		_, found := findEntry(all.Entries, name)

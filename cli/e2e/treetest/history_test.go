@@ -277,6 +277,7 @@ func (h *history) endCommand(c *command) {
 			h.shared.addWithDirs(s.Name, node{kind: tree.Regular})
 		}
 	}
+	h.releaseUnignored(applied, c.left, after)
 	refused := h.checkWriteBack(applied, changes, c.sent, c.left, after)
 	for name := range changes {
 		hadItAlready := c.left[name].isFile() && h.user[name].hasSameContent(c.left[name])

@@ -269,6 +269,7 @@ func (c *liveCommand) checkEnd() {
 		c.must(err)
 		c.must(c.state.EndCommand(ctx, c.request, "worker", applied))
 		c.must(os.RemoveAll(applied.BackupDir))
+		c.must(tree.WriteHeld(c.top, nil)) // as releaseUnignored does
 	}
 	mentioned := slices.Concat(applied.Changed, applied.Made, applied.Deleted)
 	for _, s := range applied.Skipped {

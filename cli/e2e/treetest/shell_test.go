@@ -160,6 +160,7 @@ func (s *shell) returnToPrompt() {
 	applied := <-s.wroteBack
 	s.noteStep("weir: changed %v, made %v, deleted %v, skipped %v", applied.Changed, applied.Made, applied.Deleted, applied.Skipped)
 	s.counts["write-backs"]++
+	s.must(tree.WriteHeld(s.top, nil)) // the user consents, as in releaseUnignored
 	s.must(os.RemoveAll(applied.BackupDir))
 	for _, name := range slices.Concat(applied.Changed, applied.Deleted) {
 		if s.shared[name].isFile() && !s.user[name].hasSameContent(s.shared[name]) {
@@ -196,6 +197,7 @@ func (s *shell) checkExit() {
 		applied, err = s.result.WriteBack(ctx, s.job, reader, s.result.ChooseNewestTime(ctx))
 		s.must(err)
 		s.must(os.RemoveAll(applied.BackupDir))
+		s.must(tree.WriteHeld(s.top, nil))
 		s.noteStep("exit: changed %v, made %v, deleted %v, skipped %v", applied.Changed, applied.Made, applied.Deleted, applied.Skipped)
 		for _, name := range slices.Concat(applied.Changed, applied.Made, applied.Deleted) {
 			if _, wasSkipped := s.excused[name]; !wasSkipped && !s.isWarned[name] {

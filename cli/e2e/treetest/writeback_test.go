@@ -76,6 +76,23 @@ func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]boo
 	return refused
 }
 
+// releaseUnignored fails unless weir has held just those files of the user's that git has stopped ignoring. The user
+// then consents to their upload.
+func (h *history) releaseUnignored(applied *upload.Applied, left, after files) {
+	for name, n := range after {
+		isUsers := n.isFile() && n.hasSameContent(h.user[name]) && !h.isTracked[name]
+		isUnignored := isUsers && h.user.isIgnored(name, false) && !after.isIgnored(name, false)
+		isHeld := slices.Contains(applied.Unignored, name)
+		if isHeld != isUnignored && (isHeld || !left[name].hasSameContent(n)) {
+			h.failf("git has stopped ignoring the user's %s: %v; weir has held it: %v", name, isUnignored, isHeld)
+		}
+	}
+	if len(applied.Unignored) > 0 {
+		h.must(tree.WriteHeld(h.top, nil))
+		h.counts["held files"]++
+	}
+}
+
 // hasWarnedOf reports whether weir has skipped a directory, or something in it or above it.
 func hasWarnedOf(applied *upload.Applied, dir string) bool {
 	return slices.ContainsFunc(applied.Skipped, func(s bundle.Skipped) bool { return tree.IsWithin(s.Name, dir) || tree.IsWithin(dir, s.Name) })

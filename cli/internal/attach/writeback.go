@@ -28,6 +28,9 @@ func DescribeWriteBack(a *upload.Applied) []string {
 	if len(parts) > 0 {
 		lines = slices.Insert(lines, 0, strings.Join(parts, "; "))
 	}
+	if len(a.Unignored) > 0 {
+		lines = append(lines, "warning: git no longer ignores "+ui.ListNames(a.Unignored)+"; weir sends none of that until you git add it")
+	}
 	return lines
 }
 

@@ -149,7 +149,7 @@ func (v *view) isSuspect(f *tree.File, stat tree.Stat) bool {
 // listNames lists only some names if they are files that have stayed files or are new in a known directory, and cannot
 // change what else belongs to the tree. Otherwise it lists everything. git must not ignore a new one.
 func (v *view) listNames(ctx context.Context, names []string) (*listing, error) {
-	if slices.ContainsFunc(v.repositories, func(r repository) bool { return r.convertsLineEnds || r.ignoresModes }) {
+	if slices.ContainsFunc(v.repositories, func(r repository) bool { return r.convertsLineEnds || r.ignoresModes }) || v.mayBeHeld(names) {
 		return v.listAll(ctx)
 	}
 	entries := map[string]bundle.Entry{}

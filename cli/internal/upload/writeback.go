@@ -29,7 +29,8 @@ type Applied struct {
 	Changed, Made, Deleted []string
 	MadeDirs               []string // those that are empty
 	Skipped                []bundle.Skipped
-	BackupDir              string // has what was replaced or deleted; "": nothing was
+	Unignored              []string // the user's files that git has stopped ignoring; uploads leave them out
+	BackupDir              string   // has what was replaced or deleted; "": nothing was
 
 	receipt     layers.Receipt
 	newest      NewestTime
@@ -77,7 +78,7 @@ func (w *writeBack) applyAll(ctx context.Context, artifacts *bundle.Reader) erro
 	for _, move := range list.IgnoredMoves {
 		w.movedTo[string(move.OldName)] = string(move.NewName)
 	}
-	err = w.applyByRules(ctx, artifacts, changes)
+	err = w.applyHoldingIgnored(ctx, artifacts, changes)
 	if err == nil {
 		w.makeDirs(list.MadeDirs)
 		w.touchFiles(list.Touched)
