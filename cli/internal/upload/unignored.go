@@ -18,9 +18,9 @@ import (
 // ignoreGuard is one repository during a write-back.
 type ignoreGuard struct {
 	*repository
-	held    tree.NameSet // before the write-back
-	private tree.NameSet // those, and the names that git ignored then
-	stored  tree.NameSet // the list on disk
+	ignored tree.NameSet // before the write-back
+	held    tree.NameSet // likewise
+	unlock  func()       // nil: it does not have the lock of the held names
 }
 
 // applyHoldingIgnored is applyByRules, and holds the user's files that git stops ignoring.
@@ -33,17 +33,8 @@ func (w *writeBack) applyHoldingIgnored(ctx context.Context, artifacts *bundle.R
 	var guards []*ignoreGuard
 	for i := range w.repositories {
 		g := &ignoreGuard{repository: &w.repositories[i]}
-		unlock, err := tree.LockHeld(ctx, g.dir)
-		if err == nil {
-			defer unlock()
-			err = g.readPrivateNames(ctx)
-		} else if !changesRules && ctx.Err() == nil { // its .git is read-only, which need not stop other changes
-			continue
-		}
-		if err == nil && changesRules { // for an upload that runs meanwhile, or after a crash
-			err = g.storeHeld(g.private)
-		}
-		if err != nil {
+		defer g.releaseLock()
+		if err := g.noteIgnored(ctx, changesRules); err != nil {
 			return fmt.Errorf("nothing was changed, since weir could not note which files git ignores: %w", err)
 		}
 		guards = append(guards, g)
@@ -73,44 +64,71 @@ func (w *writeBack) listArrivals(isComplete bool) map[string]bool {
 	return hasArrived
 }
 
-func (g *ignoreGuard) readPrivateNames(ctx context.Context) (err error) {
-	if g.held, err = tree.ReadHeld(g.dir); err != nil {
+// lockAndReadHeld keeps other write-backs from changing the held names, until releaseLock.
+func (g *ignoreGuard) lockAndReadHeld(ctx context.Context) (err error) {
+	if g.unlock, err = tree.LockHeld(ctx, g.dir); err != nil {
 		return err
 	}
-	g.stored = g.held
-	g.private, err = tree.ListIgnored(ctx, g.dir)
-	maps.Copy(g.private, g.held)
+	g.held, err = tree.ReadHeld(g.dir)
 	return err
 }
 
-func (g *ignoreGuard) storeHeld(held tree.NameSet) error {
-	if maps.Equal(held, g.stored) {
-		return nil
+func (g *ignoreGuard) releaseLock() {
+	if g.unlock != nil {
+		g.unlock()
 	}
-	g.stored = held
-	return tree.WriteHeld(g.dir, held)
 }
 
-// holdUnignored holds the private files that git would now add, and no others. It returns those that were not held before.
+// noteIgnored comes before any change. If a .gitignore is about to change, it holds all ignored names, for an upload
+// that runs meanwhile or after a crash.
+func (g *ignoreGuard) noteIgnored(ctx context.Context, changesRules bool) (err error) {
+	if changesRules {
+		err = g.lockAndReadHeld(ctx)
+	} else {
+		g.held, err = tree.ReadHeld(g.dir)
+	}
+	if err == nil {
+		g.ignored, err = tree.ListIgnored(ctx, g.dir)
+	}
+	if err != nil || !changesRules {
+		return err
+	}
+	all := maps.Clone(g.held)
+	maps.Copy(all, g.ignored)
+	return tree.WriteHeld(g.dir, all)
+}
+
+// holdUnignored holds the files that were ignored or held and that git would now add, and no others. It returns those
+// that were not held before.
 func (g *ignoreGuard) holdUnignored(ctx context.Context, isJobs map[string]bool) (unignored []string, err error) {
-	if len(g.private) == 0 {
+	if len(g.ignored)+len(g.held) == 0 {
 		return nil, nil
 	}
 	untracked, err := tree.ListUntracked(ctx, g.dir)
 	if err != nil {
-		return nil, errors.Join(err, g.storeHeld(g.private))
+		return nil, err
 	}
 	held := tree.NameSet{}
 	for _, name := range untracked {
-		if !g.private.Covers(name) || isJobs[g.prefix+name] {
-			continue
-		}
-		held[name] = true
-		if !g.held.Covers(name) {
+		switch {
+		case isJobs[g.prefix+name]:
+		case g.held.Covers(name):
+			held[name] = true
+		case g.ignored.Covers(name):
+			held[name] = true
 			unignored = append(unignored, g.prefix+name)
 		}
 	}
-	return unignored, g.storeHeld(held)
+	if g.unlock != nil {
+		return unignored, tree.WriteHeld(g.dir, held)
+	}
+	if maps.Equal(held, g.held) { // the usual case needs no lock
+		return nil, nil
+	}
+	if err := g.lockAndReadHeld(ctx); err != nil {
+		return nil, err
+	}
+	return g.holdUnignored(ctx, isJobs)
 }
 
 // mayBeHeld reports whether one of some names is new to the view, and needs a listing to tell if it may be sent.
