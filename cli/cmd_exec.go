@@ -80,12 +80,16 @@ func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) err
 	if err := o.completeRequest(c.Context(), e, cl, run.Request); err != nil {
 		return err
 	}
-	o.workspace.AddToSpec(c.Context(), e, run.Request.Spec, &o.files)
+	o.workspace.AddToSpec(c.Context(), e, run, &o.files)
 	o.live.AddToJob(e, run, &o.files)
 	job, err := attach.Run(c.Context(), e, cl, run)
 	o.live.ReportUnseenEdits(c.Context(), e, run, job, &o.files)
 	jobview.AdviseShell(e, run.Request.Spec, job)
-	return o.workspace.CollectResults(c.Context(), e, cl, &o.files, run, job, err)
+	err = o.workspace.CollectResults(c.Context(), e, cl, &o.files, run, job, err)
+	if o.live.IsShell { // its exit code is only that of its last line
+		return err
+	}
+	return o.prepare.AdviseAfterFailure(e, run, err)
 }
 
 // describeJob turns the command line into a job, which still lacks its source.

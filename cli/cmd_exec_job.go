@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -122,6 +123,9 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 	if spec.KeptOn == "" {
 		e.PrintStatus("%s", explainFreshStart(old))
 	}
+	if spec.KeptOn == "" && spec.Prepare != old.Spec.Prepare {
+		e.PrintStatus("prepare does not run this time; `weir job show %d` has it", old.Id)
+	}
 	_, err = attach.Run(c.Context(), e, cl, run)
 	return err
 }
@@ -138,6 +142,9 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	spec.Reopens, spec.KeptOn, spec.KeepFailedMs = old.Id, "", 0
 	if jobspec.KeptUntil(old).After(now) {
 		spec.KeptOn = jobview.LastAttempt(old).GetWorker()
+	}
+	if jobkind.HasPrepareFailed(old.Outcome) || old.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT {
+		spec.Prepare = "" // it could keep the user out again
 	}
 	spec.Sealed = nil
 	if spec.Git != nil {

@@ -22,8 +22,8 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. A " +
 			"command gets a short .git, unless you give --include-git=false. The artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
 			"Defaults come from $" + poolEnv + " and from the repository's " + treesync.ProjectFile + ", which may set pool, image, " +
-			"user, network, env, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.ReplaceAll(serviceFlags, " ", ", ") + " (see docs/files.md). " +
-			"An empty --image, --label, --cache or --artifact switches off the file's value.",
+			"user, network, env, prepare, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.ReplaceAll(serviceFlags, " ", ", ") + " (see docs/files.md). " +
+			"An empty --image, --prepare, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +
 			"    --artifact bin/app -- go build -o bin/app .",
@@ -58,6 +58,7 @@ func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	if dir := project.options.files.Download.Dir; dir != "" && !f.Changed("download") {
 		o.files.Download = treesync.Destination{Dir: dir, Within: tree.Top}
 	}
+	o.prepare.Dir = project.dir
 	if err := project.applyKeys(f, o.kindOptions); err != nil {
 		return err
 	}

@@ -26,6 +26,7 @@ import (
 // project is the content of a ProjectFile. Its author may be anybody, so it has no setting that
 // names a cluster or reads something of the user's, and nothing in its values is expanded.
 type project struct {
+	dir     string // of the file, relative to the top of the tree
 	keys    *pflag.FlagSet
 	options submitOptions // as the keys set them; the directory for downloads is relative to the top of the tree
 }
@@ -80,7 +81,7 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 			}
 		}
 	}
-	p := &project{}
+	p := &project{dir: filepath.ToSlash(dir)}
 	p.keys = p.options.selectFlags(anyKey)
 	cmdline.CheckValues(p.keys, e.Stderr)
 	if err := cmdline.SetFromPairs(p.keys, file, pairs); err != nil {

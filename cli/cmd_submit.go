@@ -124,6 +124,9 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}
+	if err := o.prepare.AddToSpec(e, req.Spec, &o.files); err != nil {
+		return err
+	}
 	if err := o.about.addAutomatic(ctx, cl, req); err != nil {
 		return err
 	}

@@ -48,6 +48,7 @@ type submitOptions struct {
 	secrets     sealing.Secrets
 	gitLogin    gitCredentialOptions
 	files       treesync.FileOptions
+	prepare     treesync.PrepareOptions
 	kindOptions *kinds.Options
 	usedSecrets []string // ids of the secrets that the build uses; nil: any
 
@@ -97,6 +98,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.adopt(inBuilds, ofKinds, commonOfKinds)
 	t.adopt(inAttached, ofKinds, "dir env image user pull shm-size")
 	t.adopt(commandKey, ofKinds, "env image user")
+	t.declare(inRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "", "shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")
 	t.declare(inExec|withAnyJob).StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
 
 	if wanted&inAttached == 0 {

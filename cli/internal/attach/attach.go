@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -49,7 +51,9 @@ type Job struct {
 	Followed *upload.Result // the tree whose edits reach the command; nil: none do
 	IsShell  bool
 
-	HasStarted atomic.Bool // the command
+	HasStarted      atomic.Bool // the command
+	HasFailed       bool        // it has, by itself
+	HasNewWorkspace atomic.Bool // although the tree has had another, and nobody has asked for a new one
 	// ReleaseMark is set once the job is submitted. Call it for a job with a workspace.
 	ReleaseMark func(isSettled bool)
 }
@@ -150,10 +154,17 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 		j.HasStarted.Store(true)
 		starting(checkout)
 	}
+	local.Notice = func(line string) {
+		if strings.Contains(line, jobkind.EmptyWorkspaceNotice) {
+			j.HasNewWorkspace.Store(true)
+		}
+		a.printNotice(line)
+	}
 	stopFollowing := a.followEdits(j, reply.Job, &local, spec.Terminal != nil && tty.File(e.Stdin) != nil)
 	forwarder.startWithCommand(ctx, cl, reply.Job, &local)
 	job, err := cl.Attach(ctx, reply, local)
 	stopFollowing()
+	j.HasFailed = j.HasStarted.Load() && job.GetOutcome().GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	return job, a.endAttachment(job.GetOutcome(), err)
 }
 

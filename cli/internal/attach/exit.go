@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -25,6 +26,8 @@ func commandExitError(o *pb.Outcome) error {
 		code = 128 + signalNumber(o.Signal)
 	}
 	switch {
+	case jobkind.HasPrepareFailed(o):
+		return errors.New(ui.Clean(o.Message))
 	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || code == 0:
 		return errors.New("the command " + describeEnd(o))
 	case code&0xff == 0: // of a worker on Windows; other systems keep only the last byte

@@ -65,6 +65,7 @@ func (d *description) addKind(s *pb.JobSpec) {
 		return
 	}
 	cmd := k.Command(s)
+	d.addLines("prepare", strings.Split(strings.TrimSpace(s.Prepare), "\n")...)
 	d.addLines("command", ui.CommandLine(cmd.GetArgv()))
 	var names []string
 	for _, v := range cmd.GetEnv() {

@@ -26,6 +26,9 @@ func hasFailedItself(j *pb.Job) bool {
 
 // hasFailedBeforeCommand reports whether a job's source, image or services have failed, as they would for a shell.
 func hasFailedBeforeCommand(j *pb.Job) bool {
+	if jobkind.HasPrepareFailed(j.Outcome) { // a shell then does without it
+		return false
+	}
 	return j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && j.Outcome.ExitCode == 0 && j.Outcome.Signal == "" && !j.Spec.RequireArtifacts
 }
 

@@ -25,7 +25,8 @@ type WorkspaceOptions struct {
 }
 
 // AddToSpec names the workspace in the spec of a job that is about to be submitted.
-func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, spec *pb.JobSpec, files *FileOptions) {
+func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *attach.Job, files *FileOptions) {
+	spec := run.Request.Spec
 	upload.RemoveOldBackups()
 	o.state = upload.FindWorkspace(files.Tree.Top)
 	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs) // another cluster may have the same name
@@ -35,6 +36,7 @@ func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, spec *p
 		o.state, request = nil, &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
 	} else if isAnother && !o.Fresh {
 		e.PrintStatus("this starts an empty workspace, since each pool, --image and --user has its own")
+		run.HasNewWorkspace.Store(true)
 	}
 	request.Fresh, request.WriteBack, spec.Workspace = o.Fresh, !o.NoWriteBack, request
 }

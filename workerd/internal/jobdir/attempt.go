@@ -36,6 +36,7 @@ type Attempt struct {
 	checkoutName string        // of a workspace
 	scratch      []string
 	caches       *jobfiles.Caches
+	isKept       bool // the directory is that of a failed job
 	hasStarted   bool
 	graceEnd     atomic.Pointer[time.Time] // nil: nobody has asked the program to stop
 

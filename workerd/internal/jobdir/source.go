@@ -34,7 +34,8 @@ type Contents struct {
 // its inputs.
 func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err error) {
 	a.seenAs = c.SeenAs
-	if isKept, err := a.openKept(ctx, c, out); isKept || err != nil {
+	a.isKept, err = a.openKept(ctx, c, out)
+	if a.isKept || err != nil {
 		return err
 	}
 	switch {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/copies"
@@ -247,7 +248,7 @@ func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer)
 		writeLine(log, "Workspace: follows its client's edits, so the upload is only what the command begins with")
 	}
 	if u.IsCold() && w.request.Command > 1 && !w.request.Fresh {
-		w.tellUser(log, "%s starts with an empty workspace, since %s", worker, whyCold)
+		w.tellUser(log, "%s%s%s", worker, jobkind.EmptyWorkspaceNotice, whyCold)
 	}
 	if w.isSpare && !u.IsCold() {
 		w.tellUser(log, "this is a second workspace, with its own ignored files, since %s", a.describeOtherUser(w, "the first"))
@@ -294,6 +295,10 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 		}
 	case !w.request.WriteBack:
 	case !changes.HasFiles() && (changes.HasMissedHistory || changes.HasMovedHead || !hasEnded): // new times and empty directories stay here
+	case jobkind.HasPrepareFailed(end.Outcome):
+		if changes.HasFiles() {
+			w.tellUser(log, "prepare's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, end))
+		}
 	case changes.HasMissedHistory:
 		w.tellUser(log, "git has lacked history or a filter, so the command's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, end))
 	case changes.HasMovedHead:

@@ -33,7 +33,7 @@ func (c *Caches) openWorkspaceCaches(ctx context.Context, paths []cachePath, log
 	}
 	if last := a.update.ImageDigest; last != "" && last != c.place.ImageDigest {
 		w.tellUser(log, "the image has changed: the home starts again, and --fresh also removes what was built with the old one")
-		a.update.Mounts = nil
+		a.update.Mounts, a.update.Prepared = nil, nil
 	}
 	a.update.ImageDigest = c.place.ImageDigest
 	home, err := a.resolveCachePath(path.Join("/", c.place.Home), c.place)

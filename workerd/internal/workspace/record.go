@@ -33,6 +33,11 @@ type State struct {
 	// Hidden are the outputs that the user's tree has had, before git began to ignore them.
 	Hidden [][]byte `json:"hidden,omitempty"`
 
+	// Prepared has the digest of the JobSpec.prepare that has succeeded, for each directory.
+	Prepared map[string]string `json:"prepared,omitempty"`
+	// PreparedWithChanges is the directory of the one that has changed sources in the last job.
+	PreparedWithChanges string `json:"prepared_with_changes,omitempty"`
+
 	// In a container:
 	ImageDigest string   `json:"image_digest"`
 	Mounts      []string `json:"mounts"` // the directories outside the checkout that are kept

@@ -68,6 +68,7 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 	u.Layers = upload.Layers
 	u.Overrides = p.overrides
 	u.Hidden = p.hidden
+	u.forgetUndonePrepare(p)
 	u.IsIndexStale = u.IsIndexStale || slices.ContainsFunc(p.removed, isIndexPart) ||
 		slices.ContainsFunc(p.written, func(f *tree.File) bool { return isIndexPart(f.Name) })
 	if !u.isCold {

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
-// Container is a private copy of a base image, in which one command can run. Close throws it away.
+// Container is a private copy of a base image, in which commands can run one after another. Close throws it away.
 type Container struct {
 	Base
 	// ShowHint repeats a hint about a failure to a user who does not see the log. It may be nil.

@@ -137,11 +137,6 @@ type attempt struct {
 }
 
 func (a *attempt) prepareAndRun(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
-	if len(a.Task.Secrets) > 0 {
-		if err := a.WriteSecrets(a.Task.Secrets); err != nil {
-			return nil, err
-		}
-	}
 	if err := a.Prepare(ctx, jobdir.Contents{Dir: filepath.Clean(a.program.Dir), SeenAs: a.jobPath(a.Checkout())}, out); err != nil {
 		return nil, err
 	}
@@ -159,30 +154,26 @@ func (a *attempt) visibleDirs() []string {
 	return []string{a.Dir, a.SecretDir}
 }
 
-// runInDir runs the program in its working directory.
+// runInDir runs the program in its working directory, after the job's script for preparing it.
 func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.Outcome, error) {
-	env := a.buildEnvironment(a.Task.Console)
-	if err := a.isolateView(&a.view, env); err != nil {
+	if err := a.isolateView(&a.view, a.buildEnvironment(nil)); err != nil {
 		return nil, err
 	}
-	command := supervise.Command{
-		Argv:   a.program.Argv,
-		Env:    env,
-		Dir:    a.jobPath(dir),
-		User:   a.User,
-		Stdin:  a.program.Stdin,
-		Result: a.program.Result,
-		Grace:  func(cause error) time.Duration { return a.BeginGrace(executor.Grace(cause, a.grace)) },
-		Kill:   a.Task.Kill,
-		Hide:   a.area.Hide,
-		Keep:   a.visibleDirs(),
-		Alias:  supervise.Alias{Dir: a.Dir, Path: a.seenAs},
-		View:   a.view,
-		Meter:  usage.MeterOf(ctx),
-
-		Streams:    a.Task.Console.Streams(),
-		BeforeStop: func(list func() []proclist.Process) { a.reportProcesses(ctx, list) },
+	ended, err := a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {
+		script := a.newCommand(ctx, a.Checkout(), nil)
+		script.Argv, script.Streams = argv, streams
+		return a.runToOutcome(ctx, script, out)
+	})
+	if ended != nil || err != nil {
+		return ended, err
 	}
+	if len(a.Task.Secrets) > 0 { // only now, since not every worker could hide them from that script
+		if err := a.WriteSecrets(a.Task.Secrets); err != nil {
+			return nil, err
+		}
+	}
+	command := a.newCommand(ctx, dir, a.Task.Console)
+	command.Argv, command.Stdin, command.Result = a.program.Argv, a.program.Stdin, a.program.Result
 	if a.Task.Guests != nil {
 		command.ServeGuests = a.serveGuests
 	}
@@ -190,6 +181,30 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		a.warnOfSharedPorts(a.Task.Console)
 	}
 	a.Task.Console.ReportStart(a.jobPath(a.Checkout()))
+	return a.runToOutcome(ctx, command, out)
+}
+
+// newCommand returns a command with the job's user, variables and view, but without a program. console may be nil.
+func (a *attempt) newCommand(ctx context.Context, dir string, console *executor.Console) supervise.Command {
+	return supervise.Command{
+		Env:   a.buildEnvironment(console),
+		Dir:   a.jobPath(dir),
+		User:  a.User,
+		Grace: func(cause error) time.Duration { return a.BeginGrace(executor.Grace(cause, a.grace)) },
+		Kill:  a.Task.Kill,
+		Hide:  a.area.Hide,
+		Keep:  a.visibleDirs(),
+		Alias: supervise.Alias{Dir: a.Dir, Path: a.seenAs},
+		View:  a.view,
+		Meter: usage.MeterOf(ctx),
+
+		Streams:    console.Streams(),
+		BeforeStop: func(list func() []proclist.Process) { a.reportProcesses(ctx, list) },
+	}
+}
+
+// runToOutcome runs a command, and says how it has ended.
+func (a *attempt) runToOutcome(ctx context.Context, command supervise.Command, out io.Writer) (*pb.Outcome, error) {
 	exit, kill, err := a.runProgram(ctx, command, out)
 	var fault *supervise.StartError
 	switch {

@@ -87,7 +87,7 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 		view.Mounts, covered = append(view.Mounts, mount), append(covered, target)
 	}
 	view.Shared = slices.Concat(view.Shared, a.isolation.Shared, []string{a.area.WorkDir})
-	if a.SecretDir != "" {
+	if len(a.Task.Secrets) > 0 && a.area.Secrets != nil {
 		view.Shared = append(view.Shared, a.area.Secrets.Dir())
 	}
 	// Jobs can replace what is in a shared path with a link, so the supervisor must mount nothing from there.

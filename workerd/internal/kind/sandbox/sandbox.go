@@ -24,6 +24,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // Mount is the checkout's directory in the container.
@@ -150,30 +151,26 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		binds = append(binds, container.Bind{Source: m.Source, Target: m.Target, Setuid: true})
 	}
 	c.ShowHint = t.Console.ShowNotice
-	if t.Spec.GetForwardsPorts() {
-		around.warnOfSharedPorts(t, t.Console)
-	}
-	if t.Spec.GetWorkspace().GetFollowsEdits() && e.cfg.Engine.Isolation().GVisor {
-		t.Console.ShowNotice("warning: in gVisor, a program that watches files sees your edits only if it polls")
-	}
-	t.Console.ReportStart(Mount)
-	exit, err := c.Run(ctx, container.Command{
-		Argv:    job.GetCommand().GetArgv(),
+	command := container.Command{
 		Env:     env,
-		Dir:     path.Join(Mount, dir),
+		Dir:     Mount,
 		Network: network,
 		User:    user.User,
 		Groups:  user.groups,
 		Join:    around.joinNetwork(around.services),
 		Binds:   binds,
-		Secrets: secrets,
 		Options: options,
 		Grace:   func(cause error) time.Duration { return a.BeginGrace(executor.Grace(cause, e.cfg.Grace)) },
 		Kill:    t.Kill,
-
-		Streams:     t.Console.Streams(),
-		ServeGuests: around.serveGuests(t, env),
-	}, out)
+	}
+	if ended, err := runPrepareScript(ctx, a, c, command, out); ended != nil || err != nil {
+		return ended, err
+	}
+	e.warnBeforeStart(t, around)
+	t.Console.ReportStart(Mount)
+	command.Argv, command.Dir, command.Secrets = job.GetCommand().GetArgv(), path.Join(Mount, dir), secrets
+	command.Streams, command.ServeGuests = t.Console.Streams(), around.serveGuests(t, env)
+	exit, err := c.Run(ctx, command, out)
 	if err != nil {
 		return nil, err
 	}
@@ -185,6 +182,30 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		around.warnUser(fmt.Sprintf("%v while the job ran; only the job's own command decides its result", ended))
 	}
 	return outcome, nil
+}
+
+// runPrepareScript is Attempt.RunPrepareScript in a container of its own, which has the same files as the command's.
+func runPrepareScript(ctx context.Context, a *jobdir.Attempt, c *engine.Container, script container.Command, out io.Writer) (*pb.Outcome, error) {
+	return a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {
+		script.Argv, script.Streams = argv, streams
+		script.Env = slices.DeleteFunc(slices.Clone(script.Env), func(v string) bool { return strings.HasPrefix(v, "WEIR_SECRETS=") })
+		exit, err := c.Run(ctx, script, out)
+		if err != nil {
+			return nil, err
+		}
+		a.Task.Disks.NoteUse(c.Root())
+		return executor.OnDisk(outcomeOf(exit, nil), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir))), nil
+	})
+}
+
+// warnBeforeStart says what will not work as the user may expect.
+func (e *Executor) warnBeforeStart(t executor.Task, around *surroundings) {
+	if t.Spec.GetForwardsPorts() {
+		around.warnOfSharedPorts(t, t.Console)
+	}
+	if t.Spec.GetWorkspace().GetFollowsEdits() && e.cfg.Engine.Isolation().GVisor {
+		t.Console.ShowNotice("warning: in gVisor, a program that watches files sees your edits only if it polls")
+	}
 }
 
 func findHome(env []string) string {
