@@ -17,6 +17,8 @@ const (
 	IndexDir = "weir-index"
 	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.
 	MissedHistory = "weir-missed-history"
+	// HeldBack is the file in a .git with a line that names the older files which the client has kept to itself.
+	HeldBack = "weir-held-back"
 
 	// ChangesDir is the directory in a job's artifacts with what the job has changed in its workspace.
 	ChangesDir = ".weir-changes"

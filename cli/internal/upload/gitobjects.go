@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/proto/layers"
 )
 
 const (
@@ -124,8 +125,8 @@ func (x *export) explainWithdrawnFiles(older []string, withdrawn map[string]stri
 	if len(names) > maxNames {
 		names = append(names[:maxNames], fmt.Sprint("and ", len(names)-maxNames, " more"))
 	}
-	const text = "weir: held back %s: a file that was committed and deleted again may be a secret, so it is not sent until you have pushed that commit\n"
-	x.files[heldBackName] = fmt.Appendf(nil, text, strings.Join(names, ", "))
+	const text = "weir: held back %s: a file that was committed and deleted again may be confidential, so it is not sent until you have pushed that commit\n"
+	x.files[layers.HeldBack] = fmt.Appendf(nil, text, strings.Join(names, ", "))
 }
 
 // subtractIDs removes others from ids, in place.

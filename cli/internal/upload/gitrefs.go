@@ -227,15 +227,12 @@ const missingRemote = `[remote "weir"]
 	allow = always
 `
 
-// heldBackName is the file in the copy that names the files which weir has held back, if they are all that is missing.
-const heldBackName = "weir-held-back"
-
 // missingScript says why an object is missing, and leaves a mark for the worker. A git that has locked the index is changing
 // files, and may have deleted some already. Before version 2.39 it would even go on and succeed, so it loses its lock.
 // git restore does not notice that. It is ended, if /proc tells which process has started the fetch that runs the script.
 // A worker of release 0.4.0 knows no mark, but withholds the changes of a command that has made a log of the stash.
 const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
-test -e .git/` + heldBackName + ` && cat .git/` + heldBackName + ` >&2
+test -e .git/` + layers.HeldBack + ` && cat .git/` + layers.HeldBack + ` >&2
 echo 'weir: see docs/reference/exec.md#git' >&2
 : >>.git/` + layers.MissedHistory + `
 if rm .git/index.lock 2>&-; then

@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
@@ -35,8 +38,8 @@ func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetim
 		return fmt.Errorf("unpack the uploaded directory: %w", err)
 	}
 	defer root.Close()
-	err = a.readLayers(ctx, log, func(ctx context.Context, tree *layers.Tree) (err error) {
-		a.update, err = workspace.Apply(ctx, root, &workspace.Record{}, tree, nil, nil)
+	err = a.readLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) (err error) {
+		a.update, err = workspace.Apply(ctx, root, &workspace.Record{}, upload, nil, nil)
 		return err
 	})
 	if err == nil {
@@ -46,7 +49,26 @@ func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetim
 	return err
 }
 
-const lackedObjectWarning = "git has lacked files that were not sent, so what has asked it may have checked nothing; see docs/reference/exec.md#git"
+// describeLackedObject returns the warning for a checkout whose git has missed something.
+func describeLackedObject(checkout *os.Root) string {
+	const warning, maxBytes = "git has lacked files that were not sent, so what has asked it may have checked nothing; ", 8 << 10
+	heldBack, err := tree.ReadFile(checkout, ".git/"+layers.HeldBack, maxBytes)
+	if err != nil {
+		return warning + "see docs/reference/exec.md#git"
+	}
+	line, _, _ := strings.Cut(string(heldBack), "\n")
+	return warning + strings.Replace(line, "weir: ", "weir has ", 1)
+}
+
+// warnOfLackedObject is WarnOfLackedObject for a workspace whose git has missed something.
+func (w *openWorkspace) warnOfLackedObject(log io.Writer) {
+	root, err := helddir.OpenRoot(w.Dir, w.dirName)
+	if err != nil { // it has just been scanned
+		return
+	}
+	defer root.Close()
+	w.tellUser(log, "%s", describeLackedObject(root))
+}
 
 // WarnOfLackedObject tells the user if the git of a clean build has missed something. The build may have hidden git's own message.
 func (a *Attempt) WarnOfLackedObject(t Tree, log io.Writer) {
@@ -59,7 +81,7 @@ func (a *Attempt) WarnOfLackedObject(t Tree, log io.Writer) {
 	}
 	defer root.Close()
 	if _, err := root.Lstat(".git/" + layers.MissedHistory); err == nil {
-		writeLine(&afterOutput{to: log}, "Warning: %s", lackedObjectWarning)
+		writeLine(&afterOutput{to: log}, "Warning: %s", describeLackedObject(root))
 	}
 }
 

@@ -285,7 +285,7 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 	kind := end.Outcome.GetKind()
 	hasEnded := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
 	if err == nil && changes.HasLackedObject && !changes.HasMissedHistory {
-		w.tellUser(log, "%s", lackedObjectWarning)
+		w.warnOfLackedObject(log)
 	}
 	switch {
 	case err != nil:
