@@ -143,5 +143,11 @@ func TestPrepareInEveryEngine(t *testing.T) {
 			}
 		}
 	}
+	tests["cannot choose what the worker mounts"] = func(w *world) {
+		for _, swap := range []string{"mv isolation away; mkdir isolation; ln -s /etc isolation/tmp; ln -s /etc isolation/var-tmp", "ln -sf /etc/passwd hosts*"} {
+			w := w.withPrepare("cd ..; " + swap)
+			w.expect(`weir exec --label engine=isolated --network private -- echo ran`, result{Code: 255, Err: "it has moved or replaced"})
+		}
+	}
 	w.runSubtests(tests)
 }

@@ -162,7 +162,7 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 	ended, err := a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {
 		script := a.newCommand(ctx, a.Checkout(), nil)
 		script.Argv, script.Streams = argv, streams
-		return a.runToOutcome(ctx, script, out)
+		return a.runKeepingMounts(ctx, script, out)
 	})
 	if ended != nil || err != nil {
 		return ended, err

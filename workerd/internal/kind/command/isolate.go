@@ -2,14 +2,18 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/isolation"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -54,6 +58,33 @@ func (a *attempt) isolateView(view *supervise.View, env []string) error {
 		return fmt.Errorf("isolate the job: %w", err)
 	}
 	return nil
+}
+
+// runKeepingMounts is runToOutcome for a program after which the view is used again. The sources of its mounts are in
+// the job's directory, so a program could replace one with a link, and the supervisor would then mount the link's target.
+func (a *attempt) runKeepingMounts(ctx context.Context, command supervise.Command, out io.Writer) (*pb.Outcome, error) {
+	before := map[string]fs.FileInfo{}
+	for _, m := range a.view.Mounts {
+		if !isBelowAny(m.Source, []string{a.Dir}) {
+			continue
+		}
+		info, err := os.Lstat(m.Source)
+		if err != nil {
+			return nil, err
+		}
+		before[m.Source] = info
+	}
+	outcome, err := a.runToOutcome(ctx, command, out)
+	if err != nil {
+		return nil, err
+	}
+	for source, was := range before {
+		now, err := os.Lstat(source)
+		if err != nil || !os.SameFile(was, now) || now.Mode() != was.Mode() { // a link may get the number of a deleted file
+			return executor.Failed("it has moved or replaced %s, which is the worker's", a.jobPath(source)), nil
+		}
+	}
+	return outcome, nil
 }
 
 // makeDirWithMode makes a directory with exactly this mode, whatever the umask.
