@@ -92,10 +92,10 @@ func TestPrepare(t *testing.T) {
 			w.expect(`echo FROM scratch >Dockerfile; weir job cancel $(weir run --detach --dockerfile Dockerfile) >/dev/null`, result{Err: "uploading"})
 			w.expect(`weir run --prepare true --dockerfile Dockerfile`, result{Code: 2, Err: "only before a command"})
 		},
-		"is left out where no worker could run it": func(w *world) {
+		"waits for the first worker of a pool": func(w *world) {
 			w = w.withPrepare("false")
 			w.RunAsAdmin("pool", "create", "empty", "--worker-cap", w.Path("empty.cap"))
-			w.expect(`weir job cancel $(weir run --detach --pool empty -- true) >/dev/null`, result{Err: "warning: prepare does not run"})
+			w.expect(`weir job show $(weir run --detach --pool empty -- true) | grep -c 'prepare  *false'`, result{Out: "1\n", Err: "upload"})
 		},
 		"is named after a failure in a new workspace": func(w *world) {
 			w = w.inNewTree("true")

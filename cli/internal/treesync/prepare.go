@@ -29,7 +29,7 @@ func (o *PrepareOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec, files *FileO
 	}
 	if !files.pool.GetTakesPrepare() {
 		spec.Prepare = ""
-		e.PrintStatus("warning: prepare does not run, since pool %s has an older node or worker, or no worker", files.pool.GetName())
+		e.PrintStatus("warning: prepare does not run, since pool %s has an older node or worker", files.pool.GetName())
 	}
 	return cmdenv.CheckText(spec)
 }

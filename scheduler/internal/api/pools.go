@@ -289,6 +289,9 @@ func (s *Server) addLive(p *pb.Pool) {
 	p.TakesEdits = s.takesFeature(p.Name, workers, jobkind.LiveEdits, "0.4.0")
 	p.TakesPrompts = s.takesFeature(p.Name, workers, jobkind.Prompts, "0.4.0", "0.5.0")
 	p.TakesPrepare = s.takesFeature(p.Name, workers, jobkind.Prepare, "0.3.0", "0.4.0", "0.5.0")
+	if len(workers) == 0 { // the job waits for the first one anyway, as in a pool that scales from zero
+		p.TakesPrepare = s.hasLevel(jobkind.Prepare.Level())
+	}
 	ready := map[string]bool{}
 	for _, w := range workers {
 		if w.Version == releaseWithoutLayers { // if it is away, it may come back as the only one that can take a job

@@ -84,5 +84,6 @@ func chooseErrorStreams(c *executor.Console) *supervise.Streams {
 		streams.Stdout = streams.Stderr
 	}
 	streams.Stdin, streams.Stderr, streams.Terminal = nil, nil, nil
+	streams.Running = nil // the script's shell has no prompts
 	return streams
 }
