@@ -109,6 +109,12 @@ func FindIgnored(ctx context.Context, dir string, names []string) (map[string]bo
 	return (&gitDir{dir: dir}).findIgnored(ctx, names)
 }
 
+// FindIgnoredByRules is FindIgnored without a look at the index. That look also takes a name for tracked if the index
+// has files below it, as when a file has replaced their directory.
+func FindIgnoredByRules(ctx context.Context, dir string, names []string) (map[string]bool, error) {
+	return (&gitDir{dir: dir}).findIgnored(ctx, names, "--no-index")
+}
+
 func (g *gitDir) findIgnored(ctx context.Context, names []string, options ...string) (map[string]bool, error) {
 	if len(names) == 0 {
 		return nil, nil

@@ -24,8 +24,11 @@ import (
 // TestLiveHistories lets the user and a running command change their trees in turns.
 func TestLiveHistories(t *testing.T) {
 	useEmptyHome(t)
-	for i := range testenv.Shrink(t, *histories/2, 2) {
-		seed := *firstSeed + uint64(i)
+	seeds := []uint64{424257} // an ignored file takes the name of a directory that git tracks
+	for i := range testenv.Shrink(t, *histories/2, 1) {
+		seeds = append(seeds, *firstSeed+uint64(i))
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)

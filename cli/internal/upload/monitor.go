@@ -229,14 +229,22 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 		}
 	}
 	for r, names := range toCheck {
-		isIgnored, err := tree.FindIgnored(ctx, r.dir, names)
+		matchesRule, err := tree.FindIgnoredByRules(ctx, r.dir, names)
+		var isIgnored map[string]bool
+		if err == nil && len(matchesRule) > 0 {
+			isIgnored, err = tree.FindIgnored(ctx, r.dir, names)
+		}
 		if err != nil { // as when a link has just taken the place of the files' directory
 			hints.needsListing = true
 			return ctx.Err()
 		}
 		for _, name := range names {
-			if !isIgnored[name] {
+			if !matchesRule[name] {
 				hints.names = append(hints.names, r.prefix+name)
+				continue
+			}
+			if !isIgnored[name] { // only a listing can tell whether git tracks this very name
+				hints.needsListing = true
 				continue
 			}
 			info, err := m.view.statName(r.prefix + name)
