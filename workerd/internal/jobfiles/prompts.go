@@ -85,8 +85,10 @@ func (g *editGate) findChanges() (changes *workspace.Changes, err error) {
 	return changes, err
 }
 
-// isPassing reports whether an error comes from a file that was removed or cut short while the worker read it.
-func isPassing(err error) bool { return tree.IsGone(err) || errors.Is(err, io.ErrUnexpectedEOF) }
+// isPassing reports whether an error comes from a file that was removed or rewritten while the worker read it.
+func isPassing(err error) bool {
+	return tree.IsGone(err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, bundle.ErrChanged)
+}
 
 // sendChanges answers a client that fetches the shell's changes.
 func (a *Attempt) sendChanges(ctx context.Context, to io.Writer, isStillAtPrompt func() bool) error {
