@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -18,6 +19,7 @@ func TestChangesComeBackAtPrompts(t *testing.T) {
 		"formatter":         formattedFileTakesLaterSaves,
 		"running line":      changesWaitForThePrompt,
 		"terminal":          typedLineIsNotDisturbed,
+		"question":          changesComeBackAfterAQuestion,
 		"conflicts":         conflictsAreNamedAtEachLine,
 		"moved HEAD":        changesBesideACommitStay,
 		"closed window":     returnedChangesAreNotUndone,
@@ -96,6 +98,19 @@ func typedLineIsNotDisturbed(w *world) {
 	t.typeAndAwait("\r", "weir: changed a;")
 	t.typeAndAwait("", "2\r\n"+prompt)
 	t.typeAndAwait("exit\r", "")
+	t.typeAndAwait("exit\r", "")
+	t.expectExit(0)
+}
+
+// A script's question looks like a prompt, and no line comes between it and the real one.
+func changesComeBackAfterAQuestion(w *world) {
+	w = w.inNewTree(`echo 1 >a; echo 'echo 2 >a; read -n 1 -p "go on? "; echo 3 >a' >script`)
+	t := w.startOnTerminal(w.Binary, "shell")
+	t.typeAndAwait("bash script\r", "go on? ")
+	w.awaitFile("a", "2\n")
+	time.Sleep(time.Second) // until the worker no longer expects the line to arrive
+	t.typeAndAwait("y", "y")
+	w.awaitFile("a", "3\n")
 	t.typeAndAwait("exit\r", "")
 	t.expectExit(0)
 }

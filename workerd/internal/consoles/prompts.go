@@ -3,7 +3,9 @@ package consoles
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
+	"math/bits"
 	"sync"
 	"time"
 
@@ -19,13 +21,15 @@ const (
 	// firstPollDelay is how long after a line the worker first looks at the shell. The delay doubles up to maxPollDelay.
 	firstPollDelay = 2 * time.Millisecond
 	maxPollDelay   = 50 * time.Millisecond
+	// idlePollDelay is the delay at a prompt. That may be a script's question, which goes on without another line.
+	idlePollDelay = time.Second
 	// lineDelay is how long a line may take from the worker to the shell, which is at its old prompt meanwhile.
 	lineDelay = 300 * time.Millisecond
 	// promptPause is the pause in the output that counts as a prompt.
 	promptPause = time.Second
 )
 
-// promptWatcher notices when a shell has returned to its prompt. It polls only from a line until that prompt.
+// promptWatcher notices when a shell has returned to its prompt.
 type promptWatcher struct {
 	announce func()
 	woken    chan struct{} // buffer 1
@@ -61,7 +65,7 @@ func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
 func (w *promptWatcher) watchShell(ctx context.Context) {
 	var wokenAt time.Time
 	var delay time.Duration
-	var poll <-chan time.Time // nil: the shell stays at its prompt until the next line
+	var poll <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -75,11 +79,10 @@ func (w *promptWatcher) watchShell(ctx context.Context) {
 			if isNew {
 				w.announce()
 			}
-			if isAtPrompt && hasGotLine {
-				poll = nil
-				continue
-			}
 			delay = min(2*delay, maxPollDelay)
+			if isAtPrompt && hasGotLine {
+				delay = idlePollDelay
+			}
 		}
 		poll = time.After(delay)
 	}
@@ -112,14 +115,16 @@ func (w *promptWatcher) isStillAtPrompt() bool {
 
 // readState is called with the lock held.
 func (w *promptWatcher) readState() proclist.ShellState {
-	isPaused := time.Since(w.lastActive) >= promptPause
+	pause := time.Since(w.lastActive)
+	isPaused := pause >= promptPause
 	if w.isHidden && !isPaused { // a search for the shell reads all processes
 		return proclist.ShellState{}
 	}
 	state, err := w.shell.ReadState()
 	w.isHidden = err != nil
 	if w.isHidden {
-		return proclist.ShellState{IsAtPrompt: isPaused, Activity: w.lastActive.String()}
+		doublings := bits.Len64(uint64(pause / promptPause)) // each is another prompt, since a quiet command may have gone on
+		return proclist.ShellState{IsAtPrompt: isPaused, Activity: fmt.Sprint(w.lastActive, doublings)}
 	}
 	return state
 }
