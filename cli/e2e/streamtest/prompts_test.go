@@ -23,6 +23,7 @@ func TestChangesComeBackAtPrompts(t *testing.T) {
 		"conflicts":         conflictsAreNamedAtEachLine,
 		"moved HEAD":        changesBesideACommitStay,
 		"closed window":     returnedChangesAreNotUndone,
+		"ignored later":     returnedFilesBecomeOutputs,
 		"local make":        returnedFilesSuitMake,
 		"--no-write-back":   promptsHonourNoWriteBack,
 		"--live, each save": liveConflictsAreNamedAtEachSave,
@@ -163,6 +164,20 @@ func returnedChangesAreNotUndone(w *world) {
 	awaitExitCode(s.cmd)
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
 	w.expect("weir exec -- make", result{Out: "make: 'out' is up to date.\n"})
+}
+
+func returnedFilesBecomeOutputs(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	s := w.startPipedShell("shell")
+	s.expectLine("mkdir deps; echo 1 | tee deps/kept >deps/updated", "")
+	w.awaitFile("deps/updated", "1\n")
+	w.saveFile(".gitignore", "deps\n")
+	s.expectLine("echo 2 >deps/updated", "")
+	s.expectEndWith("git ignores it here")
+	if errs := s.errs.String(); strings.Contains(errs, "did not get your edits") {
+		w.Errorf("weir takes ignored files for edits: %s", errs)
+	}
+	w.expect("weir exec -- cat deps/kept deps/updated", result{Out: "1\n2\n"})
 }
 
 func returnedFilesSuitMake(w *world) {

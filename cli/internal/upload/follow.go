@@ -234,6 +234,7 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 			return nil
 		}
 		f.view.unlisted = now.unlisted
+		f.result.unlisted = now.unlisted
 		for name := range now.unlisted { // git now ignores it, and such files are never compared
 			delete(f.refusals, name)
 		}

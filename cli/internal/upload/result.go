@@ -32,7 +32,8 @@ type Result struct {
 	skipped  []bundle.Skipped
 	hasEdits bool // a Follower has sent some
 
-	writeBacks []*Applied // at a shell's prompts
+	unlisted   map[string]bool // see view
+	writeBacks []*Applied      // at a shell's prompts
 }
 
 // findSent returns a file as it was uploaded, or nil.

@@ -62,6 +62,7 @@ func (r *Result) ListEdits(ctx context.Context) (edited []string, err error) {
 // listSuspects lists at least the names that differ from what the job has got.
 func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
 	v := r.newView()
+	v.files = slices.DeleteFunc(v.files, func(f tree.File) bool { return r.unlisted[f.Name] }) // git ignores them now
 	suspects, err := v.findSuspects()
 	if err != nil || len(suspects) == 0 {
 		return &listing{stack: &stack{}}, err

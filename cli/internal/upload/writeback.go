@@ -188,7 +188,11 @@ type removedFile struct {
 // refuseName leaves out a change that the tree must not get.
 func (w *writeBack) refuseName(name, reason string) {
 	w.isPartial = true
-	w.receipt.AddRefusal(name, w.findSent(name))
+	sent := w.findSent(name)
+	if w.unlisted[name] { // the worker would take it for a file of --include, and remove it before the next command
+		sent = nil
+	}
+	w.receipt.AddRefusal(name, sent)
 	w.skipName(name, reason)
 }
 
