@@ -39,8 +39,9 @@ type promptWatcher struct {
 	isHidden       bool // the kernel could not tell, the last time since a line
 	lastActive     time.Time
 	lines          int
-	announcedLines int    // how many lines had been entered at the last prompt
-	announced      string // the shell's activity then
+	announcedLines int                 // how many lines had been entered at the last prompt
+	announced      proclist.ShellState // of that prompt; zero: the shell has been busy since
+	hasKeys        bool                // there has been input since the last look at a prompt
 }
 
 // newPromptWatcher hooks into the console of a shell. announce is called at each prompt.
@@ -75,7 +76,7 @@ func (w *promptWatcher) watchShell(ctx context.Context) {
 			delay = firstPollDelay
 		case <-poll:
 			hasGotLine := time.Since(wokenAt) > lineDelay
-			isAtPrompt, isNew := w.checkPrompt()
+			isAtPrompt, isNew := w.checkPrompt(hasGotLine)
 			if isNew {
 				w.announce()
 			}
@@ -89,16 +90,20 @@ func (w *promptWatcher) watchShell(ctx context.Context) {
 }
 
 // checkPrompt reports whether the shell is at a prompt, and whether that has yet to be announced.
-func (w *promptWatcher) checkPrompt() (isAtPrompt, isNew bool) {
+func (w *promptWatcher) checkPrompt(hasGotLine bool) (isAtPrompt, isNew bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	state := w.readState()
-	if !state.IsAtPrompt || (state.Activity == w.announced && w.lines == w.announcedLines) {
-		return state.IsAtPrompt, false
+	if !state.IsAtPrompt {
+		w.announced = proclist.ShellState{}
+		return false, false
 	}
-	w.announced = state.Activity
+	isTyping := hasGotLine && w.hasKeys && w.announced.IsAtPrompt && state.Reader == w.announced.Reader
+	isNew = w.lines != w.announcedLines || (state != w.announced && !isTyping)
+	w.announced = state
 	w.announcedLines = w.lines
-	return true, true
+	w.hasKeys = false
+	return true, isNew
 }
 
 // isStillAtPrompt is jobfiles.EditHooks.IsStillAtPrompt. If it is false, the next prompt is announced in any case.
@@ -108,7 +113,7 @@ func (w *promptWatcher) isStillAtPrompt() bool {
 	if w.lines == w.announcedLines && w.readState().IsAtPrompt {
 		return true
 	}
-	w.announced = ""
+	w.announced = proclist.ShellState{}
 	chans.Wake(w.woken)
 	return false
 }
@@ -143,9 +148,10 @@ func (in *watchedInput) Read(p []byte) (int, error) {
 	}
 	n, err := in.from.Read(p)
 	in.hadLine = bytes.ContainsAny(p[:n], "\r\n")
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.hasKeys = true
 	if in.hadLine {
-		w.mu.Lock()
-		defer w.mu.Unlock()
 		w.lines++
 		w.isHidden = false
 		w.lastActive = time.Now()

@@ -10,5 +10,6 @@ type Shell struct {
 // ShellState says what a shell is doing.
 type ShellState struct {
 	IsAtPrompt bool
+	Reader     int    // the shell that has the terminal, which may be one in the first
 	Activity   string // it is another text whenever the shell has run in between
 }

@@ -44,7 +44,7 @@ func (s *Shell) ReadState() (ShellState, error) {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return ShellState{}, nil
 	}
-	return ShellState{IsAtPrompt: isWaiting, Activity: activity}, err
+	return ShellState{IsAtPrompt: isWaiting, Reader: reader, Activity: activity}, err
 }
 
 // findShell returns the shell that is nearest below a process, or 0.
