@@ -14,6 +14,11 @@ func TestUnignoredFiles(t *testing.T) {
 			w.expect(`weir exec --include a/.env -- cat a/.env`, result{Out: "secret\n"})
 			w.expect(`git add -N a/.env; weir exec -- cat a/.env`, result{Out: "secret\n"})
 		},
+		"stay here after an artifact has replaced the rules": func(w *world) {
+			w = w.inNewTree("echo .env >.gitignore; echo secret >.env")
+			w.expect(`weir run --artifact .gitignore -- sh -c 'echo x >.gitignore' >/dev/null`, result{Err: "git no longer ignores .env"})
+			w.expect(`weir exec -- test ! -e .env`, result{Err: "git add it to send it"})
+		},
 		"reach no running shell": func(w *world) {
 			w = w.inNewTree("echo .env >.gitignore; echo secret >.env")
 			s := w.startPipedShell("shell")

@@ -29,9 +29,14 @@ func DescribeWriteBack(a *upload.Applied) []string {
 		lines = slices.Insert(lines, 0, strings.Join(parts, "; "))
 	}
 	if len(a.Unignored) > 0 {
-		lines = append(lines, "warning: git no longer ignores "+ui.ListNames(a.Unignored)+"; weir sends none of that until you git add it")
+		lines = append(lines, DescribeUnignored(a.Unignored))
 	}
 	return lines
+}
+
+// DescribeUnignored warns of the user's files that git has stopped ignoring because of a job.
+func DescribeUnignored(names []string) string {
+	return "warning: git no longer ignores " + ui.ListNames(names) + "; weir sends none of that until you git add it, but it does send new files"
 }
 
 // promptNotes are the lines about a shell's prompt. On a terminal they wait for the next Enter, since they would

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/cli/internal/attach"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/jobview"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -39,7 +40,7 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 				backupDir, err = upload.MakeBackupDir(ctx, job, to.uploaded)
 				return backupDir, err
 			}
-			got, err = reader.Unpack(ctx, root, options)
+			got, err = to.unpackHoldingIgnored(ctx, e, reader, root, options)
 		}
 		if err != nil {
 			bad, _ = errors.AsType[*bundle.NameError](err)
@@ -65,6 +66,25 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	}
 	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), ui.DisplayName(to.String()), unchanged)
 	return unmatchedError(job, got.Unmatched)
+}
+
+// unpackHoldingIgnored keeps a downloaded .gitignore from causing the upload of the user's ignored files.
+func (to Destination) unpackHoldingIgnored(ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, root *os.Root, o bundle.UnpackOptions) (got *bundle.Unpacked, err error) {
+	if to.sent == nil {
+		return reader.Unpack(ctx, root, o)
+	}
+	entries, err := reader.Entries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	unignored, err := to.sent.HoldIgnoredDuring(ctx, entries, func() (err error) {
+		got, err = reader.Unpack(ctx, root, o)
+		return err
+	})
+	if len(unignored) > 0 {
+		e.PrintStatus("%s", attach.DescribeUnignored(unignored))
+	}
+	return got, err
 }
 
 // errBadNames marks a download that would fail again, unless it leaves some files out.
@@ -106,6 +126,7 @@ type Destination struct {
 	Within   string
 	options  bundle.UnpackOptions // how to treat the files that are there
 	uploaded string               // the directory that the job was built from, where no backup may go; or ""
+	sent     *upload.Result       // the tree that the job has got; may be nil
 }
 
 func (d Destination) String() string { return filepath.Join(d.Within, d.Dir) }

@@ -161,6 +161,7 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *cli
 	}
 	if o.Tree != nil {
 		only := o.Download.options.Only
+		o.Download.sent = o.sent
 		o.Download.options = o.sent.GuardDownload(o.Download.String(), o.ForWorkspace)
 		o.Download.options.Only = only
 	}

@@ -24,29 +24,47 @@ type ignoreGuard struct {
 }
 
 // applyHoldingIgnored is applyByRules, and holds the user's files that git stops ignoring.
-func (w *writeBack) applyHoldingIgnored(ctx context.Context, artifacts *bundle.Reader, changes changeList) error {
+func (w *writeBack) applyHoldingIgnored(ctx context.Context, artifacts *bundle.Reader, changes changeList) (err error) {
 	names := changes.listNames()
 	if len(names) == 0 {
 		return w.applyByRules(ctx, artifacts, changes)
 	}
-	changesRules := slices.ContainsFunc(names, func(name string) bool { return tree.FoldName(path.Base(name)) == ".gitignore" })
+	w.Unignored, err = w.holdIgnoredDuring(ctx, slices.ContainsFunc(names, mayHaveRules), func() (map[string]bool, error) {
+		err := w.applyByRules(ctx, artifacts, changes)
+		return w.listArrivals(err == nil), err
+	})
+	return err
+}
+
+// HoldIgnoredDuring calls unpack, which downloads some of a job's files. It holds the user's files that git stops ignoring,
+// and returns their names.
+func (r *Result) HoldIgnoredDuring(ctx context.Context, entries []bundle.Entry, unpack func() error) (unignored []string, err error) {
+	if !slices.ContainsFunc(entries, func(e bundle.Entry) bool { return mayHaveRules(e.Name) }) {
+		return nil, unpack()
+	}
+	return r.holdIgnoredDuring(ctx, true, func() (map[string]bool, error) { return nil, unpack() })
+}
+
+func mayHaveRules(name string) bool { return tree.FoldName(path.Base(name)) == ".gitignore" }
+
+// holdIgnoredDuring calls change, which returns the files that have got the job's content.
+func (r *Result) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (all []string, err error) {
 	var guards []*ignoreGuard
-	for i := range w.repositories {
-		g := &ignoreGuard{repository: &w.repositories[i]}
+	for i := range r.repositories {
+		g := &ignoreGuard{repository: &r.repositories[i]}
 		defer g.releaseLock()
 		if err := g.noteIgnored(ctx, changesRules); err != nil {
-			return fmt.Errorf("nothing was changed, since weir could not note which files git ignores: %w", err)
+			return nil, fmt.Errorf("nothing was changed, since weir could not note which files git ignores: %w", err)
 		}
 		guards = append(guards, g)
 	}
-	err := w.applyByRules(ctx, artifacts, changes)
-	isJobs := w.listArrivals(err == nil)
+	isJobs, err := change()
 	for _, g := range guards {
 		unignored, holdErr := g.holdUnignored(context.WithoutCancel(ctx), isJobs)
-		w.Unignored = append(w.Unignored, unignored...)
+		all = append(all, unignored...)
 		err = errors.Join(err, holdErr)
 	}
-	return err
+	return all, err
 }
 
 // listArrivals returns the files that now have the job's content, which is no secret from the job.
