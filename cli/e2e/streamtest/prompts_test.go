@@ -21,6 +21,7 @@ func TestChangesComeBackAtPrompts(t *testing.T) {
 		"terminal":          typedLineIsNotDisturbed,
 		"question":          changesComeBackAfterAQuestion,
 		"conflicts":         conflictsAreNamedAtEachLine,
+		"renamed directory": renamedDirectoryReturns,
 		"moved HEAD":        changesBesideACommitStay,
 		"closed window":     returnedChangesAreNotUndone,
 		"ignored later":     returnedFilesBecomeOutputs,
@@ -141,6 +142,16 @@ func conflictsAreNamedAtEachLine(w *world) {
 	s.expectLine("ls; cat edited", "edited\nundone\nmine\n")
 	w.expect("weir exec --job "+fmt.Sprint(w.findLastJob().Id)+" -- true", result{}) // it would be told of a conflict
 	s.expectEndWith("changed undone;")
+}
+
+func renamedDirectoryReturns(w *world) {
+	w = w.inNewTree("mkdir -p sub/deep; echo 1 >sub/deep/a; echo '*.o' >.gitignore; touch sub/deep/a.o" + commitAll)
+	s := w.startPipedShell("shell")
+	s.expectLine("mv sub moved", "")
+	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("deleted sub/deep/a") })
+	w.editTree("git checkout -q .; git clean -qfd")
+	s.expectLine("cat sub/deep/a; ls", "1\nsub\n")
+	s.expectEndWith()
 }
 
 func changesBesideACommitStay(w *world) {

@@ -196,6 +196,9 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 	old := tree.Find(e.files, f.Name)
 	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory { // it is in the layer for its files
 		delete(e.deletedDirs, f.Name)
+		if e.hasDeclinedRemoval(f.Name) && e.isOnDisk(f.Name, nil) { // the user's directory has stayed, as for ignored files
+			return e.replaceEntry(nil, f, t)
+		}
 		if !e.edit.IsGit || e.isOnDisk(f.Name, old) { // git gc removes directories of refs
 			return nil
 		}

@@ -83,6 +83,12 @@ func (u *Update) HasNews(changes *Changes) bool {
 	return false
 }
 
+// hasDeclinedRemoval reports whether the user's tree has kept a name at the last prompt, although the job had removed it.
+func (u *Update) hasDeclinedRemoval(name string) bool {
+	declined, isDeclined := u.declined[name]
+	return isDeclined && declined.fileType == tree.Absent
+}
+
 // OfferChanges notes that the client is about to get the result of FindChanges.
 func (u *Update) OfferChanges(changes *Changes) { u.offered = changes }
 
