@@ -27,8 +27,9 @@ type editGate struct {
 	owner  *bundle.Owner
 	dir    string // for scratch files; "": the gate is closed
 
-	notice      func(line string) // nil: the job's changes never come back
-	promptNotes []string          // of the last prompt
+	notice       func(line string) // nil: the job's changes never come back
+	toldNotes    []string          // of the changes at all prompts so far
+	lastObstacle string            // why nothing came back at the last prompt
 }
 
 // admitEdits is called when the job's files are ready.

@@ -34,24 +34,23 @@ func (g *editGate) describePrompt() *pb.Prompt {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	prompt := &pb.Prompt{}
-	var notes []string
+	obstacle := ""
 	changes, err := g.findChanges()
 	switch {
 	case errors.Is(err, errNotRunning):
 	case err != nil:
-		notes = []string{fmt.Sprintf("warning: the shell's changes do not come back for now: %v", err)}
+		obstacle = fmt.Sprintf("warning: the shell's changes do not come back for now: %v", err)
 	case whyWithheld(changes) == "":
 		prompt.HasChanges = g.update.HasNews(changes)
-		notes = changes.Notes
+		prompt.Notes = slices.DeleteFunc(changes.Notes, func(note string) bool { return slices.Contains(g.toldNotes, note) })
+		g.toldNotes = append(g.toldNotes, prompt.Notes...)
 	case changes.HasFiles():
-		notes = []string{fmt.Sprintf("warning: %s, so the shell's changes to %s do not come back", whyWithheld(changes), describeChanges(changes))}
+		obstacle = fmt.Sprintf("warning: %s, so the shell's changes to %s do not come back", whyWithheld(changes), describeChanges(changes))
 	}
-	for _, note := range notes {
-		if !slices.Contains(g.promptNotes, note) {
-			prompt.Notes = append(prompt.Notes, strings.ToValidUTF8(note, "?"))
-		}
+	if obstacle != "" && obstacle != g.lastObstacle {
+		prompt.Notes = []string{strings.ToValidUTF8(obstacle, "?")}
 	}
-	g.promptNotes = notes
+	g.lastObstacle = obstacle
 	return prompt
 }
 
