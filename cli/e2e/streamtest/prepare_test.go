@@ -45,6 +45,10 @@ func TestPrepare(t *testing.T) {
 			w.expect(both, result{Out: "top\nown\n"})
 			w.expect("mv ./"+dir+" away; weir exec -- true; mv away ./"+dir+"; "+both, result{Out: "top\nown\n", Err: "running prepare in"})
 		},
+		"is no list": func(w *world) {
+			w = w.inNewTree("echo 'prepare: [false, true]' >.weir.yaml")
+			w.expect(`weir exec -- echo ran`, result{Code: 255, Err: ".weir.yaml:1: prepare is one script"})
+		},
 		"streams and secrets": func(w *world) { checkPrepareStreams(w, "") },
 		"fails as itself": func(w *world) {
 			w = w.withPrepare("echo 1 >web/f\n(exit 3)\necho went on")
