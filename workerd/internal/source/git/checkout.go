@@ -33,8 +33,8 @@ func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer
 		return err
 	}
 	steps := []func(context.Context) error{func(ctx context.Context) error { return w.checkOutCommit(ctx, commits[0]) }}
-	for _, commit := range commits[1:] {
-		steps = append(steps, func(ctx context.Context) error { return w.mergeCommit(ctx, commits[0], commit) })
+	for i := 1; i < len(commits); i++ {
+		steps = append(steps, func(ctx context.Context) error { return w.mergeCommit(ctx, commits[:i], commits[i]) })
 	}
 	if r.Bare && len(commits) > 1 {
 		steps = append(steps, w.cutHistory)

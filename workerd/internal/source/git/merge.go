@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-func (w *worktree) mergeCommit(ctx context.Context, onto, commit string) error {
+// mergeCommit merges a commit into the checkout, which is the merge of the earlier commits.
+func (w *worktree) mergeCommit(ctx context.Context, earlier []string, commit string) error {
 	if _, err := fmt.Fprintf(w.log, "Merging %s\n", commit); err != nil {
 		return err
 	}
@@ -24,13 +25,49 @@ func (w *worktree) mergeCommit(ctx context.Context, onto, commit string) error {
 	if err != nil {
 		return err
 	}
+	onto := describeMerge(earlier)
 	if len(conflicts) > 0 {
+		if rivals := w.findConflictingCommits(ctx, earlier, commit, conflicts); len(rivals) > 0 {
+			onto = strings.Join(rivals, " or ")
+		}
 		return newFailure("commit %s does not merge onto %s: conflict in %s; rebase one onto the other", commit, onto, strings.Join(conflicts, ", "))
 	}
 	if _, err := os.Lstat(filepath.Join(w.Dir, ".git", "shallow")); err == nil && strings.Contains(said, "unrelated histories") {
 		return newFailure("cannot merge %s onto %s: the server's repository is a shallow clone without their common history: run git fetch --unshallow there", commit, onto)
 	}
 	return w.failureError(said, fmt.Sprintf("merge %s onto %s", commit, onto))
+}
+
+// describeMerge names the result of merging one or more commits.
+func describeMerge(commits []string) string {
+	if len(commits) == 1 {
+		return commits[0]
+	}
+	return "the merge of " + strings.Join(commits, " and ")
+}
+
+// findConflictingCommits returns the earlier commits that conflict with a commit in one of the files, each by
+// itself. It tries those merges in the checkout, which is of no use afterwards. If git fails, it returns none.
+func (w *worktree) findConflictingCommits(ctx context.Context, earlier []string, commit string, files []string) (found []string) {
+	if len(earlier) == 1 {
+		return earlier
+	}
+	for _, other := range earlier {
+		if _, ok, err := w.runInCheckout(ctx, nil, "checkout", "--quiet", "--force", "--detach", other, "--"); err != nil || !ok {
+			return nil
+		}
+		if _, _, err := w.runMerge(ctx, commit); err != nil {
+			return nil
+		}
+		conflicts, err := w.listConflicts(ctx)
+		if err != nil {
+			return nil
+		}
+		if slices.ContainsFunc(conflicts, func(file string) bool { return slices.Contains(files, file) }) {
+			found = append(found, other)
+		}
+	}
+	return found
 }
 
 // runMerge runs git merge. A file that was committed before its attributes were, such as one with

@@ -58,6 +58,31 @@ func TestMergeWithUnnormalizedFiles(t *testing.T) {
 	}
 }
 
+// A conflict names the earlier commits that cause it, and no others.
+func TestMergeConflictNamesItsCommits(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	base := r.commitAndPush("a", "1\n", "b", "1\n")
+	branch := func(name string, files ...string) string {
+		r.branchOff(base)
+		commit := r.commitVerbatim(files...)
+		r.push("refs/heads/" + name)
+		return commit
+	}
+	first, second := branch("main", "a", "2\n"), branch("second", "b", "2\n")
+	for third, want := range map[string]string{
+		branch("against-first", "a", "3\n"):            first + ": conflict in a;",
+		branch("against-second", "b", "3\n"):           second + ": conflict in b;",
+		branch("against-both", "a", "3\n", "b", "3\n"): first + " or " + second + ": conflict in a, b;",
+	} {
+		for _, b.bare = range []bool{false, true} {
+			_, _, err := b.checkout(t.Context(), r.url, first, second, third)
+			wantFailure(t, err, "commit "+third+" does not merge onto "+want)
+		}
+	}
+}
+
 // If both sides move a submodule, git takes the commit that contains the other. A commit that the
 // merge replaces need not exist.
 func TestMergeOfMovedSubmodules(t *testing.T) {
