@@ -71,6 +71,9 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if err := e.checkPushAllowed(append(jobkind.Pushes(job), job.GetCacheTo())...); err != nil {
 		return executor.Failed("%s", err), nil
 	}
+	if err := checkScopeStaysSecret(job); err != nil {
+		return executor.Failed("%s", err), nil
+	}
 	return e.area.Run(ctx, t, out, func(a *jobdir.Attempt) (*pb.Outcome, error) {
 		var bases []string
 		output, err := e.runJob(ctx, a, func(image string) { bases = append(bases, image) }, out)
@@ -94,7 +97,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		return "", err
 	}
 	r := Request{Context: a.WorkingDir(), KeepsOrder: t.Files.HasUploadTimes(), Job: job, Options: container.OptionsOf(t.Spec, t.MemoryReserved), Sources: describeSources(t.Spec), Passed: e.area.Passed, OnBaseImage: based,
-		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
+		CacheScope: e.scopeOf(t), ClassicScope: e.classicScopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
 	var err error
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err

@@ -228,7 +228,7 @@ func (p *Program) runWithBuildConfig(ctx context.Context, r Request, modern bool
 	}
 	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
 	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(modern, args),
-		Env: p.dockerEnv(append(r.passedEnv(), engine, noGit, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
+		Env: p.dockerEnv(append(r.passedEnv(), engine, noGit, noProvenance, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -68,7 +68,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", `, "features": {"containerd-snapshotter": true}`)
-	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms} {
+	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")

@@ -148,7 +148,7 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 // not why.
 func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
 	args := p.buildArguments(r)
-	if alone, err := p.classic.claimCache(r.CacheScope); err != nil {
+	if alone, err := p.classic.claimCache(r.ClassicScope); err != nil {
 		return err
 	} else if !alone && !r.Job.GetNoCache() {
 		args = slices.Insert(args, 1, "--no-cache")

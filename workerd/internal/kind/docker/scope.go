@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
@@ -22,9 +23,36 @@ import (
 // workers of a pool, because caches are shared through registries. Clients cannot guess it:
 // otherwise a job's own frontend could use the caches of another client.
 func (e *Executor) scopeOf(t executor.Task) string {
+	return e.hashWithCacheKey("secret scope\n" + t.CacheScope)
+}
+
+// classicScopeOf returns the name under which classicScope records the same scope. It is no secret, since
+// images that weir 0.5.0 has pushed may contain it, so BuildKit must never get it.
+func (e *Executor) classicScopeOf(t executor.Task) string {
+	return e.hashWithCacheKey(t.CacheScope)
+}
+
+func (e *Executor) hashWithCacheKey(text string) string {
 	mac := hmac.New(sha256.New, e.cfg.CacheKey)
-	_, _ = mac.Write([]byte(t.CacheScope)) // never fails
+	_, _ = mac.Write([]byte(text)) // never fails
 	return hex.EncodeToString(mac.Sum(nil))[:32]
+}
+
+// noProvenance keeps buildx from adding provenance to an image, as it does with containerd's image store.
+// Provenance lists the options of the build, and so the name of its scope.
+const noProvenance = "BUILDX_NO_DEFAULT_ATTESTATIONS=1"
+
+// checkScopeStaysSecret refuses to push an image to which a build argument makes BuildKit add the options of the build.
+func checkScopeStaysSecret(job *pb.DockerJob) error {
+	if job.GetPush() == "" {
+		return nil
+	}
+	for _, a := range job.GetBuildArgs() {
+		if strings.EqualFold(a.GetName(), "BUILDKIT_ATTEST_PROVENANCE") || a.GetName() == "BUILDKIT_INLINE_BUILDINFO_ATTRS" {
+			return fmt.Errorf("the build argument %s would publish the secret name of this client's caches with the image: leave it out", a.GetName())
+		}
+	}
+	return nil
 }
 
 const (

@@ -4,9 +4,20 @@ package docker_test
 
 import (
 	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
 	"fmt"
+	"io"
+	"regexp"
 	"strings"
+	"testing"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -46,6 +57,60 @@ func testCacheScopes(b *fixture) {
 			b.Errorf("%v, %v\n%s", o, err, out.String())
 		}
 	}
+}
+
+// No part of a pushed image has the name of its scope, or any other of weir's names.
+func testPushRevealsNothing(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN --mount=type=cache,target=/c grep -o 'cache-.*' /etc/hosts; echo discreet >/what\n")
+	job.Push, job.NoCache = b.registry.host+"/app/discreet:1", true
+	o, said := b.run(nil, job)
+	scope := regexp.MustCompile(`\ncache-([0-9a-f]{32})\n`).FindStringSubmatch(said)
+	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || scope == nil {
+		b.Fatalf("%v\n%s", o, said)
+	}
+	published := hmac.New(sha256.New, b.config.CacheKey)
+	published.Write([]byte(b.scope))
+	if strings.HasPrefix(hex.EncodeToString(published.Sum(nil)), scope[1]) {
+		b.Error("the scope has the name that it had in weir 0.5.0")
+	}
+	for _, part := range b.registry.readImageParts(b, "app/discreet:1") {
+		if strings.Contains(part, scope[1]) || strings.Contains(part, "weir-") {
+			b.Errorf("pushed is %.2000q", part)
+		}
+	}
+	job.BuildArgs = []*pb.EnvVar{{Name: "BUILDKIT_ATTEST_provenance", Value: "mode=min"}}
+	b.mustFail(nil, job, "would publish the secret name")
+}
+
+// readImageParts returns the manifests, configurations and unpacked layers of an image, or of an index of images.
+func (s *flakyRegistry) readImageParts(t testing.TB, image string) []string {
+	t.Helper()
+	described, err := remote.Get(s.ref(t, image))
+	testenv.Must(t, err)
+	parts := []string{string(described.Manifest)}
+	if described.MediaType.IsIndex() {
+		index, err := v1.ParseIndexManifest(bytes.NewReader(described.Manifest))
+		testenv.Must(t, err)
+		repository, _, _ := strings.Cut(image, ":")
+		for _, m := range index.Manifests {
+			parts = append(parts, s.readImageParts(t, repository+"@"+m.Digest.String())...)
+		}
+		return parts
+	}
+	img, err := described.Image()
+	testenv.Must(t, err)
+	config, err := img.RawConfigFile()
+	testenv.Must(t, err)
+	layers, err := img.Layers()
+	testenv.Must(t, err)
+	for _, layer := range layers {
+		r, err := layer.Uncompressed()
+		testenv.Must(t, err)
+		content, err := io.ReadAll(r)
+		testenv.Must(t, errors.Join(err, r.Close()))
+		parts = append(parts, string(content))
+	}
+	return append(parts, string(config))
 }
 
 // The classic builder reuses the results of all clients, so its cache is turned off once two clients have
