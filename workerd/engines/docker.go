@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 )
@@ -74,7 +75,7 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	dirs := x.jobDirs(env, work, log)
 	dirs.Secrets = x.openSecrets(work, log)
 	e, err := docker.New(docker.Config{Settings: dirs, Engine: engine, AllowPush: x.docker.allowPush, Grace: x.cfg.Grace,
-		Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey()})
+		Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey(), WorkerLoginDir: logins.WorkerDir(), AreLoginsLimited: x.cfg.RegistryClients != nil})
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,7 @@
 //
 // It uses only the credentials in such a file, and no error quotes them. It ignores credential
 // helpers and proxies: otherwise a job could make the worker run programs, or send its requests
-// through another host.
+// through another host. The worker's own configuration may have helpers.
 package logins
 
 import (

@@ -109,6 +109,9 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 	return b.runBuild(ctx, r, args, n)
 }
 
+// PushesInBuild implements Engine.
+func (b *BuildKit) PushesInBuild() bool { return true }
+
 // reportFile is the file in which buildctl reports what it has pushed.
 func reportFile(r Request) string { return filepath.Join(r.Scratch, "pushed.json") }
 

@@ -33,6 +33,9 @@ type Config struct {
 	Outage    time.Duration // how long a job waits for the engine or a registry; 0: outage.DefaultLimit
 	Metrics   *Metrics      // nil: none
 	CacheKey  []byte        // a secret shared by the pool's workers that makes cache names unguessable; nil: clients can guess them
+
+	WorkerLoginDir   string // has the config.json with the worker's registry logins; "": it has none
+	AreLoginsLimited bool   // only some clients may use them
 }
 
 // Executor runs Docker jobs.
@@ -80,7 +83,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		t.Disks.NoteUse(e.cfg.Engine.Dir())
 		if failure, ok := errors.AsType[*jobfault.Failure](err); ok {
 			own, _ := logins.Of(t.Secrets) // if they are invalid, the failure says so
-			return nil, &jobfault.Failure{Text: addLoginAdvice(err, failure, own), ExitCode: failure.ExitCode}
+			return nil, &jobfault.Failure{Text: addLoginAdvice(err, failure, own, e.explainWithheldLogins(job)), ExitCode: failure.ExitCode}
 		} else if err != nil {
 			return nil, err
 		}
@@ -148,9 +151,11 @@ func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (
 	var bases []string
 	based := r.OnBaseImage
 	r.Logged, r.OnBaseImage = map[string]bool{}, func(image string) { bases = append(bases, image) }
-	err = e.retryTransient(ctx, out, func() error {
-		bases = nil // a tag may have moved since the last try
-		return e.cfg.Engine.Build(ctx, r, out)
+	err = e.buildWithWorkerLogins(ctx, r, out, func() error {
+		return e.retryTransient(ctx, out, func() error {
+			bases = nil // a tag may have moved since the last try
+			return e.cfg.Engine.Build(ctx, r, out)
+		})
 	})
 	if err != nil {
 		return "", err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
@@ -25,6 +26,8 @@ type Engine interface {
 	// Push pushes the image under one of the job's names unless Build has done so, and returns its
 	// digest in the registry.
 	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
+	// PushesInBuild reports whether Build pushes images and caches, with the same logins as it pulls.
+	PushesInBuild() bool
 	// RemoveImage removes the image that Build made, if there is one. Caches for later builds stay, unless
 	// the request has DiscardCache.
 	RemoveImage(ctx context.Context, r Request) error
@@ -44,6 +47,7 @@ type Request struct {
 	Dockerfile   string // a file, in the context or not
 	KeepsOrder   bool   // the order of the context's times is that of the user's own files
 	Job          *pb.DockerJob
+	Logins       *logins.Set         // the job's own
 	MaskedValues [][]byte            // values that must not appear in anything kept of the build
 	Sources      string              // identifies the context and the build arguments; see describeSources
 	OnBaseImage  func(image string)  // called with each base image, NAME@DIGEST, if the engine knows it; may be nil

@@ -69,17 +69,20 @@ func isPermanentFailure(reason string) bool {
 	return !retryablePattern.MatchString(reason) && (rejectedPattern.MatchString(reason) || deniedPattern.MatchString(reason))
 }
 
-// addLoginAdvice returns the text of a failure, with advice if a registry denied access.
-func addLoginAdvice(err error, f *jobfault.Failure, own *logins.Set) string {
+// addLoginAdvice returns the text of a failure, with advice if a registry denied access. withheld says why
+// the job did not get the worker's logins, if that is so.
+func addLoginAdvice(err error, f *jobfault.Failure, own *logins.Set, withheld string) string {
 	if f.ExitCode != 0 || !deniedPattern.MatchString(f.Text) {
 		return err.Error()
 	}
+	advice := "check the name, or give the job credentials for the registry with --secret docker-config:FILE"
 	if ref, bad := name.ParseReference(f.Remote); bad == nil {
-		if missing := own.ExplainMissing(ref.Context()); missing != "" {
-			return err.Error() + ": " + missing
-		}
+		advice = cmp.Or(own.ExplainMissing(ref.Context()), advice)
 	}
-	return err.Error() + ": check the name, or give the job credentials for the registry with --secret docker-config:FILE"
+	if withheld != "" {
+		advice += "; " + withheld
+	}
+	return err.Error() + ": " + advice
 }
 
 // downloadSource returns the image or URL that a BuildKit step downloads, found in the step's name; ""

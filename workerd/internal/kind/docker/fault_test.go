@@ -97,7 +97,7 @@ func TestLoginAdvice(t *testing.T) {
 		`failed to compute cache key: failed to calculate checksum of ref: "/nosuch": not found`:            false,
 	} {
 		f := &jobfault.Failure{Text: said}
-		if got := strings.Contains(addLoginAdvice(f, f, nil), "--secret docker-config:FILE"); got != advice {
+		if got := strings.Contains(addLoginAdvice(f, f, nil, ""), "--secret docker-config:FILE"); got != advice {
 			t.Errorf("%s: advice is %v", said, got)
 		}
 	}

@@ -235,6 +235,9 @@ func (p *Program) runWithBuildConfig(ctx context.Context, r Request, modern bool
 	return exit.Ok(), err
 }
 
+// PushesInBuild implements Engine.
+func (p *Program) PushesInBuild() bool { return false }
+
 var pushedDigest = lazyregexp.New(`digest: (sha256:[0-9a-f]{64}) `)
 
 // Push implements Engine.

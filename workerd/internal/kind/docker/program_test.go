@@ -47,7 +47,7 @@ func TestDocker(t *testing.T) {
 		"context": testDockerContext, "classic": testClassicBuilder, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "retries": testDockerRetries, "images": testDockerImages, "files": testFiles,
 		"bases": testDockerBaseImages, "moved": testMovedBaseTag, "squashed": testSquash, "scopes": testCacheScopes,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused,
-		"needs BuildKit": testNeedsBuildKit, "classic options": testClassicOptions,
+		"needs BuildKit": testNeedsBuildKit, "classic options": testClassicOptions, "logins": testWorkerLogins,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
@@ -68,7 +68,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", `, "features": {"containerd-snapshotter": true}`)
-	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing} {
+	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing, "logins": testWorkerLogins} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
@@ -83,7 +83,7 @@ func TestOlderDocker(t *testing.T) {
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
 	for name, test := range map[string]func(*fixture){"files": testFiles, "context": testDockerContext, "failures": testDockerFailures, "killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "aside": testInterleavedSecret, "size": testCacheSizeLimit, "cut off": testRegistryDisconnects,
-		"squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache,
+		"squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache, "logins": testWorkerLogins,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused, "platforms": testSeveralPlatformsRefused} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}

@@ -25,6 +25,7 @@ func writeSecretFiles(a *jobdir.Attempt, r *Request) (hide [][]byte, err error) 
 	if err != nil {
 		return nil, jobfault.Failed("%s", err)
 	}
+	r.Logins = own
 	if len(a.Task.Secrets) == 0 {
 		return nil, writeDockerConfig(r.ConfigDir(), own.Config())
 	}
@@ -84,9 +85,9 @@ func (r Request) passedEnv() (env []string) {
 	return env
 }
 
-// writeDockerConfig writes a private configuration for the docker program.
+// writeDockerConfig writes or replaces a private configuration for the docker program.
 func writeDockerConfig(dir string, config []byte) error {
-	err := os.Mkdir(dir, 0o700)
+	err := os.MkdirAll(dir, 0o700)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, "config.json"), config, 0o600)
 	}

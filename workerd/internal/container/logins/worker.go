@@ -1,0 +1,90 @@
+package logins
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/docker/cli/cli/config"
+	"github.com/docker/cli/cli/config/credentials"
+	"github.com/docker/cli/cli/config/types"
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+)
+
+// WorkerDir returns the directory in which `docker login` keeps the worker's own logins; "" if there is none.
+func WorkerDir() string {
+	if dir := os.Getenv(config.EnvOverrideConfigDir); dir != "" {
+		return dir
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(home, ".docker")
+}
+
+// ConfigWithWorkerLogins returns a config.json with the job's credentials and, for other registries, the worker's
+// from dir. A credential helper can take seconds, so it is asked only for Docker Hub and for the registries that isNamed accepts.
+// After an error, which only the operator may see, the result has the credentials that could be read.
+func (s *Set) ConfigWithWorkerLogins(dir string, isNamed func(registry string) bool) ([]byte, error) {
+	file, err := config.Load(dir)
+	if err != nil {
+		return s.Config(), err
+	}
+	var all struct {
+		Auths map[string]login `json:"auths"`
+	}
+	if err := json.Unmarshal(s.Config(), &all); err != nil {
+		return s.Config(), err
+	}
+	isSettled := map[string]bool{}
+	for key, own := range all.Auths {
+		if own != (login{}) {
+			isSettled[canonicalKey(key)] = true
+		}
+	}
+	var errs []error
+	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(file.AuthConfigs)), maps.Keys(file.CredentialHelpers)) {
+		registry := canonicalKey(key)
+		hasHelper := cmp.Or(file.CredentialHelpers[registry], file.CredentialsStore) != ""
+		if isSettled[registry] || (hasHelper && registry != authn.DefaultAuthKey && !isNamed(registry)) {
+			continue
+		}
+		isSettled[registry] = true
+		c, err := file.GetAuthConfig(registry)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("read the login for %s: %w", registry, err))
+		} else if lent := loginFromConfig(c); lent != (login{}) {
+			all.Auths[registry] = lent
+		}
+	}
+	text, err := json.Marshal(all)
+	if err != nil {
+		return s.Config(), err
+	}
+	return text, errors.Join(errs...)
+}
+
+// canonicalKey returns the key under which docker looks for the registry that a key of a config.json names.
+func canonicalKey(key string) string {
+	host := credentials.ConvertToHostname(key)
+	if host == name.DefaultRegistry || host == "docker.io" {
+		return authn.DefaultAuthKey
+	}
+	return host
+}
+
+func loginFromConfig(c types.AuthConfig) login {
+	l := login{IdentityToken: c.IdentityToken, RegistryToken: c.RegistryToken}
+	if c.Username != "" {
+		l.Auth = base64.StdEncoding.EncodeToString([]byte(c.Username + ":" + c.Password))
+	}
+	return l
+}

@@ -1,0 +1,78 @@
+//go:build linux
+
+package docker
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/deadline"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// explainWithheldLogins says why a job's build cannot pull with the worker's logins; "" if it can.
+func (e *Executor) explainWithheldLogins(job *pb.DockerJob) string {
+	switch {
+	case e.cfg.AreLoginsLimited: // any Dockerfile can start from an image that the engine has
+		return "a worker with --registry-logins-for lends its own logins to no Dockerfile"
+	case e.cfg.Engine.PushesInBuild() && (job.GetPush() != "" || job.GetCacheTo() != ""):
+		return "with buildkitd, the worker lends its own logins to no job that pushes an image or a cache"
+	}
+	return ""
+}
+
+// buildWithWorkerLogins calls build while the request's configuration also has the worker's logins, unless they
+// are withheld. They are not masked in the log: no step gets them, and a mask would confirm a step's guess.
+func (e *Executor) buildWithWorkerLogins(ctx context.Context, r Request, out io.Writer, build func() error) error {
+	if e.cfg.WorkerLoginDir == "" || e.explainWithheldLogins(r.Job) != "" {
+		return build()
+	}
+	config, err := e.readWorkerLogins(ctx, r)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err != nil { // the build may need none of them
+		e.area.Log.Warn("could not read the worker's registry logins", "dir", e.cfg.WorkerLoginDir, "error", err)
+		if _, err := fmt.Fprintln(out, "The worker could not read all of its registry logins: its own log says why"); err != nil {
+			return err
+		}
+	}
+	if config == nil {
+		return build()
+	}
+	if err := writeDockerConfig(r.ConfigDir(), config); err != nil {
+		return err
+	}
+	err = build()
+	return withCleanupError(err, writeDockerConfig(r.ConfigDir(), r.Logins.Config()))
+}
+
+// readWorkerLogins returns a config.json with the job's and the worker's logins; nil if a credential helper hangs.
+func (e *Executor) readWorkerLogins(ctx context.Context, r Request) (config []byte, err error) {
+	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
+		config, err = deadline.Await(ctx, func() ([]byte, error) {
+			return r.Logins.ConfigWithWorkerLogins(e.cfg.WorkerLoginDir, r.namesRegistry)
+		})
+		return err
+	})
+	return config, err
+}
+
+// namesRegistry reports whether the Dockerfile, a build argument or a cache to import contains a registry's name.
+func (r Request) namesRegistry(registry string) bool {
+	texts := slices.Concat(r.buildArgs(), r.Job.GetCacheFrom())
+	if file, err := os.Open(r.Dockerfile); err == nil { // the engine reports one that cannot be read
+		defer file.Close()
+		start, _ := io.ReadAll(io.LimitReader(file, maxSearchedBytes))
+		texts = append(texts, string(start))
+	}
+	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, registry) })
+}
+
+// maxSearchedBytes is how much of a Dockerfile namesRegistry reads.
+const maxSearchedBytes = 1 << 20
