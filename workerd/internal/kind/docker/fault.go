@@ -57,7 +57,7 @@ func exitCode(reason string) int {
 // Registry answers that fail a build permanently: the image does not exist, or access is denied. The
 // registry protocol defines them, so the list can be complete.
 var (
-	rejectedPattern = lazyregexp.New(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not match the specified platform|no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
+	rejectedPattern = lazyregexp.New(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not (match|provide) the specified platform|^no such image: |no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
 	deniedPattern   = lazyregexp.New(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
 	// retryablePattern matches answers after which the build may succeed later, or on another worker.
 	retryablePattern = lazyregexp.New(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)

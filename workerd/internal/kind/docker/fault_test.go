@@ -28,6 +28,8 @@ func TestClassifyBuildError(t *testing.T) {
 		{"", "", "dockerfile parse error on line 2: unknown instruction: exit code: 75", "failure 0"},
 		{"[2/2] COPY x /", `"/x": not found`, "", "failure 0"},
 		{metadata, "r/app:1: not found", "", "failure 0"},
+		{metadata, "No such image: r/app:1", "", "failure 0"},
+		{metadata, "image with reference r/app:1 was found but does not provide the specified platform (linux/s390x)", "", "failure 0"},
 		{metadata, "unexpected status from HEAD request to https://r/v2/x: 401 Unauthorized", "", "failure 0"},
 		{metadata, `failed to do request: Head "https://nosuch/v2/x": dial tcp: lookup nosuch on 10.0.0.1:53: no such host`, "", "stumble r/app:1"},
 		{metadata, `failed to do request: Head "http://r/v2/app": dial tcp 10.0.0.1:80: connect: connection refused`, "", "stumble r/app:1"},

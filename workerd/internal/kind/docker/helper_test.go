@@ -74,15 +74,16 @@ func runInSubprocess(t *testing.T) bool {
 // fixture is an executor on a real engine, with a registry and a git server.
 type fixture struct {
 	*testing.T
-	executor      *docker.Executor
-	config        docker.Config // of the executor
-	runner        *supervise.Runner
-	registry      *flakyRegistry
-	measured      *prometheus.Registry
-	dir           string
-	lease         *uint64
-	engineRetries bool // its engine retries registry requests itself
-	scope         string
+	executor           *docker.Executor
+	config             docker.Config // of the executor
+	runner             *supervise.Runner
+	registry           *flakyRegistry
+	measured           *prometheus.Registry
+	dir                string
+	lease              *uint64
+	engineRetries      bool // its engine retries registry requests itself
+	hasContainerdStore bool // its Docker keeps images there, and cannot squash them
+	scope              string
 }
 
 // unreachableAddr is an address at which nobody listens.

@@ -65,7 +65,11 @@ func testNeedsBuildKit(b *fixture) {
 	b.mustBuild(nil, base)
 	writes := inlineJob("FROM " + base.Push + "\nRUN mkdir -p /data && echo kept > /data/file\n")
 	writes.Squash, writes.Push = true, b.registry.host+"/app:written"
-	b.mustBuild(nil, writes, "a base image has a volume", "the image keeps its layers\n")
+	why := "a base image has a volume"
+	if b.hasContainerdStore {
+		why = "error squashing image"
+	}
+	b.mustBuild(nil, writes, why, "the image keeps its layers\n")
 	if got := b.registry.readImageFile(b, "app:written", "data/file"); got != "kept\n" {
 		b.Errorf("pushed is %q", got)
 	}
@@ -85,7 +89,9 @@ func testNeedsBuildKit(b *fixture) {
 	}
 	foreign := inlineJob("FROM " + b.registry.host + "/foreign/busybox\nLABEL for=s390x\n")
 	foreign.Platform = "linux/s390x"
-	b.mustFail(nil, foreign, "does not match the specified platform")
+	if o := b.mustFail(nil, foreign, ""); !strings.Contains(o.Message, "platform") && !strings.HasPrefix(o.Message, "No such image") { // by release and store
+		b.Errorf("a base for another platform: %v", o)
+	}
 	foreign.Dockerfile = &pb.DockerJob_Contents{Contents: "FROM --platform=linux/" + runtime.GOARCH + " busybox\nLABEL for=s390x\n"}
 	b.mustFail(nil, foreign, "instead of linux/s390x")
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,6 +34,7 @@ func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more .
 		}
 		return e
 	})
+	b.hasContainerdStore = slices.Contains(more, containerdStore)
 	return b, d
 }
 
@@ -67,7 +69,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 	if !runInSubprocess(t) {
 		return
 	}
-	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", `, "features": {"containerd-snapshotter": true}`)
+	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
 	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing, "logins": testWorkerLogins} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
@@ -75,6 +77,27 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 	job.Squash, job.Push = true, b.registry.host+"/app/layers:1"
 	b.mustBuild(nil, job, "the image keeps its layers\n", "\nPushed ")
 }
+
+// The jobs of TestDocker for which CI has no time with containerd's image store too.
+func TestDockerWithContainerdsImagesInFull(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	if !runInSubprocess(t) {
+		return
+	}
+	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
+	for name, test := range map[string]func(*fixture){
+		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses,
+		"retries": testDockerRetries, "images": testDockerImages, "bases": testDockerBaseImages, "scopes": testCacheScopes, "subdirectory": testContextSubdirectory, "arguments": testBuildArguments,
+		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "needs BuildKit": testNeedsBuildKit, "random histories": testRandomHistories,
+	} {
+		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
+	}
+	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
+	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false) })
+}
+
+// containerdStore is the part of a daemon's configuration that selects containerd's image store.
+const containerdStore = `, "features": {"containerd-snapshotter": true}`
 
 // The jobs that matter for a docker with built-in BuildKit and only human-readable progress.
 func TestOlderDocker(t *testing.T) {
@@ -165,6 +188,9 @@ func testDockerBaseImages(b *fixture) {
 	}
 	if o := b.mustBuild(nil, inlineJob("FROM scratch\nLABEL no=base\n")); o.Message != "" {
 		b.Errorf("without a base: message %q", o.Message)
+	}
+	if b.hasContainerdStore { // the classic builder's image is not used
+		return
 	}
 	job := inlineJob("ARG BASE=busybox\nFROM $BASE\nRUN echo made > /what\n")
 	job.Squash = true

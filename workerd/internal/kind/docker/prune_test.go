@@ -132,7 +132,11 @@ func testDockerImages(b *fixture) {
 		b.Fatal(err)
 	}
 	same("a crash")
-	if info, err := os.Stat(filepath.Join(engine.Dir(), "overlay2")); err != nil || !info.IsDir() {
+	layers := engine.Dir()
+	if !b.hasContainerdStore {
+		layers = filepath.Join(layers, "overlay2")
+	}
+	if info, err := os.Stat(layers); err != nil || !info.IsDir() {
 		b.Errorf("the daemon's directory is %q: %v", engine.Dir(), err)
 	}
 	if err := engine.Prune(b.Context(), 24*time.Hour); err != nil {
