@@ -11,12 +11,10 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
-
-	"github.com/weirbuild/weir/proto/pb"
 )
 
-// measureDockerfile measures cached Dockerfile jobs on a large repository. The limit is a fresh
-// checkout and buildctl, on the same daemon.
+// measureDockerfile measures cached Dockerfile jobs on a large repository. The limit is buildctl on
+// the same daemon, first with a fresh checkout and then with a kept one.
 func (b *bench) measureDockerfile(ctx context.Context) (err error) {
 	if err := checkPrerequisites("git", "runc", "buildkitd", "buildctl"); err != nil {
 		return err
@@ -31,23 +29,26 @@ func (b *bench) measureDockerfile(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	repo, err := c.server.generateRepository(ctx, "large", b.largeRepository(), "Dockerfile", "FROM scratch\nCOPY packages/0 /first\nCOPY . /src/\n", ".dockerignore", ".git\n")
+	repo, err := c.server.generateRepository(ctx, "large", b.largeRepository(), dockerfileFiles...)
 	if err != nil {
 		return err
 	}
-	spec := &pb.JobSpec{Git: &pb.GitContext{Url: repo.url, Commits: []string{repo.main}},
-		Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: "Dockerfile"}}}}
 	dir := filepath.Join(c.Dir, "by-hand")
-	got, limit, err := b.compareJobs(ctx, c, spec, func() error { return os.RemoveAll(dir) }, func() error {
+	got, limit, err := b.compareJobs(ctx, c, dockerfileSpec(repo), func() error { return os.RemoveAll(dir) }, func() error {
 		if _, err := runGit(ctx, c.Dir, "clone", "--quiet", repo.dir, dir); err != nil {
 			return err
 		}
-		return daemon.runBuildctl(ctx, "build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir)
+		return daemon.buildDirectory(ctx, dir)
 	})
 	if err != nil {
 		return err
 	}
 	b.printFullSizeFigure(atMostOf("cached Dockerfile", got, limit, 1.2, "limit: git clone from a local path, and buildctl"))
+	for _, files := range []int{b.fullOrQuick(3_000, 30), b.fullOrQuick(30_000, 300)} {
+		if err := b.compareWithKeptCheckout(ctx, c, daemon, files); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -90,6 +91,10 @@ func (b *bench) startBuildKit(ctx context.Context) (*buildKitDaemon, error) {
 		return nil, fmt.Errorf("%w; its log:\n%s", err, said)
 	}
 	return d, nil
+}
+
+func (d *buildKitDaemon) buildDirectory(ctx context.Context, dir string) error {
+	return d.runBuildctl(ctx, "build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir)
 }
 
 func (d *buildKitDaemon) runBuildctl(ctx context.Context, args ...string) error {
