@@ -74,9 +74,6 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if err := e.checkPushAllowed(append(jobkind.Pushes(job), job.GetCacheTo())...); err != nil {
 		return executor.Failed("%s", err), nil
 	}
-	if err := checkScopeStaysSecret(job); err != nil {
-		return executor.Failed("%s", err), nil
-	}
 	return e.area.Run(ctx, t, out, func(a *jobdir.Attempt) (*pb.Outcome, error) {
 		var bases []string
 		output, err := e.runJob(ctx, a, func(image string) { bases = append(bases, image) }, out)
@@ -95,7 +92,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 // runJob builds the job's image, pushes it if the job asks for that, and returns the names and
 // digests of the pushed image.
 func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(string), out io.Writer) (string, error) {
-	t, job := a.Task, a.Task.Spec.GetDocker()
+	t, job := a.Task, withoutRevealingArgs(a.Task.Spec.GetDocker(), out)
 	if err := a.Prepare(ctx, jobdir.Contents{Dir: job.GetDir(), DirTitle: "the build context (--dir)", WithoutGit: !job.GetIncludeGit()}, out); err != nil {
 		return "", err
 	}

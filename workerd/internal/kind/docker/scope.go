@@ -8,11 +8,15 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/pb"
@@ -42,17 +46,21 @@ func (e *Executor) hashWithCacheKey(text string) string {
 // Provenance lists the options of the build, and so the name of its scope.
 const noProvenance = "BUILDX_NO_DEFAULT_ATTESTATIONS=1"
 
-// checkScopeStaysSecret refuses to push an image to which a build argument makes BuildKit add the options of the build.
-func checkScopeStaysSecret(job *pb.DockerJob) error {
+// withoutRevealingArgs returns a job without the build arguments that make BuildKit add the options of the build to
+// an image that is pushed. It warns of each in the log.
+func withoutRevealingArgs(job *pb.DockerJob, log io.Writer) *pb.DockerJob {
 	if job.GetPush() == "" {
-		return nil
+		return job
 	}
-	for _, a := range job.GetBuildArgs() {
-		if strings.EqualFold(a.GetName(), "BUILDKIT_ATTEST_PROVENANCE") || a.GetName() == "BUILDKIT_INLINE_BUILDINFO_ATTRS" {
-			return fmt.Errorf("the build argument %s would publish the secret name of this client's caches with the image: leave it out", a.GetName())
+	job = proto.CloneOf(job)
+	job.BuildArgs = slices.DeleteFunc(job.BuildArgs, func(a *pb.EnvVar) bool {
+		isRevealing := strings.EqualFold(a.GetName(), "BUILDKIT_ATTEST_PROVENANCE") || a.GetName() == "BUILDKIT_INLINE_BUILDINFO_ATTRS"
+		if isRevealing {
+			fmt.Fprintf(log, "Warning: the build argument %s is left out, since it would publish the secret name of this client's caches\n", a.GetName())
 		}
-	}
-	return nil
+		return isRevealing
+	})
+	return job
 }
 
 const (

@@ -73,13 +73,17 @@ func testPushRevealsNothing(b *fixture) {
 	if strings.HasPrefix(hex.EncodeToString(published.Sum(nil)), scope[1]) {
 		b.Error("the scope has the name that it had in weir 0.5.0")
 	}
-	for _, part := range b.registry.readImageParts(b, "app/discreet:1") {
-		if strings.Contains(part, scope[1]) || strings.Contains(part, "weir-") {
-			b.Errorf("pushed is %.2000q", part)
+	checkPushed := func() {
+		for _, part := range b.registry.readImageParts(b, "app/discreet:1") {
+			if strings.Contains(part, scope[1]) || strings.Contains(part, "weir-") {
+				b.Errorf("pushed is %.2000q", part)
+			}
 		}
 	}
+	checkPushed()
 	job.BuildArgs = []*pb.EnvVar{{Name: "BUILDKIT_ATTEST_provenance", Value: "mode=min"}}
-	b.mustFail(nil, job, "would publish the secret name")
+	b.mustBuild(nil, job, "would publish the secret name")
+	checkPushed()
 }
 
 // readImageParts returns the manifests, configurations and unpacked layers of an image, or of an index of images.
