@@ -12,8 +12,8 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 # They are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
 TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'env GOGC=400' -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
-LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
-  ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/release/packages ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
+LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./cli/release/packages ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
+  ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
 .PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
@@ -67,7 +67,7 @@ test-release: bin/vet ## as root, before a release: weir builds and installs its
 test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
 	@$(MAKE) -s -j 3 download-deps engine-deps release-deps
 
-.PHONY: basic-deps download-deps engine-deps release-deps
+.PHONY: basic-deps download-deps engine-deps release-deps early-release-deps
 basic-deps:
 	@.ci/deps
 
@@ -82,8 +82,11 @@ engine-deps:
 	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
 
 release-deps: basic-deps
-	@for version in 0.1.0 0.2.0 0.3.0 0.4.0 0.5.0; do \
+	@for version in 0.4.0 0.5.0; do \
 	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
+
+early-release-deps: ## builds releases 0.1.0 to 0.3.0, which make test-release and make chaos need
+	@for version in 0.1.0 0.2.0 0.3.0; do .ci/released $$version >/dev/null || exit 1; done
 
 RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/...
 RACE ?= -short $(RACE_PACKAGES)

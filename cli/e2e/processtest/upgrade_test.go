@@ -29,22 +29,35 @@ const previousRelease = "0.5.0"
 func TestUpgrade(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	for name, c := range map[string]struct {
-		version, store string
-		level          uint32
-		roll           func(*upgrade)
-	}{
+	playUpgrades(t, map[string]upgradeCase{
+		"0.4.0-nodes-first":   {"0.4.0", "wal", 13, (*upgrade).nodesFirst},
+		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
+		"0.5.0-nodes-first":   {"0.5.0", "bolt", 14, (*upgrade).nodesFirst},
+		"0.5.0-workers-first": {"0.5.0", "wal", 14, (*upgrade).workersFirst},
+	})
+}
+
+func TestUpgradeFromEarlyReleases(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	t.Parallel()
+	playUpgrades(t, map[string]upgradeCase{
 		"0.1.0-nodes-first":   {"0.1.0", "bolt", 6, (*upgrade).nodesFirst},
 		"0.1.0-workers-first": {"0.1.0", "wal", 6, (*upgrade).workersFirst},
 		"0.2.0-nodes-first":   {"0.2.0", "wal", 9, (*upgrade).nodesFirst},
 		"0.2.0-workers-first": {"0.2.0", "bolt", 9, (*upgrade).workersFirst},
 		"0.3.0-nodes-first":   {"0.3.0", "bolt", 12, (*upgrade).nodesFirst},
 		"0.3.0-workers-first": {"0.3.0", "wal", 12, (*upgrade).workersFirst},
-		"0.4.0-nodes-first":   {"0.4.0", "wal", 13, (*upgrade).nodesFirst},
-		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
-		"0.5.0-nodes-first":   {"0.5.0", "bolt", 14, (*upgrade).nodesFirst},
-		"0.5.0-workers-first": {"0.5.0", "wal", 14, (*upgrade).workersFirst},
-	} {
+	})
+}
+
+type upgradeCase struct {
+	version, store string
+	level          uint32
+	roll           func(*upgrade)
+}
+
+func playUpgrades(t *testing.T, cases map[string]upgradeCase) {
+	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			released := weirtest.ReleasedProgram(t, c.version)
@@ -70,7 +83,7 @@ func TestUpgrade(t *testing.T) {
 
 // TestUploadsBesideReleasedWorker has a job that only a worker without layers can take.
 func TestUploadsBesideReleasedWorker(t *testing.T) {
-	testenv.Slow(t, "runs a cluster as processes")
+	testenv.ReleaseOnly(t)
 	t.Parallel()
 	released, w := weirtest.ReleasedProgram(t, "0.3.0"), start(t, local.Config{Nodes: 1})
 	capFile, ci, tree := w.createPool("p", nil), w.createClient("ci"), w.makeTree("echo first >a; touch b")

@@ -84,7 +84,7 @@ func ReleasedProgram(t testing.TB, version string) string {
 	t.Helper()
 	found := Run(t, exec.Command("../../../.ci/released", "--find", version))
 	if found.Code != 0 {
-		testenv.Missing(t, "this test needs release "+version+", which make test-deps builds: "+found.Err)
+		testenv.Missing(t, "this test needs release "+version+": "+found.Err)
 	}
 	file := filepath.Join(PublicDir(t), "weir-released")
 	testenv.Must(t, CopyProgram(strings.TrimSpace(found.Out), file))
