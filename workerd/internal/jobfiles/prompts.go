@@ -115,6 +115,9 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 	g := &a.edits
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if !isStillAtPrompt() { // a line that ends during the packing would pass the check after it
+		return nil, nil
+	}
 	changes, err := g.findChanges()
 	if err != nil || whyWithheld(changes) != "" || !g.update.HasNews(changes) {
 		return nil, err
