@@ -237,5 +237,5 @@ func TestPromptsSurviveFailover(t *testing.T) {
 	w.WaitUntil("the changes", func() bool { return w.readFile("a") != "0\n" })
 	s.expectLine("true", "")
 	w.expect("cksum large | cmp - a", result{})
-	s.expectEndWith("changed a", "made large")
+	s.expectEnd("changed a; made large;")
 }
