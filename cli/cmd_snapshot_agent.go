@@ -87,7 +87,8 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	defer cl.Close()
 	registry := prometheus.NewRegistry()
 	log := hclog.New(&hclog.LoggerOptions{Name: "backup", Output: e.Stderr, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
-	agent := &backups.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: backups.NewMetrics(registry)}
+	agent := &backups.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: backups.NewMetrics(registry),
+		ReadNodeSpace: backups.ReadNodeSpace}
 	stop, err := o.serveMetrics(agent, registry)
 	if err != nil {
 		return err

@@ -2,5 +2,5 @@
 // that says where and when it was made, and a SHA-256 of all of it at the end.
 //
 // A reader gets the whole file or an error: a damaged or truncated file is never taken for a
-// smaller one. The package does not know where files are kept.
+// smaller one. The package does not store files.
 package backup

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -47,6 +48,8 @@ type Agent struct {
 	Cluster  Cluster
 	Log      hclog.Logger
 	Metrics  *Metrics
+
+	ReadNodeSpace func(dir string) (free int64, isNodeDisk bool) // the function of that name
 
 	active bool       // this agent stored the last snapshot
 	sent   *pb.Backup // the last snapshot that it tried to store, until it is known to have arrived
@@ -137,20 +140,31 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 	}
 	snapshots := seriesOf(cluster)
 	name := snapshots.fileName(slot)
+	older, later := snapshots.splitAt(files, name)
 	if !slices.Contains(files, name) {
-		err = a.storeSnapshot(ctx, name)
+		a.removeOldFiles(ctx, snapshots.listUnfinished(files, name))
+		err = a.storeSnapshot(ctx, name, older)
 	} else if a.sent.GetTo() != a.Store.Location(name) { // otherwise only the answer was lost
 		err = ErrExists
 	}
-	if errors.Is(err, ErrExists) {
+	surplus := older[:max(0, len(older)+1-a.Keep)]
+	switch {
+	case errors.Is(err, ErrExists):
 		a.sent = nil
 		a.enterStandby(slot, name)
 		return nil
-	} else if err != nil {
+	case errors.Is(err, syscall.ENOSPC) && a.Keep > 1: // the next try may then succeed
+		a.removeOldFiles(ctx, surplus)
+		return err
+	case err != nil:
 		return err
 	}
 	a.announceStored(ctx, slot)
-	return a.pruneSnapshots(ctx, snapshots, files, name)
+	if len(later) > 0 {
+		a.Log.Warn("some snapshots are named after a time in the future, and are kept: check the agents' clocks", "snapshots", len(later), "first", a.Store.Location(later[0]))
+	}
+	a.removeOldFiles(ctx, surplus)
+	return nil
 }
 
 // announceStored reports a successful upload to the log, the metrics and the cluster.
@@ -166,7 +180,7 @@ func (a *Agent) announceStored(ctx context.Context, slot time.Time) {
 }
 
 func (a *Agent) enterStandby(slot time.Time, name string) {
-	if a.active {
+	if a.active || a.LastError() != "" {
 		a.Log.Info("another agent stored the snapshot; standing by", "snapshot", a.Store.Location(name))
 	}
 	a.active = false
@@ -174,16 +188,21 @@ func (a *Agent) enterStandby(slot time.Time, name string) {
 }
 
 // storeSnapshot saves the cluster's state to a temporary file and then to its place.
-func (a *Agent) storeSnapshot(ctx context.Context, name string) error {
+func (a *Agent) storeSnapshot(ctx context.Context, name string, older []string) error {
+	if err := a.makeRoom(ctx, older, 0); err != nil {
+		return err
+	}
 	f, err := os.CreateTemp("", name+".*")
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
-	defer func() { _ = os.Remove(f.Name()) }()
+	if os.Remove(f.Name()) != nil { // so that a crash leaves nothing; Windows keeps an open file
+		defer func() { _ = os.Remove(f.Name()) }()
+	}
 	defer f.Close()
 	var header *pb.SnapshotFile
 	err = a.callWithTimeout(ctx, "save snapshot", func(ctx context.Context, extend func()) (err error) {
-		header, err = a.Cluster.Save(ctx, watchedWriter{f, extend})
+		header, err = a.Cluster.Save(ctx, watchedWriter{sparingWriter{f, os.TempDir(), a.ReadNodeSpace}, extend})
 		return err
 	})
 	if err != nil {
@@ -196,29 +215,29 @@ func (a *Agent) storeSnapshot(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
+	if err := a.makeRoom(ctx, older, size); err != nil {
+		return err
+	}
 	a.sent = &pb.Backup{SavedMs: header.SavedMs, Index: header.Index, Bytes: size, To: a.Store.Location(name), EveryMs: a.Interval.Milliseconds()}
 	return a.callWithTimeout(ctx, "store snapshot "+a.sent.To, func(ctx context.Context, extend func()) error {
 		return a.Store.Put(ctx, name, watchedFile{f, extend}, size)
 	})
 }
 
-// pruneSnapshots removes the cluster's oldest snapshots, keeping a.Keep. Names that sort after the one just
-// stored come from a wrong clock, this agent's or another's: they are neither removed nor counted.
-func (a *Agent) pruneSnapshots(ctx context.Context, s series, files []string, stored string) error {
-	files = slices.DeleteFunc(files, func(name string) bool { return !s.includesFile(name) || name == stored })
-	slices.Sort(files) // by time
-	older, _ := slices.BinarySearch(files, stored)
-	if older < len(files) {
-		a.Log.Warn("some snapshots are named after a time in the future, and are kept: check the agents' clocks", "snapshots", len(files)-older, "first", a.Store.Location(files[older]))
-	}
-	for _, name := range files[:max(0, older+1-a.Keep)] {
-		err := a.callWithTimeout(ctx, "remove old snapshot "+a.Store.Location(name), func(ctx context.Context, _ func()) error { return a.Store.Remove(ctx, name) })
-		if err != nil {
-			return err
+// removeOldFiles reports a failure itself, since the new snapshot does not depend on it.
+func (a *Agent) removeOldFiles(ctx context.Context, names []string) {
+	for _, name := range names {
+		if err := a.removeFile(ctx, name); err != nil {
+			a.Metrics.failures.Inc()
+			a.Log.Warn("old snapshots are piling up", "error", err)
+			return
 		}
 		a.Log.Info("removed an old snapshot", "snapshot", a.Store.Location(name))
 	}
-	return nil
+}
+
+func (a *Agent) removeFile(ctx context.Context, name string) error {
+	return a.callWithTimeout(ctx, "remove old snapshot "+a.Store.Location(name), func(ctx context.Context, _ func()) error { return a.Store.Remove(ctx, name) })
 }
 
 // series is the name prefix shared by all snapshots of a cluster.
@@ -242,4 +261,25 @@ func (s series) includesFile(name string) bool {
 	slot, whole := strings.CutSuffix(rest, suffix)
 	_, err := time.Parse(slotTimeLayout, slot)
 	return ours && whole && err == nil
+}
+
+// splitAt sorts the series' files into those before a name and those after it. The later ones come from
+// a wrong clock, this agent's or another's: they are neither removed nor counted.
+func (s series) splitAt(files []string, name string) (older, later []string) {
+	files = slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !s.includesFile(file) || file == name })
+	slices.Sort(files) // by time
+	at, _ := slices.BinarySearch(files, name)
+	return files[:at], files[at:]
+}
+
+// listUnfinished returns the temporary files, .NAME.NUMBER, that a crash has left in the intervals before that of name.
+func (s series) listUnfinished(files []string, name string) (unfinished []string) {
+	for _, file := range files {
+		rest, isHidden := strings.CutPrefix(file, ".")
+		snapshot, hasNumber := strings.CutSuffix(strings.TrimRight(rest, "0123456789"), ".")
+		if isHidden && hasNumber && s.includesFile(snapshot) && snapshot < name {
+			unfinished = append(unfinished, file)
+		}
+	}
+	return unfinished
 }

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,8 +33,8 @@ func (c *cluster) ID(context.Context) (string, error) { return "0123456789abcdef
 
 func (c *cluster) Save(_ context.Context, w io.Writer) (*pb.SnapshotFile, error) {
 	c.saves++
-	fmt.Fprintf(w, "snapshot %d", c.saves)
-	return &pb.SnapshotFile{SavedMs: int64(c.saves), Index: uint64(c.saves)}, c.err
+	_, err := fmt.Fprintf(w, "snapshot %d", c.saves)
+	return &pb.SnapshotFile{SavedMs: int64(c.saves), Index: uint64(c.saves)}, cmp.Or(c.err, err)
 }
 
 func (c *cluster) RecordBackup(_ context.Context, b *pb.Backup) error {
@@ -42,7 +43,8 @@ func (c *cluster) RecordBackup(_ context.Context, b *pb.Backup) error {
 }
 
 func agent(store Store, c Cluster) *Agent {
-	return &Agent{Interval: time.Hour, Keep: 3, Store: store, Cluster: c, Log: hclog.NewNullLogger(), Metrics: NewMetrics(prometheus.NewRegistry())}
+	return &Agent{Interval: time.Hour, Keep: 3, Store: store, Cluster: c, Log: hclog.NewNullLogger(), Metrics: NewMetrics(prometheus.NewRegistry()),
+		ReadNodeSpace: func(string) (int64, bool) { return 0, false }}
 }
 
 // testStore checks what an agent relies on, for either kind of store.

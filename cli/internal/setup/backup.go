@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/scheduler/backup"
 )
 
 // The snapshot agent of a node is installed with the shell alone, so that it works with the weir of any release.
@@ -17,7 +18,7 @@ import (
 var BackupService = Service{"weir-backup", NodeService.account, NodeService.home}
 
 // BackupDir is where that agent keeps its snapshots.
-const BackupDir = "/var/lib/weir-backups"
+const BackupDir = backup.NodeDir
 
 const (
 	backupConfigDir = configDir + "/backup"
