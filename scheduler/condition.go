@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/backup"
 )
 
 // self implements api.Self for this node.
@@ -64,5 +65,9 @@ func staleBackupWarning(last *pb.Backup, now int64) string {
 		return ""
 	}
 	words := func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }
-	return fmt.Sprintf("the last backup is %s old, but 'weir snapshot agent' was set to store one every %s: look at its log, or start it again", words(age), words(last.GetEveryMs()))
+	warning := fmt.Sprintf("the last backup is %s old, but 'weir snapshot agent' was set to store one every %s: look at its log, or start it again", words(age), words(last.GetEveryMs()))
+	if last.To != "" && !backup.IsOnNode(last) { // anyone may read the status, so it does not name the place
+		warning += " (snapshots in " + backup.NodeDir + " do not count)"
+	}
+	return warning
 }

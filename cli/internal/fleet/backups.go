@@ -11,13 +11,13 @@ import (
 	"github.com/weirbuild/weir/cli/internal/capfile"
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
-	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/scheduler/backup"
 )
 
 // Each node runs a snapshot agent, and all of them share one capability. The directory has that exactly if set-up is
@@ -34,7 +34,7 @@ lack build logs, artifacts and the CA. To store them off the node, edit
 
 // isRecentBackup reports whether a node knows of a backup whose agent may still run.
 func isRecentBackup(status *pb.NodeStatus) bool {
-	return time.Since(time.UnixMilli(status.GetLastBackupMs())) < 7*tlsdir.Day
+	return time.Since(time.UnixMilli(status.GetLastBackupMs())) < backup.AgentLifetime
 }
 
 func hasBackup(ctx context.Context, admin *client.Client) bool {
@@ -42,7 +42,7 @@ func hasBackup(ctx context.Context, admin *client.Client) bool {
 }
 
 // createBackupCapability makes the agents' capability, also in place of a revoked one. It leaves a cluster alone that
-// the operator backs up, since further agents would hide that those backups have stopped.
+// the operator backs up, since the nodes of older releases would let further agents hide that those backups have stopped.
 func (f finisher) createBackupCapability(ctx context.Context, admin *client.Client) error {
 	file := f.dir.backupFile()
 	if hasFile(file) {

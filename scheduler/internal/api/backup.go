@@ -61,8 +61,19 @@ func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingSe
 	return out.Flush()
 }
 
-// Note records when and where the state was backed up last.
+// Note records when and where the state was backed up last. A snapshot that stays on its node does not
+// take the place of one elsewhere: it would hide that the backups which outlive the nodes have stopped.
 func (b backups) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply, error) {
+	var last *pb.Backup
+	b.server.Store.View(func(state *fsm.State) { last = state.LastBackup() })
+	missedMs := req.GetSavedMs() - last.GetSavedMs() - last.GetEveryMs()
+	switch {
+	case last != nil && !backup.IsOnNode(last) && backup.IsOnNode(req) && missedMs < backup.AgentLifetime.Milliseconds():
+		return &pb.NoteBackupReply{}, nil
+	case backup.IsOnNode(last) && !backup.IsOnNode(req) && req.SavedMs > 0:
+		// All agents save at the same time, and the state keeps only a later snapshot.
+		req.SavedMs = max(req.SavedMs, last.SavedMs+1)
+	}
 	_, err := b.server.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: req}})
 	return &pb.NoteBackupReply{}, err
 }
