@@ -6,10 +6,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/capfile"
-	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
@@ -95,7 +95,7 @@ func (d clusterDir) adoptBackupCapability(node remoteMachine) error {
 	return c.Save(d.backupFile())
 }
 
-// startBackups installs the agent on the named nodes, and waits until the cluster has a backup.
+// startBackups installs the agent on the named nodes, and warns of each that does not work.
 func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.Client) error {
 	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
 	if len(nodes) == 0 {
@@ -118,27 +118,21 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 		return err
 	}
 	isNew := !hasBackup(ctx, admin) || slices.ContainsFunc(nodes, (*sshMachine).becomesNode)
-	err = s.runOnMachines(nodes, func(m *sshMachine) (string, error) { return m.remote.InstallBackupAgent(c) })
-	if err != nil || !isNew {
-		return withRepeatAdvice(err)
-	}
-	return s.awaitFirstBackup(ctx, admin, nodes[0].Text)
-}
-
-// awaitFirstBackup only warns if there is none, since the operator may have turned the agents off.
-func (s *installer) awaitFirstBackup(ctx context.Context, admin *client.Client, login string) error {
-	deadline := time.Now().Add(min(s.Wait, 30*time.Second))
-	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
-		switch {
-		case hasBackup(ctx, admin):
-			fmt.Fprint(s.Stdout, adviceOnBackups)
-		case time.Now().After(deadline):
-			s.PrintStatus("warning: the cluster has no backup yet: read `journalctl -u weir-backup` on %s", login)
-		default:
-			return false, nil
+	var hasWorkingAgent atomic.Bool
+	err = s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
+		said, err := m.remote.InstallBackupAgent(c)
+		if err == nil && said == "" {
+			said, err = m.remote.CheckBackupAgent()
 		}
-		return true, nil
+		if err == nil && said == "" {
+			hasWorkingAgent.Store(true)
+		}
+		return said, err
 	})
+	if err == nil && isNew && hasWorkingAgent.Load() {
+		fmt.Fprint(s.Stdout, adviceOnBackups)
+	}
+	return withRepeatAdvice(err)
 }
 
 // adviseOnApplyingBackups is for a cluster that is set up without ssh.

@@ -64,6 +64,29 @@ if [ -e ` + backupConfigDir + `/unfinished ]; then
 	rm ` + backupConfigDir + `/unfinished
 fi`
 
+// checkBackupAgent prints nothing if the agent has stored a snapshot or stands by. systemd calls it started in any case.
+// Every release logs these words.
+const checkBackupAgent = `grep -qs '^# From weir setup' ` + backupUnit + ` || exit 0
+if ! systemctl is-enabled --quiet weir-backup && ! systemctl is-active --quiet weir-backup; then
+	echo "its snapshot agent is turned off"
+	exit 0
+fi
+read_property() { systemctl show --property $1 --value weir-backup; }
+read_last_line() { journalctl --quiet --no-pager --output cat --lines 100 "$1" 2>/dev/null | grep -vF -e '[WARN]' -e 'removed an old' | tail -n 1; }
+for _ in $(seq 40); do
+	state=$(read_property SubState)
+	line=$(read_last_line _SYSTEMD_INVOCATION_ID="$(read_property InvocationID)")
+	case $state:$line in
+	running:*': stored a snapshot'* | running:*'standing by'*) exit 0 ;;
+	running:*'[ERROR]'*) break ;;
+	esac
+	sleep 0.5
+done
+[ "$state:$line" != running: ] || exit 0 # the journal no longer has its lines
+[ $state = running ] && problem="stores no snapshots" || problem="does not run"
+echo "warning: weir-backup $problem: read 'journalctl -u weir-backup' there"
+read_last_line _SYSTEMD_UNIT=weir-backup.service | sed 's/^.*[[]ERROR[]] backup: //; s/^weir: //' | cut -c 1-400`
+
 func formatBackupScript(c capability.Capability) (string, error) {
 	unit, err := units.ReadFile("units/" + BackupService.Unit + ".service")
 	return fmt.Sprintf("capability=%s settings=%s unit=%s\n%s\n",
@@ -83,14 +106,17 @@ func (r *Remote) InstallBackupAgent(c capability.Capability) (said string, err e
 	return said, nil
 }
 
-// InstallBackupAgentHere is Remote.InstallBackupAgent for this machine.
+// CheckBackupAgent waits until the machine's agent works, if it has one. Otherwise it says what is wrong.
+func (r *Remote) CheckBackupAgent() (said string, err error) { return r.shell.Run(checkBackupAgent) }
+
+// InstallBackupAgentHere is Remote.InstallBackupAgent and Remote.CheckBackupAgent for this machine.
 func InstallBackupAgentHere(ctx context.Context, c capability.Capability) (said string, err error) {
 	script, err := formatBackupScript(c)
 	if err != nil {
 		return "", err
 	}
 	shell := exec.CommandContext(ctx, "sh", "-e")
-	shell.Stdin = strings.NewReader("{\n" + script + "} </dev/null\n")
+	shell.Stdin = strings.NewReader("{\n" + script + checkBackupAgent + "\n} </dev/null\n")
 	out, err := shell.CombinedOutput()
 	said = string(bytes.TrimSpace(out))
 	if err != nil {
