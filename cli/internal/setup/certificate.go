@@ -85,7 +85,7 @@ func MergeTrust(texts ...[]byte) (merged []byte) {
 // built into sh, so the key appears in no arguments.
 const replacePair = `key_file=$(readlink -f "$dir/node-key.pem"); cert_file=$(readlink -f "$dir/node.pem")
 trap 'rm -f "$key_file.new" "$cert_file.new"' EXIT
-write_like() { install $(stat -c '-o %u -g %g -m %a' "$1") /dev/stdin "$1.new"; sync "$1.new"; }
+write_like() { rm -f "$1.new"; install $(stat -c '-o %u -g %g -m %a' "$1") /dev/stdin "$1.new"; sync "$1.new"; }
 printf %s "$key" | write_like "$key_file"
 printf %s "$certificate" | write_like "$cert_file"
 mv -f "$key_file.new" "$key_file"; mv -f "$cert_file.new" "$cert_file"; sync "${key_file%/*}" "${cert_file%/*}"`
