@@ -129,6 +129,9 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 		return err
 	})
 	if err != nil {
+		if lack := a.makeRoomWithoutCluster(ctx, slot); lack != nil {
+			return fmt.Errorf("%w; %w", err, lack)
+		}
 		return err
 	}
 	err = a.callWithTimeout(ctx, "list snapshots in "+a.Store.Location(""), func(ctx context.Context, _ func()) (err error) {

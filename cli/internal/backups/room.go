@@ -1,10 +1,13 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
+	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -53,6 +56,32 @@ func (a *Agent) makeRoom(ctx context.Context, older []string, size int64) error 
 		return explainLackOfRoom(string(dir), free)
 	}
 	return nil
+}
+
+// makeRoomWithoutCluster is for a cluster that does not tell its id, perhaps because its disks are full.
+// The newest snapshot tells it instead.
+func (a *Agent) makeRoomWithoutCluster(ctx context.Context, slot time.Time) error {
+	dir, isDir := a.Store.(Dir)
+	if !isDir {
+		return nil
+	}
+	files, _ := dir.List(ctx) // the cluster's error comes first
+	snapshots := findNewestSeries(files)
+	older, _ := snapshots.splitAt(files, snapshots.fileName(slot.Add(a.Interval)))
+	return a.makeRoom(ctx, older, 0)
+}
+
+// findNewestSeries returns that of the latest snapshot among the files.
+func findNewestSeries(files []string) (newest series) {
+	var latest string
+	for _, file := range files {
+		prefix := file[:strings.LastIndex(file, "-")+1]
+		slot := file[len(prefix):]
+		if strings.HasPrefix(prefix, "weir-") && series(prefix).includesFile(file) && slot > latest {
+			newest, latest = series(prefix), slot
+		}
+	}
+	return cmp.Or(newest, seriesOf(""))
 }
 
 // statFiles describes those of the files that still exist, and adds up their sizes.

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -74,6 +75,24 @@ func TestAgentLeavesRoomOnANodesDisk(t *testing.T) {
 			testenv.Must(t, a.ensureSnapshot(t.Context(), slotAt(4)))
 		})
 	}
+}
+
+// silentCluster has no leader.
+type silentCluster struct{ Cluster }
+
+func (silentCluster) ID(context.Context) (string, error) { return "", errors.New("no leader") }
+
+func TestAgentMakesRoomForAClusterThatIsDown(t *testing.T) {
+	dir, others := makeSnapshots(t, 4, 1000), []string{"weir-76543210-20260101T000000Z.snap", "weir-76543210-20260102T000000Z.snap"}
+	for _, name := range others {
+		testenv.Must(t, os.WriteFile(dir.Location(name), nil, 0o600))
+	}
+	a := agent(dir, silentCluster{})
+	a.ReadNodeSpace = func(string) (int64, bool) { return 0, true }
+	if err := a.ensureSnapshot(t.Context(), slotAt(3)); err == nil || !strings.Contains(err.Error(), "no leader; the disk of") {
+		t.Errorf("%v", err)
+	}
+	checkFiles(t, dir, nameAt(3), others[0], others[1])
 }
 
 func TestTemporaryFileLeavesRoomOnANodesDisk(t *testing.T) {
