@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -225,8 +226,12 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	workers := make([]*simWorker, cfg.Workers)
+	prefix := "sim"
+	if cfg.Hold { // several such processes share a pool
+		prefix = fmt.Sprintf("sim%d-", os.Getpid())
+	}
 	for i := range workers {
-		workers[i] = newSimWorker(c, cfg.Pool, fmt.Sprintf("sim%d", i+1), cfg.Slots, cfg.LogBytes)
+		workers[i] = newSimWorker(c, cfg.Pool, fmt.Sprint(prefix, i+1), cfg.Slots, cfg.LogBytes)
 		workers[i].hold = func(*pb.Grant) bool { return cfg.Hold }
 		close(workers[i].mayShip)
 		g.Go(func() error { return workers[i].run(ctx) })

@@ -31,6 +31,9 @@ func (b *bench) measureSizing(ctx context.Context) error {
 // queuePool has no workers, so its jobs stay queued.
 const queuePool = "queue"
 
+// workersPerProcess keeps a process below 20,000 open files: each worker has a connection to each node.
+const workersPerProcess = 5000
+
 func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	profile := "default"
 	if n > 2000 { // as docs/operate/sizing.md advises
@@ -42,11 +45,14 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
 	name, term, began := fmt.Sprintf("%d workers", n), r.highestTerm(ctx), time.Now()
-	workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", fmt.Sprint(n), "--hold")
-	if err != nil {
-		return err
+	for left := n; left > 0; left -= workersPerProcess {
+		count := fmt.Sprint(min(left, workersPerProcess))
+		workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", count, "--hold")
+		if err != nil {
+			return err
+		}
+		defer workers.stop()
 	}
-	defer workers.stop()
 	if err := b.measureConnectTime(ctx, r, n, name+" start at once", began); err != nil {
 		return err
 	}
@@ -105,7 +111,7 @@ func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, 
 		if took > 3*time.Minute {
 			return errors.Join(fmt.Errorf("only %d are connected after %s, in term %d", p.GetWorkersConnected(), formatDuration(took), r.highestTerm(ctx)), err)
 		}
-		if err := retry.Sleep(ctx, 500*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}
