@@ -3,14 +3,17 @@ package session
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 
 	"github.com/weirbuild/weir/internal/dial"
@@ -31,7 +34,9 @@ const (
 // session decides when and where to dial next, and needs the exact error.
 type conn struct {
 	*grpc.ClientConn
-	raw *tls.Conn
+	raw     *tls.Conn
+	pins    []mtls.Pin // that the node's certificate was checked against
+	expires time.Time  // when the first certificate of the node's chain does
 }
 
 // dialError means that a node could not be reached.
@@ -72,13 +77,22 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 		}),
 		grpc.WithUserAgent(agent),
 		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow),
+		grpc.WithReadBufferSize(0), // TLS has a buffer
 		grpc.WithIdleTimeout(0),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
 	)
 	if err != nil {
 		return nil, &dialError{addr: addr, err: errors.Join(err, raw.Close())}
 	}
-	return &conn{channel, raw}, nil
+	first := slices.MinFunc(raw.ConnectionState().PeerCertificates, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+	return &conn{ClientConn: channel, raw: raw, pins: pins, expires: first.NotAfter}, nil
+}
+
+// isUsable reports whether a connection is still open, and a new handshake would accept what its own did.
+func (c *conn) isUsable(pins []mtls.Pin) bool {
+	state := c.GetState()
+	isOpen := state == connectivity.Ready || state == connectivity.Connecting
+	return isOpen && slices.Equal(c.pins, pins) && time.Now().Before(c.expires)
 }
 
 func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, timeout time.Duration) (*tls.Conn, error) {

@@ -154,9 +154,18 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 
 	var others sync.WaitGroup
 	received := make(chan error, 1)
+	acks := make(chan *pb.HeartbeatAck, 1)
+	handleAck := func(ack *pb.HeartbeatAck) {
+		watchdog.Reset(silence)
+		select {
+		case acks <- ack:
+		default: // a spare connection is being opened
+		}
+	}
 	pager := newPageServer(s)
 	others.Go(func() { pager.run(ctx) })
-	others.Go(func() { received <- s.receiveLoop(up, first, pager, func() { watchdog.Reset(silence) }) })
+	others.Go(func() { received <- s.receiveLoop(up, first, pager, handleAck) })
+	others.Go(func() { s.keepSpareConns(ctx, st.addr, acks) })
 	others.Go(func() { s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
 		select {
@@ -191,7 +200,7 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	s.backoff.limit = time.Duration(w.ReconnectMaxMs) * time.Millisecond
 	s.learnMembers(w.Addresses)
 	s.route.recordConnected(st)
-	s.closeConnsExcept(st.addr)
+	s.spread.turn = time.Time{}
 	s.metrics.sessions.Inc()
 	s.log.Info("connected", "leader", w.Leader, "node", st.addr, "relayed", st.relay, "term", w.Term,
 		"session", w.Session, "cluster", w.ClusterId)
@@ -267,13 +276,13 @@ func (r *resender) dueResults(host Host, now time.Time) (due []*pb.FinishedAttem
 }
 
 // receiveLoop passes messages to the host until the stream ends.
-func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServer, alive func()) error {
+func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServer, handleAck func(*pb.HeartbeatAck)) error {
 	for m := first; ; {
 		if m.HeartbeatAck != nil {
 			s.renewed.recordAck(m.HeartbeatAck.Seq)
 			s.spread.window = time.Duration(m.HeartbeatAck.ReconnectWindowMs) * time.Millisecond
 			s.learnMembers(m.HeartbeatAck.Addresses)
-			alive()
+			handleAck(m.HeartbeatAck)
 		}
 		if m.Probe != nil {
 			s.out.put(func() { s.out.probes = append(s.out.probes, m.Probe.Nonce) })

@@ -83,7 +83,8 @@ type Session struct {
 	leaderKnowsLeaving atomic.Bool
 	forgotten          chan struct{}
 
-	// Only Run's goroutine uses these, or a session's receiver while Run waits for it.
+	// Only Run's goroutine uses these. While it waits for a session to end, keepSpareConns has conns,
+	// and the receiver the others.
 	route      *route
 	backoff    backoff
 	spread     reconnectSpread
@@ -155,6 +156,14 @@ func (s *Session) Run(ctx context.Context) error {
 			}
 		}
 		first = false
+		s.closeUnusableConns()
+		if !s.awaitTurn(ctx, st) {
+			if ctx.Err() != nil {
+				return nil
+			}
+			s.route.advanceAddress()
+			continue
+		}
 		err := s.connectAndServe(ctx, st)
 		if s.isForgotten {
 			close(s.forgotten)
@@ -189,28 +198,32 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 	case errors.As(err, &ended):
 		s.handleSessionEnd(st, ended, now)
 		if !errors.Is(ended, errRenewed) && !errors.Is(ended, errDirect) { // all workers may be reconnecting now
-			s.delayReconnect(ctx)
+			s.delayFirstReconnect(ctx, st.addr)
 		}
 	case mtls.Busy(err) || client.Reason(err) == reason.Busy:
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
-		s.spread.recordBusy()
+		s.spread.recordBusy(now)
 		s.route.recordBusy(st)
 		s.delayReconnect(ctx)
 	case errors.As(err, &elsewhere):
 		if elsewhere.leader == "" { // without a leader, no refusal is final
 			s.fatal.reset()
-			s.delayReconnect(ctx)
+			s.delayNextHello(ctx)
 		}
 		s.followRedirect(st, elsewhere, now)
 	case errors.As(err, &unreached):
 		s.warnLimited(now, "could not reach node", "node", st.addr, "error", errorText(err))
 		s.closeConn(st.addr)
+		wasLeader := st.addr == s.route.leader
 		s.route.recordFailure(st, unreached.timedOut, now)
 		if unreached.timedOut {
 			s.spread.recordTimeout()
 		}
-		if !syserr.IsConnectionRefused(err) { // refused connections put no load on a node
+		switch {
+		case !syserr.IsConnectionRefused(err): // refused connections put no load on a node
 			s.delayReconnect(ctx)
+		case wasLeader && len(s.conns) > 0: // the nodes have not noticed yet that it is gone
+			s.delayNextHello(ctx)
 		}
 	case s.isAwaitingSetup(err):
 		s.warnLimited(now, "the cluster does not accept this worker yet: waiting for weir setup finish", "node", st.addr, "error", errorText(err))
@@ -350,16 +363,21 @@ func (s *Session) closeConn(addr string) {
 	}
 }
 
-// closeConnsExcept closes the other connections that the search for the leader has left open.
-func (s *Session) closeConnsExcept(addr string) {
-	for other := range s.conns {
-		if other != addr {
-			s.closeConn(other)
+// closeUnusableConns closes the connections that have broken, or that the worker may no longer trust.
+func (s *Session) closeUnusableConns() {
+	pins := s.identity.currentCapability().Pins()
+	for addr, c := range s.conns {
+		if !c.isUsable(pins) {
+			s.closeConn(addr)
 		}
 	}
 }
 
-func (s *Session) closeAll() { s.closeConnsExcept("") }
+func (s *Session) closeAll() {
+	for addr := range s.conns {
+		s.closeConn(addr)
+	}
+}
 
 // withCallMetadata adds the metadata that every call to a node needs.
 func withCallMetadata(ctx context.Context, c capability.Capability, cluster string) context.Context {

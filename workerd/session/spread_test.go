@@ -16,7 +16,7 @@ func TestReconnectDelayIsShorterWithLeases(t *testing.T) {
 	few, many := reconnectSpread{ttl: 15 * s}, reconnectSpread{ttl: 15 * s, window: 25 * s}
 	refused, fresh := few, reconnectSpread{}
 	for range 100 {
-		refused.recordBusy()
+		refused.recordBusy(time.Now())
 		few.recordTimeout()
 		fresh.recordTimeout()
 	}
@@ -30,6 +30,19 @@ func TestReconnectDelayIsShorterWithLeases(t *testing.T) {
 	} {
 		if got := c.crowd.maxDelay(c.leases, c.unrenewed); got != c.want {
 			t.Errorf("%+v: it spares %v", c, got)
+		}
+	}
+}
+
+// A node of an earlier release refuses hellos that come early. The worker then waits as long as that
+// release's workers do, and no longer.
+func TestEarlyRefusalDoesNotWidenTheWindow(t *testing.T) {
+	now := time.Now()
+	spread := reconnectSpread{window: 5 * time.Second, turn: now.Add(time.Second)}
+	for _, want := range []time.Duration{5 * time.Second, 10 * time.Second} {
+		spread.recordBusy(now)
+		if spread.window != want {
+			t.Errorf("the window is %v, want %v", spread.window, want)
 		}
 	}
 }

@@ -94,7 +94,7 @@ type Server struct {
 
 // New returns the services. Watch and WatchSettled send nothing unless Run is running.
 func New(c Config) *Server {
-	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now), hellos: raftnode.NewAdmission(), reporting: make(chan struct{}, 1)}
+	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now), hellos: newHelloLimit(), reporting: make(chan struct{}, 1)}
 	if m, ok := c.Membership.(*membership); ok {
 		m.record, m.logs, m.files, m.pins = s.recordChange, c.Logs, c.Files, c.Pins
 	}
@@ -122,6 +122,7 @@ func (s *Server) Options() []grpc.ServerOption {
 		grpc.ChainStreamInterceptor(m.interceptStream, newStreamLimit(maxOpenStreams).interceptStream, guard.Stream, forwarder.Stream, guard.AuditStream),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.ReadBufferSize(0), // TLS has a buffer
 		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minClientPing, PermitWithoutStream: true}),

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -22,6 +23,14 @@ import (
 
 // helloTimeout is how long a worker's stream may take to say who the worker is.
 const helloTimeout = 10 * time.Second
+
+// newHelloLimit returns the limit for workers' hellos. After an election they come on spare
+// connections, and each costs about a tenth of a handshake.
+func newHelloLimit() *rate.Limiter {
+	const hellosPerHandshake = 10
+	handshakes := raftnode.NewAdmission()
+	return rate.NewLimiter(hellosPerHandshake*handshakes.Limit(), hellosPerHandshake*handshakes.Burst())
+}
 
 // Session is a worker's control stream. The leader serves it; other nodes redirect or relay it
 // to the leader.

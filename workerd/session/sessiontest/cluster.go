@@ -185,6 +185,13 @@ func (n *Node) Kill() {
 	<-done
 }
 
+// Conns returns how many connections the node has accepted since it started, and how many are open.
+func (n *Node) Conns() (accepted, open int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.lis.countConns()
+}
+
 // Cut blocks traffic in both directions until Heal, like a firewall that drops packets.
 func (n *Node) Cut() { n.firewall.setBlocked(true) }
 

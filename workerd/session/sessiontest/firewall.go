@@ -3,6 +3,8 @@ package sessiontest
 import (
 	"net"
 	"sync"
+
+	"github.com/weirbuild/weir/internal/chans"
 )
 
 // firewall holds traffic back while it is blocked.
@@ -44,7 +46,7 @@ type firewallListener struct {
 	firewall *firewall
 
 	mu    sync.Mutex
-	conns []net.Conn
+	conns []*firewallConn
 }
 
 // closeConns breaks every connection.
@@ -52,7 +54,7 @@ func (l *firewallListener) closeConns() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.conns {
-		_ = c.Close() // most are closed already
+		_ = c.Conn.Close() // most are closed already
 	}
 	l.conns = nil
 }
@@ -64,8 +66,20 @@ func (l *firewallListener) Accept() (net.Conn, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.conns = append(l.conns, c)
-	return &firewallConn{Conn: c, firewall: l.firewall, closed: make(chan struct{})}, nil
+	behind := &firewallConn{Conn: c, firewall: l.firewall, closed: make(chan struct{})}
+	l.conns = append(l.conns, behind)
+	return behind, nil
+}
+
+func (l *firewallListener) countConns() (accepted, open int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.conns {
+		if !chans.IsClosed(c.closed) {
+			open++
+		}
+	}
+	return len(l.conns), open
 }
 
 type firewallConn struct {

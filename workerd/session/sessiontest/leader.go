@@ -2,6 +2,7 @@ package sessiontest
 
 import (
 	"sync"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,8 @@ type Leader struct {
 	Ups chan *pb.WorkerMessage
 	// IgnoreHeartbeats leaves heartbeats unanswered.
 	IgnoreHeartbeats bool
+	// ReconnectWindow is what the leader of a large cluster tells its workers.
+	ReconnectWindow time.Duration
 
 	mu           sync.Mutex
 	heartbeats   int
@@ -72,7 +75,11 @@ func (l *Leader) Serve(s Stream) error {
 		l.last = m.Heartbeat.Running
 		l.mu.Unlock()
 		if !l.IgnoreHeartbeats {
-			if err := send(&pb.NodeMessage{HeartbeatAck: &pb.HeartbeatAck{Seq: m.Heartbeat.Seq}}); err != nil {
+			ack := &pb.HeartbeatAck{Seq: m.Heartbeat.Seq}
+			if l.ReconnectWindow > 0 {
+				ack.ReconnectWindowMs, ack.Addresses = l.ReconnectWindow.Milliseconds(), l.Welcome.Addresses
+			}
+			if err := send(&pb.NodeMessage{HeartbeatAck: ack}); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,78 @@
+package session
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/internal/syserr"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// spareRetryDelay is roughly how long a worker leaves a node alone that gave it no spare connection.
+const spareRetryDelay = time.Minute
+
+// keepSpareConns keeps a connection open to each node besides the session's own, until ctx ends. After
+// an election the worker then needs no handshake, which is most of what a returning worker costs.
+//
+// It follows the leader's answers to heartbeats. A cluster whose workers may all reconnect at once gets
+// no spare connections.
+func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck) {
+	dialAt := map[string]time.Time{}
+	for {
+		var ack *pb.HeartbeatAck
+		select {
+		case ack = <-acks:
+		case <-ctx.Done():
+			return
+		}
+		window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
+		var wanted []string
+		if window > 0 {
+			wanted = ack.Addresses[:min(len(ack.Addresses), maxAddresses)]
+		}
+		pins := s.identity.currentCapability().Pins()
+		for addr, c := range s.conns {
+			if addr != sessionAddr && (!slices.Contains(wanted, addr) || !c.isUsable(pins)) {
+				s.closeConn(addr)
+			}
+		}
+		for _, addr := range wanted {
+			s.dialSpareIfDue(ctx, addr, window, dialAt)
+		}
+	}
+}
+
+// dialSpareIfDue opens a missing connection, at a random time within the window: all workers miss it
+// together when a node restarts. dialAt holds these times.
+func (s *Session) dialSpareIfDue(ctx context.Context, addr string, window time.Duration, dialAt map[string]time.Time) {
+	if s.conns[addr] != nil {
+		return
+	}
+	if dialAt[addr].IsZero() {
+		dialAt[addr] = time.Now().Add(rand.N(window))
+	}
+	if time.Now().Before(dialAt[addr]) {
+		return
+	}
+	c, err := s.dial(ctx, addr, dialTimeout+maxExtraTimeout)
+	if err != nil {
+		s.log.Debug("no spare connection", "node", addr, "error", errorText(err))
+		dialAt[addr] = time.Now().Add(spareDelayAfter(err) + rand.N(window))
+		return
+	}
+	c.Connect()
+	s.conns[addr] = c
+	delete(dialAt, addr)
+}
+
+// spareDelayAfter returns how long to leave a node alone after a failed dial. A node that is busy or
+// restarting is soon worth another try, whereas a firewall stays.
+func spareDelayAfter(err error) time.Duration {
+	if mtls.Busy(err) || syserr.IsConnectionRefused(err) {
+		return 0
+	}
+	return jitter(spareRetryDelay)
+}
