@@ -101,7 +101,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		term: t, pool: p, worker: m, name: g.hello.Name, key: g.key, bootID: g.hello.BootId, caller: g.caller, status: g.hello.Status,
 		update: updateSupport{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, features: jobkind.Supported(g.hello), revision: g.hello.Revision,
 		missing: clipMissing(g.hello.Missing), isolation: clipIsolation(g.hello.ClientIsolation),
-		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), out: newOutbox(), flushed: make(chan struct{}),
+		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo),
 	}
 	s.ctx, s.end = context.WithCancelCause(stream.Context())
 	if m.isAwaited(now) {

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -23,7 +22,7 @@ var errSlowWorker = fmt.Errorf("the worker does not read its messages: %w", ErrI
 // outbox holds the items queued for one worker. Many items share a message. Only the latest heartbeat
 // acknowledgement is kept.
 type outbox struct {
-	wake chan struct{}
+	sender sender
 
 	mu           sync.Mutex
 	welcome      *pb.Welcome // sent first, in a message of its own
@@ -40,8 +39,6 @@ type outbox struct {
 	redirect     *pb.Redirect // names the new leader; sent last
 }
 
-func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
-
 // updateAndWake changes the outbox under its lock and wakes the sender. It fails if the outbox is
 // full.
 func (o *outbox) updateAndWake(change func()) error {
@@ -49,7 +46,7 @@ func (o *outbox) updateAndWake(change func()) error {
 	change()
 	full := len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned) > maxOutboxItems
 	o.mu.Unlock()
-	chans.Wake(o.wake)
+	o.sender.wake()
 	if full {
 		return errSlowWorker
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 func TestOutboxSharesMessages(t *testing.T) {
-	o := newOutbox()
+	o := new(outbox)
 	put := func(err error) {
 		t.Helper()
 		testenv.Must(t, err)
@@ -27,7 +27,6 @@ func TestOutboxSharesMessages(t *testing.T) {
 		put(o.queueFinishAck(&pb.FinishAck{Lease: i}))
 		put(o.queueHeartbeatAck(&pb.HeartbeatAck{Seq: i}))
 	}
-	<-o.wake
 	if m := o.nextMessage(); m.Welcome.GetSession() != "s" || len(m.Grants) != 0 {
 		t.Errorf("the welcome is not alone and first: %v", m)
 	}
@@ -53,7 +52,7 @@ func TestOutboxBoundsMessages(t *testing.T) {
 	const n = 800
 	spec, sealed := make([]byte, fsm.MaxSpecBytes), make([]byte, fsm.MaxSealedBytes)
 	long := strings.Repeat("x", fsm.MaxReasonLen)
-	o := newOutbox()
+	o := new(outbox)
 	for i := range uint64(n) {
 		for _, err := range []error{
 			o.queueGrant(&pb.Grant{Lease: i, Spec: spec[:i%2*fsm.MaxSpecBytes], Sealed: sealed}),
@@ -87,7 +86,7 @@ func appendLeases[T interface{ GetLease() uint64 }](all []uint64, items []T) []u
 }
 
 func TestOutboxOverflows(t *testing.T) {
-	o := newOutbox()
+	o := new(outbox)
 	var err error
 	for i := 0; err == nil && i < 2*maxOutboxItems; i++ {
 		err = o.queueFinishAck(&pb.FinishAck{})
@@ -120,7 +119,7 @@ func TestSpecLimits(t *testing.T) {
 
 // The redirect to the new leader is the last message that a worker gets.
 func TestOutboxRedirectsLast(t *testing.T) {
-	o := newOutbox()
+	o := new(outbox)
 	for _, put := range []error{o.queueRedirect(&pb.Redirect{Leader: "n2:7000"}), o.queueGrant(&pb.Grant{Lease: 1}), o.queueFinishAck(&pb.FinishAck{Lease: 2})} {
 		if put != nil {
 			t.Fatal(put)

@@ -41,11 +41,10 @@ type session struct {
 	updateOrdered atomic.Bool // an update order was sent in this session
 	leaving       atomic.Bool // the worker is being forgotten at its own request
 	caller        Caller
-	out           *outbox
+	out           outbox
 
-	ctx     context.Context // ends with the session; its cause says why
-	end     context.CancelCauseFunc
-	flushed chan struct{} // closed when the sender has ended
+	ctx context.Context // ends with the session; its cause says why
+	end context.CancelCauseFunc
 
 	silent       atomic.Bool // it missed heartbeats
 	sendingSince atomic.Int64
@@ -60,10 +59,16 @@ type session struct {
 
 // start starts the session's goroutines. The term's lock is held.
 func (s *session) start(stream SessionStream) {
-	s.term.goroutines.Go(func() { s.end(s.receiveLoop(stream)) })
+	var sendErr error
+	s.out.sender.start(func() {
+		if sendErr == nil { // the worker must never get a grant after one that was lost
+			sendErr = s.drainOutbox(stream)
+			s.endOnError(sendErr)
+		}
+	})
 	s.term.goroutines.Go(func() {
-		defer close(s.flushed)
-		s.end(s.sendLoop(stream))
+		s.end(s.receiveLoop(stream))
+		<-s.out.sender.stop()
 	})
 }
 
@@ -71,27 +76,13 @@ func (s *session) start(stream SessionStream) {
 func (s *session) waitForEnd() error {
 	<-s.ctx.Done()
 	select {
-	case <-s.flushed:
+	case <-s.out.sender.stop():
 	case <-time.After(flushTimeout): // returning ends the stream, which unblocks the sender
 	}
 	if err := context.Cause(s.ctx); !errors.Is(err, io.EOF) {
 		return err
 	}
 	return nil
-}
-
-// sendLoop sends queued messages until the session ends, and then flushes the rest.
-func (s *session) sendLoop(stream SessionStream) error {
-	for {
-		select {
-		case <-s.out.wake:
-		case <-s.ctx.Done():
-			return s.drainOutbox(stream)
-		}
-		if err := s.drainOutbox(stream); err != nil {
-			return err
-		}
-	}
 }
 
 func (s *session) drainOutbox(stream SessionStream) error {
@@ -172,7 +163,7 @@ func (s *session) sendGrant(g *pb.Grant) {
 
 func (s *session) sendStop(stop *pb.Stop) { s.endOnError(s.out.queueStop(stop)) }
 
-// endOnError ends the session if err is not nil, which means that its outbox is full.
+// endOnError ends the session if err is not nil: its outbox is full, or its stream broken.
 func (s *session) endOnError(err error) {
 	if err != nil {
 		s.end(err)
