@@ -91,6 +91,9 @@ func (w *Worker) newGrant(spec *pb.JobSpec) jobfiles.Grant {
 	c.scopes = append(c.scopes, w.Scope)
 	lease, files := uint64(len(c.scopes)), proto.CloneOf(w.Files)
 	files.Source = spec.Upload
+	if spec.Layers != nil {
+		files.MoreLayers = spec.Layers.Files[1:]
+	}
 	for _, job := range spec.Inputs {
 		files.Inputs = append(files.Inputs, c.findArtifacts(job).Id)
 	}
