@@ -103,6 +103,7 @@ type Attempt struct {
 	inputFiles  map[string]bool   // the XML files of its inputs, by their names in the checkout
 	update      *workspace.Update // of an upload in layers
 	workspace   *openWorkspace
+	context     *KeptContext
 	edits       atomic.Pointer[editSession] // nil: it takes none, or not yet
 	kept        *copies.Copy                // the failed job's directory that it has opened
 	hasKeptCopy bool                        // it runs in a copy of another client's

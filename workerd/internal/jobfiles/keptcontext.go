@@ -1,15 +1,22 @@
 package jobfiles
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 const (
@@ -22,9 +29,12 @@ const (
 // KeptContext is what a Dockerfile job leaves for the next one of the same client and project: a record, and perhaps
 // its checkout. It is a copy in the store of caches, so only one job has it at a time, and a crash drops it.
 type KeptContext struct {
-	manager *Manager
+	attempt *Attempt
 	copy    *copies.Copy
 	project copies.Key // its name begins those of all the project's contexts
+
+	upload *layers.Tree      // the job's, once a checkout has been made of it
+	update *workspace.Update // after UpdateUpload
 }
 
 // TakeContext returns a kept context, which is empty if there is no idle one. variant tells the contexts of one
@@ -34,7 +44,8 @@ func (a *Attempt) TakeContext(variant, source string) (*KeptContext, error) {
 	a.discardCleared()
 	// Clients in a cache group have one scope.
 	name := fmt.Sprintf("%s%q from %q %q: ", contextPrefix, a.grant.Client, spec.GetGit().GetUrl(), spec.GetLayers().GetProject())
-	k, key := &KeptContext{manager: a.manager, project: a.ownKey(name)}, a.ownKey(name+variant)
+	k, key := &KeptContext{attempt: a, project: a.ownKey(name)}, a.ownKey(name+variant)
+	a.context = k
 	idle, _ := store.FindIdle(func(c *copies.Copy) bool { return c.Key == key && c.Project == source })
 	if idle == nil {
 		idle, _ = store.FindIdle(func(c *copies.Copy) bool { return c.Key == key })
@@ -57,19 +68,71 @@ func (a *Attempt) TakeContext(variant, source string) (*KeptContext, error) {
 // RecordFile returns the path of the record, whose format is the caller's.
 func (k *KeptContext) RecordFile() string { return k.copy.SourcesFile() }
 
-// HasCheckout reports whether the context has the checkout of a source.
-func (k *KeptContext) HasCheckout(source string) bool {
-	return source != "" && k.copy.Project == source
+// CheckoutDir returns where the kept checkout is, if there is one.
+func (k *KeptContext) CheckoutDir() string { return k.copy.TreeDir() }
+
+// ListLayers returns the layers of the job's upload, if UpdateUpload can make it and go on from it.
+func (k *KeptContext) ListLayers() []string {
+	spec := k.attempt.grant.Spec.GetLayers()
+	if len(spec.GetGit()) > 0 { // git's index describes the files of one checkout
+		return nil
+	}
+	return spec.GetFiles()
+}
+
+// UpdateUpload makes the kept checkout equal to the job's upload: see workspace.Mirror. After any error but a
+// *jobfault.Failure, an *outage.Error or ErrFilesAway, a new checkout may still succeed.
+func (k *KeptContext) UpdateUpload(ctx context.Context, last []tree.File, lastLayers []string, accept func(changed []string) error, log io.Writer) error {
+	if len(lastLayers) == 0 || len(k.ListLayers()) == 0 {
+		return errors.New("an upload with .git, or from an older client, cannot be updated")
+	}
+	root, err := os.OpenRoot(k.CheckoutDir())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	var mirrorErr error
+	err = k.attempt.readLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) error {
+		k.upload = upload
+		k.update, mirrorErr = workspace.Mirror(ctx, root, last, lastLayers, upload, accept)
+		if ctx.Err() != nil || isFromCluster(mirrorErr) {
+			return mirrorErr
+		}
+		return nil
+	})
+	return cmp.Or(err, mirrorErr)
+}
+
+// AddUploadDigests gives the files of a checkout the digests and layers that they have in the job's upload, if any.
+func (k *KeptContext) AddUploadDigests(files []tree.File) {
+	if k.upload == nil {
+		return
+	}
+	for f, sent := range tree.Pair(files, k.upload.Files) {
+		if f != nil && sent != nil {
+			f.Digest, f.Layer = sent.Digest, sent.Layer
+		}
+	}
+}
+
+// PlanUploadTimes gives a list the times that a new checkout would have, if UpdateUpload has made it.
+func (k *KeptContext) PlanUploadTimes(ctx context.Context, files []tree.File) error {
+	if k.update == nil {
+		return nil
+	}
+	var sources filetimes.Sources
+	k.update.AddSources(&sources)
+	return sources.PlanTimes(ctx, files, filetimes.Options{ClockDir: k.copy.Dir})
 }
 
 // MoveCheckout moves the kept checkout to a path that does not exist yet.
 func (k *KeptContext) MoveCheckout(to string) error { return os.Rename(k.copy.TreeDir(), to) }
 
-// Keep gives the context back, with a checkout unless source is "". An older checkout takes the place of that one,
+// Keep gives the context back, with a checkout of some size unless source is "". An older checkout takes the place of that one,
 // and is removed with the attempt's directory.
-func (k *KeptContext) Keep(checkout, source string) error {
-	store := k.manager.store
-	err := k.swapCheckout(checkout, source)
+func (k *KeptContext) Keep(checkout, source string, bytes int64) error {
+	store := k.attempt.manager.store
+	err := k.swapCheckout(checkout, source, bytes)
 	if err == nil {
 		err = store.PutCopy(k.copy)
 	}
@@ -88,15 +151,13 @@ func (k *KeptContext) Keep(checkout, source string) error {
 	return nil
 }
 
-func (k *KeptContext) swapCheckout(checkout, source string) error {
+func (k *KeptContext) swapCheckout(checkout, source string, bytes int64) error {
 	c, older := k.copy, filepath.Join(k.copy.Dir, "older")
 	if source == "" {
 		c.Project, c.Contents = "", nil
 		return errors.Join(owndir.RemoveAll(c.TreeDir()), os.Mkdir(c.TreeDir(), 0o700))
 	}
-	if !k.HasCheckout(source) {
-		c.Project, c.Contents = source, nil
-	}
+	c.Project, c.Contents = source, &copies.Contents{Bytes: bytes}
 	err := os.Rename(c.TreeDir(), older)
 	hasOlder := err == nil
 	if !hasOlder && !errors.Is(err, fs.ErrNotExist) {
@@ -106,20 +167,16 @@ func (k *KeptContext) swapCheckout(checkout, source string) error {
 	if err == nil && hasOlder {
 		err = os.Rename(older, checkout)
 	}
-	if err == nil && c.Contents == nil && k.manager.cfg.Limit > 0 {
-		c.Contents = &copies.Contents{}
-		c.Contents.Bytes, err = copies.MeasureBytes(c.TreeDir())
-	}
 	return err
 }
 
 // Discard removes the context.
-func (k *KeptContext) Discard() { k.manager.store.DiscardCopies(k.copy) }
+func (k *KeptContext) Discard() { k.attempt.manager.store.DiscardCopies(k.copy) }
 
 // DiscardProject removes the context, and the idle ones of the same client and project.
 func (k *KeptContext) DiscardProject() {
 	k.Discard()
-	store := k.manager.store
+	store := k.attempt.manager.store
 	store.DiscardCopies(store.RemoveIdle(func(c *copies.Copy) bool {
 		key := c.Key
 		key.Name = k.project.Name

@@ -42,8 +42,8 @@ func (t Tree) OpenCheckout() (*os.Root, error) {
 	return helddir.OpenRoot(t.Root, checkout)
 }
 
-// workingDir returns the working directory's name in the checkout.
-func (t Tree) workingDir() string {
+// WorkingDir returns the working directory's name in the checkout.
+func (t Tree) WorkingDir() string {
 	_, below, _ := strings.Cut(t.Dir, "/")
 	return path.Clean(below)
 }

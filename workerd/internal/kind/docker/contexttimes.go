@@ -36,40 +36,55 @@ func nextFileTime() int64 {
 // hasOtherNames is the flag of a file with hard links.
 const hasOtherNames = 1
 
-// listRegularFiles returns the regular files below root, with their digests and times. dirModes is a digest of
-// the directories that have another mode than in a checkout.
-func listRegularFiles(root *os.Root) (files []tree.File, dirModes string, err error) {
+// selectContext returns the regular files below a directory of a checkout. dirModes is a digest of the directories
+// there that have another mode than in a checkout.
+func selectContext(all []tree.File, dir string) (files []tree.File, dirModes string) {
 	var unusual strings.Builder
-	err = tree.Walk(root, func(_ tree.Dir, name string, stat tree.Stat) error {
-		if stat.Mode.IsRegular() {
-			files = append(files, tree.File{Name: name})
+	for _, f := range all {
+		switch {
+		case !tree.IsWithin(f.Name, dir):
+		case f.Type == tree.Regular:
+			files = append(files, f)
+		case f.Type == tree.Directory && f.OnDisk.Mode != fs.ModeDir|0o755:
+			fmt.Fprintf(&unusual, "%q %s\n", f.Name, f.OnDisk.Mode)
 		}
-		if stat.Mode.IsDir() && stat.Mode != fs.ModeDir|0o755 {
-			fmt.Fprintf(&unusual, "%q %s\n", name, stat.Mode)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, "", err
 	}
-	return files, digestOf(unusual.String()), forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error {
-		described, stat, err := disk.Describe(f.Name)
-		*f = described
-		if stat.Links > 1 {
-			f.Flags = hasOtherNames
+	return files, digestOf(unusual.String())
+}
+
+// digestFiles reads the files that have no digest yet.
+func digestFiles(root *os.Root, files []tree.File) error {
+	return forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error {
+		if f.Digest != (tree.Digest{}) {
+			return nil
 		}
+		described, _, err := disk.Describe(f.Name)
+		f.Digest = described.Digest
 		return err
 	})
 }
 
-// setFileTimes gives files their times, and reports whether the file system keeps them to the nanosecond.
+// setFileTimes gives files their times unless they have them, and reports whether the file system keeps them to the
+// nanosecond.
 func setFileTimes(root *os.Root, files []tree.File) (isExact bool, err error) {
-	err = forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error { return disk.SetTime(f.Name, f.Time) })
-	if err != nil || len(files) == 0 {
-		return true, err
+	err = forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error {
+		if f.Time == f.OnDisk.Modified {
+			return nil
+		}
+		return disk.SetTime(f.Name, f.Time)
+	})
+	if err != nil {
+		return false, err
 	}
-	info, err := root.Lstat(files[0].Name)
-	return err == nil && info.ModTime().UnixNano() == files[0].Time, err
+	err = forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error { // only now, since a file may have two names
+		if f.Time == f.OnDisk.Modified {
+			return nil
+		}
+		stat, err := disk.Stat(f.Name)
+		f.Stamp, f.OnDisk = stat.Stamp(), stat.Attributes()
+		return err
+	})
+	return !slices.ContainsFunc(files, func(f tree.File) bool { return f.Time != f.OnDisk.Modified }), err
 }
 
 // forEachFile calls visit for each file, from several goroutines.

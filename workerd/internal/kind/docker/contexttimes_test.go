@@ -99,7 +99,7 @@ func TestMayCompareSources(t *testing.T) {
 		testenv.Must(t, err)
 		defer root.Close()
 		testenv.Must(t, root.WriteFile(c.name, []byte(c.text), 0o600))
-		files, _, err := listRegularFiles(root)
+		files, err := listFiles(root)
 		testenv.Must(t, err)
 		if got := mayCompareSources("FROM busybox\n"+c.step+"\n", root, files); got != c.want {
 			t.Errorf("%q with %s: %t", c.step, c.name, got)

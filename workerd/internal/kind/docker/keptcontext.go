@@ -3,13 +3,14 @@
 package docker
 
 import (
-	"context"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
+	"path"
+	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
@@ -18,19 +19,21 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
-	"github.com/weirbuild/weir/workerd/internal/source/git"
 )
 
 // keptContext lets a build go on from an earlier one of the same client and project, so that the engine transfers
 // only what has changed. docs/design/docker.md has the reasons for its rules.
 type keptContext struct {
 	attempt *jobdir.Attempt
+	job     *pb.DockerJob
 	stored  *jobfiles.KeptContext // nil: the job keeps nothing
-	source  string                // see identifySource
+	recipe  string                // see identifyRecipe
+	source  string                // the same only for jobs with the same checkout; "" without a recipe
 	record  contextRecord
-	files   []tree.File // the regular ones, with the times that the engine has seen
+	last    []tree.File // the earlier checkout; the regular files of its context have the times that the engine has seen
+	files   []tree.File // the job's checkout
 
-	isReused      bool // the checkout is that of the earlier build
+	isReused      bool // the checkout is that of the earlier build, perhaps updated
 	needsNewTimes bool // a step may compare the times of files with what another build has left
 	isSound       bool // the engine has ended its first try in good order
 }
@@ -41,63 +44,49 @@ type contextRecord struct {
 	Key        string `json:"key"`        // see Request.ContextKey
 	Newest     int64  `json:"newest"`     // no file has had a later time under this key
 	Dockerfile string `json:"dockerfile"` // its digest
-	DirModes   string `json:"dir_modes"`  // see listRegularFiles
+	DirModes   string `json:"dir_modes"`  // see selectContext
+	Dir        string `json:"dir"`        // the context's, in the checkout and without links
+
+	// Of the checkout; see keptContext:
+	Recipe  string   `json:"recipe"`
+	Source  string   `json:"source"`
+	Commits []string `json:"commits"`
+	Layers  []string `json:"layers"`
 }
 
 // contextRecordVersion is the only version that is read. A context with another record starts afresh.
 const contextRecordVersion = 1
 
-// identifySource returns a text that is the same only for jobs with the same checkout; "" if the job needs a new
-// one. It differs between processes, since another weir or git may check a commit out differently.
-func (e *Executor) identifySource(a *jobdir.Attempt, job *pb.DockerJob) string {
+// identifyRecipe returns a text that is the same only for jobs that make the same checkout of a source; "" if the job
+// needs a new one. It differs between processes, since another weir or git may check a commit out differently.
+func (e *Executor) identifyRecipe(a *jobdir.Attempt, job *pb.DockerJob) string {
 	t := a.Task
 	if job.GetIncludeGit() || t.Files.HasInputs() || job.GetNoCache() || choosesFrontend(job) {
 		return ""
 	}
-	return digestOf(fmt.Sprintf("%s %q %s %q", e.processID, t.Spec.GetGit().GetCommits(), t.Files.DescribeUpload(), job.GetContents()))
+	return digestOf(e.processID + job.GetContents())
 }
 
 // takeContext returns what an earlier build has kept for a job. The caller must close it.
 func (e *Executor) takeContext(a *jobdir.Attempt, job *pb.DockerJob) (_ *keptContext, err error) {
-	k := &keptContext{attempt: a}
+	k := &keptContext{attempt: a, job: job}
 	if a.Task.Files == nil {
 		return k, nil
 	}
-	k.source = e.identifySource(a, job)
+	k.recipe = e.identifyRecipe(a, job)
+	if k.recipe != "" {
+		k.source = digestOf(fmt.Sprintf("%s %q %s", k.recipe, a.Task.Spec.GetGit().GetCommits(), a.Task.Files.DescribeUpload()))
+	}
 	k.stored, err = a.Task.Files.TakeContext(fmt.Sprintf("%q %q %q", job.GetDir(), job.GetPath(), job.GetTarget()), k.source)
 	if err != nil {
 		return nil, err
 	}
-	err = layers.WalkList(k.stored.RecordFile(), &k.record, func(f *tree.File, _ int) { k.files = append(k.files, *f) })
+	err = layers.WalkList(k.stored.RecordFile(), &k.record, func(f *tree.File, left int) { k.last = append(slices.Grow(k.last, left), *f) })
 	hasClockGoneBack := time.Now().UnixNano() <= k.record.Newest
 	if err != nil || k.record.Version != contextRecordVersion || hasClockGoneBack {
-		k.record, k.files = contextRecord{}, nil
+		k.record, k.last = contextRecord{}, nil
 	}
 	return k, nil
-}
-
-// prepareCheckout gives the attempt the kept checkout if that has the job's source, and otherwise a new one.
-func (k *keptContext) prepareCheckout(ctx context.Context, c jobdir.Contents, out io.Writer) error {
-	a := k.attempt
-	if k.record.Key == "" || !k.stored.HasCheckout(k.source) {
-		return a.Prepare(ctx, c, out)
-	}
-	mayRead := true
-	if a.Task.Spec.GetGit() != nil { // a fingerprint needs the same rights as a checkout
-		sums, err := a.Fingerprint(ctx, []git.Selection{{Path: "."}}, out)
-		if err != nil {
-			return err
-		}
-		mayRead = sums != nil
-	}
-	if !mayRead || k.stored.MoveCheckout(a.Checkout()) != nil {
-		return a.Prepare(ctx, c, out)
-	}
-	k.isReused = true
-	if _, err := fmt.Fprintln(out, "Reusing the checkout of an earlier build with the same source"); err != nil {
-		return err
-	}
-	return a.AdoptCheckout(c)
 }
 
 // dateContext gives the files of a request their times and sets its ContextKey, unless they need new times.
@@ -110,19 +99,13 @@ func (k *keptContext) dateContext(r *Request, out io.Writer) error {
 		return err
 	}
 	k.needsNewTimes = needsNewTimes(dockerfile, r.Job)
-	if !k.needsNewTimes && !k.isReused { // the earlier build has checked the same files
+	if !k.needsNewTimes && !k.isReused { // otherwise the earlier build has checked that; see checkSameRules
 		k.needsNewTimes, err = mayStartFromOutputs(dockerfile, r.Context)
 	}
 	if k.needsNewTimes || err != nil {
 		return err
 	}
-	if inContext, _ := filepath.Rel(r.Context, r.Dockerfile); !filepath.IsLocal(inContext) {
-		err = os.Chtimes(r.Dockerfile, time.Time{}, time.Unix(0, nextFileTime()))
-	}
-	if err == nil && !k.isReused {
-		err = k.dateNewCheckout(*r, dockerfile, out)
-	}
-	if err != nil {
+	if err := k.dateCheckout(*r, dockerfile, out); err != nil {
 		return fmt.Errorf("set the times of the build context: %w", err)
 	}
 	r.ContextKey = k.record.Key
@@ -130,30 +113,73 @@ func (k *keptContext) dateContext(r *Request, out io.Writer) error {
 	return nil
 }
 
-// dateNewCheckout sets the times of the context's files, and records them.
-func (k *keptContext) dateNewCheckout(r Request, dockerfile string, out io.Writer) error {
-	root, err := os.OpenRoot(r.Context)
+// dateCheckout sets the times of the context's files and of the Dockerfile, and records the checkout.
+func (k *keptContext) dateCheckout(r Request, dockerfile string, out io.Writer) error {
+	root, err := os.OpenRoot(k.attempt.Checkout())
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	files, dirModes, err := listRegularFiles(root)
+	dir := k.attempt.WorkingDirName()
+	isTouched, err := k.dateDockerfile(root, dir, r.Dockerfile)
 	if err != nil {
 		return err
 	}
-	if dirModes != k.record.DirModes { // BuildKit would keep its checksum of a directory whose mode has changed
-		k.record.Key, k.files = "", nil
+	if !k.isReused || k.record.Source != k.source {
+		err = k.dateFiles(root, dir, r, dockerfile, out)
+	} else if !isTouched {
+		return nil
 	}
-	if k.record.Dockerfile != digestOf(dockerfile) || r.Job.GetNoCache() {
-		k.files = nil
+	if err != nil {
+		return err
+	}
+	return layers.WriteList(k.stored.RecordFile(), k.record, k.files)
+}
+
+// dateDockerfile gives a Dockerfile outside the context a new time. It reports whether that, or prepareDockerfile,
+// has changed the list of files.
+func (k *keptContext) dateDockerfile(root *os.Root, contextDir, file string) (isTouched bool, err error) {
+	inline := k.nameInlineDockerfile(contextDir)
+	name := cmp.Or(inline, path.Clean(k.job.GetPath()))
+	if inline != "" || !tree.IsWithin(name, contextDir) {
+		if err := os.Chtimes(file, time.Time{}, time.Unix(0, nextFileTime())); err != nil {
+			return false, err
+		}
+	}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	stat, err := disk.Stat(name)
+	switch listed := tree.Find(k.files, name); {
+	case err != nil, listed != nil && listed.Stamp == stat.Stamp():
+		return false, err
+	case listed != nil && inline == "": // its content is the same
+		listed.Stamp = stat.Stamp()
+	default:
+		k.files, err = relistFiles(root, k.files, []string{name})
+	}
+	return true, err
+}
+
+// dateFiles sets the times of the regular files in a directory of the checkout.
+func (k *keptContext) dateFiles(root *os.Root, dir string, r Request, dockerfile string, out io.Writer) error {
+	files, dirModes := selectContext(k.files, dir)
+	if err := digestFiles(root, files); err != nil {
+		return err
+	}
+	if dirModes != k.record.DirModes { // BuildKit would keep its checksum of a directory whose mode has changed
+		k.record.Key, k.last = "", nil
+	}
+	if k.record.Dockerfile != digestOf(dockerfile) || k.record.Dir != dir || r.Job.GetNoCache() {
+		k.last = nil
 	}
 	now := nextFileTime()
 	chooseNewTimes(files, now, r.KeepsOrder)
-	kept, ok := restoreTimes(files, k.files, k.record.Newest, r.KeepsOrder || mayCompareSources(dockerfile, root, files))
+	kept, ok := restoreTimes(files, k.last, k.record.Newest, r.KeepsOrder || mayCompareSources(dockerfile, root, files))
 	if !ok || k.record.Key == "" {
 		k.record.Key = rand.Text()
 	}
-	k.record = contextRecord{Version: contextRecordVersion, Key: k.record.Key, Newest: max(now, k.record.Newest), Dockerfile: digestOf(dockerfile), DirModes: dirModes}
+	k.record = contextRecord{Version: contextRecordVersion, Key: k.record.Key, Newest: max(now, k.record.Newest), Dockerfile: digestOf(dockerfile), DirModes: dirModes,
+		Dir: dir, Recipe: k.recipe, Source: k.source, Commits: k.attempt.Task.Spec.GetGit().GetCommits(), Layers: k.stored.ListLayers()}
 	isExact, err := setFileTimes(root, files)
 	if err != nil {
 		return err
@@ -164,7 +190,8 @@ func (k *keptContext) dateNewCheckout(r Request, dockerfile string, out io.Write
 	if kept > 0 {
 		_, _ = fmt.Fprintf(out, "Context: %d of %d files count as changed\n", len(files)-kept, len(files)) // the last line reports a broken log
 	}
-	return layers.WriteList(k.stored.RecordFile(), k.record, files)
+	k.files = tree.Patch(k.files, files)
+	return nil
 }
 
 // noteBuild notes how the build has ended. After anything but a success or the build's own failure at the first
@@ -183,7 +210,11 @@ func (k *keptContext) close() error {
 	case !k.isSound || k.record.Key == "":
 		k.stored.Discard()
 	default:
-		return k.stored.Keep(k.attempt.Checkout(), k.source)
+		var bytes int64
+		for i := range k.files {
+			bytes += k.files[i].Size
+		}
+		return k.stored.Keep(k.attempt.Checkout(), k.source, bytes)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func testKeptContext(b *fixture) {
 	second := specOf(p.commit(map[string]string{"source": "other"}), job)
 	b.mustBuildWith(w, first, "\nfirst\n", "!"+reusedCheckout, "!"+keptTimes)
 	b.mustBuildWith(w, first, "\nfirst\n", reusedCheckout, "!Checking out")
-	b.mustBuildWith(w, second, "\nother\n", "!"+reusedCheckout, "1 of 3 "+keptTimes)
+	b.mustBuildWith(w, second, "\nother\n", updatedCheckout, "!Checking out", "1 of 3 "+keptTimes)
 
 	stranger := *w
 	stranger.Scope = "stranger"

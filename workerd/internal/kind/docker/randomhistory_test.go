@@ -31,7 +31,7 @@ const historyDockerfile = "FROM scratch\nCOPY . /src/\n"
 // contextVersion is a state of a project, as a commit and as an upload.
 type contextVersion struct {
 	git    *pb.GitContext
-	upload string
+	upload *pb.UploadLayers
 	image  map[string]string // the files that a build from a fresh clone has
 }
 
@@ -62,22 +62,28 @@ func playRandomHistory(b *fixture, rounds int) {
 	other.Scope = "other"
 	files := map[string]string{"a": "0", "b": "0", "c": "0", "Dockerfile": historyDockerfile, ".dockerignore": "z"}
 	var versions []contextVersion
+	var stack jobfilestest.Stack
 	var mu sync.Mutex
 	wanted := map[string]map[string]string{} // by image
-	build := func(w *jobfilestest.Worker, version contextVersion, isUpload bool) {
+	build := func(w *jobfilestest.Worker, version contextVersion, isUpload bool) (log string) {
 		image := fmt.Sprint("app/history:", rand.Uint64())
 		spec := specOf(version.git, pathJob("Dockerfile"))
 		spec.GetDocker().Push = b.registry.host + "/" + image
 		if isUpload {
-			spec.Git, spec.Upload = nil, version.upload
+			spec.Git, spec.Upload, spec.Layers = nil, version.upload.Files[0], version.upload
 		}
-		w.Run(spec).Want(jobfilestest.Succeeded, "")
+		log = w.Run(spec).Want(jobfilestest.Succeeded, "").Log
 		mu.Lock()
 		defer mu.Unlock()
 		wanted[image] = version.image
+		return log
 	}
 	for round := range rounds {
-		newest := contextVersion{git: p.commit(files), upload: cluster.Upload(b, files)}
+		newest := contextVersion{git: p.commit(files)}
+		for name := range files {
+			testenv.Must(b, os.Chtimes(filepath.Join(p.work, name), time.Time{}, time.Unix(1e9+int64(name[0]), 0)))
+		}
+		newest.upload = cluster.UploadLayer(b, &stack, p.work)
 		newest.image = p.buildFreshClone(newest.git)
 		versions = append(versions, newest)
 		older, another := versions[random.IntN(len(versions))], versions[random.IntN(len(versions))]
@@ -87,7 +93,9 @@ func playRandomHistory(b *fixture, rounds int) {
 		jobs.Go(func() { build(&other, another, isUpload) })
 		jobs.Wait()
 		build(one, versions[max(0, round-1)], isUpload) // buildkitd then has what the next job may mistake for its own
-		build(one, newest, isUpload)
+		if log := build(one, newest, isUpload); round > 0 && !strings.Contains(log, updatedCheckout) {
+			b.Errorf("round %d has not updated the checkout:\n%s", round, log)
+		}
 		for image, want := range wanted {
 			if got := b.readImageDir(image, "src/"); !maps.Equal(got, want) {
 				b.Fatalf("round %d: %s has %q, want %q", round, image, got, want)

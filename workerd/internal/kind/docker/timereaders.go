@@ -155,11 +155,16 @@ func mayStartFromOutputs(dockerfile, context string) (bool, error) {
 		if err != nil {
 			return fmt.Errorf("read the build context: %w", err)
 		}
-		hasTool = generatorFile.MatchString(entry.Name()) || incrementalFile.MatchString(entry.Name())
+		hasTool = isToolFile(entry.Name())
 		if hasTool {
 			return fs.SkipAll
 		}
 		return nil
 	})
 	return hasTool, err
+}
+
+// isToolFile reports whether a base name is that of a file of a tool which compares times.
+func isToolFile(base string) bool {
+	return generatorFile.MatchString(base) || incrementalFile.MatchString(base)
 }
