@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 )
 
@@ -73,9 +74,7 @@ func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
 		t.Repositories = append(t.Repositories, top)
 	}
 	if t.ListsIgnored {
-		for _, name := range git.listIgnored(ctx) {
-			t.Ignored = append(t.Ignored, path.Join(top, name))
-		}
+		defer t.startListingIgnored(ctx, git, top)()
 	}
 	info, err := t.statName(top)
 	if err != nil {
@@ -97,6 +96,23 @@ func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
 		w.leaveDir()
 	}
 	return errors.Join(w.visitOtherDirs(ctx), ctx.Err())
+}
+
+// startListingIgnored lets git read all directories again while the caller goes on. finish waits for it, and adds the
+// names to Ignored, before those of the repositories inside.
+func (t *WorkingTree) startListingIgnored(ctx context.Context, git *gitDir, top string) (finish func()) {
+	var ignored []string
+	var listing sync.WaitGroup
+	listing.Go(func() {
+		for _, name := range git.listIgnored(ctx) {
+			ignored = append(ignored, path.Join(top, name))
+		}
+	})
+	position := len(t.Ignored)
+	return func() {
+		listing.Wait()
+		t.Ignored = slices.Insert(t.Ignored, position, ignored...)
+	}
 }
 
 // repositoryWalk compares git's list of one repository with the disk.
