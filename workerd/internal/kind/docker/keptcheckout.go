@@ -72,8 +72,8 @@ func (k *keptContext) updateCheckout(ctx context.Context, c jobdir.Contents, out
 		return nil, err
 	}
 	defer root.Close()
-	k.files, err = scanUnaltered(root, k.last)
-	if err != nil {
+	k.files = slices.Clone(k.last)
+	if err := checkUnaltered(root, k.files); err != nil {
 		return nil, err
 	}
 	isSame := k.record.Source == k.source
@@ -173,17 +173,29 @@ func describeStat(name string, stat tree.Stat) tree.File {
 	return f
 }
 
-// scanUnaltered returns a stored list with the attributes of its files. It fails if anything has touched one of them,
-// as a cleaner of old files might.
-func scanUnaltered(root *os.Root, stored []tree.File) ([]tree.File, error) {
-	files, err := tree.Scan(root, stored, nil)
+var errAltered = errors.New("something has altered it")
+
+// checkUnaltered fails if anything has touched the files of a stored list, as a cleaner of old files might. A new name
+// shows in the stamp of its directory, except at the top. It adds the files' attributes to the list.
+func checkUnaltered(root *os.Root, files []tree.File) error {
+	top, err := tree.OpenDir(root, ".")
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for old, f := range tree.Pair(stored, files) {
-		if old == nil || f == nil || old.Stamp != f.Stamp {
-			return nil, errors.New("something has altered it")
+	defer top.Close()
+	names, err := top.ListNames()
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(names, func(name string) bool { return tree.Find(files, name) == nil }) {
+		return errAltered
+	}
+	return forEachFile(root, files, func(_ *tree.Cursor, f *tree.File) error {
+		stat, err := top.Stat(f.Name) // opening each directory would take longer; a link in its place has another stamp
+		if tree.IsGone(err) || (err == nil && stat.Stamp() != f.Stamp) {
+			return errAltered
 		}
-	}
-	return files, nil
+		f.OnDisk = stat.Attributes()
+		return err
+	})
 }
