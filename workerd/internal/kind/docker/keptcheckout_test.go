@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 const (
@@ -77,7 +78,12 @@ type keptFixture struct {
 
 func newKeptFixture(t *testing.T) *keptFixture {
 	k := &keptFixture{engine: &contextReader{}, cluster: &jobfilestest.Cluster{}, store: t.TempDir(), seen: map[string]string{}}
-	k.project = newFixture(t, func(*fixture) docker.Engine { return k.engine }).newProject()
+	b := newFixture(t, func(*fixture) docker.Engine { return k.engine })
+	for _, dir := range []string{b.dir, filepath.Dir(b.dir)} {
+		testenv.Must(t, os.Chmod(dir, 0o711))
+	}
+	b.config.JobUser = &supervise.User{Name: "nobody", UID: 65534, GID: 65534} // who checks commits out
+	k.project = b.withEngine(k.engine).newProject()
 	k.worker = k.cluster.NewWorker(t, k.executor, k.store)
 	return k
 }
