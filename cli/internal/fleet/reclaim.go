@@ -31,8 +31,9 @@ type ReclaimOptions struct {
 // reclaimer is one run of weir setup reclaim. Every run looks at what the directory and the machines have.
 type reclaimer struct {
 	*maintenance
-	state reclaimState
-	ca    *mtls.Authority
+	state    reclaimState
+	ca       *mtls.Authority
+	isStolen bool // as this run or an earlier one was told
 
 	nodes   []*reclaimedNode
 	client  *client.Client // the admin's; also in maintenance
@@ -60,13 +61,14 @@ func Reclaim(ctx context.Context, e *cmdenv.Env, logins []string, o ReclaimOptio
 	if err := r.checkNodes(ctx, o.SSHUser.addToAll(logins)); err != nil {
 		return err
 	}
+	r.isStolen = o.IsStolen || r.state.IsStolen
 	r.noteState("the nodes may trust the new CA in %s, so keep that directory", r.dir)
 	for _, step := range []func(context.Context) error{r.writeDirectory, r.trustNewCA, r.replaceExpiredCertificates, r.becomeAdmin, r.findWorkers} {
 		if err := step(ctx); err != nil {
 			return r.reportFailure(err)
 		}
 	}
-	if o.IsStolen || r.state.IsStolen {
+	if r.isStolen {
 		return r.reportFailure(r.shutOutThief(ctx))
 	}
 	return r.reportFailure(r.finishAfterLoss(ctx))

@@ -96,7 +96,7 @@ func (r *reclaimer) createCapability(ctx context.Context, file string, req *pb.C
 	}, finish...)
 }
 
-// findWorkers logs in to the workers, and completes the plan with them. It tries one that is not connected only if that may be for lack of these keys.
+// findWorkers logs in to the workers, and completes the plan with them.
 func (r *reclaimer) findWorkers(ctx context.Context) error {
 	pools, err := r.client.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
@@ -112,11 +112,8 @@ func (r *reclaimer) findWorkers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.unwanted = map[*pb.Worker]bool{}
-	var gone []string
-	for _, w := range listed.Workers {
-		isPlanned := slices.ContainsFunc(r.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
-		r.unwanted[w] = w.State == "disconnected" && !isPlanned && !r.state.HadExpired
+	if err := r.markAbsentWorkers(ctx, listed.Workers); err != nil {
+		return err
 	}
 	hosts := r.plan.ListHosts(nil, listed.Workers)
 	for i := range hosts {
@@ -132,6 +129,7 @@ func (r *reclaimer) findWorkers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var gone []string
 	for _, w := range listed.Workers {
 		if r.unwanted[w] && !r.hasFoundWorker(w) {
 			gone = append(gone, ui.Clean(workerKey(w)))
@@ -145,6 +143,25 @@ func (r *reclaimer) findWorkers(ctx context.Context) error {
 		return err
 	}
 	return r.writeNodeFiles()
+}
+
+// markAbsentWorkers fills unwanted. A worker that is not connected is worth a login only if it may lack the keys that
+// this command brings: the nodes' certificates have expired, or a thief or a restore has ended its pool's capabilities.
+func (r *reclaimer) markAbsentWorkers(ctx context.Context, workers []*pb.Worker) error {
+	capabilities, err := r.listOtherCapabilities(ctx)
+	if err != nil {
+		return err
+	}
+	r.unwanted = map[*pb.Worker]bool{}
+	for _, w := range workers {
+		isPlanned := slices.ContainsFunc(r.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
+		hasCapability := slices.ContainsFunc(capabilities, func(c *pb.Capability) bool {
+			return c.Kind == pb.CapabilityKind_CAPABILITY_WORKER && slices.Contains(c.Pools, w.Pool)
+		})
+		mayLackKeys := r.state.HadExpired || (r.isStolen && !hasCapability)
+		r.unwanted[w] = w.State == "disconnected" && !isPlanned && !mayLackKeys
+	}
+	return nil
 }
 
 func (r *reclaimer) readWorkers() {

@@ -25,7 +25,7 @@ import (
 
 // shutOutThief replaces all that the old directory held. The order matters: workers get their new capabilities first, so
 // that their builds go on. The old CA goes before the capabilities, since it could make new ones. The pools' keys come
-// last, since an admin could set others.
+// after these, since an admin could set others. The gossip key is last, since only that needs every node to run.
 func (r *reclaimer) shutOutThief(ctx context.Context) error {
 	if err := r.refuseUnnamedMembers(ctx); err != nil {
 		return err
@@ -36,13 +36,16 @@ func (r *reclaimer) shutOutThief(ctx context.Context) error {
 	r.noteState("the keys of the old directory may still work, and some machines have new ones from %s", r.dir)
 	for _, step := range []func(context.Context) error{
 		r.dropRevokedFiles, r.replaceWorkerCapabilities, r.replaceCertificates, r.retireOldCA, r.replaceBackupCapability, r.awaitWorkers,
-		r.revokeOtherCapabilities, r.refuseUnnamedMembers, r.replaceGossipKey, r.usePoolKeys, r.createClientCapability,
+		r.revokeOtherCapabilities, r.refuseUnnamedMembers, r.usePoolKeys, r.createClientCapability,
 	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	if err := r.updatePins(); err != nil {
+		return err
+	}
+	if err := r.replaceGossipKey(ctx); err != nil {
 		return err
 	}
 	fmt.Fprintf(r.Stdout, endAfterTheft, r.dir)
@@ -62,6 +65,8 @@ What remains:
   - Replace the ssh keys, passwords and keys for S3 that were on that machine.
   - Change the secrets that jobs have had. The old keys of the pools open those
     in a snapshot, and a worker with the old capability could have got others.
+  - Delete the old capability files. They still trust the stolen CA, so the
+    thief could pose as the cluster to whoever uses one.
   - What the thief has changed stays. Read weir audit, and look for strangers in
     weir worker list, weir client list and weir job list.
   - An older snapshot brings the old keys back. If you restore one, move this
@@ -287,7 +292,8 @@ func (r *reclaimer) replaceGossipKey(ctx context.Context) error {
 	} {
 		for n, cl := range gossiping {
 			if err := changeGossipKeys(ctx, cl, change); err != nil {
-				return n.describeError(fmt.Errorf("replace its gossip key: %w", err))
+				return fmt.Errorf("the thief is shut out, and %s has the new capabilities, but the gossip key is still the old one\n%w",
+					r.dir, n.describeError(fmt.Errorf("replace its gossip key, for which its node must run: %s", client.Brief(err))))
 			}
 		}
 	}

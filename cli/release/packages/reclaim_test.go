@@ -38,6 +38,23 @@ func TestSetupReclaim(t *testing.T) {
 	c.checkExpiredCertificates()
 }
 
+// The thief has revoked the workers' capability, as the restore of an older snapshot would, and a node is down.
+func TestSetupReclaimOfDamagedCluster(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	const command = "weir setup reclaim " + threeNodes + " --ssh-user admin --stolen --yes --wait 15s --dir second"
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "n2", "n3", "w1")
+	c.own.run(sshCommand + threeNodes + " --worker admin@w1 --profile local")
+	c.own.run("weir cap revoke $(weir cap list" + asAdmin + " | awk '/ worker / { print $1 }')" + asAdmin)
+	c.named["w1"].await("systemctl is-failed weir-worker")
+	c.named["n3"].run("systemctl stop weir-server")
+	c.own.await("weir worker list linux" + asAdmin + " | grep disconnected")
+
+	checkSays(t, c.own.expect(command, 7, ""), "yours: admin@w1", "the gossip key is still the old one", "its node must run")
+	c.own.run("echo hidden >secret; timeout 60 weir submit --connect second/ci.cap --pool linux --secret s:secret -- true")
+	c.named["n3"].run("systemctl start weir-server")
+	c.own.expect(command, 0, "No key or capability of the old directory works any more")
+}
+
 // checkBackupAgents restarts the agents, which then store a snapshot at once. They must trust only the CA of a directory.
 func (c *oldCluster) checkBackupAgents(dir string) {
 	pin := strings.TrimSpace(c.own.run("grep -o 'ca=[^&]*' " + dir + "/backup-agent.cap"))
