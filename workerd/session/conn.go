@@ -13,8 +13,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/client"
@@ -93,6 +96,13 @@ func (c *conn) isUsable(pins []mtls.Pin) bool {
 	state := c.GetState()
 	isOpen := state == connectivity.Ready || state == connectivity.Connecting
 	return isOpen && slices.Equal(c.pins, pins) && time.Now().Before(c.expires)
+}
+
+// isAnswering reports whether the node answers before ctx ends. gRPC lets no caller send a ping, so this
+// calls a method that does not exist, which costs a node of any release next to nothing.
+func (c *conn) isAnswering(ctx context.Context) bool {
+	err := c.Invoke(ctx, "/weir.NoSuchService/Ping", &emptypb.Empty{}, &emptypb.Empty{})
+	return status.Code(err) == codes.Unimplemented
 }
 
 func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, timeout time.Duration) (*tls.Conn, error) {

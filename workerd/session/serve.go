@@ -145,6 +145,9 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	silence := 2*beat + min(beat, time.Second)
 	watchdog := time.AfterFunc(silence+beat, func() { cancel(errSilent) })
 	defer watchdog.Stop()
+	overdueAfter := beat + beat/2
+	overdue := time.NewTimer(overdueAfter)
+	defer overdue.Stop()
 
 	s.out.resetAndOpen()
 	s.Finished(s.host.Results()...)
@@ -157,6 +160,7 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	acks := make(chan *pb.HeartbeatAck, 1)
 	handleAck := func(ack *pb.HeartbeatAck) {
 		watchdog.Reset(silence)
+		overdue.Reset(overdueAfter)
 		select {
 		case acks <- ack:
 		default: // a spare connection is being opened
@@ -165,7 +169,7 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	pager := newPageServer(s)
 	others.Go(func() { pager.run(ctx) })
 	others.Go(func() { received <- s.receiveLoop(up, first, pager, handleAck) })
-	others.Go(func() { s.keepSpareConns(ctx, st.addr, acks) })
+	others.Go(func() { s.keepSpareConns(ctx, st.addr, acks, overdue.C) })
 	others.Go(func() { s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
 		select {

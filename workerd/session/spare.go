@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/syserr"
@@ -17,31 +18,64 @@ const spareRetryDelay = time.Minute
 // keepSpareConns keeps a connection open to each node besides the session's own, until ctx ends. After
 // an election the worker then needs no handshake, which is most of what a returning worker costs.
 //
-// It follows the leader's answers to heartbeats. A cluster whose workers may all reconnect at once gets
-// no spare connections.
-func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck) {
+// It follows the leader's answers to heartbeats, and checks the connections when an answer is overdue.
+func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck, overdue <-chan time.Time) {
 	dialAt := map[string]time.Time{}
-	for {
-		var ack *pb.HeartbeatAck
+	for ctx.Err() == nil {
 		select {
-		case ack = <-acks:
+		case ack := <-acks:
+			s.updateSpareConns(ctx, sessionAddr, ack, dialAt)
+		case <-overdue:
+			s.closeSilentSpares(ctx, sessionAddr)
 		case <-ctx.Done():
-			return
 		}
-		window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
-		var wanted []string
-		if window > 0 {
-			wanted = ack.Addresses[:min(len(ack.Addresses), maxAddresses)]
+	}
+	select {
+	case <-overdue: // a slow dial has left no time for the check, so this closes all
+		s.closeSilentSpares(ctx, sessionAddr)
+	default:
+	}
+}
+
+// updateSpareConns opens and closes connections to match the members. A cluster whose workers may all
+// reconnect at once gets no spare connections.
+func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack *pb.HeartbeatAck, dialAt map[string]time.Time) {
+	window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
+	var wanted []string
+	if window > 0 {
+		wanted = ack.Addresses[:min(len(ack.Addresses), maxAddresses)]
+	}
+	pins := s.identity.currentCapability().Pins()
+	for addr, c := range s.conns {
+		if addr != sessionAddr && (!slices.Contains(wanted, addr) || !c.isUsable(pins)) {
+			s.closeConn(addr)
 		}
-		pins := s.identity.currentCapability().Pins()
-		for addr, c := range s.conns {
-			if addr != sessionAddr && (!slices.Contains(wanted, addr) || !c.isUsable(pins)) {
-				s.closeConn(addr)
+	}
+	for _, addr := range wanted {
+		s.dialSpareIfDue(ctx, addr, window, dialAt)
+	}
+}
+
+// closeSilentSpares closes the spare connections that do not answer before the session ends. Whatever has
+// silenced the leader, such as a NAT gateway that has restarted, may have silenced them too. To wait for a
+// welcome on each in turn would take longer than a lease lasts.
+func (s *Session) closeSilentSpares(ctx context.Context, sessionAddr string) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout+maxExtraTimeout)
+	defer cancel()
+	silent := make(chan string, len(s.conns))
+	var checks sync.WaitGroup
+	for addr, c := range s.conns {
+		checks.Go(func() {
+			if addr != sessionAddr && !c.isAnswering(ctx) {
+				silent <- addr
 			}
-		}
-		for _, addr := range wanted {
-			s.dialSpareIfDue(ctx, addr, window, dialAt)
-		}
+		})
+	}
+	checks.Wait()
+	close(silent)
+	for addr := range silent {
+		s.log.Debug("closing a spare connection that does not answer", "node", addr)
+		s.closeConn(addr)
 	}
 }
 

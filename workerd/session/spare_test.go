@@ -70,6 +70,39 @@ func TestFailoverNeedsNoHandshake(t *testing.T) {
 	}
 }
 
+// A worker that waited for an answer on each dead connection in turn would lose its leases.
+func TestSilentSpareConnsAreNotUsed(t *testing.T) {
+	t.Parallel()
+	c, l := startLargeCluster(t, time.Millisecond)
+	startSession(t, c, func(s *Session) { s.timing.welcomeTimeout = time.Hour }, c.Nodes[0])
+	awaitOpenConns(t, 1, c.Nodes...)
+	awaitHeartbeats(t, l)
+
+	next := sessiontest.NewLeader(c.Addresses()...)
+	for _, n := range c.Nodes {
+		n.ForgetConns()
+		n.OnSession(next.Serve)
+	}
+	receiveWithin(t, next.Hellos, "a session on a new connection")
+}
+
+func TestSpareConnsOutliveASilentLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c, l := startLargeCluster(t, time.Millisecond)
+	startSession(t, c, nil, c.Nodes[0])
+	awaitOpenConns(t, 1, c.Nodes...)
+	awaitHeartbeats(t, l)
+
+	next := sessiontest.NewLeader(c.Addresses()...)
+	c.Nodes[1].OnSession(next.Serve)
+	c.Nodes[0].Cut()
+	receiveWithin(t, next.Hellos, "a session with the new leader")
+	if accepted, _ := c.Nodes[1].Conns(); accepted != 1 {
+		t.Errorf("the new leader has accepted %d connections, want only the spare one", accepted)
+	}
+}
+
 func TestSpareConnReturnsAfterARestart(t *testing.T) {
 	t.Parallel()
 	c, _ := startLargeCluster(t, time.Second)

@@ -197,3 +197,11 @@ func (n *Node) Cut() { n.firewall.setBlocked(true) }
 
 // Heal ends a Cut and delivers the traffic that was held back.
 func (n *Node) Heal() { n.firewall.setBlocked(false) }
+
+// ForgetConns drops the traffic of the present connections and lets new ones pass, like a NAT gateway that
+// has restarted.
+func (n *Node) ForgetConns() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lis.forgetConns()
+}

@@ -54,9 +54,18 @@ func (l *firewallListener) closeConns() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.conns {
-		_ = c.Conn.Close() // most are closed already
+		_ = c.Close() // most are closed already
 	}
 	l.conns = nil
+}
+
+// forgetConns blocks the present connections for good.
+func (l *firewallListener) forgetConns() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.conns {
+		c.forgotten.setBlocked(true)
+	}
 }
 
 func (l *firewallListener) Accept() (net.Conn, error) {
@@ -84,19 +93,22 @@ func (l *firewallListener) countConns() (accepted, open int) {
 
 type firewallConn struct {
 	net.Conn
-	firewall *firewall
-	once     sync.Once
-	closed   chan struct{}
+	firewall  *firewall
+	forgotten firewall // blocks this connection alone
+	once      sync.Once
+	closed    chan struct{}
 }
 
 func (c *firewallConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.firewall.waitUnblocked(c.closed)
+	c.forgotten.waitUnblocked(c.closed)
 	return n, err
 }
 
 func (c *firewallConn) Write(p []byte) (int, error) {
 	c.firewall.waitUnblocked(c.closed)
+	c.forgotten.waitUnblocked(c.closed)
 	return c.Conn.Write(p)
 }
 
