@@ -202,7 +202,7 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 		}
 	case mtls.Busy(err) || client.Reason(err) == reason.Busy:
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
-		s.spread.recordBusy(now)
+		s.spread.recordBusy()
 		s.route.recordBusy(st)
 		s.delayReconnect(ctx)
 	case errors.As(err, &elsewhere):
@@ -298,7 +298,9 @@ func (s *Session) handleRefusal(ctx context.Context, st dialTarget, err error, n
 		_ = retry.Sleep(ctx, refusalBackoff(s.refusals))
 	default:
 		s.warnLimited(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", errorText(err))
-		s.delayReconnect(ctx)
+		if !now.Before(s.spread.turn) { // otherwise this was a spare connection, and the turn is delay enough
+			s.delayReconnect(ctx)
+		}
 		if client.Reason(err) != "" { // the node responds, but knows no leader
 			s.route.advanceAddress()
 			break

@@ -1,9 +1,13 @@
 package session
 
 import (
+	"context"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
@@ -100,6 +104,26 @@ func TestSpareConnsOutliveASilentLeader(t *testing.T) {
 	receiveWithin(t, next.Hellos, "a session with the new leader")
 	if accepted, _ := c.Nodes[1].Conns(); accepted != 1 {
 		t.Errorf("the new leader has accepted %d connections, want only the spare one", accepted)
+	}
+}
+
+// Neither a broken spare connection nor a follower that names the lost leader keeps a worker beyond its turn.
+func TestSpareConnsDoNotDelayTheTurn(t *testing.T) {
+	const lost, follower = "lost:1", "follower:1"
+	ctx, cancel := context.WithTimeout(t.Context(), deadline)
+	defer cancel()
+	s := &Session{host: &fakeHost{}, log: hclog.NewNullLogger(), route: newRoute([]string{lost, follower}, nil)}
+	s.spread = reconnectSpread{window: 10_000 * time.Hour, lost: lost, turn: time.Now().Add(time.Hour)}
+	testenv.Must(t, s.handleRefusal(ctx, dialTarget{addr: follower}, syscall.ECONNRESET, time.Now()))
+	if ctx.Err() != nil {
+		t.Fatal("the worker drew a second delay after a broken connection")
+	}
+
+	s.conns = map[string]*conn{follower: {}}
+	s.route.leader, s.spread.turn = lost, time.Now().Add(20*time.Millisecond)
+	s.awaitTurn(ctx, dialTarget{addr: lost})
+	if ctx.Err() != nil {
+		t.Error("the worker slept beyond its turn after a redirect")
 	}
 }
 

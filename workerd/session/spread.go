@@ -29,10 +29,11 @@ type reconnectSpread struct {
 }
 
 // recordBusy records that a busy node has rejected this worker.
-// If it was early, it now waits as long as any other: nodes of release 0.5.0 admit no more than that.
-func (c *reconnectSpread) recordBusy(now time.Time) {
-	if now.Before(c.turn) {
-		c.turn = now
+// The first time, it only waits as long as a worker without spare connections: nodes of release 0.5.0
+// admit no more than that, and the early workers may have taken the place of one whose turn it was.
+func (c *reconnectSpread) recordBusy() {
+	if c.window > 0 && !c.turn.IsZero() {
+		c.turn = time.Time{}
 		return
 	}
 	c.widenWindow(maxBusyWindow)
@@ -115,8 +116,8 @@ func (s *Session) awaitTurn(ctx context.Context, st dialTarget) bool {
 	if isNewLeader || len(s.conns) == 0 {
 		return retry.Sleep(ctx, wait) == nil
 	}
-	if st.addr == s.route.leader { // the nodes have not noticed yet that it is gone
-		s.delayNextHello(ctx)
+	if st.addr == s.route.leader { // the nodes have not noticed yet that it is gone, or it is not
+		_ = retry.Sleep(ctx, min(wait, jitter(s.maxSpareDelay())))
 	}
 	return false
 }

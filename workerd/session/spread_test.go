@@ -16,7 +16,7 @@ func TestReconnectDelayIsShorterWithLeases(t *testing.T) {
 	few, many := reconnectSpread{ttl: 15 * s}, reconnectSpread{ttl: 15 * s, window: 25 * s}
 	refused, fresh := few, reconnectSpread{}
 	for range 100 {
-		refused.recordBusy(time.Now())
+		refused.recordBusy()
 		few.recordTimeout()
 		fresh.recordTimeout()
 	}
@@ -37,12 +37,13 @@ func TestReconnectDelayIsShorterWithLeases(t *testing.T) {
 // A node of an earlier release refuses hellos that come early. The worker then waits as long as that
 // release's workers do, and no longer.
 func TestEarlyRefusalDoesNotWidenTheWindow(t *testing.T) {
-	now := time.Now()
-	spread := reconnectSpread{window: 5 * time.Second, turn: now.Add(time.Second)}
-	for _, want := range []time.Duration{5 * time.Second, 10 * time.Second} {
-		spread.recordBusy(now)
-		if spread.window != want {
-			t.Errorf("the window is %v, want %v", spread.window, want)
+	for _, untilTurn := range []time.Duration{time.Hour, -time.Millisecond} {
+		spread := reconnectSpread{window: 5 * time.Second, turn: time.Now().Add(untilTurn)}
+		for _, want := range []time.Duration{5 * time.Second, 10 * time.Second} {
+			spread.recordBusy()
+			if spread.window != want {
+				t.Errorf("with the turn in %v, the window is %v, want %v", untilTurn, spread.window, want)
+			}
 		}
 	}
 }
