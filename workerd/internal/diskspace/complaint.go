@@ -5,8 +5,8 @@ import (
 	"io"
 )
 
-// complaints are what Unix and Windows say of a full disk, without the first letter, whose case varies.
-var complaints = [][]byte{[]byte("o space left on device"), []byte("ot enough space on the disk")}
+// complaints are what Unix, Windows and git's checkout say of a full disk, without the first letter, whose case varies.
+var complaints = [][]byte{[]byte("o space left on device"), []byte("ot enough space on the disk"), []byte("nable to write file")}
 
 // longestComplaint is at least the length of each of the complaints.
 const longestComplaint = 32

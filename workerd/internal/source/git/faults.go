@@ -37,7 +37,10 @@ var faultPatterns = []struct {
 		"authentication failed", "could not read username", "could not read password", "permission denied (",
 		"returned error: 401", "returned error: 403", "returned error: 404", "returned error: 410", "access denied",
 	}},
-	{faultMachine, []string{"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system"}},
+	{faultMachine, []string{
+		"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system",
+		"unable to write file", // a checkout gives no reason
+	}},
 	{faultUnavailable, []string{
 		"returned error: 5", "returned error: 408", "returned error: 429", "failed to connect to", "empty reply from server",
 		"connection reset by peer", "ssh: connect to host", "open failed: connect failed",

@@ -2,7 +2,15 @@
 
 package git
 
-import "testing"
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
 
 // The error of a failed command gives the cause, wherever git prints it.
 func TestErrorLine(t *testing.T) {
@@ -19,4 +27,21 @@ func TestErrorLine(t *testing.T) {
 			t.Errorf("%q: %q, want %q", said, got, want)
 		}
 	}
+}
+
+// Git gives no reason when it cannot write a file's content, and removes the file, so the disk has room again.
+func TestCheckoutOnFullDiskIsNotTheJobsFault(t *testing.T) {
+	disktest.Disk(t, 2<<20, func(t *testing.T, dir string) {
+		s, b := newServer(t), newFixture(t)
+		b.work = dir
+		b.jobUser = nil                                         // a user namespace has no other user
+		b.runner = &supervise.Runner{Mode: supervise.Subreaper} // the usual one has a namespace without the new disk
+		r := s.repo(t, "project")
+		commit := r.commitAndPush("large", strings.Repeat("x", 4<<20))
+		_, log, err := b.checkout(t.Context(), r.url, commit)
+		_, isJobsFault := errors.AsType[*jobfault.Failure](err)
+		if err == nil || isJobsFault || !strings.Contains(err.Error(), "large") {
+			t.Errorf("got %v, want this machine's error about the file\n%s", err, log)
+		}
+	})
 }
