@@ -42,8 +42,8 @@ type KeptContext struct {
 func (a *Attempt) TakeContext(variant, source string) (*KeptContext, error) {
 	store, spec := a.manager.store, a.grant.Spec
 	a.discardCleared()
-	// Clients in a cache group have one scope.
-	name := fmt.Sprintf("%s%q from %q %q: ", contextPrefix, a.grant.Client, spec.GetGit().GetUrl(), spec.GetLayers().GetProject())
+	// Clients in a cache group have one scope. All uploads of a client count as one project.
+	name := fmt.Sprintf("%s%q from %q: ", contextPrefix, a.grant.Client, spec.GetGit().GetUrl())
 	k, key := &KeptContext{attempt: a, project: a.ownKey(name)}, a.ownKey(name+variant)
 	a.context = k
 	idle, _ := store.FindIdle(func(c *copies.Copy) bool { return c.Key == key && c.Project == source })
