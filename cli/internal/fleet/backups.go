@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -140,20 +139,6 @@ func (f finisher) adviseOnApplyingBackups(ctx context.Context, admin *client.Cli
 	if hasFile(f.dir.backupFile()) && !hasBackup(ctx, admin) {
 		fmt.Fprintf(f.Stdout, "\nThe cluster has no backups yet. For hourly snapshots, apply this on each node:\n  %s\n", f.dir.backupFile())
 	}
-}
-
-// offerBackups tells the operator of an older cluster how to get them.
-func (u *upgrader) offerBackups() {
-	for _, n := range u.before.Nodes {
-		if isRecentBackup(n.Status) {
-			return
-		}
-	}
-	var logins []string
-	for _, n := range u.nodes {
-		logins = append(logins, ui.Clean(n.login))
-	}
-	fmt.Fprintf(u.Stdout, "This cluster has no backups. For hourly snapshots on its nodes, run:\n  weir setup ssh %s\n", strings.Join(logins, " "))
 }
 
 // repinBackupAgent has the agent on a machine, if there is one, trust these CAs.

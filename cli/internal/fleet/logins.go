@@ -74,7 +74,7 @@ func (s *maintenance) tryLogin(ctx context.Context, login string) (*memberMachin
 		return nil, err
 	}
 	s.PrintStatus("logging in to %s", ui.Clean(login))
-	m := &memberMachine{login: login}
+	m := &memberMachine{login: login, sshHost: d.HostName}
 	if m.remote, err = s.logIn(ctx, d); err != nil {
 		return nil, m.describeError(err)
 	}

@@ -42,6 +42,7 @@ type maintenance struct {
 // memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.
 type memberMachine struct {
 	login    string // its destination for ssh
+	sshHost  string // the host that ssh connects to for it
 	remote   remoteMachine
 	identity setup.Identity
 	node     *setup.Node // nil: it is only a worker

@@ -112,8 +112,9 @@ func (u *upgrader) leaveOutGoneWorkers() {
 		}
 	}
 	for _, pool := range slices.Sorted(maps.Keys(names)) {
-		u.leaveOut(fmt.Errorf("%s of pool %s, long disconnected and not tried with ssh: %s\n"+
-			"--login reaches one that still exists. To take them off the list, run `weir worker forget %[2]s --all`",
-			ui.Count(len(names[pool]), "worker", "workers"), ui.Clean(pool), ui.Clean(ui.AbbreviateNames(names[pool]))))
+		forget := ui.CommandLine([]string{"weir", "worker", "forget", pool, "--all", "--connect", u.dir.adminFile()})
+		u.leaveOut(fmt.Errorf("%s of pool %s, long disconnected and not tried with ssh:\n%s\n"+
+			"--login reaches one that still exists. To take them off the list, run\n`%s`",
+			ui.Count(len(names[pool]), "worker", "workers"), ui.Clean(pool), ui.Clean(ui.AbbreviateNames(names[pool])), ui.Clean(forget)))
 	}
 }

@@ -75,7 +75,7 @@ func TestUpgradeDoesNotLookForWorkersThatAreLongGone(t *testing.T) {
 			w.goneWorkers = append(w.goneWorkers, &pb.Worker{Pool: "linux", Name: fmt.Sprint("gone", i), State: "disconnected", LastHeardMsAgo: int64(i) * time.Hour.Milliseconds()})
 		}
 		o := &operator{world: w}
-		w.expectFailure(o.upgradeTo(newBuild), cmdenv.ExitInternal, "99 workers of pool linux", "gone4 and 94 more", "`weir worker forget linux --all`")
+		w.expectFailure(o.upgradeTo(newBuild), cmdenv.ExitInternal, "99 workers of pool linux", "gone4 and 94 more", "`weir worker forget linux --all --connect "+w.dir.adminFile())
 		w.expect(len(o.logins) == len(w.machines), "it has tried %q", o.logins)
 		w.expectUpgraded()
 	})

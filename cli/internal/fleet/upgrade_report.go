@@ -139,6 +139,31 @@ func (u *upgrader) printDryRunEnd(risk string) {
 	}
 }
 
+// offerBackups tells the operator of an older cluster how to get them.
+func (u *upgrader) offerBackups() {
+	for _, n := range u.before.Nodes {
+		if isRecentBackup(n.Status) {
+			return
+		}
+	}
+	command := []string{"weir", "setup", "ssh"}
+	for _, n := range u.nodes {
+		command = append(command, n.formatNodeArgument())
+	}
+	if findClusterDir(DefaultClusterDir) != u.dir {
+		command = append(command, "--dir", string(u.dir))
+	}
+	fmt.Fprintf(u.Stdout, "This cluster has no backups. For hourly snapshots on its nodes, run:\n  %s\n", ui.Clean(ui.CommandLine(command)))
+}
+
+// formatNodeArgument names a node for weir setup ssh, which would take any other address than its own for a new node.
+func (m *memberMachine) formatNodeArgument() string {
+	if m.node.Host == m.sshHost && m.node.Port == setup.DefaultPort {
+		return m.login
+	}
+	return m.login + "=" + m.node.Address()
+}
+
 // reportLeftOut returns nil if nothing is left out.
 func (u *upgrader) reportLeftOut(heading string) error {
 	if len(u.leftOut) == 0 {

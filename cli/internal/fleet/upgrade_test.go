@@ -50,6 +50,21 @@ func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
 	}
 }
 
+func TestUpgradeOffersBackupsWithTheAddressesAndDirectoryOfTheCluster(t *testing.T) {
+	for dir, flag := range map[clusterDir]string{DefaultClusterDir: "", "my cluster": " --dir 'my cluster'"} {
+		var said strings.Builder
+		u := &upgrader{maintenance: &maintenance{Env: &cmdenv.Env{Stdout: &said}, openedCluster: &openedCluster{dir: dir}}, before: &pb.StatusOfNodes{}}
+		for _, n := range []setup.Node{{Name: "n1", Host: "n1.example.org", Port: "7000"}, {Name: "n2", Host: "10.0.0.2", Port: "7000"}, {Name: "n3", Host: "n3.example.org", Port: "443"}} {
+			m := &memberMachine{login: "ada@" + n.Name, sshHost: n.Name + ".example.org", node: &n}
+			u.nodes = append(u.nodes, &memberService{upgradeMachine: &upgradeMachine{memberMachine: m}})
+		}
+		u.offerBackups()
+		if want := "weir setup ssh ada@n1 ada@n2=10.0.0.2:7000 ada@n3=n3.example.org:443" + flag + "\n"; !strings.HasSuffix(said.String(), want) {
+			t.Errorf("it says %q, want %q", said.String(), want)
+		}
+	}
+}
+
 // An interrupted upgrade has installed the new weir for the machine's node.
 func TestRepeatedUpgradeDoesNotBlameAWorkersOldTroubleOnTheNewWeir(t *testing.T) {
 	for build, want := range map[setup.Build]bool{oldBuild: true, newBuild: false, {}: false} {

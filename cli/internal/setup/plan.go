@@ -24,7 +24,8 @@ import (
 // format is the version of a plan's file and of the nodes' files.
 const format = 1
 
-const defaultPort = "7000"
+// DefaultPort is that of a node whose address has none.
+const DefaultPort = "7000"
 
 // Plan describes a cluster. It has no secrets.
 type Plan struct {
@@ -90,7 +91,7 @@ func parseNode(text string) (n Node) {
 	}
 	var err error
 	if n.Host, n.Port, err = net.SplitHostPort(text); err != nil || strings.Contains(text, "/") {
-		n.Host, n.Port = strings.Trim(text, "[]"), defaultPort
+		n.Host, n.Port = strings.Trim(text, "[]"), DefaultPort
 	}
 	n.Host = strings.ToLower(strings.TrimSuffix(n.Host, "."))
 	return n
