@@ -42,9 +42,10 @@ func TestSetupUpgradeByAColleague(t *testing.T) {
 	c.checkOtherDrainsNameAShell()
 }
 
-// openShell leaves a shell open in a job.
+// openShell leaves a shell open in a job. It reads what is added to shell.in, and writes to shell.log.
 func (c *oldCluster) openShell(program string) {
-	c.own.run("mkdir -p tree; cd tree; git init --quiet; ( (echo echo open; sleep 600) | " + program + " shell --connect ../weir-cluster/ci.cap --pool linux) >../shell.log 2>&1 &")
+	c.own.run(`rm -f shell.in shell.log; echo echo open >shell.in; mkdir -p tree; cd tree; git init --quiet
+		(tail -f ../shell.in | (` + program + ` shell --connect ../weir-cluster/ci.cap --pool linux; echo "exit $?")) >../shell.log 2>&1 &`)
 	c.own.await("grep -x open shell.log")
 }
 

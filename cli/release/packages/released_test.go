@@ -18,16 +18,16 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-var releasedPackage = flag.String("released-package", "", "the published .deb of release 0.4.0 (default: its program in today's packaging)")
+var releasedPackage = flag.String("released-package", "", "the published .deb of the release that the tests upgrade from (default: its program in today's packaging)")
 
 // The files in /srv/packages on the operator's machine, which has that directory in its PATH.
 const (
-	oldProgram = "weir-0.4.0"
-	oldPackage = "weir_0.4.0_amd64.deb"
+	oldProgram = "weir-old"
+	oldPackage = "weir_old_amd64.deb"
 	newPackage = "weir_1.3.0_amd64.deb"
 )
 
-// oldCluster is a cluster that release 0.4.0 has set up over ssh.
+// oldCluster is a cluster that an earlier release has set up over ssh.
 type oldCluster struct {
 	t     *testing.T
 	own   *machine
@@ -36,6 +36,11 @@ type oldCluster struct {
 
 // buildReleases returns today's program as release 1.3.0, release 0.4.0, and if wanted their packages.
 func buildReleases(t *testing.T, withPackages bool) (files []string) {
+	return buildReleasesFrom(t, "0.4.0", withPackages)
+}
+
+// buildReleasesFrom is buildReleases with another old release.
+func buildReleasesFrom(t *testing.T, oldVersion string, withPackages bool) (files []string) {
 	testenv.NeedRoot(t)
 	for program, debianPackage := range map[string]string{
 		"dpkg": "dpkg", "systemd-analyze": "systemd", "ip": "iproute2", "/usr/sbin/sshd": "openssh-server", "sudo": "sudo", "runc": "runc", "slirp4netns": "slirp4netns",
@@ -44,16 +49,18 @@ func buildReleases(t *testing.T, withPackages bool) (files []string) {
 	}
 	dir := t.TempDir()
 	program, old := filepath.Join(dir, "weir"), filepath.Join(dir, oldProgram)
-	testenv.Must(t, weirtest.CopyProgram(weirtest.ReleasedProgram(t, "0.4.0"), old))
+	testenv.Must(t, weirtest.CopyProgram(weirtest.ReleasedProgram(t, oldVersion), old))
 	testenv.Must(t, weirtest.Build(program, weirtest.BuildOptions{Flags: []string{"-ldflags=-X github.com/weirbuild/weir/cli.Version=1.3.0"}}))
 	if !withPackages {
 		return []string{program, old}
 	}
-	for version, program := range map[string]string{"0.4.0": old, "1.3.0": program} {
+	buildPackage := func(version, program, name string) {
 		made := t.TempDir()
 		testenv.Must(t, Release{"../../..", version, date}.buildPackages(t.Context(), program, runtime.GOARCH, made, "deb"))
-		run(t, exec.Command("mv", filepath.Join(made, "weir_"+version+"_"+runtime.GOARCH+".deb"), filepath.Join(dir, "weir_"+version+"_amd64.deb")))
+		run(t, exec.Command("mv", filepath.Join(made, "weir_"+version+"_"+runtime.GOARCH+".deb"), filepath.Join(dir, name)))
 	}
+	buildPackage(oldVersion, old, oldPackage)
+	buildPackage("1.3.0", program, newPackage)
 	if *releasedPackage != "" {
 		run(t, exec.Command("cp", *releasedPackage, filepath.Join(dir, oldPackage)))
 	}
@@ -82,7 +89,7 @@ func bootPlainMachines(t *testing.T, files []string, names ...string) *oldCluste
 	return c
 }
 
-// setUpOldCluster has release 0.4.0 set up the machines that the arguments name, as in "admin@n1 --worker admin@w1".
+// setUpOldCluster has the old release set up the machines that the arguments name, as in "admin@n1 --worker admin@w1".
 func setUpOldCluster(t *testing.T, files []string, arguments string) *oldCluster {
 	names := regexp.MustCompile(`\b[nw]\d\b`).FindAllString(arguments, -1)
 	slices.Sort(names)
@@ -111,7 +118,7 @@ func (c *oldCluster) endLongBuild() {
 	}
 }
 
-// checkLoad checks that every job has succeeded at its first attempt, and that its client has seen so.
+// checkLoad checks that every job of client ci has succeeded at its first attempt, and that its client has seen so.
 func (c *oldCluster) checkLoad() {
 	c.t.Helper()
 	c.own.run("touch stop")
@@ -124,7 +131,7 @@ func (c *oldCluster) checkLoad() {
 			Attempts []any
 		}
 	}
-	testenv.Must(c.t, json.Unmarshal([]byte(c.own.run("weir jobs --limit 1000 -o json=v2"+asAdmin)), &list))
+	testenv.Must(c.t, json.Unmarshal([]byte(c.own.run("weir jobs --client ci --limit 1000 -o json=v2"+asAdmin)), &list))
 	for _, job := range list.Jobs {
 		if job.State != "succeeded" || len(job.Attempts) != 1 {
 			c.t.Errorf("job %s is %s after %d attempts", job.ID, job.State, len(job.Attempts))

@@ -288,14 +288,11 @@ func TestSetupUpgradeOfOneNode(t *testing.T) {
 	c.own.expect("./rebuilt setup upgrade", 0, "worker linux/n1 runs another build of 1.3.0")
 	sum := strings.Fields(c.own.run("sha256sum rebuilt"))[0]
 	n1.run("for pid in $(" + showPIDs + " | grep .); do sha256sum /proc/$pid/exe | grep " + sum + "; done")
-	c.checkWayBack()
-}
 
-// checkWayBack follows the manual from an upgraded node back to release 0.4.0 and the snapshot.
-func (c *oldCluster) checkWayBack() {
-	c.own.copyTo(c.named["n1"], "../packages/"+oldProgram)
-	c.named["n1"].run("systemctl stop weir-server; mv /var/lib/weir /var/lib/weir.new; install " + oldProgram + " /usr/local/bin/weir; systemctl start weir-server")
-	c.own.run(oldProgram + " snapshot restore $(ls weir-cluster/snapshots/* | head -n 1) --yes --other-cluster --tls-dir weir-cluster/tls/n1 --node n1.example.org:7000")
+	c.goBackByManual([]string{"n1"}, func(node *machine) {
+		c.own.copyTo(node, "../packages/"+oldProgram)
+		node.run("install " + oldProgram + " /usr/local/bin/weir")
+	})
 	c.own.expect(oldSubmit+"-- echo back", 0, "back")
 }
 

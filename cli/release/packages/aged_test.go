@@ -1,0 +1,265 @@
+//go:build linux
+
+package packages
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+// asTeam is for the client whose jobs age. Client ci has the load and the shell.
+const asTeam = " --connect " + homeDir + "/team.cap"
+
+var (
+	agedNodes   = []string{"n1", "n2", "n3"}
+	agedWorkers = []string{"n2", "n3", "w1", "w2"}
+)
+
+// agedCluster is a cluster of release 0.5.0, with what a team has left in it.
+type agedCluster struct {
+	*oldCluster
+	jobs               []string
+	builtJob, keptJob  string            // with an upload and artifacts; failed, with its directory kept
+	records, contents  string            // of the jobs, as release 0.5.0 gave them
+	cacheSum           string            // of the files in the team's caches
+	outputsByWorkspace map[string]string // the checksum of a file that only the worker has
+}
+
+// Release 0.5.0 sets up a cluster, which ages. It is upgraded under load with an open shell, gets backups, and goes back by the manual.
+func TestSetupUpgradeOfAgedCluster(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := &agedCluster{oldCluster: bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", true), "n1", "n2", "n3", "w1", "w2")}
+	c.growAndAge()
+
+	offer := c.upgradeAroundShell()
+	c.checkOldJobs()
+	c.checkOldCaches()
+	c.checkOldWorkspaces()
+	c.own.expect("weir exec --job "+c.keptJob+asTeam+" -- cat evidence", 0, "found")
+	c.own.run("weir snapshot inspect aged.snap")
+
+	c.own.expect(offer, 0, "hourly snapshots")
+	c.checkAgentsStoreSnapshots()
+
+	lostJob := c.submitAsTeam("-- true")
+	c.goBackByManual(agedNodes, func(node *machine) {
+		c.own.copyTo(node, "../packages/"+oldPackage)
+		node.run("dpkg --install " + oldPackage)
+	})
+	c.checkIsBack(lostJob)
+	c.own.expect(offer, 0, "hourly snapshots")
+	c.checkAgentsStoreSnapshots()
+	c.checkRuns("0.5.0", agedNodes...)
+}
+
+// growAndAge begins with one node, so that the way back needs all steps of the manual. Node n3 has another address than for ssh.
+func (c *agedCluster) growAndAge() {
+	c.own.expect(oldProgram+" setup ssh --profile local admin@n1 --worker admin@w1 --worker admin@w2 --package "+oldPackage, 0, "The cluster works")
+	c.own.run(oldProgram + " client add team --file team.cap" + asAdmin)
+	c.runTeamJobs()
+	c.own.expect(oldProgram+" setup ssh admin@n2 admin@n3=203.0.113.4 --worker admin@n2 --worker admin@n3", 0, "The cluster works")
+	c.fillCachesAndWorkspaces()
+
+	c.own.run(`for i in $(seq 20); do
+			` + oldProgram + ` worker --connect weir-cluster/worker.cap --name gone$i --state-dir /var/lib/gone$i --allow-command --job-user nobody --metrics-listen '' --exit-when-idle 1s >>gone.log 2>&1 &
+		done; wait`)
+	c.own.expect(oldProgram+" worker list linux"+asAdmin+" | grep -c gone || cat gone.log", 0, "20\n")
+	c.giveCertificate("n2", "2000h")
+	for _, name := range agedNodes { // a leader that has never heard from a worker takes it for long gone
+		c.own.run(oldProgram + " raft may-stop " + name + " --wait 2m" + asAdmin)
+		c.named[name].run("echo 'snapshot-entries: 64' >>/etc/weir/node.yaml; systemctl restart weir-server")
+	}
+	c.named["n1"].await("ls /var/lib/weir/snapshots/*/")
+	c.own.run(oldProgram + " snapshot save aged.snap" + asAdmin)
+	c.records, c.contents = c.readRecords(), c.readContents(oldProgram)
+}
+
+// submitAsTeam has the old client submit a job, and waits for its end.
+func (c *agedCluster) submitAsTeam(arguments string) (job string) {
+	job = strings.TrimSpace(c.own.run(oldProgram + " submit --pool linux --detach 2>/dev/null" + asTeam + " " + arguments))
+	c.own.run(oldProgram + " job wait " + job + asTeam + " || [ $? = 1 ]")
+	return job
+}
+
+func (c *agedCluster) runTeamJobs() {
+	c.own.run("mkdir source; head -c 3000000 /dev/urandom >source/data; echo hidden >secret")
+	c.builtJob = c.submitAsTeam("--upload source --name build --ref main --artifact out -- sh -c 'mkdir out; cp data out; ln -s data out/link; sha256sum data'")
+	c.keptJob = c.submitAsTeam("--keep-failed 1h --artifact evidence -- sh -c 'echo found | tee evidence; exit 3'")
+	c.jobs = []string{
+		c.builtJob, c.keptJob,
+		c.submitAsTeam("-- seq 1000000"),
+		c.submitAsTeam("-- true"),
+		c.submitAsTeam("--secret s:secret -- sh -c 'wc -c <$WEIR_SECRETS/s'"),
+		c.submitAsTeam("--retry-exit-codes 9 -- sh -c 'date +%N; exit 9'"),
+		c.submitAsTeam("--timeout 1s -- sh -c 'echo slow; sleep 60'"),
+	}
+}
+
+// withCaches runs a script with one cache in the checkout, and one outside.
+const withCaches = " submit --pool linux --upload source --cache build --cache '~/.cache' 2>/dev/null" + asTeam + " -- sh -ec "
+
+const sumCaches = "cat build/object ~/.cache/module | sha256sum"
+
+func (c *agedCluster) fillCachesAndWorkspaces() {
+	said := c.own.run(oldProgram + withCaches + "'mkdir -p build ~/.cache; head -c 100000 /dev/urandom | tee build/object >~/.cache/module; " + sumCaches + "'")
+	c.cacheSum = findChecksum(c.t, said)
+	c.own.await("[ $(" + oldProgram + " cache list" + asTeam + " | grep -c -e build -e .cache) = 2 ]")
+
+	c.outputsByWorkspace = map[string]string{}
+	for _, worker := range []string{"n3", "w1"} {
+		dir := "project-" + worker
+		c.own.run("git init --quiet " + dir + "; echo output >" + dir + "/.gitignore")
+		c.useOnlyWorker(worker, func() {
+			said := c.own.run("cd " + dir + "; " + oldProgram + " exec --pool linux" + asTeam + " -- sh -c 'head -c 100000 /dev/urandom >output; sha256sum output'")
+			c.outputsByWorkspace[dir] = findChecksum(c.t, said)
+		})
+	}
+}
+
+func findChecksum(t *testing.T, said string) string {
+	t.Helper()
+	return findText(t, `[0-9a-f]{64}`, said)
+}
+
+func findText(t *testing.T, pattern, said string) string {
+	t.Helper()
+	found := regexp.MustCompile(pattern).FindString(said)
+	if found == "" {
+		t.Fatalf("nothing matches %s in:\n%s", pattern, said)
+	}
+	return found
+}
+
+// useOnlyWorker pauses the other workers while start runs.
+func (c *agedCluster) useOnlyWorker(name string, start func()) {
+	others := strings.Join(slices.DeleteFunc(slices.Clone(agedWorkers), func(w string) bool { return w == name }), " ")
+	c.own.run(oldProgram + " worker pause linux " + others + asAdmin)
+	start()
+	c.own.run(oldProgram + " worker unpause linux " + others + asAdmin)
+}
+
+// readRecords asks the old client, which leaves out the fields that are new. Logs may move between nodes.
+func (c *agedCluster) readRecords() string {
+	said := c.own.run("for job in " + strings.Join(c.jobs, " ") + "; do " + oldProgram + " job show $job -o json=v2" + asTeam + "; done")
+	return regexp.MustCompile(`"holders": \[[^\]]*\],`).ReplaceAllString(said, "")
+}
+
+// readContents returns checksums of the jobs' logs, with and without times, and of their artifacts.
+func (c *agedCluster) readContents(program string) string {
+	return c.own.run(fmt.Sprintf(`rm -rf contents; mkdir contents; cd contents
+		for job in %[1]s; do
+			%[3]s logs $job %[4]s >$job.log 2>../errors || { cat ../errors; exit 1; }
+			%[3]s logs $job --timestamps --attempt 1 %[4]s >$job.times 2>../errors || { cat ../errors; exit 1; }
+		done
+		for job in %[2]s; do %[3]s job download $job $job %[4]s >../errors 2>&1 || { cat ../errors; exit 1; }; done
+		find . -type f | sort | xargs sha256sum; find . -mindepth 2 ! -type d -printf '%%p %%M %%l\n' | sort`,
+		strings.Join(c.jobs, " "), c.builtJob+" "+c.keptJob, program, asTeam))
+}
+
+// upgradeAroundShell runs the manual's command while w1 has a long build and w2 a shell. It returns the command that adds backups.
+func (c *agedCluster) upgradeAroundShell() (offer string) {
+	c.useOnlyWorker("w2", func() { c.openShell(oldProgram) })
+	c.own.run("echo 'note=remembered' >>shell.in")
+	c.useOnlyWorker("w1", c.startLoad)
+	upgrade := readManualCommand(c.t, "upgrade.md")
+	c.own.run("(" + upgrade + " || echo exit $?; echo ended) >log 2>&1 &")
+	c.awaitUpgradeSays("node .. is the last one")
+	c.awaitUpgradeSays("on w1: a build of client ci")
+	c.awaitUpgradeSays("on w2: a shell of client ci")
+	c.awaitUpgradeSays("worker linux/n2 .*is healthy")
+	c.awaitUpgradeSays("worker linux/n3 .*is healthy")
+	c.checkRuns("1.3.0", agedNodes...)
+	c.checkRuns("0.5.0", "w1", "w2")
+
+	c.endLongBuild()
+	c.awaitUpgradeSays("worker linux/w1 .*is healthy")
+	c.checkRuns("0.5.0", "w2")
+	c.own.run("echo 'echo $note; echo done >work; exit' >>shell.in")
+	c.own.await("grep -x remembered shell.log; grep -x 'exit 0' shell.log; grep -x done tree/work")
+	c.awaitUpgradeSays("^ended")
+	c.checkRuns("1.3.0", "w1", "w2")
+	c.checkLoad()
+
+	said := c.own.run("cat log")
+	c.t.Log(said)
+	checkSays(c.t, said, "20 workers of pool linux, long disconnected", "node n2 uses a new certificate", "saved weir-cluster/snapshots/before-1.3.0_",
+		"a shell of client ci", "old, time limit 1h00m", "weir job cancel", "This cluster has no backups", "exit 7")
+	if strings.Contains(said, "logging in to gone") {
+		c.t.Error("it has tried ssh for a worker that is gone")
+	}
+	c.own.run(findText(c.t, "weir worker forget [^`]*", said))
+	c.own.expect(upgrade, 0, "The cluster runs 1.3.0: 3 nodes and 4 workers")
+	return findText(c.t, "weir setup ssh .*", said)
+}
+
+// awaitUpgradeSays waits for a line of the upgrade, and fails at once if that has ended without it.
+func (c *agedCluster) awaitUpgradeSays(pattern string) {
+	c.t.Helper()
+	c.own.run("timeout 300 sh -c \"until grep -q -e '" + pattern + "' -e ^ended log; do sleep 0.2; done\" || :; cat log; grep '" + pattern + "' log")
+}
+
+func (c *agedCluster) checkOldJobs() {
+	c.t.Helper()
+	if now := c.readRecords(); now != c.records {
+		c.t.Errorf("the jobs have changed from\n%s\nto\n%s", c.records, now)
+	}
+	for _, program := range []string{oldProgram, "weir"} {
+		if now := c.readContents(program); now != c.contents {
+			c.t.Errorf("for %s, the logs and artifacts have changed from\n%s\nto\n%s", program, c.contents, now)
+		}
+	}
+	sum := findChecksum(c.t, c.own.run("sha256sum source/data"))
+	c.own.expect("weir submit --pool linux --input "+c.builtJob+asTeam+" -- sha256sum out/link", 0, sum)
+}
+
+// checkOldCaches includes the workers that have to fetch the caches from the nodes.
+func (c *agedCluster) checkOldCaches() {
+	c.t.Helper()
+	for _, worker := range agedWorkers {
+		c.useOnlyWorker(worker, func() { c.own.expect("weir"+withCaches+"'"+sumCaches+"'", 0, c.cacheSum) })
+	}
+}
+
+// checkOldWorkspaces pauses no worker, so the cluster must also know where each one is.
+func (c *agedCluster) checkOldWorkspaces() {
+	c.t.Helper()
+	for dir, sum := range c.outputsByWorkspace {
+		for _, program := range []string{oldProgram, "weir"} {
+			c.own.expect("cd "+dir+"; "+program+" exec --pool linux"+asTeam+" -- sha256sum output", 0, sum)
+		}
+	}
+}
+
+// checkAgentsStoreSnapshots restarts the agents without their snapshots, so that each stores one at once.
+func (c *agedCluster) checkAgentsStoreSnapshots() {
+	c.t.Helper()
+	for _, name := range agedNodes {
+		c.named[name].run("systemctl is-active weir-backup; systemctl stop weir-backup; rm -f /var/lib/weir-backups/*; systemctl start weir-backup")
+		c.named[name].await("weir snapshot inspect /var/lib/weir-backups/*.snap")
+	}
+}
+
+// checkIsBack checks what the manual promises after the way back.
+func (c *agedCluster) checkIsBack(lostJob string) {
+	c.own.await("[ $(weir worker list linux" + asAdmin + " | grep -c ' ready') = 4 ]")
+	c.checkRuns("0.5.0", agedNodes...)
+	c.checkRuns("1.3.0", "w1", "w2")
+	c.own.expect("weir job show "+lostJob+asTeam, 4, lostJob)
+	c.own.await("! weir jobs --client ci" + asAdmin + " | grep -e running -e queued") // the snapshot has the long build and the shell
+
+	for _, name := range agedNodes {
+		c.own.run("weir raft may-stop " + name + " --wait 2m" + asAdmin) // so the others have all logs and files
+	}
+	c.checkOldJobs()
+	c.checkOldCaches()
+	c.checkOldWorkspaces()
+	if job, _ := strconv.Atoi(c.submitAsTeam("-- true")); job < 1_000_000 {
+		c.t.Errorf("a new job has the id %d, which a lost one may have had", job)
+	}
+}
