@@ -82,5 +82,8 @@ func (s *maintenance) tryLogin(ctx context.Context, login string) (*memberMachin
 		m.remote.Close()
 		return nil, m.describeError(err)
 	}
+	if s.findsOutdatedWorkers && m.identity.Worker == "" {
+		s.recognizeOutdatedWorker(m)
+	}
 	return m, nil
 }

@@ -37,6 +37,8 @@ type maintenance struct {
 
 	loginResults map[string]loginResult // by destination
 	unwanted     map[*pb.Worker]bool    // workers that are worth no login of their own
+
+	findsOutdatedWorkers bool // also those that trust none of the cluster's CAs
 }
 
 // memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.

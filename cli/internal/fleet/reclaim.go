@@ -56,22 +56,27 @@ func Reclaim(ctx context.Context, e *cmdenv.Env, logins []string, o ReclaimOptio
 	o.Logins = o.SSHUser.addToAll(o.Logins)
 	cluster := &openedCluster{dir: findClusterDir(o.Dir), network: openSSH(e), unlock: func() {}}
 	r := &reclaimer{maintenance: &maintenance{Env: e, openedCluster: cluster, MaintenanceOptions: o.MaintenanceOptions, loginResults: map[string]loginResult{}}}
+	r.isStolen = o.IsStolen
 	defer r.endMaintenance()
 	defer explainInterrupts(e, &r.interruptNote)()
 	if err := r.checkNodes(ctx, o.SSHUser.addToAll(logins)); err != nil {
 		return err
 	}
-	r.isStolen = o.IsStolen || r.state.IsStolen
+	r.isStolen = r.isStolen || r.state.IsStolen
 	r.noteState("the nodes may trust the new CA in %s, so keep that directory", r.dir)
 	for _, step := range []func(context.Context) error{r.writeDirectory, r.trustNewCA, r.replaceExpiredCertificates, r.becomeAdmin, r.findWorkers} {
 		if err := step(ctx); err != nil {
 			return r.reportFailure(err)
 		}
 	}
+	finish := r.finishAfterLoss
 	if r.isStolen {
-		return r.reportFailure(r.shutOutThief(ctx))
+		finish = r.shutOutThief
 	}
-	return r.reportFailure(r.finishAfterLoss(ctx))
+	if err := finish(ctx); err != nil {
+		return r.reportFailure(err)
+	}
+	return r.reportLeftOut()
 }
 
 func (r *reclaimer) reportFailure(err error) error {
@@ -236,7 +241,11 @@ func (r *reclaimer) awaitTrust(ctx context.Context, cl *client.Client) (members 
 		if time.Now().Before(deadline) {
 			return false, nil
 		}
-		return false, errors.New(listErrors("the nodes have no leader, or do not use their new ca.pem: see `journalctl -u weir-server` there", describeSilentNodes(reports)))
+		if hasLeader {
+			return false, errors.New(listErrors("the nodes do not use their new ca.pem: see `journalctl -u weir-server` there", describeSilentNodes(reports)))
+		}
+		return false, fmt.Errorf("%s\nStart the other nodes, and name all. If most are lost for good, first run `weir server recover` on those that are left, as docs/operate/recover.md says",
+			listErrors("the nodes have no leader: see `journalctl -u weir-server` there", describeSilentNodes(reports)))
 	})
 	return members, err
 }
@@ -260,9 +269,11 @@ func (r *reclaimer) finishAfterLoss(ctx context.Context) error {
 		return err
 	}
 	unnamed := r.listUnnamedMembers(members)
-	hasOldCertificate := func(n *reclaimedNode) bool { return n.changesCA(r.ca) }
-	isRenewed := len(unnamed) == 0 && !slices.ContainsFunc(r.nodes, hasOldCertificate)
+	isRenewed := len(unnamed) == 0 && r.hasRenewedNodes()
 	if isRenewed {
+		if err := r.confirmRetirement(); err != nil {
+			return err
+		}
 		if err := r.retireOldCA(ctx); err != nil {
 			return err
 		}
@@ -273,15 +284,30 @@ func (r *reclaimer) finishAfterLoss(ctx context.Context) error {
 	if len(unnamed) > 0 {
 		return errors.New(listErrors("the directory works, but:", slices.Concat(unnamed, r.leftOut)))
 	}
-	if len(r.leftOut) > 0 {
-		r.PrintWrapped("%s", listErrors("warning: these workers keep their capabilities as they are:", r.leftOut))
-	}
 	if !isRenewed {
-		_, err := fmt.Fprintf(r.Stdout, stepsAfterLoss, r.dir)
+		_, err := fmt.Fprintf(r.Stdout, stepsAfterLoss, r.dir, len(r.listTrustedPins()))
 		return err
 	}
 	fmt.Fprintf(r.Stdout, endAfterLoss, r.dir)
+	if len(r.leftOut) > 0 {
+		r.state.HasRetiredCA = true
+		return r.saveState()
+	}
 	return os.Remove(r.dir.joinPath(reclaimFile))
+}
+
+// hasRenewedNodes reports whether all named nodes have certificates of the new CA.
+func (r *reclaimer) hasRenewedNodes() bool {
+	return !slices.ContainsFunc(r.nodes, func(n *reclaimedNode) bool { return n.changesCA(r.ca) })
+}
+
+// confirmRetirement asks before the old CA goes, if workers may trust no other.
+func (r *reclaimer) confirmRetirement() error {
+	if len(r.leftOut) == 0 || r.state.HasRetiredCA {
+		return nil
+	}
+	fmt.Fprintf(r.Stderr, "\n%s\n", ui.WrapMessage(listErrors("These workers have not got the new CA:", r.leftOut), 80))
+	return r.confirmRisk("This ends the trust in the old CA. They stay locked out until a repeat of this command reaches them, or you give them the new CA yourself.")
 }
 
 const stepsAfterLoss = `%s works, with a new CA and a new admin capability. Back it up.
@@ -290,8 +316,9 @@ Nobody is shut out yet: the nodes still trust the old CA, and all capabilities
 still work. If the old directory may be in other hands, run this command again
 with --stolen. Otherwise, in this order:
 
-  1. Run weir cap refresh on every other capability file, such as that of CI,
-     until it says "trusts 2 CAs". Send SIGHUP to workers that were left out.
+  1. Run weir cap refresh on every other capability file, such as those of CI
+     and of workers' images, until it says "trusts %d CAs". If Prometheus reads
+     the nodes' metrics, give it tls/ca.pem from this directory as its ca_file.
   2. Run weir setup renew. A capability that missed step 1 then stops working.
   3. Run this command again. It ends the trust in the old CA.
 `

@@ -3,14 +3,12 @@ package fleet
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/capfile"
-	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
@@ -19,12 +17,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
-
-// reclaimedWorker is a worker that ssh reaches.
-type reclaimedWorker struct {
-	*memberMachine
-	settings setup.WorkerSettings
-}
 
 // becomeAdmin connects with a new admin capability. It replaces one that has been revoked since an earlier run.
 func (r *reclaimer) becomeAdmin(ctx context.Context) error {
@@ -62,6 +54,12 @@ func (r *reclaimer) becomeAdmin(ctx context.Context) error {
 
 func (r *reclaimer) isAdminRevoked(ctx context.Context) bool {
 	c, err := capability.Load(r.dir.adminFile())
+	return err == nil && r.isRevoked(ctx, c)
+}
+
+// isRevoked reports whether the cluster refuses a capability's token, whichever CAs the capability trusts.
+func (r *reclaimer) isRevoked(ctx context.Context, c capability.Capability) bool {
+	c, err := c.At(r.plan.Addresses(), r.listTrustedPins())
 	if err == nil {
 		_, err = capfile.RefreshOptions{}.ListMembers(ctx, r.Env, c)
 	}
@@ -96,91 +94,6 @@ func (r *reclaimer) createCapability(ctx context.Context, file string, req *pb.C
 	}, finish...)
 }
 
-// findWorkers logs in to the workers, and completes the plan with them.
-func (r *reclaimer) findWorkers(ctx context.Context) error {
-	pools, err := r.client.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
-	if err != nil {
-		return err
-	}
-	for _, p := range pools.Pools {
-		r.pools = append(r.pools, p.Name)
-	}
-	if len(r.pools) > 0 && !slices.Contains(r.pools, r.plan.Pool) && !hasFile(r.dir.workerFile()) {
-		r.plan.Pool = r.pools[0]
-	}
-	listed, err := r.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
-	if err != nil {
-		return err
-	}
-	if err := r.markAbsentWorkers(ctx, listed.Workers); err != nil {
-		return err
-	}
-	hosts := r.plan.ListHosts(nil, listed.Workers)
-	for i := range hosts {
-		hosts[i].Node = nil // they are known
-		hosts[i].Workers = slices.DeleteFunc(hosts[i].Workers, func(w setup.HostWorker) bool { return w.Status == nil })
-	}
-	for _, n := range r.nodes { // a worker there may have any name
-		if n.identity.Worker != "" {
-			r.Logins = append(r.Logins, n.login)
-		}
-	}
-	_, r.leftOut, err = r.logInToHosts(ctx, hosts)
-	if err != nil {
-		return err
-	}
-	var gone []string
-	for _, w := range listed.Workers {
-		if r.unwanted[w] && !r.hasFoundWorker(w) {
-			gone = append(gone, ui.Clean(workerKey(w)))
-		}
-	}
-	if len(gone) > 0 {
-		r.leftOut = append(r.leftOut, fmt.Errorf("not connected, and not tried without --login: %s", ui.AbbreviateNames(gone)))
-	}
-	r.readWorkers()
-	if err := r.dir.savePlan(r.plan); err != nil {
-		return err
-	}
-	return r.writeNodeFiles()
-}
-
-// markAbsentWorkers fills unwanted. A worker that is not connected is worth a login only if it may lack the keys that
-// this command brings: the nodes' certificates have expired, or a thief or a restore has ended its pool's capabilities.
-func (r *reclaimer) markAbsentWorkers(ctx context.Context, workers []*pb.Worker) error {
-	capabilities, err := r.listOtherCapabilities(ctx)
-	if err != nil {
-		return err
-	}
-	r.unwanted = map[*pb.Worker]bool{}
-	for _, w := range workers {
-		isPlanned := slices.ContainsFunc(r.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
-		hasCapability := slices.ContainsFunc(capabilities, func(c *pb.Capability) bool {
-			return c.Kind == pb.CapabilityKind_CAPABILITY_WORKER && slices.Contains(c.Pools, w.Pool)
-		})
-		mayLackKeys := r.state.HadExpired || (r.isStolen && !hasCapability)
-		r.unwanted[w] = w.State == "disconnected" && !isPlanned && !mayLackKeys
-	}
-	return nil
-}
-
-func (r *reclaimer) readWorkers() {
-	for _, m := range r.machines {
-		if m.worker == nil {
-			continue
-		}
-		settings, err := m.remote.ReadWorkerSettings()
-		if err != nil {
-			r.leftOut = append(r.leftOut, m.describeError(err))
-			continue
-		}
-		r.workers = append(r.workers, reclaimedWorker{m, settings})
-		r.notePlannedWorker(m)
-	}
-	lacksTeams := func(w reclaimedWorker) bool { return !w.settings.HasTeams }
-	r.plan.Teams = len(r.workers) > 0 && !slices.ContainsFunc(r.workers, lacksTeams)
-}
-
 // restoreCapabilities gives the directory those that set-up needs: each pool's as its workers have it, and a new one for the client.
 func (r *reclaimer) restoreCapabilities(ctx context.Context) error {
 	for _, pool := range r.pools {
@@ -197,7 +110,7 @@ func (r *reclaimer) restoreCapabilities(ctx context.Context) error {
 				return err
 			}
 		default:
-			r.PrintWrapped("warning: ssh reaches no worker of pool %s. To add workers there, first copy /etc/weir/worker.cap from one to %s, and run this command again", ui.Clean(pool), file)
+			r.PrintWrapped("warning: ssh reaches no worker of pool %s, so %s is missing. %s", ui.Clean(pool), file, r.adviseOnPoolFile())
 		}
 	}
 	for _, n := range r.nodes {
@@ -206,6 +119,13 @@ func (r *reclaimer) restoreCapabilities(ctx context.Context) error {
 		}
 	}
 	return r.createClientCapability(ctx)
+}
+
+func (r *reclaimer) adviseOnPoolFile() string {
+	if r.hasRenewedNodes() && len(r.leftOut) == 0 { // this is the last run
+		return "To add workers there, first make that file: see `weir cap create --help`"
+	}
+	return "Copy /etc/weir/worker.cap from one to that file, and run this command again"
 }
 
 // createClientCapability gives the directory a capability of the client that set-up has made, unless that is gone.
@@ -240,7 +160,7 @@ func changeCapabilityFile(file string, change capfile.Finisher) error {
 func (r *reclaimer) updatePins() error {
 	isOurs := func(pin mtls.Pin) bool { return slices.Contains(r.pins, pin) }
 	for _, file := range r.dir.listCapabilityFiles() {
-		if c, err := capability.Load(file); err != nil || !slices.ContainsFunc(c.Pins(), isOurs) {
+		if c, err := capability.Load(file); err != nil || (!slices.ContainsFunc(c.Pins(), isOurs) && !r.namesPlannedNode(c)) {
 			continue
 		}
 		if err := changeCapabilityFile(file, r.withTrustedPins); err != nil {

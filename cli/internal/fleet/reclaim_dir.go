@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// reclaimFile is in a directory from the first run of weir setup reclaim until the old CA is retired.
+// reclaimFile is in a directory from the first run of weir setup reclaim until the old CA is retired and no worker is left out.
 const reclaimFile = "reclaim.json"
 
 // reclaimState is the content of that file. It has no secrets.
@@ -28,22 +28,38 @@ type reclaimState struct {
 	HadExpired   bool              `json:"had_expired,omitempty"`
 	IsStolen     bool              `json:"stolen,omitempty"`         // and the user has said yes
 	HasGossipKey bool              `json:"has_gossip_key,omitempty"` // a new one
+
+	LeftOut      []string `json:"left_out,omitempty"`       // POOL/NAME of the workers that the last run has not reached
+	HasRetiredCA bool     `json:"has_retired_ca,omitempty"` // only those workers remain
 }
 
 const reclaimFormat = 1
 
-// openDirectory reads what an earlier run has left. It refuses any other directory, whose keys may be the stolen ones.
-func (r *reclaimer) openDirectory(ctx context.Context) error {
-	text, err := smallfile.Read(r.dir.joinPath(reclaimFile))
+// readReclaimState returns an empty state for a directory without the file.
+func (d clusterDir) readReclaimState() (state reclaimState, err error) {
+	text, err := smallfile.Read(d.joinPath(reclaimFile))
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && hasFile(r.dir.planFile()):
-		return fmt.Errorf("%s is a cluster's directory already: to replace it, move it away, or name a new one with --dir", r.dir)
 	case errors.Is(err, fs.ErrNotExist):
-		return r.dir.checkIsEmpty()
+		return state, nil
+	case err != nil:
+		return state, err
+	case json.Unmarshal(text, &state) != nil || state.Format != reclaimFormat:
+		return state, fmt.Errorf("%s is damaged, or from a newer release: run `weir setup reclaim` with a new --dir", d.joinPath(reclaimFile))
+	}
+	return state, nil
+}
+
+// openDirectory reads what an earlier run has left. It refuses any other directory, whose keys may be the stolen ones.
+func (r *reclaimer) openDirectory(ctx context.Context) (err error) {
+	r.state, err = r.dir.readReclaimState()
+	isInUse := r.state.Format == 0 || (r.state.HasRetiredCA && r.isStolen)
+	switch {
 	case err != nil:
 		return err
-	case json.Unmarshal(text, &r.state) != nil || r.state.Format != reclaimFormat:
-		return fmt.Errorf("%s is damaged, or from a newer release: name a new directory with --dir", r.dir.joinPath(reclaimFile))
+	case isInUse && hasFile(r.dir.planFile()):
+		return fmt.Errorf("%s is a cluster's directory already: to replace it, move it away, or name a new one with --dir", r.dir)
+	case r.state.Format == 0:
+		return r.dir.checkIsEmpty()
 	}
 	if err := r.lockDirectory(ctx); err != nil {
 		return err

@@ -49,9 +49,6 @@ func (r *reclaimer) shutOutThief(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(r.Stdout, endAfterTheft, r.dir)
-	if len(r.leftOut) > 0 {
-		r.PrintWrapped("%s\nGive each its pool's capability from %s as /etc/weir/worker.cap, and restart it", listErrors("warning: these workers are cut off:", r.leftOut), r.dir)
-	}
 	return os.Remove(r.dir.joinPath(reclaimFile))
 }
 
@@ -60,6 +57,7 @@ const endAfterTheft = `No key or capability of the old directory works any more.
 
 Give CI the new ci.cap from there. For other clients and programs, see
   weir cap create --help
+If Prometheus reads the nodes' metrics, give it tls/ca.pem as its ca_file.
 
 What remains:
   - Replace the ssh keys, passwords and keys for S3 that were on that machine.

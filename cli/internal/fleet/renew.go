@@ -72,6 +72,10 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	lockedOut, err := s.confirmChangeOfCA(ca, renewals)
+	if err != nil {
+		return err
+	}
 	if err := s.saveLogins(); err != nil {
 		return err
 	}
@@ -95,6 +99,9 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 		return err
 	}
 	_, err = fmt.Fprintln(s.Stdout, "All nodes use their new certificates.")
+	if err == nil && lockedOut != "" {
+		return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\nUnless you have done that yourself, they are now locked out.\n%s", lockedOut, s.dir.adviseOnLeftOutWorkers()))
+	}
 	return err
 }
 
@@ -156,11 +163,23 @@ func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
-	if slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
-		return renewals, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
-			"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
-	}
 	return renewals, nil
+}
+
+// confirmChangeOfCA asks if the new certificates come from another CA. It describes the workers that are known to lack that.
+func (s *maintenance) confirmChangeOfCA(ca *mtls.Authority, renewals []renewal) (lockedOut string, err error) {
+	if !slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
+		return "", nil
+	}
+	lockedOut, err = s.dir.describeLeftOutWorkers()
+	if err != nil {
+		return "", cmdenv.UsageError("%w", err)
+	}
+	if lockedOut != "" {
+		s.AnnounceRisk(lockedOut + ". Unless you have done that yourself, this locks them out: first run that command again until it reaches them.")
+	}
+	return lockedOut, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
+		"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
 }
 
 // checkAccepts refuses a node that would neither use a new certificate, nor start with it.

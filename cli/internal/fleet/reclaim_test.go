@@ -1,0 +1,50 @@
+package fleet
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+// newReclaimer has a directory in which reclaim is at work. The user types these answers.
+func newReclaimer(dir clusterDir, answers string) *reclaimer {
+	e := &cmdenv.Env{Stdin: strings.NewReader(answers), Stderr: &strings.Builder{}}
+	return &reclaimer{maintenance: &maintenance{Env: e, openedCluster: &openedCluster{dir: dir}}, state: reclaimState{Format: reclaimFormat}}
+}
+
+func TestRenewalNamesTheWorkersThatReclaimHasLeftOut(t *testing.T) {
+	runInWorld(t, "w2", func(w *world) {
+		r := newReclaimer(w.dir, "")
+		r.state.LeftOut = []string{"linux/w2"}
+		testenv.Must(w.t, r.saveState())
+		o := &operator{world: w}
+		w.expectFailure(o.renew(), cmdenv.ExitInternal, "1 worker: linux/w2", "locked out", "/etc/weir/worker.cap")
+		w.expect(strings.Contains(o.said.String(), "linux/w2"), "before its question, it says %s", o.said.String())
+		testenv.Must(w.t, (&operator{world: w}).renew()) // the CA stays
+	})
+}
+
+func TestReclaimAsksBeforeItRetiresTheCAOfWorkers(t *testing.T) {
+	r := newReclaimer(clusterDir(t.TempDir()), "no\n")
+	r.leftOut = []error{errors.New("worker linux/w2 was not reached")}
+	if err := r.confirmRetirement(); cmdenv.ExitCode(err) != cmdenv.ExitUsage {
+		t.Errorf("after no: %v", err)
+	}
+	if err := r.reportLeftOut(); cmdenv.ExitCode(err) != cmdenv.ExitInternal || !strings.Contains(err.Error(), "linux/w2") {
+		t.Errorf("at its end: %v", err)
+	}
+}
+
+// Such a directory is in use, so its own keys may be the stolen ones.
+func TestReclaimAfterTheftRefusesADirectoryThatOnlyWaitsForWorkers(t *testing.T) {
+	r := newReclaimer(clusterDir(t.TempDir()), "")
+	r.state.HasRetiredCA, r.isStolen = true, true
+	testenv.Must(t, errors.Join(r.saveState(), r.dir.savePlan(setup.Plan{})))
+	if err := r.openDirectory(t.Context()); err == nil || !strings.Contains(err.Error(), "move it away") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,0 +1,139 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// reclaimedWorker is a worker that ssh reaches.
+type reclaimedWorker struct {
+	*memberMachine
+	settings setup.WorkerSettings
+}
+
+// findWorkers logs in to the workers, and completes the plan with them. It also tries those that are not connected,
+// since a worker that misses the new CA is locked out.
+func (r *reclaimer) findWorkers(ctx context.Context) error {
+	pools, err := r.client.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+	if err != nil {
+		return err
+	}
+	for _, p := range pools.Pools {
+		r.pools = append(r.pools, p.Name)
+	}
+	if len(r.pools) > 0 && !slices.Contains(r.pools, r.plan.Pool) && !hasFile(r.dir.workerFile()) {
+		r.plan.Pool = r.pools[0]
+	}
+	list, err := r.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
+	if err != nil {
+		return err
+	}
+	listed := list.Workers
+	hosts := r.plan.ListHosts(nil, listed)
+	for i := range hosts {
+		hosts[i].Node = nil // they are known
+		hosts[i].Workers = slices.DeleteFunc(hosts[i].Workers, func(w setup.HostWorker) bool { return w.Status == nil })
+	}
+	for _, n := range r.nodes { // a worker there may have any name
+		if n.identity.Worker != "" {
+			r.Logins = append(r.Logins, n.login)
+		}
+	}
+	r.findsOutdatedWorkers = true
+	_, r.leftOut, err = r.logInToHosts(ctx, hosts)
+	if err != nil {
+		return err
+	}
+	r.readWorkers(ctx)
+	if err := r.saveWorkers(listed); err != nil {
+		return err
+	}
+	return r.writeNodeFiles()
+}
+
+// namesPlannedNode reports whether a capability has the address of one of the cluster's nodes.
+func (c *openedCluster) namesPlannedNode(held capability.Capability) bool {
+	return slices.ContainsFunc(held.Addrs(), func(address string) bool { return slices.Contains(c.plan.Addresses(), address) })
+}
+
+// recognizeOutdatedWorker knows a worker by the addresses that it dials, since it may have missed an earlier change of the CA.
+func (s *maintenance) recognizeOutdatedWorker(m *memberMachine) {
+	settings, err := m.remote.ReadWorkerSettings()
+	if err != nil || !s.namesPlannedNode(settings.Capability) {
+		return // the caller says that it is no worker of this cluster
+	}
+	if id, err := m.remote.ReadIdentity(settings.Capability.Pins()); err == nil {
+		m.identity.Worker, m.identity.Pool = id.Worker, id.Pool
+	}
+}
+
+func (r *reclaimer) readWorkers(ctx context.Context) {
+	for _, m := range r.machines {
+		if m.worker == nil {
+			continue
+		}
+		settings, err := m.remote.ReadWorkerSettings()
+		if err == nil && !r.isStolen && !m.worker.Connected && r.isRevoked(ctx, settings.Capability) {
+			err = errors.New("its capability is revoked, and only --stolen hands out new ones")
+		}
+		if err != nil {
+			r.leftOut = append(r.leftOut, m.describeError(err))
+			continue
+		}
+		r.workers = append(r.workers, reclaimedWorker{m, settings})
+		r.notePlannedWorker(m)
+	}
+}
+
+// saveWorkers saves the plan, and tells weir setup renew whom it would lock out.
+func (r *reclaimer) saveWorkers(listed []*pb.Worker) error {
+	r.state.LeftOut = nil
+	for _, w := range listed {
+		if !slices.ContainsFunc(r.workers, func(reached reclaimedWorker) bool { return reached.worker == w }) {
+			r.state.LeftOut = append(r.state.LeftOut, workerKey(w))
+		}
+	}
+	lacksTeams := func(w reclaimedWorker) bool { return !w.settings.HasTeams }
+	r.plan.Teams = len(r.workers) > 0 && !slices.ContainsFunc(r.workers, lacksTeams)
+	return errors.Join(r.saveState(), r.dir.savePlan(r.plan))
+}
+
+// reportLeftOut is the error of a run that has done everything else.
+func (r *reclaimer) reportLeftOut() error {
+	if len(r.leftOut) == 0 {
+		return nil
+	}
+	heading, advice := "these workers have not got the new CA:", r.dir.adviseOnLeftOutWorkers()
+	if r.isStolen { // a repeat would cut off the clients again
+		heading, advice = "the thief is shut out, but so are these workers:", r.dir.adviseOnCopyingPoolFile()
+	}
+	return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\n%s", listErrors(heading, r.leftOut), advice))
+}
+
+// describeLeftOutWorkers names those that weir setup reclaim has not given the directory's CA, or returns "".
+func (d clusterDir) describeLeftOutWorkers() (string, error) {
+	state, err := d.readReclaimState()
+	if err != nil || len(state.LeftOut) == 0 {
+		return "", err
+	}
+	return "`weir setup reclaim` has not given the new CA to " + ui.Count(len(state.LeftOut), "worker", "workers") +
+		": " + ui.Clean(ui.AbbreviateNames(state.LeftOut)), nil
+}
+
+func (d clusterDir) adviseOnLeftOutWorkers() string {
+	return "Run `weir setup reclaim` again when ssh reaches them; --login gives another name, and --ssh-user another user. Or do it by hand:\n" +
+		d.adviseOnCopyingPoolFile()
+}
+
+func (d clusterDir) adviseOnCopyingPoolFile() string {
+	return fmt.Sprintf("Copy the pool's capability from %s to /etc/weir/worker.cap on each, and restart weir-worker.\n"+
+		"If one is gone for good, run `weir worker forget POOL NAME --connect %s`", d, d.adminFile())
+}
