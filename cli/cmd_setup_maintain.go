@@ -124,7 +124,7 @@ func newSetupReclaim(e *cmdenv.Env) *cobra.Command {
 			"Nobody is shut out: the nodes go on trusting the old CA until you have refreshed the other capabilities, renewed " +
 			"the nodes, and run this command again. It prints these steps.\n\n" +
 			"With --stolen, it replaces at once the CA, the keys of the nodes, of gossip and of the pools, and all capabilities. " +
-			"Workers that ssh reaches get new ones. It first names who will be cut off, and asks.\n\n" +
+			"Workers that ssh reaches get new ones. It first names them and who will be cut off, and asks; you can then name workers that are not yours.\n\n" +
 			"After a failure or an interruption, keep the new directory and run the command again. " +
 			"If it leaves workers out, it names them and the way back, and the exit code is 7.",
 		Example: "  weir setup reclaim n1 n2 n3\n" +

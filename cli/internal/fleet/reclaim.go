@@ -192,6 +192,10 @@ func (r *reclaimer) askToGoOn() error {
 	if r.Yes || r.AskToGoOn() {
 		return nil
 	}
+	return r.reportRefusal()
+}
+
+func (r *reclaimer) reportRefusal() error {
 	return cmdenv.UsageError("the answer was not yes, so nobody is shut out; --yes goes on without asking\nKeep %s: the nodes now also trust its CA", r.dir)
 }
 

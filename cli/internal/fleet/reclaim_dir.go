@@ -30,7 +30,8 @@ type reclaimState struct {
 	HasGossipKey bool              `json:"has_gossip_key,omitempty"` // a new one
 
 	LeftOut      []string `json:"left_out,omitempty"`       // POOL/NAME of the workers that the last run has not reached
-	HasRetiredCA bool     `json:"has_retired_ca,omitempty"` // only those workers remain
+	Strangers    []string `json:"strangers,omitempty"`      // POOL/NAME of those that the user has said are not theirs
+	HasRetiredCA bool     `json:"has_retired_ca,omitempty"` // only the workers in LeftOut remain
 }
 
 const reclaimFormat = 1

@@ -48,6 +48,10 @@ func (r *reclaimer) shutOutThief(ctx context.Context) error {
 	if err := r.replaceGossipKey(ctx); err != nil {
 		return err
 	}
+	for _, key := range r.state.Strangers {
+		r.PrintWrapped("worker %s is cut off; `weir worker forget %s --connect %s` takes it off the list",
+			ui.Clean(key), ui.Clean(strings.Replace(key, "/", " ", 1)), r.dir.adminFile())
+	}
 	fmt.Fprintf(r.Stdout, endAfterTheft, r.dir)
 	return os.Remove(r.dir.joinPath(reclaimFile))
 }
@@ -109,18 +113,11 @@ func (r *reclaimer) confirmShuttingOut(ctx context.Context) error {
 	for _, c := range others {
 		fmt.Fprintln(r.Stderr, ui.WrapMessage("  "+describeCapability(c), 80))
 	}
-	var logins []string
-	for _, w := range r.workers {
-		logins = append(logins, ui.Clean(w.login))
-	}
-	if len(logins) > 0 {
-		r.AnnounceRisk("These workers get a new capability, and keep their builds. Check that all are yours: " + strings.Join(logins, ", "))
-	}
 	if len(r.leftOut) > 0 {
 		r.AnnounceRisk("These workers are cut off, and their builds start again elsewhere. --login reaches one by another name.")
 		fmt.Fprintln(r.Stderr, ui.WrapMessage(strings.TrimPrefix(listErrors("", r.leftOut), "\n"), 80))
 	}
-	if err := r.askToGoOn(); err != nil {
+	if err := r.confirmWorkers(); err != nil {
 		return err
 	}
 	r.state.IsStolen = true

@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // newReclaimer has a directory in which reclaim is at work. The user types these answers.
@@ -46,5 +47,24 @@ func TestReclaimAfterTheftRefusesADirectoryThatOnlyWaitsForWorkers(t *testing.T)
 	testenv.Must(t, errors.Join(r.saveState(), r.dir.savePlan(setup.Plan{})))
 	if err := r.openDirectory(t.Context()); err == nil || !strings.Contains(err.Error(), "move it away") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestReclaimAfterTheftDropsAStrangersWorker(t *testing.T) {
+	r := newReclaimer(clusterDir(t.TempDir()), "n4\nyes\n")
+	r.plan.Pool, r.state.Made = "linux", map[string]string{"worker.cap": "cap-7"}
+	for _, name := range []string{"n4", "w1"} {
+		m := &memberMachine{login: "admin@" + name, worker: &pb.Worker{Pool: "linux", Name: name}}
+		r.workers = append(r.workers, reclaimedWorker{memberMachine: m})
+		r.notePlannedWorker(m)
+	}
+	testenv.Must(t, r.confirmWorkers())
+	if len(r.workers) != 1 || r.workers[0].login != "admin@w1" || len(r.plan.Workers) != 1 {
+		t.Errorf("%d workers get new keys, and the plan has %v", len(r.workers), r.plan.Workers)
+	}
+	saved, err := r.dir.readReclaimState()
+	testenv.Must(t, err)
+	if strings.Join(saved.Strangers, " ") != "linux/n4" || len(saved.Made) != 0 {
+		t.Errorf("a repeat would find %+v", saved)
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
@@ -36,7 +38,7 @@ func (r *reclaimer) findWorkers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	listed := list.Workers
+	listed := slices.DeleteFunc(list.Workers, func(w *pb.Worker) bool { return slices.Contains(r.state.Strangers, workerKey(w)) })
 	hosts := r.plan.ListHosts(nil, listed)
 	for i := range hosts {
 		hosts[i].Node = nil // they are known
@@ -101,9 +103,55 @@ func (r *reclaimer) saveWorkers(listed []*pb.Worker) error {
 			r.state.LeftOut = append(r.state.LeftOut, workerKey(w))
 		}
 	}
+	return r.saveStateAndPlan()
+}
+
+func (r *reclaimer) saveStateAndPlan() error {
 	lacksTeams := func(w reclaimedWorker) bool { return !w.settings.HasTeams }
 	r.plan.Teams = len(r.workers) > 0 && !slices.ContainsFunc(r.workers, lacksTeams)
 	return errors.Join(r.saveState(), r.dir.savePlan(r.plan))
+}
+
+// confirmWorkers asks whether to go on after a theft. The user may first name workers that the thief has added.
+func (r *reclaimer) confirmWorkers() error {
+	for len(r.workers) > 0 {
+		var logins []string
+		for _, w := range r.workers {
+			logins = append(logins, ui.Clean(w.login))
+		}
+		r.AnnounceRisk("These workers get a new capability, and keep their builds. Check that all are yours: " + strings.Join(logins, ", "))
+		if r.Yes {
+			return nil
+		}
+		fmt.Fprint(r.Stderr, "Type one that is not yours to cut it off, or yes to go on: ")
+		var answer string
+		if _, err := fmt.Fscanln(r.Stdin, &answer); err != nil {
+			fmt.Fprintln(r.Stderr)
+			return r.reportRefusal()
+		}
+		if answer == "yes" {
+			return nil
+		}
+		at := slices.IndexFunc(r.workers, func(w reclaimedWorker) bool { return w.login == answer || setup.WorkerNameFor(w.login) == answer })
+		if at < 0 {
+			return r.reportRefusal()
+		}
+		if err := r.dropStranger(at); err != nil {
+			return err
+		}
+	}
+	return r.askToGoOn()
+}
+
+// dropStranger keeps the new keys from one of the workers, also in later runs.
+func (r *reclaimer) dropStranger(at int) error {
+	w := r.workers[at].worker
+	r.workers = slices.Delete(r.workers, at, at+1)
+	r.plan.Workers = slices.DeleteFunc(r.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
+	r.state.Strangers = append(r.state.Strangers, workerKey(w))
+	delete(r.state.Made, filepath.Base(r.dir.findPoolFile(r.plan, w.Pool))) // an interrupted run may have given it that
+	r.PrintStatus("%s gets no new capability", nameWorker(w))
+	return r.saveStateAndPlan()
 }
 
 // reportLeftOut is the error of a run that has done everything else.
