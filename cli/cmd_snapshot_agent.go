@@ -40,7 +40,7 @@ func newSnapshotAgent(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "agent --to DIR|s3://BUCKET/PREFIX", Short: "Store a snapshot every hour, and remove old ones",
 		Long: "Store snapshots in a directory or an S3 bucket until stopped. Where two machines share that place, run it on both: " +
-			"one stores the snapshots, and the other steps in if there is none.\n\n" +
+			"one stores the snapshots, and the other steps in if there is none. SIGHUP asks for a further snapshot at once.\n\n" +
 			"Keys for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from ~/.aws/credentials, or with --s3-role from the " +
 			"machine's role. The endpoint and the region are found as by AWS's own tools: in the environment, or in ~/.aws/config.\n\n" +
 			"Each flag is also a key of the --config file and an environment variable: --keep is keep in the file and WEIR_KEEP in " +
@@ -85,10 +85,13 @@ func (o *agentOptions) run(ctx context.Context, e *cmdenv.Env) error {
 		return err
 	}
 	defer cl.Close()
+	requests := make(chan os.Signal, 1)
+	signal.Notify(requests, syscall.SIGHUP)
+	defer signal.Stop(requests)
 	registry := prometheus.NewRegistry()
 	log := hclog.New(&hclog.LoggerOptions{Name: "backup", Output: e.Stderr, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
 	agent := &backups.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: backups.NewMetrics(registry),
-		ReadNodeSpace: backups.ReadNodeSpace}
+		ReadNodeSpace: backups.ReadNodeSpace, Requests: requests}
 	stop, err := o.serveMetrics(agent, registry)
 	if err != nil {
 		return err

@@ -48,6 +48,7 @@ type Agent struct {
 	Cluster  Cluster
 	Log      hclog.Logger
 	Metrics  *Metrics
+	Requests <-chan os.Signal // each asks for a further snapshot at once
 
 	ReadNodeSpace func(dir string) (free int64, isNodeDisk bool) // the function of that name
 
@@ -61,10 +62,17 @@ type Agent struct {
 // Run works until ctx ends. It returns an error if the cluster does not allow the first snapshot.
 func (a *Agent) Run(ctx context.Context) error {
 	a.active = true // until another one is faster
+	isRequested := false
 	for first := true; ; first = false {
 		slot := time.Now().UTC().Truncate(a.Interval)
 		next := slot.Add(a.Interval)
-		err := a.ensureSnapshot(ctx, slot)
+		var err error
+		if isRequested {
+			err = a.storeRequestedSnapshot(ctx)
+			isRequested = err != nil
+		} else {
+			err = a.ensureSnapshot(ctx, slot)
+		}
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -84,11 +92,23 @@ func (a *Agent) Run(ctx context.Context) error {
 		timer := time.NewTimer(time.Until(next))
 		select {
 		case <-timer.C:
+		case <-a.Requests:
+			timer.Stop()
+			isRequested = true
 		case <-ctx.Done():
 			timer.Stop()
 			return nil
 		}
 	}
+}
+
+// storeRequestedSnapshot names the snapshot after the next second, so that no earlier one can stand in for it.
+func (a *Agent) storeRequestedSnapshot(ctx context.Context) error {
+	err := a.ensureSnapshot(ctx, time.Now().UTC().Truncate(time.Second).Add(time.Second))
+	if err == nil {
+		a.Log.Info("stored a snapshot as requested") // weir setup reclaim waits for these words
+	}
+	return err
 }
 
 // retryDelay is how long an agent waits before it tries again, or steps in for another one.

@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -109,4 +111,26 @@ func TestAgentWithoutTheRightStops(t *testing.T) {
 	if err := a.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "admin") {
 		t.Errorf("%v", err)
 	}
+}
+
+func TestAgentStoresAFurtherSnapshotWhenAsked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, err := OpenDir(t.TempDir())
+		testenv.Must(t, err)
+		a, requests := agent(store, &cluster{}), make(chan os.Signal)
+		a.Requests = requests
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- a.Run(ctx) }()
+		requests <- syscall.SIGHUP // in the very second of the first snapshot
+		synctest.Wait()
+		cancel()
+		testenv.Must(t, <-ended)
+		names, err := store.List(t.Context())
+		testenv.Must(t, err)
+		newest, err := os.ReadFile(store.Location(slices.Max(names)))
+		if len(names) != 2 || string(newest) != "snapshot 2" {
+			t.Errorf("of %v, the newest has %q, %v", names, newest, err)
+		}
+	})
 }

@@ -183,3 +183,32 @@ func (r *reclaimer) replaceBackupCapability(ctx context.Context) error {
 	}
 	return nil
 }
+
+// requestSnapshots gives the backups a snapshot without the thief's access, and says what to do where it cannot.
+func (r *reclaimer) requestSnapshots() error {
+	agents, stored := 0, 0
+	for _, n := range r.nodes {
+		_, hasAgent, err := n.remote.ReadBackupCapability()
+		if err != nil {
+			return n.describeError(err)
+		}
+		if !hasAgent {
+			continue
+		}
+		agents++
+		isStored, err := n.remote.RequestSnapshot()
+		switch {
+		case err != nil:
+			return n.describeError(err)
+		case isStored:
+			stored++
+			r.PrintStatus("the agent of node %s has stored a new snapshot", n.node.Name)
+		default:
+			r.PrintWrapped("warning: the agent of node %s has stored no new snapshot: it is off, failing, or of an older release", n.node.Name)
+		}
+	}
+	if agents == 0 || stored < agents {
+		r.PrintWrapped("warning: the newest backup may still let the thief in. Save another now: `weir snapshot save new.snap --connect %s`", r.dir.adminFile())
+	}
+	return nil
+}

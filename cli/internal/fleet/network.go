@@ -66,6 +66,7 @@ type keyKeeper interface {
 	ReadNodeSettings(setup.NodeTLS) (setup.NodeSettings, error)
 	ReplaceTrust(t setup.NodeTLS, trust []byte) error
 	ReplaceGossipKey(t setup.NodeTLS, key []byte) error
+	RequestSnapshot() (isStored bool, err error)
 	ReadWorkerSettings() (setup.WorkerSettings, error)
 	ReplaceWorkerCapability(setup.WorkerSettings, capability.Capability) error
 }

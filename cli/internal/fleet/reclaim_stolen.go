@@ -45,6 +45,9 @@ func (r *reclaimer) shutOutThief(ctx context.Context) error {
 	if err := r.updatePins(); err != nil {
 		return err
 	}
+	if err := r.requestSnapshots(); err != nil {
+		return err
+	}
 	if err := r.replaceGossipKey(ctx); err != nil {
 		return err
 	}
@@ -71,8 +74,8 @@ What remains:
     thief could pose as the cluster to whoever uses one.
   - What the thief has changed stays. Read weir audit, and look for strangers in
     weir worker list, weir client list and weir job list.
-  - An older snapshot brings the old keys back. If you restore one, move this
-    directory away and run this command again.
+  - Every snapshot from before the end of this command holds the thief's access.
+    If you restore one, move this directory away and run this command again.
   - Jobs, logs and files may have been read, and caches may have been filled.
     weir cache clear empties those.
 `

@@ -87,6 +87,29 @@ done
 echo "warning: weir-backup $problem: read 'journalctl -u weir-backup' there"
 read_last_line _SYSTEMD_UNIT=weir-backup.service | sed 's/^.*[[]ERROR[]] backup: //; s/^weir: //' | cut -c 1-400`
 
+// requestSnapshot prints "stored" when the agent has. One of release 0.5.0 or older exits at the signal, and systemd starts it again.
+const requestSnapshot = `read_property() { systemctl show --property $1 --value weir-backup; }
+id=$(read_property InvocationID)
+count_stored() { journalctl --quiet --no-pager --output cat _SYSTEMD_INVOCATION_ID="$id" | grep -c 'stored a snapshot as requested' || :; }
+is_running() { [ "$(read_property SubState):$(read_property InvocationID)" = "running:$id" ]; }
+is_running || exit 0
+before=$(count_stored)
+systemctl kill --kill-who=main --signal HUP weir-backup
+for _ in $(seq 60); do
+	sleep 0.5
+	is_running || exit 0
+	if [ "$(count_stored)" -gt "$before" ]; then echo stored; exit 0; fi
+done`
+
+// RequestSnapshot has the machine's agent store a snapshot now, if it can.
+func (r *Remote) RequestSnapshot() (isStored bool, err error) {
+	if _, err := r.CheckBackupAgent(); err != nil { // one that is just starting would die of the signal
+		return false, err
+	}
+	said, err := r.shell.Run(requestSnapshot)
+	return said == "stored", err
+}
+
 func formatBackupScript(c capability.Capability) (string, error) {
 	unit, err := units.ReadFile("units/" + BackupService.Unit + ".service")
 	return fmt.Sprintf("capability=%s settings=%s unit=%s\n%s\n",
