@@ -40,8 +40,19 @@ func hasBackup(ctx context.Context, admin *client.Client) bool {
 	return slices.ContainsFunc(admin.Survey(ctx), func(r client.NodeReport) bool { return isRecentBackup(r.Status) })
 }
 
-// createBackupCapability makes the agents' capability, also in place of a revoked one. It leaves a cluster alone that
-// the operator backs up, since the nodes of older releases would let further agents hide that those backups have stopped.
+// couldHideBackups reports whether further agents could hide that the cluster's present backups have stopped. The nodes
+// of release 0.5.0 and older count any snapshot.
+func couldHideBackups(ctx context.Context, admin *client.Client) bool {
+	return slices.ContainsFunc(admin.Survey(ctx), func(r client.NodeReport) bool {
+		return isRecentBackup(r.Status) && r.Status.GetAgreedLevel() < offNodeBackupLevel
+	})
+}
+
+// offNodeBackupLevel is the first feature level at which every node prefers backups that are stored off the nodes.
+const offNodeBackupLevel = 15
+
+// createBackupCapability makes the agents' capability, also in place of a revoked one. A recent backup does not prove
+// that there is an agent: a restored cluster remembers that of the lost one.
 func (f finisher) createBackupCapability(ctx context.Context, admin *client.Client) error {
 	file := f.dir.backupFile()
 	if hasFile(file) {
@@ -53,8 +64,9 @@ func (f finisher) createBackupCapability(ctx context.Context, admin *client.Clie
 		if err := os.Remove(file); err != nil {
 			return err
 		}
-	} else if hasBackup(ctx, admin) {
-		f.PrintWrapped("added no snapshot agent, since the cluster has backups and %s is missing. If those are from set-up, also name a node that has the agent", file)
+	} else if couldHideBackups(ctx, admin) {
+		f.PrintWrapped("added no snapshot agent, since the cluster has had a backup within a week. To add them anyway, run "+
+			"`weir cap create backup --file %s --connect %s`, and this command again", file, f.adminFile())
 		return nil
 	}
 	err := capfile.Mint(f.Env, file, func(hash []byte) (*pb.NewCapability, error) {
@@ -100,10 +112,9 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 	if len(nodes) == 0 {
 		return nil
 	}
-	for _, m := range nodes {
-		if err := s.dir.adoptBackupCapability(m.remote); err != nil {
-			return m.describeError(err)
-		}
+	newAgents, err := s.adoptAgents(nodes)
+	if err != nil {
+		return err
 	}
 	if err := f.createBackupCapability(ctx, admin); err != nil || !hasFile(s.dir.backupFile()) {
 		return err
@@ -116,7 +127,7 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 	if err != nil {
 		return err
 	}
-	isNew := !hasBackup(ctx, admin) || slices.ContainsFunc(nodes, (*sshMachine).becomesNode)
+	hadBackup := hasBackup(ctx, admin)
 	var hasWorkingAgent atomic.Bool
 	err = s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
 		said, err := m.remote.InstallBackupAgent(c)
@@ -128,10 +139,34 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 		}
 		return said, err
 	})
-	if err == nil && isNew && hasWorkingAgent.Load() {
+	if err != nil || !hasWorkingAgent.Load() {
+		return withRepeatAdvice(err)
+	}
+	if hadBackup && len(newAgents) > 0 {
+		s.PrintWrapped("the snapshots of %s stay on the node. If the cluster's other backups go elsewhere, such as to S3, "+
+			"copy agent.yaml and agent.env in /etc/weir/backup from such a node, and restart weir-backup", ui.AbbreviateNames(newAgents))
+	}
+	if !hadBackup || len(newAgents) > 0 {
 		fmt.Fprint(s.Stdout, adviceOnBackups)
 	}
-	return withRepeatAdvice(err)
+	return nil
+}
+
+// adoptAgents gives the directory the capability of the nodes' agents, and returns the names of the nodes that have none.
+func (s *installer) adoptAgents(nodes []*sshMachine) (without []string, err error) {
+	for _, m := range nodes {
+		_, hasAgent, err := m.remote.ReadBackupCapability()
+		if err == nil {
+			err = s.dir.adoptBackupCapability(m.remote)
+		}
+		if err != nil {
+			return nil, m.describeError(err)
+		}
+		if !hasAgent {
+			without = append(without, m.node.Name)
+		}
+	}
+	return without, nil
 }
 
 // adviseOnApplyingBackups is for a cluster that is set up without ssh.
