@@ -52,11 +52,14 @@ func (s *installer) install(ctx context.Context, nodes []string, isGiven func(fl
 	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
 		return cmdenv.UsageError("%w", err)
 	}
+	if s.isNewPlan {
+		s.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; if that is lost, see `weir setup reclaim`", s.dir)
+	}
 	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
 		return err
 	}
 	if err := s.checkMachines(ctx); err != nil {
-		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
+		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", withUserAdvice(err))
 	}
 	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
 		return err

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
@@ -49,6 +50,14 @@ func (u SSHUser) listLogins(plan setup.Plan, h setup.Host) []string {
 		return plan.ListLogins(h)
 	}
 	return []string{u.replaceIn(h.Login)}
+}
+
+// withUserAdvice names --ssh-user if a machine has refused the login.
+func withUserAdvice(err error) error {
+	if err == nil || !strings.Contains(err.Error(), "Permission denied (") { // ssh lists the methods that it has tried
+		return err
+	}
+	return fmt.Errorf("%w\nTo log in as another user, give --ssh-user", err)
 }
 
 // loginResult has a machine with a shell, or an error.

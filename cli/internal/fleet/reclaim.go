@@ -96,7 +96,7 @@ func (r *reclaimer) checkNodes(ctx context.Context, logins []string) error {
 		errs = append(errs, r.readNode(ctx, login))
 	}
 	if err := errors.Join(errs...); err != nil {
-		return cmdenv.UsageError("%w\nNothing has been changed. Name each node that still exists as you would for ssh", err)
+		return cmdenv.UsageError("%w\nNothing has been changed. Name each node that still exists as you would for ssh", withUserAdvice(err))
 	}
 	renewals, err := r.readCertificatesOf(r.machines)
 	errs = []error{err}

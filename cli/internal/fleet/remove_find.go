@@ -237,7 +237,7 @@ func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 			return true, nil
 		case r.Now().After(deadline):
 			return false, cmdenv.UsageError("%w\nThe cluster still hears from %s, so nothing has been changed. Give its destination for ssh with --login, "+
-				"or stop weir there yourself and run the command again", r.whyNoLogin, describeRoles(r.host))
+				"or stop weir there yourself and run the command again", withUserAdvice(r.whyNoLogin), describeRoles(r.host))
 		case !hasTold:
 			r.PrintWrapped("ssh does not lead to %s; waiting to see whether it is dead", describeRoles(r.host))
 			hasTold = true
