@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/tlsdir"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -93,6 +95,9 @@ func newSnapshotInspect(e *cmdenv.Env) *cobra.Command {
 }
 
 func inspectSnapshot(e *cmdenv.Env, file string) (*pb.SnapshotFile, error) {
+	if strings.HasPrefix(file, s3.Scheme) {
+		return nil, cmdenv.UsageError("inspect reads no bucket: download the snapshot, and name that file")
+	}
 	in := e.Stdin
 	if file != "-" {
 		f, err := os.Open(file)

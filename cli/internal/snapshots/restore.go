@@ -32,6 +32,7 @@ type RestoreOptions struct {
 
 // Run replaces the cluster's state with the snapshot at source: a file, a bucket, or - for standard input.
 func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) error {
+	e.FitsTerminal = true
 	if source == "-" && !o.Yes {
 		return cmdenv.UsageError("the snapshot is on standard input, so weir cannot ask: use --yes")
 	}
@@ -78,16 +79,25 @@ func (o *RestoreOptions) replaceState(ctx context.Context, e *cmdenv.Env, cl *cl
 	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &cmdenv.ProgressCounter{Env: e, Phase: "restoring the snapshot"}), o.OtherCluster)
 	if err != nil {
 		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
-			e.PrintStatus("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))
+			e.PrintStatus("if the state was replaced in spite of the error below, this undoes it:")
+			o.printUndoCommand(e, undoFile)
 		} else if os.Remove(undoFile) == nil {
 			e.PrintStatus("nothing was restored, so that file was removed")
 		}
 		return err
 	}
 	c := reply.Snapshot.Content
-	return e.ReportSuccess(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:\n  %s",
+	e.PrintStatus("restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:",
 		time.UnixMilli(reply.Snapshot.SavedMs).UTC().Format(time.RFC3339), c.Pools, c.Clients, c.JobsQueued+c.JobsInBackOff+c.JobsRunning,
-		describeLoss(now, next)+describeWorkerRestarts(now, next), o.undoCommand(e, undoFile))
+		describeLoss(now, next)+describeWorkerRestarts(now, next))
+	o.printUndoCommand(e, undoFile)
+	return nil
+}
+
+// printUndoCommand does not wrap the command, so that it can be copied.
+func (o *RestoreOptions) printUndoCommand(e *cmdenv.Env, file string) {
+	e.EndProgress()
+	fmt.Fprintf(e.Stderr, "  %s\n", o.undoCommand(e, file))
 }
 
 func (o *RestoreOptions) newClient(e *cmdenv.Env) (*client.Client, error) {
@@ -120,8 +130,8 @@ func confirmRestore(e *cmdenv.Env, snapshot, now *pb.SnapshotFile, loss string) 
 	if snapshot.ClusterId != now.ClusterId {
 		question += fmt.Sprintf(" The snapshot is of another cluster, %s.", ui.Clean(snapshot.ClusterId))
 	}
-	question += fmt.Sprintf(" Replace the state of cluster %s? Type yes: ", ui.Clean(now.ClusterId))
-	fmt.Fprintf(e.Stderr, "\n%s ", strings.Join(ui.Wrap(question, 78), "\n"))
+	e.AnnounceRisk(question)
+	fmt.Fprintf(e.Stderr, "Replace the state of cluster %s? Type yes: ", ui.Clean(now.ClusterId))
 	answer, err := bufio.NewReader(e.Stdin).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)
