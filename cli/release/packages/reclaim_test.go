@@ -55,6 +55,46 @@ func TestSetupReclaimOfDamagedCluster(t *testing.T) {
 	c.own.expect(command, 0, "No key or capability of the old directory works any more")
 }
 
+// A worker is stopped and another has no sshd when the directory is lost. Then a thief adds a worker, and at last all nodes are lost.
+func TestSetupReclaimWithAbsentAndForeignWorkers(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "w1", "w2")
+	c.own.run("echo ' User admin' >>/root/.ssh/config; " + sshCommand + "n1 --worker w1 --worker w2 --profile local")
+	c.checkAbsentWorkers()
+
+	said := c.own.expect("printf 'w2\\nyes\\n' | weir setup reclaim n1 --stolen --dir third", 0, "")
+	checkSays(c.t, said, "worker linux/w2 is cut off", "the agent of node n1 has stored a new snapshot")
+	c.named["w2"].await("systemctl is-failed weir-worker")
+	c.own.run(`ssh n1 'sudo sh -c "cat \$(ls /var/lib/weir-backups/*.snap | tail -n 1)"' >newest.snap`)
+
+	c.named["n1"].run("systemctl disable --now weir-server weir-backup; rm -r /var/lib/weir/* /etc/weir/backup /etc/systemd/system/weir-backup.service\n" +
+		"systemctl daemon-reload; systemctl enable --now weir-server")
+	c.own.run("weir snapshot restore newest.snap --other-cluster --tls-dir third/tls/n1 --node n1.example.org:7000 --yes")
+	c.own.expect(`sed -i "s|ca=[^&]*|$(grep -o 'ca=[^&]*' third/admin.cap)|" second/admin.cap; weir cap refresh second/admin.cap || echo refused`, 0, "revoked")
+	c.own.expect("rm third/backup-agent.cap; "+sshCommand+"n1 --dir third", 0, "the snapshots of n1 stay on the node")
+	c.named["n1"].run("systemctl is-active weir-backup")
+}
+
+func (c *oldCluster) checkAbsentWorkers() {
+	const command = "weir setup reclaim n1 --dir second"
+	own, w1, w2 := c.own, c.named["w1"], c.named["w2"]
+	w1.run("systemctl stop sshd-test")
+	w2.run("systemctl stop weir-worker")
+	own.await("weir worker list linux" + asAdmin + " | grep disconnected")
+	checkSays(c.t, own.expect(command, 7, ""), "worker linux/w2 trusts 2 CAs", "worker linux/w1 (ready) was not reached")
+	own.expect("weir setup renew --dir second", 2, "linux/w1")
+	own.expect("weir setup renew --dir second --yes", 7, "linux/w1")
+	own.expect(command, 2, "linux/w1")
+	own.expect(command+" --yes", 7, "The nodes trust only the CA in second")
+
+	w1.run("systemd-run --quiet --unit sshd-test --property Type=notify /usr/sbin/sshd -D")
+	own.expect(command, 0, "worker linux/w1 trusts 1 CA")
+	for _, m := range []*machine{w1, w2} {
+		m.run("systemctl restart weir-worker")
+	}
+	own.await("[ $(weir worker list linux --connect second/admin.cap | grep -c ready) = 2 ]")
+}
+
 // checkBackupAgents restarts the agents, which then store a snapshot at once. They must trust only the CA of a directory.
 func (c *oldCluster) checkBackupAgents(dir string) {
 	pin := strings.TrimSpace(c.own.run("grep -o 'ca=[^&]*' " + dir + "/backup-agent.cap"))
