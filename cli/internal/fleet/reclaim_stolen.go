@@ -36,7 +36,7 @@ func (r *reclaimer) shutOutThief(ctx context.Context) error {
 	r.noteState("the keys of the old directory may still work, and some machines have new ones from %s", r.dir)
 	for _, step := range []func(context.Context) error{
 		r.dropRevokedFiles, r.replaceWorkerCapabilities, r.replaceCertificates, r.retireOldCA, r.replaceBackupCapability, r.awaitWorkers,
-		r.revokeOtherCapabilities, r.refuseUnnamedMembers, r.usePoolKeys, r.createClientCapability,
+		r.revokeOtherCapabilities, r.refuseUnnamedMembers, r.usePoolKeys, r.createClientCapability, r.forgetStrangers,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -50,10 +50,6 @@ func (r *reclaimer) shutOutThief(ctx context.Context) error {
 	}
 	if err := r.replaceGossipKey(ctx); err != nil {
 		return err
-	}
-	for _, key := range r.state.Strangers {
-		r.PrintWrapped("worker %s is cut off; `weir worker forget %s --connect %s` takes it off the list",
-			ui.Clean(key), ui.Clean(strings.Replace(key, "/", " ", 1)), r.dir.adminFile())
 	}
 	fmt.Fprintf(r.Stdout, endAfterTheft, r.dir)
 	return os.Remove(r.dir.joinPath(reclaimFile))
@@ -74,8 +70,8 @@ What remains:
     thief could pose as the cluster to whoever uses one.
   - What the thief has changed stays. Read weir audit, and look for strangers in
     weir worker list, weir client list and weir job list.
-  - Every snapshot from before the end of this command holds the thief's access.
-    If you restore one, move this directory away and run this command again.
+  - Every older snapshot and backup holds the thief's access. If you restore
+    one, move this directory away and run this command again.
   - Jobs, logs and files may have been read, and caches may have been filled.
     weir cache clear empties those.
 `

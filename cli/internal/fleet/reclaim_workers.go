@@ -7,12 +7,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // reclaimedWorker is a worker that ssh reaches.
@@ -152,6 +155,30 @@ func (r *reclaimer) dropStranger(at int) error {
 	delete(r.state.Made, filepath.Base(r.dir.findPoolFile(r.plan, w.Pool))) // an interrupted run may have given it that
 	r.PrintStatus("%s gets no new capability", nameWorker(w))
 	return r.saveStateAndPlan()
+}
+
+// forgetStrangers takes them off the list, from which a later reclaim would offer them new keys. The cluster refuses
+// that until the revocation has ended their connections.
+func (r *reclaimer) forgetStrangers(ctx context.Context) error {
+	const patience = 15 * time.Second
+	deadline := time.Now().Add(patience)
+	for _, key := range r.state.Strangers {
+		pool, name, _ := strings.Cut(key, "/")
+		err := cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
+			_, err := r.client.Admin().ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: pool, Name: name})
+			if client.Refused(err) && client.Reason(err) != reason.NotFound && time.Now().Before(deadline) {
+				return false, nil
+			}
+			return true, err
+		})
+		if err != nil && client.Reason(err) != reason.NotFound {
+			r.PrintWrapped("warning: worker %s is cut off, but still listed, so a later --stolen would offer it new keys: run `weir worker forget %s %s --connect %s`",
+				ui.Clean(key), ui.Clean(pool), ui.Clean(name), r.dir.adminFile())
+			continue
+		}
+		r.PrintStatus("worker %s is cut off, and no longer listed", ui.Clean(key))
+	}
+	return ctx.Err()
 }
 
 // reportLeftOut is the error of a run that has done everything else.

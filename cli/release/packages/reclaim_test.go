@@ -63,7 +63,7 @@ func TestSetupReclaimWithAbsentAndForeignWorkers(t *testing.T) {
 	c.checkAbsentWorkers()
 
 	said := c.own.expect("printf 'w2\\nyes\\n' | weir setup reclaim n1 --stolen --dir third", 0, "")
-	checkSays(c.t, said, "worker linux/w2 is cut off", "the agent of node n1 has stored a new snapshot")
+	checkSays(c.t, said, "worker linux/w2 is cut off, and no longer listed", "the agent of node n1 has stored a new snapshot")
 	c.named["w2"].await("systemctl is-failed weir-worker")
 	c.own.run(`ssh n1 'sudo sh -c "cat \$(ls /var/lib/weir-backups/*.snap | tail -n 1)"' >newest.snap`)
 
