@@ -75,6 +75,7 @@ func (c *agedCluster) growAndAge() {
 		c.own.run(oldProgram + " raft may-stop " + name + " --wait 2m" + asAdmin)
 		c.named[name].run("echo 'snapshot-entries: 64' >>/etc/weir/node.yaml; systemctl restart weir-server")
 	}
+	c.own.await("[ $(" + oldProgram + " worker list linux" + asAdmin + " | grep -c 'gone.* disconnected') = 20 ]") // and no longer awaited
 	c.named["n1"].await("ls /var/lib/weir/snapshots/*/")
 	c.own.run(oldProgram + " snapshot save aged.snap" + asAdmin)
 	c.records, c.contents = c.readRecords(), c.readContents(oldProgram)
