@@ -64,6 +64,10 @@ func (c *agedCluster) growAndAge() {
 	c.own.run(oldProgram + " client add team --file team.cap" + asAdmin)
 	c.runTeamJobs()
 	c.own.expect(oldProgram+" setup ssh admin@n2 admin@n3=203.0.113.4 --worker admin@n2 --worker admin@n3", 0, "The cluster works")
+	for _, name := range agedWorkers { // they use this machine's disk, and would prune their workspaces if that is nearly full
+		c.named[name].run("echo 'obuilder-min-free: 0' >>/etc/weir/worker.yaml; systemctl restart weir-worker")
+		c.named[name].await("weir health")
+	}
 	c.fillCachesAndWorkspaces()
 
 	c.own.run(`for i in $(seq 20); do
