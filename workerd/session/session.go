@@ -298,12 +298,13 @@ func (s *Session) handleRefusal(ctx context.Context, st dialTarget, err error, n
 		_ = retry.Sleep(ctx, refusalBackoff(s.refusals))
 	default:
 		s.warnLimited(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", errorText(err))
-		if !now.Before(s.spread.turn) { // otherwise this was a spare connection, and the turn is delay enough
-			s.delayReconnect(ctx)
-		}
 		if client.Reason(err) != "" { // the node responds, but knows no leader
+			s.delayNextHello(ctx)
 			s.route.advanceAddress()
 			break
+		}
+		if !now.Before(s.spread.turn) { // otherwise this was a spare connection, and the turn is delay enough
+			s.delayReconnect(ctx)
 		}
 		s.closeConn(st.addr)
 		s.route.recordFailure(st, errors.Is(err, errNoAnswer), now)
