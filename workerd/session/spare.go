@@ -15,16 +15,19 @@ import (
 // spareRetryDelay is roughly how long a worker leaves a node alone that gave it no spare connection.
 const spareRetryDelay = time.Minute
 
+// fillingGrowth is how much the window grows if 200 workers arrive between two heartbeats.
+const fillingGrowth = 500 * time.Millisecond
+
 // keepSpareConns keeps a connection open to each node besides the session's own, until ctx ends. After
 // an election the worker then needs no handshake, which is most of what a returning worker costs.
 //
 // It follows the leader's answers to heartbeats, and checks the connections when an answer is overdue.
 func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck, overdue <-chan time.Time) {
-	dialAt := map[string]time.Time{}
+	plan := sparePlan{dialAt: map[string]time.Time{}}
 	for ctx.Err() == nil {
 		select {
 		case ack := <-acks:
-			s.updateSpareConns(ctx, sessionAddr, ack, dialAt)
+			s.updateSpareConns(ctx, sessionAddr, ack, &plan)
 		case <-overdue:
 			s.closeSilentSpares(ctx, sessionAddr)
 		case <-ctx.Done():
@@ -39,7 +42,7 @@ func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <
 
 // updateSpareConns opens and closes connections to match the members. A cluster whose workers may all
 // reconnect at once gets no spare connections.
-func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack *pb.HeartbeatAck, dialAt map[string]time.Time) {
+func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack *pb.HeartbeatAck, plan *sparePlan) {
 	window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
 	var wanted []string
 	if window > 0 {
@@ -51,8 +54,11 @@ func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack 
 			s.closeConn(addr)
 		}
 	}
+	plan.setWindow(window)
 	for _, addr := range wanted {
-		s.dialSpareIfDue(ctx, addr, window, dialAt)
+		if s.conns[addr] == nil && plan.isDue(addr, time.Now()) {
+			s.dialSpare(ctx, addr, plan)
+		}
 	}
 }
 
@@ -79,27 +85,45 @@ func (s *Session) closeSilentSpares(ctx context.Context, sessionAddr string) {
 	}
 }
 
-// dialSpareIfDue opens a missing connection, at a random time within the window: all workers miss it
-// together when a node restarts. dialAt holds these times.
-func (s *Session) dialSpareIfDue(ctx context.Context, addr string, window time.Duration, dialAt map[string]time.Time) {
-	if s.conns[addr] != nil {
-		return
-	}
-	if dialAt[addr].IsZero() {
-		dialAt[addr] = time.Now().Add(rand.N(window))
-	}
-	if time.Now().Before(dialAt[addr]) {
-		return
-	}
+func (s *Session) dialSpare(ctx context.Context, addr string, plan *sparePlan) {
 	c, err := s.dial(ctx, addr, dialTimeout+maxExtraTimeout)
 	if err != nil {
 		s.log.Debug("no spare connection", "node", addr, "error", errorText(err))
-		dialAt[addr] = time.Now().Add(spareDelayAfter(err) + rand.N(window))
+		plan.scheduleDial(addr, time.Now().Add(spareDelayAfter(err)))
 		return
 	}
 	c.Connect()
 	s.conns[addr] = c
-	delete(dialAt, addr)
+	delete(plan.dialAt, addr)
+}
+
+// sparePlan spreads the opening of spare connections over the window: all workers miss one together when a
+// node restarts. It reads no clock.
+type sparePlan struct {
+	window    time.Duration
+	isFilling bool // workers are still arriving, and need the nodes' handshakes more
+	dialAt    map[string]time.Time
+}
+
+// setWindow takes the leader's latest window, which grows with the number of workers.
+func (p *sparePlan) setWindow(window time.Duration) {
+	p.isFilling = window-p.window > fillingGrowth
+	p.window = window
+	if p.isFilling {
+		clear(p.dialAt)
+	}
+}
+
+func (p *sparePlan) scheduleDial(addr string, earliest time.Time) {
+	p.dialAt[addr] = earliest.Add(rand.N(p.window))
+}
+
+// isDue reports whether it is time to open a connection that is missing.
+func (p *sparePlan) isDue(addr string, now time.Time) bool {
+	if p.dialAt[addr].IsZero() {
+		p.scheduleDial(addr, now)
+	}
+	return !p.isFilling && !now.Before(p.dialAt[addr])
 }
 
 // spareDelayAfter returns how long to leave a node alone after a failed dial. A node that is busy or
