@@ -15,6 +15,9 @@ import (
 // spareRetryDelay is roughly how long a worker leaves a node alone that gave it no spare connection.
 const spareRetryDelay = time.Minute
 
+// slowAnswer is how long the answer to a heartbeat may take before spare connections have to wait.
+const slowAnswer = 500 * time.Millisecond
+
 // fillingGrowth is how much the window grows if 200 workers arrive between two heartbeats.
 const fillingGrowth = 500 * time.Millisecond
 
@@ -55,6 +58,9 @@ func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack 
 		}
 	}
 	plan.setWindow(window)
+	if Boottime()-s.Renewed() > slowAnswer { // the leader or this machine is overloaded
+		return
+	}
 	for _, addr := range wanted {
 		if s.conns[addr] == nil && plan.isDue(addr, time.Now()) {
 			s.dialSpare(ctx, addr, plan)
