@@ -12,7 +12,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/cmdline"
-	"github.com/weirbuild/weir/cli/internal/gcpace"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -56,7 +55,6 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 				cmdenv.PrintError(e.Stderr, err)
 				os.Exit(cmdenv.ExitUsage)
 			}
-			defer gcpace.Start()()
 			err := scheduler.Run(ctx, cfg, log)
 			if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
 				err = cmdenv.WithExitCode(cmdenv.ExitUsage, err)
