@@ -26,7 +26,7 @@ const fillingGrowth = 500 * time.Millisecond
 //
 // It follows the leader's answers to heartbeats, and checks the connections when an answer is overdue.
 func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck, overdue <-chan time.Time) {
-	plan := sparePlan{dialAt: map[string]time.Time{}}
+	plan := sparePlan{notBefore: s.spread.end, dialAt: map[string]time.Time{}}
 	for ctx.Err() == nil {
 		select {
 		case ack := <-acks:
@@ -107,7 +107,8 @@ func (s *Session) dialSpare(ctx context.Context, addr string, plan *sparePlan) {
 // node restarts. It reads no clock.
 type sparePlan struct {
 	window    time.Duration
-	isFilling bool // workers are still arriving, and need the nodes' handshakes more
+	isFilling bool      // new workers are still arriving, and need the nodes' handshakes more
+	notBefore time.Time // likewise those that return after an election
 	dialAt    map[string]time.Time
 }
 
@@ -126,10 +127,13 @@ func (p *sparePlan) scheduleDial(addr string, earliest time.Time) {
 
 // isDue reports whether it is time to open a connection that is missing.
 func (p *sparePlan) isDue(addr string, now time.Time) bool {
+	if p.isFilling || now.Before(p.notBefore) {
+		return false
+	}
 	if p.dialAt[addr].IsZero() {
 		p.scheduleDial(addr, now)
 	}
-	return !p.isFilling && !now.Before(p.dialAt[addr])
+	return !now.Before(p.dialAt[addr])
 }
 
 // spareDelayAfter returns how long to leave a node alone after a failed dial. A node that is busy or
