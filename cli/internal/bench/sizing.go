@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -31,6 +32,9 @@ func (b *bench) measureSizing(ctx context.Context) error {
 // queuePool has no workers, so its jobs stay queued.
 const queuePool = "queue"
 
+// smallPool is how many workers connect only to the leader.
+const smallPool = 100
+
 // workersPerProcess keeps a process below 20,000 open files: each worker has a connection to each node.
 const workersPerProcess = 5000
 
@@ -54,6 +58,9 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 		defer workers.stop()
 	}
 	if err := b.measureConnectTime(ctx, r, n, name+" start at once", began); err != nil {
+		return err
+	}
+	if err := b.awaitSpareConns(ctx, r, n, began); err != nil {
 		return err
 	}
 	if err := b.measureLeaderUsage(ctx, r, name+", idle"); err != nil {
@@ -115,6 +122,33 @@ func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, 
 			return err
 		}
 	}
+}
+
+// awaitSpareConns waits until the pool is idle: the workers of a large one go on to connect to every node.
+// It counts the nodes' open files, and gives up after a minute.
+func (b *bench) awaitSpareConns(ctx context.Context, r *benchCluster, workers int, began time.Time) error {
+	if workers <= smallPool {
+		return nil
+	}
+	for until := time.Now().Add(time.Minute); time.Now().Before(until); {
+		fewest := workers
+		for _, n := range r.Nodes {
+			files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Process.Pid()))
+			if err != nil {
+				return err
+			}
+			fewest = min(fewest, len(files))
+		}
+		if fewest == workers {
+			b.printNote("connected to every node after %s", formatDuration(time.Since(began)))
+			return nil
+		}
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	b.printNote("some workers are not connected to every node yet")
+	return nil
 }
 
 // measureLeaderUsage shows the leader's processor time and memory.
