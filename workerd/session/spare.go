@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -72,7 +73,7 @@ func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack 
 // silenced the leader, such as a NAT gateway that has restarted, may have silenced them too. To wait for a
 // welcome on each in turn would take longer than a lease lasts.
 func (s *Session) closeSilentSpares(ctx context.Context, sessionAddr string) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout+maxExtraTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout+maxExtraTimeout, errSilent)
 	defer cancel()
 	silent := make(chan string, len(s.conns))
 	var checks sync.WaitGroup
@@ -85,6 +86,9 @@ func (s *Session) closeSilentSpares(ctx context.Context, sessionAddr string) {
 	}
 	checks.Wait()
 	close(silent)
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errSilent) { // the leader's connection was not silent after all
+		return
+	}
 	for addr := range silent {
 		s.log.Debug("closing a spare connection that does not answer", "node", addr)
 		s.closeConn(addr)
