@@ -202,8 +202,9 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 		}
 	case mtls.Busy(err) || client.Reason(err) == reason.Busy:
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
+		s.spread.recordBusy()
 		s.route.recordBusy(st)
-		s.delayAfterRefusal(ctx)
+		s.delayReconnect(ctx)
 	case errors.As(err, &elsewhere):
 		if elsewhere.leader == "" { // without a leader, no refusal is final
 			s.fatal.reset()

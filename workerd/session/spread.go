@@ -86,28 +86,10 @@ func (s *Session) maxSpareDelay() time.Duration {
 
 // delayFirstReconnect draws the worker's turn after a session with the node at lost has ended. It sleeps
 // for a part of that time.
-//
-// Usually few workers lack a spare connection, so their turn comes early, just after those with leases. If
-// many do, the node refuses most of them at little cost, and they spread over the rest of the window.
 func (s *Session) delayFirstReconnect(ctx context.Context, lost string) {
-	now, window, early := time.Now(), s.maxReconnectDelay(), s.maxSpareDelay()
-	delay := early + rand.N(early+1)
-	if s.hasLeases() {
-		delay = rand.N(window + 1)
-	}
-	s.spread.turn, s.spread.end, s.spread.lost = now.Add(delay), now.Add(window), lost
-	_ = retry.Sleep(ctx, min(delay, rand.N(early+1)))
-}
-
-// delayAfterRefusal sleeps after a busy node has rejected this worker.
-func (s *Session) delayAfterRefusal(ctx context.Context) {
-	isFirst, left := !s.spread.turn.IsZero(), time.Until(s.spread.end)
-	s.spread.recordBusy()
-	if isFirst && left > 0 {
-		_ = retry.Sleep(ctx, rand.N(left))
-		return
-	}
-	s.delayReconnect(ctx)
+	now, delay := time.Now(), rand.N(s.maxReconnectDelay()+1)
+	s.spread.turn, s.spread.end, s.spread.lost = now.Add(delay), now.Add(s.spread.window), lost
+	_ = retry.Sleep(ctx, min(delay, rand.N(s.maxSpareDelay()+1)))
 }
 
 // delayReconnect sleeps for a random time, so that workers do not all connect at once.
