@@ -43,7 +43,7 @@ func (s *State) checkKey(j *Job, key *pb.RequestKey) (r Result, answered bool) {
 	case made-s.now > MaxKeySkew:
 		return refuse(Invalid, "request key %s is dated %v ahead of the cluster's time; correct the client's clock", quote(key.GetId()), millis(made-s.now)), true
 	}
-	k, ok := s.keys.get(j.Client, key.GetId())
+	k, ok := s.keys.get(&requestKey{client: j.Client, id: key.GetId()})
 	switch {
 	case !ok && made < s.keysFrom:
 		return refuse(TooOld, "request key %s is from before the cluster's time was set back, when some keys were dropped, so its job may already exist; look for the job, or submit with a new key", quote(key.GetId())), true
@@ -79,7 +79,7 @@ func (s *State) passKeyOn(successor *requestKey) {
 	if cut < 0 {
 		return
 	}
-	old, ok := s.keys.get(successor.client, successor.id[:cut])
+	old, ok := s.keys.get(&requestKey{client: successor.client, id: successor.id[:cut]})
 	if !ok || SuccessorKey(old.id, old.job) != successor.id || old.pool != successor.pool || old.spec != successor.spec || s.isUnfinished(old.job) {
 		return
 	}

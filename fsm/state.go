@@ -33,7 +33,7 @@ type State struct {
 	workers table[*Worker]
 	caps    dict[uint64, *Capability]
 	hints   table[*Hint]
-	keys    keyTable
+	keys    table[*requestKey]
 	costs   table[*Cost]
 	changes dict[uint64, *pb.Change] // the audit, by number
 	bundles dict[string, *Bundle]
@@ -117,7 +117,7 @@ func New() *State {
 		workers:       newTable(workerLess),
 		caps:          newDict[uint64, *Capability](),
 		hints:         newTable(hintLess),
-		keys:          newKeyTable(),
+		keys:          newTable(keyLess),
 		costs:         newTable(costLess),
 		changes:       newDict[uint64, *pb.Change](),
 		backlog:       newTable(queueLess),
