@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"io"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -124,6 +125,47 @@ func TestSpareConnsDoNotDelayTheTurn(t *testing.T) {
 	s.awaitTurn(ctx, dialTarget{addr: lost})
 	if ctx.Err() != nil {
 		t.Error("the worker slept beyond its turn after a redirect")
+	}
+}
+
+// Handshakes for spare connections must not take the place of those that workers need to get a session.
+func TestSpareConnsWaitForOtherWorkers(t *testing.T) {
+	const window = 10 * time.Second
+	start := time.Now()
+	plan := sparePlan{notBefore: start.Add(time.Minute), dialAt: map[string]time.Time{}}
+	for _, step := range []struct {
+		name       string
+		at, window time.Duration
+		isDue      bool
+	}{
+		{"at first", 0, window, false},
+		{"while others return", 59 * time.Second, window, false},
+		{"while the pool fills", time.Hour, 2 * window, false},
+		{"while it still fills", 2 * time.Hour, 3 * window, false},
+		{"when the time is drawn", 3 * time.Hour, 3 * window, false},
+		{"a window later, with a few more workers", 3*time.Hour + 3*window, 3*window + 50*time.Millisecond, true},
+	} {
+		plan.setWindow(step.window)
+		if got := plan.isDue("node:1", start.Add(step.at)); got != step.isDue {
+			t.Errorf("%s: due is %v", step.name, got)
+		}
+	}
+}
+
+// A check that the end of the session cuts short says something only if the leader was silent.
+func TestUnfinishedCheckClosesSparesOnlyAfterSilence(t *testing.T) {
+	c := sessiontest.Start(t, 1)
+	for cause, want := range map[error]int{errSilent: 0, io.ErrUnexpectedEOF: 1} {
+		s := New(Config{Capability: c.Capability(t)}, &fakeHost{}, hclog.NewNullLogger(), nil)
+		_, err := s.getOrDial(t.Context(), dialTarget{addr: c.Nodes[0].Addr, timeout: deadline})
+		testenv.Must(t, err)
+		ctx, end := context.WithCancelCause(t.Context())
+		end(cause)
+		s.closeSilentSpares(ctx, "leader:1")
+		if len(s.conns) != want {
+			t.Errorf("%v: %d connections are left, want %d", cause, len(s.conns), want)
+		}
+		s.closeAll()
 	}
 }
 
