@@ -143,7 +143,24 @@ func (g *gitDir) runLsFiles(ctx context.Context, options ...string) ([]string, e
 	return slices.Compact(names), err // a file with a merge conflict is listed several times
 }
 
-func (g *gitDir) runGit(ctx context.Context, input string, args ...string) (string, error) {
+// runGit runs git again if a directory has been moved or removed while git was about to read it.
+func (g *gitDir) runGit(ctx context.Context, input string, args ...string) (out string, err error) {
+	const tries = 3
+	for range tries {
+		out, err = g.runGitOnce(ctx, input, args...)
+		if err == nil || !hasDirVanished(err.Error()) {
+			break
+		}
+	}
+	return out, err
+}
+
+func hasDirVanished(message string) bool {
+	isGone := strings.Contains(message, "': No such file or directory") || strings.Contains(message, "': Not a directory")
+	return isGone && strings.Contains(message, "could not open directory")
+}
+
+func (g *gitDir) runGitOnce(ctx context.Context, input string, args ...string) (string, error) {
 	if g.scratch != "" {
 		args = append([]string{"--git-dir=" + g.scratch, "--work-tree=."}, args...)
 	}

@@ -77,3 +77,26 @@ func TestListingRemovesOnlyAbandonedTemporaryFiles(t *testing.T) {
 	}
 	runInDir(t, root.Name(), fmt.Sprintf("test -e %s; test ! -e %s", inUse, abandoned))
 }
+
+// git warns if a directory is replaced between its reading the name and opening it.
+func TestListingOutlastsAVanishedDirectory(t *testing.T) {
+	root := makeWithShell(t, "git init -q; touch file")
+	want := listWorkingTree(t, root, false)
+	realGit, err := exec.LookPath("git")
+	testenv.Must(t, err)
+	bin := t.TempDir()
+	script := `#!/bin/sh
+case "$*" in *ls-files*--others*)
+	mkdir "$0.warned" 2>/dev/null && echo "warning: could not open directory 'dir/': Not a directory" >&2
+esac
+exec ` + realGit + ` "$@"
+`
+	testenv.Must(t, os.WriteFile(bin+"/git", []byte(script), 0o755))
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	if got := listWorkingTree(t, root, false); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if _, err := os.Stat(bin + "/git.warned"); err != nil {
+		t.Errorf("git has not warned: %v", err)
+	}
+}
