@@ -7,6 +7,9 @@ const FeatureLevel = 15
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
 // numbers are stored in logs and snapshots, so they never change.
 //
+// A level is closed once a release has it: nodes of that release claim to understand all of it.
+// Level 15 is part of release 0.6.0, so the next feature opens level 16.
+//
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
 const (

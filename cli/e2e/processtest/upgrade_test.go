@@ -21,7 +21,7 @@ import (
 )
 
 // previousRelease is the newest release that .ci/released builds.
-const previousRelease = "0.5.0"
+const previousRelease = "0.6.0"
 
 // TestUpgrade starts a cluster of the released weir and replaces its programs by this build's
 // one by one, in both orders, while clients of the release submit and follow builds: no command
@@ -34,6 +34,8 @@ func TestUpgrade(t *testing.T) {
 		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
 		"0.5.0-nodes-first":   {"0.5.0", "bolt", 14, (*upgrade).nodesFirst},
 		"0.5.0-workers-first": {"0.5.0", "wal", 14, (*upgrade).workersFirst},
+		"0.6.0-nodes-first":   {"0.6.0", "wal", 15, (*upgrade).nodesFirst},
+		"0.6.0-workers-first": {"0.6.0", "bolt", 15, (*upgrade).workersFirst},
 	})
 }
 
