@@ -9,6 +9,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// Clients from 0.6.0 on, and the planner, recognise these sentences of a worker by their words. Keep the words as they
+// are, and give anything new a field.
+
+// NeedsOwnSlot is the message with which a worker returns a command that cannot share a workspace after all.
+const NeedsOwnSlot = "it cannot share the workspace, so it needs a slot"
+
 // NotSharedNotice begins the line that says why a command does not run in the workspace of another job.
 const NotSharedNotice = "this command does not share the workspace of job "
 

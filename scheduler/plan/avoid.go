@@ -6,6 +6,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -29,7 +30,8 @@ func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
 		a := &j.Attempts[i]
 		kind := a.Outcome.GetKind()
 		gone := kind == pb.OutcomeKind_OUTCOME_WORKER_LOST || kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED
-		if gone == lost && !slices.Contains(names, a.Worker) {
+		onlyNeedsSlot := kind == pb.OutcomeKind_OUTCOME_EVICTED && a.Outcome.Message == jobkind.NeedsOwnSlot // the worker is sound
+		if gone == lost && !onlyNeedsSlot && !slices.Contains(names, a.Worker) {
 			names = append(names, a.Worker)
 		}
 	}

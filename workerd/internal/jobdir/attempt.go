@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
@@ -74,7 +75,7 @@ var errRunAgain = errors.New("the build must run again")
 func (a *Area) runOnce(ctx context.Context, t executor.Task, out io.Writer, run func(*Attempt) (*pb.Outcome, error)) (*pb.Outcome, error) {
 	shared, needsSlot := a.findSharedDir(ctx, t, out)
 	if needsSlot {
-		return executor.Returned("it cannot share the workspace, so it needs a slot"), nil
+		return executor.Returned(jobkind.NeedsOwnSlot), nil
 	}
 	attempt := a.newAttempt(t, shared)
 	defer attempt.removeFiles()
