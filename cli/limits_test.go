@@ -52,7 +52,6 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"artifacts, uploaded directories and saved caches on a node", "a quarter of the disk", "`weir server --files-budget`"},
 		{"logs on a worker that the cluster does not have yet", sizeOf(worker.SpoolLimit), "`weir worker --spool-limit`"},
 		{"idle caches of jobs on a worker", "none", "`weir worker --cache-limit`"},
-		{"kept contexts of Dockerfiles on a worker", "16; they count as caches", ""},
 		{"git clones on a worker", sizeOf(worker.GitCacheLimit), "`weir worker --git-cache-limit`"},
 		{"processors, memory and processes of a command, or of a step of an OBuilder spec (see below)", "all, all, " + number(engines.DefaultPIDs),
 			"`weir worker --step-cpus`, `--step-memory`, `--step-pids`; `weir submit --cpu`, `--memory`, `--pids`"},

@@ -96,20 +96,6 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 	return changes, err
 }
 
-// PlanTimes gives files the times that Date would set for the sources of those names in a job without caches. It changes
-// nothing on disk.
-func (s *Sources) PlanTimes(ctx context.Context, files []tree.File, o Options) error {
-	if err := chooseNewTimes(ctx, slices.SortedFunc(maps.Values(s.byName), compareOrder), 0, o); err != nil {
-		return err
-	}
-	for i := range files {
-		if f := s.byName[files[i].Name]; f != nil {
-			files[i].Time = f.time
-		}
-	}
-	return nil
-}
-
 // findReasonToRenewAll says why unchanged sources must not get their times back, or returns "".
 func (s *Sources) findReasonToRenewAll(all []*source, caches []Cache) string {
 	for _, c := range caches {

@@ -177,9 +177,6 @@ func (a *Attempt) Checkout() string {
 // WorkingDir is the real path of the directory that Prepare was given.
 func (a *Attempt) WorkingDir() string { return filepath.Join(a.tree.Root, a.tree.Dir) }
 
-// WorkingDirName is the name of that directory in the checkout.
-func (a *Attempt) WorkingDirName() string { return a.tree.WorkingDir() }
-
 // Home is the home directory of git, and of a job on the host.
 func (a *Attempt) Home() string { return filepath.Join(a.Dir, "home") }
 

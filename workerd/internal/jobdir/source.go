@@ -65,15 +65,6 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 	return a.finishSource(ctx, nil, out) // no Start follows
 }
 
-// AdoptCheckout takes the place of Prepare for an attempt whose kind has put a finished checkout at Checkout.
-func (a *Attempt) AdoptCheckout(c Contents) (err error) {
-	if err := checkWorkingDir(a.Checkout(), c); err != nil {
-		return err
-	}
-	a.tree, err = jobfiles.CheckoutTree(a.Checkout(), c.Dir)
-	return err
-}
-
 // openWorkspace makes the checkout and the home of a job whose worker keeps them.
 func (a *Attempt) openWorkspace(ctx context.Context, c Contents, out io.Writer) error {
 	owner := a.owner()

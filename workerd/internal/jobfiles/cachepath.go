@@ -84,7 +84,7 @@ func (a *Attempt) describeProject(p Place) (words string) {
 
 // describeBuild is describeProject with the working directory, which tells the parts of a project apart.
 func (a *Attempt) describeBuild(p Place) string {
-	if dir := p.Tree.WorkingDir(); dir != "." {
+	if dir := p.Tree.workingDir(); dir != "." {
 		return a.describeProject(p) + " at ./" + dir
 	}
 	return a.describeProject(p)

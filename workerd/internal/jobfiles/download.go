@@ -96,7 +96,7 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into Tree, owner *bundle.Own
 			return 0, err
 		}
 		for _, e := range entries {
-			source := digests.describeEntry(e, into.WorkingDir(), filetimes.Input, e.ModTime.UnixNano())
+			source := digests.describeEntry(e, into.workingDir(), filetimes.Input, e.ModTime.UnixNano())
 			if strings.HasSuffix(e.Name, ".xml") {
 				a.inputFiles[source.Name] = true
 			}

@@ -29,7 +29,7 @@ func (a *Attempt) removeForeign(from Tree, root *os.Root, s *bundle.Selection, h
 	var cached, reports []string
 	removed, started := map[string]bool{}, from.Foreign.Started
 	s.Entries = slices.DeleteFunc(s.Entries, func(e bundle.Entry) bool {
-		name := path.Join(from.WorkingDir(), e.Name)
+		name := path.Join(from.workingDir(), e.Name)
 		isOldReport := func() bool {
 			return e.Type == bundle.File && strings.HasSuffix(e.Name, ".xml") && e.ModTime.UnixNano() < started && isTestReport(root, e.Name)
 		}

@@ -61,6 +61,7 @@ func Open(c Config) (*Manager, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the caches of jobs in %s: %w", c.Dir, err)
 	}
+	discardKeptContexts(store)
 	m := &Manager{cfg: c, metrics: newMetrics(c.Metrics), store: store}
 	m.saver = newSaver(m)
 	return m, nil
@@ -103,7 +104,6 @@ type Attempt struct {
 	inputFiles  map[string]bool   // the XML files of its inputs, by their names in the checkout
 	update      *workspace.Update // of an upload in layers
 	workspace   *openWorkspace
-	context     *KeptContext
 	edits       atomic.Pointer[editSession] // nil: it takes none, or not yet
 	kept        *copies.Copy                // the failed job's directory that it has opened
 	hasKeptCopy bool                        // it runs in a copy of another client's

@@ -40,9 +40,6 @@ func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetim
 	defer root.Close()
 	err = a.readLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) (err error) {
 		a.update, err = workspace.Apply(ctx, root, &workspace.Record{}, upload, nil, nil)
-		if a.context != nil {
-			a.context.upload = upload
-		}
 		return err
 	})
 	if err == nil {

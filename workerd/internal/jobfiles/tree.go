@@ -42,8 +42,8 @@ func (t Tree) OpenCheckout() (*os.Root, error) {
 	return helddir.OpenRoot(t.Root, checkout)
 }
 
-// WorkingDir returns the working directory's name in the checkout.
-func (t Tree) WorkingDir() string {
+// workingDir returns the working directory's name in the checkout.
+func (t Tree) workingDir() string {
 	_, below, _ := strings.Cut(t.Dir, "/")
 	return path.Clean(below)
 }

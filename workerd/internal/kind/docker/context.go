@@ -3,17 +3,17 @@
 package docker
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
@@ -39,10 +39,9 @@ func prepareDockerfile(a *jobdir.Attempt, context string, job *pb.DockerJob) (st
 	return file, nil
 }
 
-// replaceFile writes a file, replacing an existing file or link. It leaves a directory alone, and a file that
-// needs no change.
+// replaceFile writes a file, replacing an existing file or link. It leaves a directory alone.
 func replaceFile(file, text string) error {
-	if info, err := os.Lstat(file); err == nil && (info.IsDir() || isFileWithText(file, info, text)) {
+	if info, err := os.Lstat(file); err == nil && info.IsDir() {
 		return nil
 	}
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -56,41 +55,31 @@ func replaceFile(file, text string) error {
 	return errors.Join(err, f.Chmod(0o644), f.Close())
 }
 
-func isFileWithText(file string, info fs.FileInfo, text string) bool {
-	if info.Mode() != 0o644 || info.Size() != int64(len(text)) {
-		return false
+var (
+	commentLine      = lazyregexp.New(`(?m)^[ \t]*(#.*)?\r?\n`)
+	lineContinuation = lazyregexp.New(`\\[ \t]*\r?\n`)
+)
+
+// maxSearchedBytes is how much of a Dockerfile the worker reads.
+const maxSearchedBytes = 1 << 20
+
+// readDockerfile returns a Dockerfile's text, or its first maxSearchedBytes.
+func readDockerfile(name string) (string, error) {
+	file, err := os.Open(name)
+	if err != nil {
+		return "", fmt.Errorf("read the Dockerfile: %w", err)
 	}
-	content, err := os.ReadFile(file)
-	return err == nil && string(content) == text
+	defer file.Close()
+	text, err := io.ReadAll(io.LimitReader(file, maxSearchedBytes))
+	if err != nil {
+		return "", fmt.Errorf("read the Dockerfile: %w", err)
+	}
+	return string(text), nil
 }
 
-// renewFileTimes gives the files of a request without a ContextKey a time that no other build has. BuildKit
-// keeps the last context of any client, and takes a file with the same path, size and time for unchanged.
-// The kernel gives the same time to all files that it writes within some milliseconds. Files that
-// keep their order move back together, by some nanoseconds that no other build has.
-func (r Request) renewFileTimes() error {
-	if r.ContextKey != "" {
-		return nil
-	}
-	now := time.Unix(0, nextFileTime())
-	err := filepath.WalkDir(r.Context, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
-			return err
-		}
-		info, err := d.Info()
-		if err != nil || !r.KeepsOrder {
-			return cmp.Or(err, os.Chtimes(path, now, now))
-		}
-		t := info.ModTime().Add(-time.Duration(now.UnixNano() % int64(time.Second)))
-		return os.Chtimes(path, t, t)
-	})
-	if err == nil {
-		err = os.Chtimes(r.Dockerfile, now, now)
-	}
-	if err != nil {
-		return fmt.Errorf("set the times of the build context: %w", err)
-	}
-	return nil
+// flattenDockerfile returns a Dockerfile without comments, and with each instruction on one line.
+func flattenDockerfile(dockerfile string) string {
+	return lineContinuation.ReplaceAllString(commentLine.ReplaceAllString(dockerfile, ""), "")
 }
 
 // describeSources lists the inputs of a step that uses the context, apart from the preceding steps.

@@ -4,180 +4,149 @@ package docker
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// lastFileTime is the last result of nextFileTime.
-var lastFileTime atomic.Int64
+// BuildKit takes two files with the same size and time for equal, both when it receives a context and when it makes
+// a layer. This file chooses times with which that is true. docs/design/docker.md has the reasons for the rules.
 
-// nextFileTime returns the present in nanoseconds, but never the same twice in a row, even if the clock is coarse.
-// It follows a clock that is set back, since files from the future mislead make.
-func nextFileTime() int64 {
-	for {
-		last := lastFileTime.Load()
-		now := time.Now().UnixNano()
-		if now != last && lastFileTime.CompareAndSwap(last, now) {
-			return now
-		}
+const (
+	// orderStep separates the times of an upload's files. Tools that hold times as floating-point numbers still see it.
+	orderStep = time.Microsecond
+	// twinStep separates twins: files that have the same size and would have the same time, but differ in content.
+	twinStep = time.Nanosecond
+)
+
+// contextFile is a file, link or directory of a build context.
+type contextFile struct {
+	name  string
+	kind  tree.Type
+	size  int64
+	order int64         // its time on disk if the context keeps its order; otherwise 0
+	age   time.Duration // how much older than the context's newest file it will be
+}
+
+// renewFileTimes gives the context's files times that are later than those of all earlier builds and their outputs.
+func (r Request) renewFileTimes() error {
+	var err error
+	if !strings.HasPrefix(r.Dockerfile, r.Context+"/") {
+		err = os.Chtimes(r.Dockerfile, time.Time{}, reserveTimes(0))
 	}
-}
-
-// hasOtherNames is the flag of a file with hard links.
-const hasOtherNames = 1
-
-// selectContext returns the regular files below a directory of a checkout. dirModes is a digest of the directories
-// there that have another mode than in a checkout.
-func selectContext(all []tree.File, dir string) (files []tree.File, dirModes string) {
-	var unusual strings.Builder
-	for _, f := range all {
-		switch {
-		case !tree.IsWithin(f.Name, dir):
-		case f.Type == tree.Regular:
-			files = append(files, f)
-		case f.Type == tree.Directory && f.OnDisk.Mode != fs.ModeDir|0o755:
-			fmt.Fprintf(&unusual, "%q %s\n", f.Name, f.OnDisk.Mode)
-		}
+	if err == nil {
+		err = renewTimesBelow(r.Context, r.KeepsOrder)
 	}
-	return files, digestOf(unusual.String())
-}
-
-// digestFiles reads the files that have no digest yet.
-func digestFiles(root *os.Root, files []tree.File) error {
-	return forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error {
-		if f.Digest != (tree.Digest{}) {
-			return nil
-		}
-		described, _, err := disk.Describe(f.Name)
-		f.Digest = described.Digest
-		return err
-	})
-}
-
-// setFileTimes gives files their times unless they have them, and reports whether the file system keeps them to the
-// nanosecond.
-func setFileTimes(root *os.Root, files []tree.File) (isExact bool, err error) {
-	err = forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error {
-		if f.Time == f.OnDisk.Modified {
-			return nil
-		}
-		return disk.SetTime(f.Name, f.Time)
-	})
 	if err != nil {
-		return false, err
+		return fmt.Errorf("set the times of the build context: %w", err)
 	}
-	err = forEachFile(root, files, func(disk *tree.Cursor, f *tree.File) error { // only now, since a file may have two names
-		if f.Time == f.OnDisk.Modified {
-			return nil
-		}
-		stat, err := disk.Stat(f.Name)
-		f.Stamp, f.OnDisk = stat.Stamp(), stat.Attributes()
+	return nil
+}
+
+func renewTimesBelow(dir string, keepsOrder bool) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
 		return err
-	})
-	return !slices.ContainsFunc(files, func(f tree.File) bool { return f.Time != f.OnDisk.Modified }), err
+	}
+	defer root.Close()
+	files, err := listContext(root, keepsOrder)
+	if err != nil {
+		return err
+	}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	if err := separateTwins(disk, files); err != nil {
+		return err
+	}
+	newest := reserveTimes(separateByOrder(files))
+	for _, f := range files {
+		if err := disk.SetTime(f.name, newest.Add(-f.age).UnixNano()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// forEachFile calls visit for each file, from several goroutines.
-func forEachFile(root *os.Root, files []tree.File, visit func(*tree.Cursor, *tree.File) error) error {
-	const filesInPart, maxWorkers = 500, 8
-	var workers errgroup.Group
-	workers.SetLimit(min(runtime.GOMAXPROCS(0), maxWorkers))
-	for part := range slices.Chunk(files, filesInPart) {
-		workers.Go(func() error {
-			disk := tree.NewCursor(root)
-			defer disk.Close()
-			for i := range part {
-				if err := visit(disk, &part[i]); err != nil {
-					return err
-				}
-			}
+// listContext lists what needs a new time, in the order of names. The directories of a new checkout need none.
+func listContext(root *os.Root, keepsOrder bool) (files []*contextFile, err error) {
+	err = tree.Walk(root, func(_ tree.Dir, name string, stat tree.Stat) error {
+		if name == "." || (stat.Mode.IsDir() && !keepsOrder) {
 			return nil
-		})
-	}
-	return workers.Wait()
+		}
+		f := &contextFile{name: name, kind: tree.TypeOf(stat.Mode), size: stat.Size}
+		if keepsOrder {
+			f.order = stat.Modified
+		}
+		files = append(files, f)
+		return nil
+	})
+	return files, err
 }
 
-// chooseNewTimes gives all files the time now. Files that keep their order move together, until the newest has it.
-func chooseNewTimes(files []tree.File, now int64, keepsOrder bool) {
-	var newest int64
-	for i := range files {
-		if !keepsOrder {
-			files[i].Time = 0
+// separateTwins makes each twin older than those before it, so that a layer has the twin that replaces another.
+// Older is safer than newer: make then acts only if the twin is a generated file, and far more twins are sources.
+func separateTwins(disk *tree.Cursor, files []*contextFile) error {
+	type appearance struct {
+		kind        tree.Type
+		size, order int64
+	}
+	counts := map[appearance]int{}
+	for _, f := range files {
+		counts[appearance{f.kind, f.size, f.order}]++
+	}
+	ages := map[appearance]map[tree.Digest]time.Duration{}
+	for _, f := range files {
+		looks := appearance{f.kind, f.size, f.order}
+		if f.kind == tree.Directory || counts[looks] == 1 {
+			continue
 		}
-		newest = max(newest, files[i].Time)
+		content, _, err := disk.Describe(f.name)
+		if err != nil && !errors.Is(err, fs.ErrPermission) { // the engine's program cannot read such a file either
+			return err
+		}
+		if ages[looks] == nil {
+			ages[looks] = map[tree.Digest]time.Duration{}
+		}
+		if _, ok := ages[looks][content.Digest]; !ok {
+			ages[looks][content.Digest] = time.Duration(len(ages[looks])) * twinStep
+		}
+		f.age = ages[looks][content.Digest]
 	}
-	for i := range files {
-		files[i].Time += now - newest
-	}
+	return nil
 }
 
-// restoreTimes gives unchanged files the times that they have in last, and returns how many. With keepsOrder, any
-// two files then compare as they do with their new times. If a new time that remains would not be later than
-// newest, it changes nothing and returns false.
-func restoreTimes(files, last []tree.File, newest int64, keepsOrder bool) (restored int, ok bool) {
-	var all []fileTimes
-	for old, f := range tree.Pair(last, files) {
-		switch {
-		case f == nil:
-		case old != nil && f.HasSameContent(old) && f.Flags&hasOtherNames == 0:
-			all = append(all, fileTimes{f, old.Time})
-		default:
-			all = append(all, fileTimes{f, 0})
+// separateByOrder makes each file older than all that have a later order. It returns the greatest age.
+func separateByOrder(files []*contextFile) (oldest time.Duration) {
+	newestFirst := slices.SortedFunc(slices.Values(files), func(a, b *contextFile) int { return cmp.Compare(b.order, a.order) })
+	var added time.Duration
+	for i, f := range newestFirst {
+		if i > 0 && f.order != newestFirst[i-1].order {
+			added = oldest + orderStep
 		}
+		f.age += added
+		oldest = max(oldest, f.age)
 	}
-	if keepsOrder {
-		renewFromFirstChange(all)
-	}
-	if slices.ContainsFunc(all, func(f fileTimes) bool { return f.old == 0 && f.Time <= newest }) {
-		return 0, false
-	}
-	for _, f := range all {
-		if f.old != 0 {
-			f.Time = f.old
-			restored++
-		}
-	}
-	return restored, true
+	return oldest
 }
 
-// fileTimes is a file with its new time, and the old one that it may keep instead.
-type fileTimes struct {
-	*tree.File
-	old int64 // 0: none
-}
+// reserving lets one build at a time reserve times.
+var reserving sync.Mutex
 
-// renewFromFirstChange leaves their old times only to the oldest files, as far as these are unchanged and in the same
-// order as before. Old times are never later than the new times of the same files, so the rest stays newer.
-func renewFromFirstChange(all []fileTimes) {
-	slices.SortFunc(all, func(a, b fileTimes) int { return cmp.Compare(a.Time, b.Time) })
-	first := 0 // of the files with the same new time as all[i]
-	for i, f := range all {
-		before := all[max(i-1, 0)]
-		if f.Time != before.Time {
-			first = i
-		}
-		if f.old == 0 || f.old > f.Time || !isSameStep(f.Time-before.Time, f.old-before.old) {
-			for j := first; j < len(all); j++ {
-				all[j].old = 0
-			}
-			return
-		}
+// reserveTimes returns the end of a span of time that no other build of this process gets. The span begins after
+// the call and has passed by its return, so a file is neither older than an earlier output nor from the future.
+func reserveTimes(span time.Duration) (end time.Time) {
+	reserving.Lock()
+	defer reserving.Unlock()
+	end = time.Now().Add(span + twinStep)
+	for time.Now().Before(end) {
+		time.Sleep(time.Until(end))
 	}
-}
-
-// isSameStep reports whether an old difference between two files' times says all that the new one does, also to
-// tools that see only whole seconds.
-func isSameStep(newStep, oldStep int64) bool {
-	const second = int64(time.Second)
-	return cmp.Compare(newStep, 0) == cmp.Compare(oldStep, 0) && (newStep < second || oldStep >= second)
+	return end
 }

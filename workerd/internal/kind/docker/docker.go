@@ -4,7 +4,6 @@ package docker
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -45,7 +44,6 @@ type Executor struct {
 	area      *jobdir.Area
 	allowed   []string
 	available availability
-	processID string                     // random
 	removals  chan func(context.Context) // for RemoveImages
 
 	mu           sync.Mutex
@@ -66,7 +64,7 @@ func New(c Config) (*Executor, error) {
 	}
 	area, err := jobdir.Open(c.Settings, jobdir.BuildContext)
 	return &Executor{cfg: c, area: area, allowed: allowed, available: availability{engine: c.Engine},
-		processID: rand.Text(), removals: make(chan func(context.Context))}, err
+		removals: make(chan func(context.Context))}, err
 }
 
 // Run runs one attempt. See executor.Executor.
@@ -97,16 +95,9 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 // digests of the pushed image.
 func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(string), out io.Writer) (string, error) {
 	t, job := a.Task, withoutRevealingArgs(a.Task.Spec.GetDocker(), out)
-	kept, err := e.takeContext(a, job)
+	contents := jobdir.Contents{Dir: job.GetDir(), DirTitle: "the build context (--dir)", WithoutGit: !job.GetIncludeGit()}
+	err := a.Prepare(ctx, contents, out)
 	if err != nil {
-		return "", err
-	}
-	defer func() {
-		if err := kept.close(); err != nil {
-			e.area.Log.Warn("could not keep a build context, so the next build transfers all of it", "job", t.Job, "error", err)
-		}
-	}()
-	if err := kept.prepareCheckout(ctx, jobdir.Contents{Dir: job.GetDir(), DirTitle: "the build context (--dir)", WithoutGit: !job.GetIncludeGit()}, out); err != nil {
 		return "", err
 	}
 	r := Request{Context: a.WorkingDir(), KeepsOrder: t.Files.HasUploadTimes(), Job: job, Options: container.OptionsOf(t.Spec, t.MemoryReserved), Sources: describeSources(t.Spec), Passed: e.area.Passed, OnBaseImage: based,
@@ -123,15 +114,12 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if err := hideCacheNamespace(&r, out); err != nil {
 		return "", err
 	}
-	if err := kept.dateContext(&r, out); err != nil {
-		return "", err
-	}
 	hide, err := writeSecretFiles(a, &r)
 	if err != nil {
 		return "", err
 	}
 	log := mask.New(out, hide...)
-	output, err := e.buildAndPush(ctx, r, kept, log)
+	output, err := e.buildAndPush(ctx, r, log)
 	reportCache(t)
 	e.removeImage(ctx, t.Job, r, err == nil && r.StageFile == "") // artifacts may still fail the job
 	if err := log.Flush(); err != nil {
@@ -148,7 +136,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 }
 
 // buildAndPush builds a request, and pushes the image if the job asks for that.
-func (e *Executor) buildAndPush(ctx context.Context, r Request, kept *keptContext, out io.Writer) (output string, err error) {
+func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (output string, err error) {
 	var begun time.Time // when the push started
 	r.OnPush = func() {
 		if begun.IsZero() {
@@ -164,18 +152,12 @@ func (e *Executor) buildAndPush(ctx context.Context, r Request, kept *keptContex
 	var bases []string
 	based := r.OnBaseImage
 	r.Logged, r.OnBaseImage = map[string]bool{}, func(image string) { bases = append(bases, image) }
-	tries := 0
 	err = e.buildWithWorkerLogins(ctx, r, out, func() error {
 		return e.retryTransient(ctx, out, func() error {
 			bases = nil // a tag may have moved since the last try
-			if tries > 0 {
-				r.ContextKey = "" // the engine's copy of the context may be half written
-			}
-			tries++
 			return e.cfg.Engine.Build(ctx, r, out)
 		})
 	})
-	kept.noteBuild(tries, err)
 	if err != nil {
 		return "", err
 	}

@@ -21,7 +21,7 @@ type Engine interface {
 	Ping(ctx context.Context) error
 	// Build builds the image of a request and writes the output of its steps to out as they run. A *jobfault.Failure
 	// is the build's fault, a *TransientError may go away on a retry, and any other error is the machine's
-	// fault. When ctx is done, the build is stopped.
+	// fault. When ctx is done, the build is stopped. Build gives the context's files new times.
 	Build(ctx context.Context, r Request, out io.Writer) error
 	// Push pushes the image under one of the job's names unless Build has done so, and returns its
 	// digest in the registry.
@@ -43,18 +43,14 @@ type Engine interface {
 // Request is one build.
 type Request struct {
 	container.Options
-	Context    string // a directory that only the worker can reach
-	Dockerfile string // a file, in the context or not
-	KeepsOrder bool   // the order of the context's times is that of the user's own files
-	// ContextKey is set if the context's files have their times already; otherwise Build gives them new ones. Docker
-	// keeps a copy of the context for each key.
-	ContextKey   string
+	Context      string // a directory that only the worker can reach
+	Dockerfile   string // a file, in the context or not
+	KeepsOrder   bool   // the order of the context's times is that of the user's own files
 	Job          *pb.DockerJob
 	Logins       *logins.Set         // the job's own
 	MaskedValues [][]byte            // values that must not appear in anything kept of the build
 	Sources      string              // identifies the context and the build arguments; see describeSources
 	OnBaseImage  func(image string)  // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
-	OnStep       func(step string)   // called with the name of each step of BuildKit; may be nil
 	OnPush       func()              // called when a push begins; may be nil
 	BeginPull    func() (end func()) // called when the engine begins to resolve or pull a base image; may be nil
 	Scratch      string              // a private directory of the build

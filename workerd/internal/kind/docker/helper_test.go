@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -80,7 +81,7 @@ type fixture struct {
 	registry           *flakyRegistry
 	measured           *prometheus.Registry
 	dir                string
-	lease              *uint64
+	lease              *atomic.Uint64
 	engineRetries      bool // its engine retries registry requests itself
 	hasContainerdStore bool // its Docker keeps images there, and cannot squash them
 	scope              string
@@ -93,7 +94,7 @@ const unreachableAddr = "127.0.0.1:1"
 func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	t.Helper()
 	testenv.NeedRoot(t)
-	b := &fixture{T: t, dir: t.TempDir(), registry: newFlakyRegistry(t), measured: prometheus.NewRegistry(), lease: new(uint64)}
+	b := &fixture{T: t, dir: t.TempDir(), registry: newFlakyRegistry(t), measured: prometheus.NewRegistry(), lease: new(atomic.Uint64)}
 	var err error
 	if b.runner, err = supervise.New(t.Context()); err != nil {
 		t.Fatal(err)
@@ -352,9 +353,10 @@ func pathJob(path string) *pb.DockerJob {
 	return &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: path}}
 }
 
+func (b *fixture) nextLease() uint64 { return b.lease.Add(1) }
+
 func (b *fixture) task(git *pb.GitContext, job *pb.DockerJob) executor.Task {
-	*b.lease++
-	return executor.Task{Lease: *b.lease, Job: "7", Attempt: 1, Pool: "p", CacheScope: b.scope,
+	return executor.Task{Lease: b.nextLease(), Job: "7", Attempt: 1, Pool: "p", CacheScope: b.scope,
 		Spec: &pb.JobSpec{Git: git, Kind: &pb.JobSpec_Docker{Docker: job}}}
 }
 

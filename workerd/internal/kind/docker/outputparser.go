@@ -175,9 +175,6 @@ func (n *outputParser) updateSteps(r progress) {
 			if n.onStep != nil {
 				n.onStep(s.name)
 			}
-			if n.request.OnStep != nil {
-				n.request.OnStep(v.Name)
-			}
 		}
 		s := n.steps[v.Digest] // a step's last entry has its current state
 		s.hasStarted, s.completed, s.cached, s.errorText = v.Started != nil, v.Completed != nil, v.Cached, v.Error

@@ -49,7 +49,7 @@ func TestDocker(t *testing.T) {
 		"context": testDockerContext, "classic": testClassicBuilder, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "retries": testDockerRetries, "images": testDockerImages, "files": testFiles,
 		"bases": testDockerBaseImages, "moved": testMovedBaseTag, "squashed": testSquash, "scopes": testCacheScopes,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused,
-		"needs BuildKit": testNeedsBuildKit, "classic options": testClassicOptions, "logins": testWorkerLogins,
+		"needs BuildKit": testNeedsBuildKit, "classic options": testClassicOptions, "replaced files": testReplacedFiles, "logins": testWorkerLogins,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
@@ -70,7 +70,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
-	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing, "logins": testWorkerLogins} {
+	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing, "replaced files": testReplacedFiles, "logins": testWorkerLogins} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
@@ -88,7 +88,7 @@ func TestDockerWithContainerdsImagesInFull(t *testing.T) {
 	for name, test := range map[string]func(*fixture){
 		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses,
 		"retries": testDockerRetries, "images": testDockerImages, "bases": testDockerBaseImages, "scopes": testCacheScopes, "subdirectory": testContextSubdirectory, "arguments": testBuildArguments,
-		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "needs BuildKit": testNeedsBuildKit, "random histories": testLongHistory, "kept context": testKeptContext,
+		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "needs BuildKit": testNeedsBuildKit, "random histories": testLongHistory, "output in a cache mount": testOutputInCacheMount,
 		"directory modes": testDirectoryModes,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })

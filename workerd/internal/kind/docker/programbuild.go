@@ -5,11 +5,9 @@ package docker
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -100,6 +98,9 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 	if err := p.checkOptions(r); err != nil {
 		return err
 	}
+	if err := r.renewFileTimes(); err != nil {
+		return err
+	}
 	found := &baseImageScanner{}
 	var err error
 	if p.usesBuildKit(r) {
@@ -118,12 +119,6 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 
 // buildWithBuildKit runs docker for a build with BuildKit, and records the base images in found.
 func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
-	if err := r.renewFileTimes(); err != nil {
-		return err
-	}
-	if err := writeBuildxNodeID(r); err != nil {
-		return err
-	}
 	n := &outputParser{out: out, request: r, onStep: found.parseStepName}
 	var progress io.Writer = &plainParser{to: n}
 	switch {
@@ -147,20 +142,6 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 		return n.classifyBuildError(n.errorLine)
 	}
 	return &TransientError{Text: "docker ended early: " + n.errorLine}
-}
-
-// writeBuildxNodeID makes buildx ask for the daemon's copy of the context that has the request's key. Without
-// this file, buildx chooses a random id, and the daemon makes a new copy.
-func writeBuildxNodeID(r Request) error {
-	file := filepath.Join(r.ConfigDir(), "buildx", ".buildNodeID")
-	err := os.MkdirAll(filepath.Dir(file), 0o700)
-	if err == nil {
-		err = os.WriteFile(file, []byte(cmp.Or(r.ContextKey, rand.Text())), 0o600)
-	}
-	if err != nil {
-		return fmt.Errorf("make docker configuration: %w", err)
-	}
-	return nil
 }
 
 // buildClassic does the same with the classic builder, which reports only that a pull has failed,

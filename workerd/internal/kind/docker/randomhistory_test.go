@@ -23,16 +23,16 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 )
 
-const historyDockerfile = "FROM scratch\nCOPY . /src/\n"
+// historyDockerfile first puts another file of the same size where the context has "twin".
+const historyDockerfile = "FROM scratch\nCOPY decoy /src/twin\nCOPY . /src/\n"
 
 // contextVersion is a state of a project, as a commit and as an upload.
 type contextVersion struct {
 	git    *pb.GitContext
 	upload *pb.UploadLayers
-	image  map[string]string // the files that a build from a fresh clone has
+	image  map[string]string // the files that its image must have
 }
 
 func testShortHistory(b *fixture) { playRandomHistory(b, 3) }
@@ -47,7 +47,7 @@ func TestBuildKitWithLongHistory(t *testing.T) {
 	}
 }
 
-// Each image equals that of a build from a fresh clone without a cache, after edits that keep sizes and times, renames,
+// Each pushed image has the files of its version, after edits that keep sizes and times, renames,
 // changes of .dockerignore and returns to older versions, while two clients build at once.
 func playRandomHistory(b *fixture, rounds int) {
 	seed, err := strconv.ParseUint(os.Getenv("WEIR_HISTORY_SEED"), 10, 64)
@@ -60,31 +60,29 @@ func playRandomHistory(b *fixture, rounds int) {
 	one := cluster.NewWorker(b, b.executor, b.TempDir())
 	other := *one
 	other.Scope = "other"
-	files := map[string]string{"a": "0", "b": "0", "c": "0", "Dockerfile": historyDockerfile, ".dockerignore": "z"}
+	files := map[string]string{"a": "0", "b": "0", "c": "0", "decoy": "x", "twin": "y", "Dockerfile": historyDockerfile, ".dockerignore": "z"}
 	var versions []contextVersion
 	var stack jobfilestest.Stack
 	var mu sync.Mutex
 	wanted := map[string]map[string]string{} // by image
-	build := func(w *jobfilestest.Worker, version contextVersion, isUpload bool) (log string) {
+	build := func(w *jobfilestest.Worker, version contextVersion, isUpload bool) {
 		image := fmt.Sprint("app/history:", rand.Uint64())
 		spec := specOf(version.git, pathJob("Dockerfile"))
 		spec.GetDocker().Push = b.registry.host + "/" + image
 		if isUpload {
 			spec.Git, spec.Upload, spec.Layers = nil, version.upload.Files[0], version.upload
 		}
-		log = w.Run(spec).Want(jobfilestest.Succeeded, "").Log
+		w.Run(spec).Want(jobfilestest.Succeeded, "")
 		mu.Lock()
 		defer mu.Unlock()
 		wanted[image] = version.image
-		return log
 	}
 	for round := range rounds {
-		newest := contextVersion{git: p.commit(files)}
+		newest := contextVersion{git: p.commit(files), image: describeImage(files)}
 		for name := range files {
-			testenv.Must(b, os.Chtimes(filepath.Join(p.work, name), time.Time{}, time.Unix(1e9+int64(name[0]), 0)))
+			testenv.Must(b, os.Chtimes(filepath.Join(p.work, name), time.Time{}, time.Unix(1e9+int64(name[0]%2), 0)))
 		}
 		newest.upload = cluster.UploadLayer(b, &stack, p.work)
-		newest.image = p.buildFreshClone(newest.git)
 		versions = append(versions, newest)
 		older, another := versions[random.IntN(len(versions))], versions[random.IntN(len(versions))]
 		isUpload := round%2 == 0
@@ -93,9 +91,7 @@ func playRandomHistory(b *fixture, rounds int) {
 		jobs.Go(func() { build(&other, another, isUpload) })
 		jobs.Wait()
 		build(one, versions[max(0, round-1)], isUpload) // buildkitd then has what the next job may mistake for its own
-		if log := build(one, newest, isUpload); round > 0 && !strings.Contains(log, updatedCheckout) {
-			b.Errorf("round %d has not updated the checkout:\n%s", round, log)
-		}
+		build(one, newest, isUpload)
 		for image, want := range wanted {
 			if got := b.readImageDir(image, "src/"); !maps.Equal(got, want) {
 				b.Fatalf("round %d: %s has %q, want %q", round, image, got, want)
@@ -110,10 +106,10 @@ func specOf(git *pb.GitContext, job *pb.DockerJob) *pb.JobSpec {
 	return &pb.JobSpec{Git: git, Kind: &pb.JobSpec_Docker{Docker: job}}
 }
 
-// changeRandomly edits one of the files, whose contents have one byte each, and may change something else too.
+// changeRandomly edits one of the files whose names and contents have one byte each, and may change something else too.
 func (p *project) changeRandomly(random *rand.Rand, before map[string]string) map[string]string {
 	files := maps.Clone(before)
-	names := slices.Sorted(maps.Keys(files))[2:] // without .dockerignore and the Dockerfile
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(name string) bool { return len(name) > 1 })
 	name := names[random.IntN(len(names))]
 	files[name] = string('0' + (files[name][0]-'0'+1)%3)
 	name = names[random.IntN(len(names))]
@@ -129,23 +125,19 @@ func (p *project) changeRandomly(random *rand.Rand, before map[string]string) ma
 	return files
 }
 
-// buildFreshClone gives the engine a new clone, without a cache, and returns the files of the image.
-func (p *project) buildFreshClone(source *pb.GitContext) map[string]string {
-	p.Helper()
-	dir, image := p.TempDir(), "app/fresh:"+source.Commits[0]
-	p.git("clone", "--quiet", "--no-checkout", p.bare, dir)
-	p.git("-C", dir, "checkout", "--quiet", source.Commits[0])
-	testenv.Must(p, os.RemoveAll(filepath.Join(dir, ".git")))
-	r := docker.Request{Context: dir, Dockerfile: filepath.Join(dir, "Dockerfile"), Scratch: p.TempDir(), Logged: map[string]bool{},
-		Job: &pb.DockerJob{NoCache: true, Push: p.registry.host + "/" + image}, Grace: func(error) time.Duration { return 0 }}
-	testenv.Must(p, p.config.Engine.Build(p.Context(), r, io.Discard))
-	_, err := p.config.Engine.Push(p.Context(), r, r.Job.Push, io.Discard)
-	testenv.Must(p, err)
-	testenv.Must(p, p.config.Engine.PlanRemoval(r)(p.Context()))
-	return p.readImageDir(image, "src/")
+// describeImage returns the files that an image of historyDockerfile must have, as readImageDir does.
+func describeImage(files map[string]string) map[string]string {
+	image := map[string]string{}
+	for name, content := range files {
+		if name != files[".dockerignore"] {
+			image[name] = "644 " + content
+		}
+	}
+	return image
 }
 
-// readImageDir returns the modes and contents of the regular files below a directory of an image.
+// readImageDir returns the modes and contents of the regular files below a directory of a pushed image, and the
+// targets of its links.
 func (b *fixture) readImageDir(image, dir string) map[string]string {
 	b.Helper()
 	img, err := remote.Image(b.registry.ref(b, image))
@@ -159,7 +151,11 @@ func (b *fixture) readImageDir(image, dir string) map[string]string {
 			return files
 		}
 		testenv.Must(b, err)
-		if name, ok := strings.CutPrefix(header.Name, dir); ok && header.Typeflag == tar.TypeReg {
+		name, ok := strings.CutPrefix(header.Name, dir)
+		if ok && header.Typeflag == tar.TypeSymlink {
+			files[name] = "->" + header.Linkname
+		}
+		if ok && header.Typeflag == tar.TypeReg {
 			content, err := io.ReadAll(archive)
 			testenv.Must(b, err)
 			files[name] = fmt.Sprintf("%o %s", header.Mode, content)

@@ -29,19 +29,35 @@ type Selection struct {
 // read the clone, or the job cannot fetch a submodule or a file in Git LFS, it returns nil: Prepare then
 // repairs the clone, or reports what is missing.
 func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Selection, log io.Writer) ([]string, error) {
+	_, err := gitaddress.Parse(r.URL)
+	if err == nil {
+		r.Commits, err = gitaddress.ParseCommits(r.Commits)
+	}
+	if err != nil {
+		return nil, newFailure("%s", err)
+	}
 	list := &treeList{}
-	err := s.useTreeReader(ctx, r, log, func(t *treeReader, r Request) error {
-		for _, selection := range selections {
-			h := &selectionHash{Selection: selection, sum: sha256.New()}
-			// The address counts because it says where submodules and the files in Git LFS come from.
-			fmt.Fprintf(h.sum, "1 %q %t %q %q\n", r.URL, s.lfs, selection.Path, selection.Exclude)
-			if len(r.Commits) > 1 { // only a real merge obeys attributes and submodules, so its tree is not known yet
-				fmt.Fprintf(h.sum, "merge %q\n", r.Commits)
-			}
-			list.hashes = append(list.hashes, h)
+	for _, selection := range selections {
+		h := &selectionHash{Selection: selection, sum: sha256.New()}
+		// The address counts because it says where submodules and the files in Git LFS come from.
+		fmt.Fprintf(h.sum, "1 %q %t %q %q\n", r.URL, s.lfs, selection.Path, selection.Exclude)
+		if len(r.Commits) > 1 { // only a real merge obeys attributes and submodules, so its tree is not known yet
+			fmt.Fprintf(h.sum, "merge %q\n", r.Commits)
 		}
-		return t.readSource(ctx, r, list, 0)
-	})
+		list.hashes = append(list.hashes, h)
+	}
+	closeLogin, err := s.openLogin(&r)
+	if err != nil {
+		return nil, err
+	}
+	defer closeLogin()
+	reader := &treeReader{Source: s, log: log}
+	err = reader.readSource(ctx, r, list, 0)
+	if reader.fetched {
+		if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
+			s.log.Warn("could not prune git clones", "error", e)
+		}
+	}
 	if errors.Is(err, errDamaged) || errors.Is(err, errIncomplete) {
 		return nil, nil
 	} else if err != nil {
@@ -65,42 +81,13 @@ type treeReader struct {
 	fetched bool // the cache may have grown
 }
 
-// useTreeReader calls read with a checked request that has its login.
-func (s *Source) useTreeReader(ctx context.Context, r Request, log io.Writer, read func(*treeReader, Request) error) error {
-	_, err := gitaddress.Parse(r.URL)
-	if err == nil {
-		r.Commits, err = gitaddress.ParseCommits(r.Commits)
-	}
-	if err != nil {
-		return newFailure("%s", err)
-	}
-	closeLogin, err := s.openLogin(&r)
-	if err != nil {
-		return err
-	}
-	defer closeLogin()
-	reader := &treeReader{Source: s, log: log}
-	err = read(reader, r)
-	if reader.fetched {
-		if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
-			s.log.Warn("could not prune git clones", "error", e)
-		}
-	}
-	return err
-}
-
 // readSource writes the entries of a single commit to list, which is nil for a submodule. A fingerprint finds what
 // other jobs have made of the files. So readSource also fetches all that a checkout would, with this job's rights.
 func (t *treeReader) readSource(ctx context.Context, r Request, list *treeList, depth int) error {
-	modules, err := t.readClone(ctx, r, func(c *clone) ([]submodule, error) { return c.readRepository(ctx, r, list) })
+	modules, err := t.readRepository(ctx, r, list)
 	if err != nil {
 		return err
 	}
-	return t.readSubmodules(ctx, r, modules, depth)
-}
-
-// readSubmodules is readSource for the submodules of a request.
-func (t *treeReader) readSubmodules(ctx context.Context, r Request, modules []submodule, depth int) error {
 	for _, m := range modules {
 		url, err := m.resolveURL(r.URL)
 		t.modules++
@@ -117,19 +104,14 @@ func (t *treeReader) readSubmodules(ctx context.Context, r Request, modules []su
 	return nil
 }
 
-// readClone calls read with the locked clone of a request.
-func (t *treeReader) readClone(ctx context.Context, r Request, read func(*clone) ([]submodule, error)) ([]submodule, error) {
+// readRepository is readSource for one repository. It returns the submodules that are still to be read.
+func (t *treeReader) readRepository(ctx context.Context, r Request, list *treeList) ([]submodule, error) {
 	c, unlock, err := t.lockClone(ctx, r, false, t.log)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
 	t.fetched = t.fetched || c.fetched
-	return read(c)
-}
-
-// readRepository is readSource for one repository. It returns the submodules that are still to be read.
-func (c *clone) readRepository(ctx context.Context, r Request, list *treeList) ([]submodule, error) {
 	switch {
 	case list != nil && len(list.hashes) == 0:
 		return nil, nil // no file is needed

@@ -171,22 +171,20 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	return newFailure("%s", why)
 }
 
-// attributeFiles is the pathspec of every .gitattributes.
-const attributeFiles = ":(glob)**/.gitattributes"
-
 // usesLFS reports whether the commits have the attribute that git lfs track writes.
 func (c *clone) usesLFS(ctx context.Context) (bool, error) {
+	const attributes = ":(glob)**/.gitattributes"
 	for _, commit := range c.commits {
 		// A search reads every tree, but a comparison only those that differ.
 		if known := c.recall().withoutLFS; known != "" {
-			if _, same, err := c.runInClone(ctx, "diff-tree", "--quiet", "-r", known, commit, "--", attributeFiles); err != nil {
+			if _, same, err := c.runInClone(ctx, "diff-tree", "--quiet", "-r", known, commit, "--", attributes); err != nil {
 				return false, err
 			} else if same {
 				c.remember(func(m *memo) { m.withoutLFS = commit })
 				continue
 			}
 		}
-		said, uses, err := c.runInClone(ctx, "grep", "--quiet", "--fixed-strings", "-e", "filter=lfs", commit, "--", attributeFiles)
+		said, uses, err := c.runInClone(ctx, "grep", "--quiet", "--fixed-strings", "-e", "filter=lfs", commit, "--", attributes)
 		if err != nil || uses {
 			return uses, err
 		}

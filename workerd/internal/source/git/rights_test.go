@@ -74,9 +74,6 @@ func (b *fixture) wantRefused(t *testing.T, c Client, words, url string, commits
 	if sums, _ := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c}, []Selection{{Path: "."}}, io.Discard); sums != nil {
 		t.Errorf("%s gets a fingerprint of %s", c.Name, url)
 	}
-	if _, err := b.PrepareChanges(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c}, commits, t.TempDir(), io.Discard); err == nil {
-		t.Errorf("%s may reuse a checkout of %s", c.Name, url)
-	}
 }
 
 func (b *fixture) wantAdmitted(t *testing.T, c Client, url string, commits ...string) (dir string) {
