@@ -56,7 +56,7 @@ func TestBuildKit(t *testing.T) {
 		"cut off": testRegistryDisconnects, "moved": testMovedBaseTag, "sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
 		"same size and time": testSameSizeAndTime, "phases": testPhases, "random histories": testShortHistory, "replaced files": testReplacedFiles, "output in a cache mount": testOutputInCacheMount, "logins": testWorkerLogins, "discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
-		"output in a base image": testOutputInBaseImage,
+		"unmarked copy": testUnmarkedCopy, "output in a base image": testOutputInBaseImage,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}

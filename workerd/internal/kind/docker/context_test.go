@@ -7,9 +7,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/internal/phase"
@@ -31,6 +33,26 @@ func testSameSizeAndTime(b *fixture) {
 		if err := b.config.Engine.Build(b.Context(), r, &log); err != nil || !strings.Contains(log.String(), "the "+content+" twin") {
 			b.Errorf("the build of the %s twin: %v\n%s", content, err, &log)
 		}
+	}
+}
+
+// A job takes no COPY from the cache that was made of files without the worker's mark, as by release 0.6.0.
+// It takes that of another job.
+func testUnmarkedCopy(b *fixture) {
+	const dockerfile = "FROM busybox\nCOPY unmarked /\nARG BUILD\nRUN stat -c 'copied at %y' /unmarked\n"
+	findTime := regexp.MustCompile(`copied at \d.*`).FindString
+	p := b.newProject()
+	git := p.commit(map[string]string{"Dockerfile": dockerfile, "unmarked": "the same in all builds"})
+	var log strings.Builder
+	r := docker.Request{Context: p.work, Dockerfile: filepath.Join(p.work, "Dockerfile"), Job: &pb.DockerJob{}, Scratch: b.TempDir()}
+	err := b.config.Engine.Build(b.Context(), r, &log)
+	testenv.Must(b, errors.Join(err, b.config.Engine.PlanRemoval(r)(b.Context())))
+	job := pathJob("Dockerfile")
+	_, first := b.run(git, job)
+	job.BuildArgs = []*pb.EnvVar{{Name: "BUILD", Value: "second"}}
+	_, second := b.run(git, job)
+	if findTime(log.String()) == "" || findTime(first) <= findTime(log.String()) || findTime(second) != findTime(first) {
+		b.Errorf("without a mark:\n%s\nthe first job:\n%s\nthe second:\n%s", &log, first, second)
 	}
 }
 

@@ -101,7 +101,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		return "", err
 	}
 	r := Request{Context: a.WorkingDir(), KeepsOrder: t.Files.HasUploadTimes(), Job: job, Options: container.OptionsOf(t.Spec, t.MemoryReserved), Sources: describeSources(t.Spec), Passed: e.area.Passed, OnBaseImage: based,
-		CacheScope: e.scopeOf(t), ClassicScope: e.classicScopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
+		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err
 	}
@@ -112,6 +112,9 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 		return "", err
 	}
 	if err := hideCacheNamespace(&r, out); err != nil {
+		return "", err
+	}
+	if err := markContext(&r, out); err != nil {
 		return "", err
 	}
 	hide, err := writeSecretFiles(a, &r)

@@ -59,9 +59,8 @@ type Request struct {
 	SecretDir    string              // a private directory in memory with a file for each secret; "": no secrets
 	Passed       []string            // variables of the worker, NAME=VALUE, that steps may use like secrets
 
-	CacheScope   string          // step results and cache mounts are shared only with builds of this scope
-	ClassicScope string          // the same scope for Docker's classic builder
-	Logged       map[string]bool // what earlier tries of this build have logged; nil: there is only one try
+	CacheScope string          // step results and cache mounts are shared only with builds of this scope
+	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try
 
 	CgroupParent string // of the steps; "": the engine's own
 	DiscardCache bool   // no later build can use this build's cache

@@ -70,7 +70,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
-	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing, "replaced files": testReplacedFiles, "logins": testWorkerLogins} {
+	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing, "unmarked copy": testUnmarkedCopy, "replaced files": testReplacedFiles, "logins": testWorkerLogins} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
@@ -107,7 +107,7 @@ func TestOlderDocker(t *testing.T) {
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
 	for name, test := range map[string]func(*fixture){"files": testFiles, "context": testDockerContext, "failures": testDockerFailures, "killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "aside": testInterleavedSecret, "size": testCacheSizeLimit, "cut off": testRegistryDisconnects,
-		"squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache, "logins": testWorkerLogins,
+		"squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache, "unmarked copy": testUnmarkedCopy, "logins": testWorkerLogins,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused, "platforms": testSeveralPlatformsRefused} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}

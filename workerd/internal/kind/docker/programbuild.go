@@ -148,10 +148,14 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 // not why.
 func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
 	args := p.buildArguments(r)
-	if alone, err := p.classic.claimCache(r.ClassicScope); err != nil {
+	if alone, err := p.classic.claimCache(r.CacheScope); err != nil {
 		return err
 	} else if !alone && !r.Job.GetNoCache() {
 		args = slices.Insert(args, 1, "--no-cache")
+		const why = "Docker's classic builder uses no cache here, since it has built for another client or for weir 0.6.0 or older"
+		if _, err := fmt.Fprintln(out, why); err != nil {
+			return err
+		}
 	}
 	if len(r.Job.GetCacheFrom()) > 0 {
 		if _, err := fmt.Fprintln(out, "Docker's classic builder imports no cache from a registry: --cache-from finds only images that the daemon has"); err != nil {

@@ -29,18 +29,8 @@ import (
 // workers of a pool, because caches are shared through registries. Clients cannot guess it:
 // otherwise a job's own frontend could use the caches of another client.
 func (e *Executor) scopeOf(t executor.Task) string {
-	return e.hashWithCacheKey("secret scope\n" + t.CacheScope)
-}
-
-// classicScopeOf returns the name under which classicScope records the same scope. It is no secret, since
-// images that weir 0.5.0 has pushed may contain it, so BuildKit must never get it.
-func (e *Executor) classicScopeOf(t executor.Task) string {
-	return e.hashWithCacheKey(t.CacheScope)
-}
-
-func (e *Executor) hashWithCacheKey(text string) string {
 	mac := hmac.New(sha256.New, e.cfg.CacheKey)
-	_, _ = mac.Write([]byte(text)) // never fails
+	_, _ = mac.Write([]byte("secret scope " + cacheGeneration + "\n" + t.CacheScope)) // never fails
 	return hex.EncodeToString(mac.Sum(nil))[:32]
 }
 

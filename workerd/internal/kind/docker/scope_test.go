@@ -61,21 +61,23 @@ func testCacheScopes(b *fixture) {
 
 // No part of a pushed image has the name of its scope, or any other of weir's names.
 func testPushRevealsNothing(b *fixture) {
-	job := inlineJob("FROM busybox\nRUN --mount=type=cache,target=/c grep -o 'cache-.*' /etc/hosts; echo discreet >/what\n")
+	job := inlineJob("FROM busybox\nCOPY Dockerfile /\nRUN --mount=type=cache,target=/c grep -o 'cache-.*' /etc/hosts; echo discreet >/what\n")
 	job.Push, job.NoCache = b.registry.host+"/app/discreet:1", true
 	o, said := b.run(nil, job)
 	scope := regexp.MustCompile(`\ncache-([0-9a-f]{32})\n`).FindStringSubmatch(said)
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || scope == nil {
 		b.Fatalf("%v\n%s", o, said)
 	}
-	published := hmac.New(sha256.New, b.config.CacheKey)
-	published.Write([]byte(b.scope))
-	if strings.HasPrefix(hex.EncodeToString(published.Sum(nil)), scope[1]) {
-		b.Error("the scope has the name that it had in weir 0.5.0")
+	for release, prefix := range map[string]string{"0.5.0": "", "0.6.0": "secret scope\n"} {
+		earlier := hmac.New(sha256.New, b.config.CacheKey)
+		earlier.Write([]byte(prefix + b.scope))
+		if strings.HasPrefix(hex.EncodeToString(earlier.Sum(nil)), scope[1]) {
+			b.Errorf("the scope has the name that it had in weir %s", release)
+		}
 	}
 	checkPushed := func() {
 		for _, part := range b.registry.readImageParts(b, "app/discreet:1") {
-			if strings.Contains(part, scope[1]) || strings.Contains(part, "weir-") {
+			if strings.Contains(part, scope[1]) || strings.Contains(part, "weir-") || strings.Contains(part, ".weir.") {
 				b.Errorf("pushed is %.2000q", part)
 			}
 		}

@@ -1,0 +1,76 @@
+//go:build linux
+
+package docker
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
+)
+
+// markAttributes are the names of the extended attribute that marks a context's files, by preference. Before
+// Linux 6.6, tmpfs has only the second kind, which needs root.
+var markAttributes = []string{"user.weir.cache", "trusted.weir.cache"}
+
+// cacheGeneration is part of the cache key of every step. A new value makes workers ignore all that earlier
+// releases have cached, here or in a registry.
+const cacheGeneration = "2"
+
+// markContext gives the files of a request's context the attribute that holds cacheGeneration. Nothing else that a
+// client controls is part of the cache key of COPY without being part of the image. If the file system has no
+// extended attributes, the request is built without a cache.
+func markContext(r *Request, log io.Writer) error {
+	for _, attribute := range markAttributes {
+		err := markFilesBelow(r.Context, attribute)
+		if err == nil {
+			return nil
+		}
+		if !errors.Is(err, unix.ENOTSUP) && !errors.Is(err, unix.EPERM) {
+			return fmt.Errorf("mark the files of the build context: %w", err)
+		}
+	}
+	r.Job = proto.CloneOf(r.Job)
+	r.Job.NoCache = true
+	_, err := fmt.Fprintln(log, "Warning: building without a cache, since the worker's --work-dir has no extended attributes: "+
+		"move it to a file system such as ext4 or XFS")
+	return err
+}
+
+func markFilesBelow(dir, attribute string) error {
+	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrPermission) { // the engine's program cannot read this directory either
+			return nil
+		}
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		return markFile(path, attribute)
+	})
+}
+
+func markFile(path, attribute string) error {
+	mark := func() error {
+		if err := unix.Lsetxattr(path, attribute, []byte(cacheGeneration), 0); err != nil {
+			return &fs.PathError{Op: "set an attribute of", Path: path, Err: err}
+		}
+		return nil
+	}
+	if err := mark(); !errors.Is(err, unix.EACCES) {
+		return err
+	}
+	// Only root may mark a read-only file.
+	info, err := os.Lstat(path)
+	if err != nil {
+		return err
+	}
+	if err := os.Chmod(path, info.Mode()|0o200); err != nil {
+		return err
+	}
+	return errors.Join(mark(), os.Chmod(path, info.Mode()))
+}
