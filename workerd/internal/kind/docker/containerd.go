@@ -56,7 +56,7 @@ func (p *Program) findContainerdLayers(ctx context.Context, snapshotter string) 
 		return dir, false
 	}
 	if strings.TrimPrefix(socket, "/var") == systemContainerdSocket {
-		return readSystemContainerdRoot(), false
+		return readSystemContainerdRoot(), true // imports, --root and root_path override that setting
 	}
 	return p.root, !strings.HasSuffix(socket, ownContainerdSocket)
 }
