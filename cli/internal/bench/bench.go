@@ -54,7 +54,7 @@ var sections = []section{
 	{"queue", "a queue of a million jobs", (*bench).measureQueue},
 	{"planner", "the scheduler's decisions, without a cluster", (*bench).measurePlanner},
 	{"obuilder", "cached OBuilder jobs on a large repository; needs root", (*bench).measureOBuilder},
-	{"dockerfile", "cached Dockerfiles on it; needs root and BuildKit", (*bench).measureDockerfile},
+	{"dockerfile", "warm Dockerfile builds; needs root and BuildKit", (*bench).measureDockerfile},
 	{"isolation", "the cost of --isolate for containers; needs root and Go", (*bench).measureIsolation},
 	{"distance", "nodes that are far apart", (*bench).measureDistance},
 	{"sizing", "thousands of workers and a long queue", (*bench).measureSizing},

@@ -15,14 +15,14 @@ import (
 
 // engineDaemon is a buildkitd or a dockerd that shares nothing with others on the machine.
 type engineDaemon struct {
-	name          string                    // as --docker has it
-	client        []string                  // the command that talks to it
-	buildArgs     func(dir string) []string // of that command
-	builder       string                    // what figures call such a build
-	workerEnv     []string
-	workerFlags   []string
-	hasOneContext bool // each build replaces its copy of the last one's
-	stop          func()
+	name        string                    // as --docker has it
+	client      []string                  // the command that talks to it
+	buildArgs   func(dir string) []string // of that command
+	builder     string                    // what figures call such a build
+	workerEnv   []string
+	workerFlags []string
+	listImages  []string // the client's arguments that list the images of jobs; nil: the daemon keeps none
+	stop        func()
 }
 
 func (b *bench) makeDaemonDir(name string) (string, error) {
@@ -39,7 +39,7 @@ func (b *bench) startBuildKit(ctx context.Context) (*engineDaemon, error) {
 		return nil, err
 	}
 	address, root := "unix://"+filepath.Join(dir, "bk.sock"), filepath.Join(dir, "root")
-	d := &engineDaemon{name: "buildkit", builder: "buildctl", hasOneContext: true, client: []string{"buildctl", "--addr", address},
+	d := &engineDaemon{name: "buildkit", builder: "buildctl", client: []string{"buildctl", "--addr", address},
 		workerFlags: []string{"--buildkit-addr", address, "--buildkit-root", root}}
 	d.buildArgs = func(dir string) []string {
 		return []string{"build", "--frontend", "dockerfile.v0", "--local", "context=" + dir, "--local", "dockerfile=" + dir}
@@ -59,7 +59,7 @@ func (b *bench) startDocker(ctx context.Context) (*engineDaemon, error) {
 		return nil, err
 	}
 	d := &engineDaemon{name: "docker", builder: "docker buildx build", client: []string{"docker", "--host", address},
-		workerEnv: []string{"DOCKER_HOST=" + address}}
+		workerEnv: []string{"DOCKER_HOST=" + address}, listImages: []string{"image", "ls", "--quiet", "weir-built"}}
 	d.buildArgs = func(dir string) []string {
 		return []string{"buildx", "build", "--builder", "default", "--tag", "direct", dir}
 	}
@@ -98,6 +98,17 @@ func (d *engineDaemon) start(ctx context.Context, dir string, ping []string, arg
 
 func (d *engineDaemon) buildDirectory(ctx context.Context, dir string) error {
 	return d.runClient(ctx, d.buildArgs(dir)...)
+}
+
+// waitImagesRemoved waits until the worker has cleaned up after its jobs, so that no other build pays for that.
+func (d *engineDaemon) waitImagesRemoved(ctx context.Context) error {
+	if d.listImages == nil {
+		return nil
+	}
+	return pollUntil(ctx, "the worker to remove its images", func() (bool, error) {
+		images, err := exec.CommandContext(ctx, d.client[0], slices.Concat(d.client[1:], d.listImages)...).Output()
+		return len(images) == 0, err
+	})
 }
 
 func (d *engineDaemon) runClient(ctx context.Context, args ...string) error {

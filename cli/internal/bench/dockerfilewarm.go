@@ -1,0 +1,179 @@
+//go:build linux
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// warmComparison builds one Dockerfile through weir, and directly on the same daemon.
+type warmComparison struct {
+	*bench
+	cluster *gitCluster
+	daemon  *engineDaemon
+	repo    *repository
+	fresh   string // where a direct build clones the repository each time
+	kept    string // the checkout that direct builds keep
+	working string // the checkout of weir run
+	edits   int
+}
+
+// timedBuild times one way to build. If edit is true, it changes a line first.
+type timedBuild func(ctx context.Context, edit bool) (time.Duration, error)
+
+// editedFile is the file in which a line changes.
+const editedFile = "notes"
+
+// measureWarmBuilds measures warm builds of a repository with this many files.
+func (b *bench) measureWarmBuilds(ctx context.Context, c *gitCluster, daemon *engineDaemon, files int) (err error) {
+	name := fmt.Sprint("files-", files)
+	dir := filepath.Join(c.Dir, name)
+	w := &warmComparison{bench: b, cluster: c, daemon: daemon,
+		fresh: filepath.Join(dir, "fresh"), kept: filepath.Join(dir, "kept"), working: filepath.Join(dir, "working")}
+	w.repo, err = c.server.generateRepository(ctx, name, repositorySize{files: files, commits: 2}, dockerfileFiles...)
+	if err != nil {
+		return err
+	}
+	for _, dir := range []string{w.kept, w.working} {
+		if _, err := runGit(ctx, c.Dir, "clone", "--quiet", w.repo.dir, dir); err != nil {
+			return err
+		}
+	}
+	if err := w.compare(ctx, fmt.Sprintf("%s %d, same", daemon.name, files), false); err != nil {
+		return err
+	}
+	return w.compare(ctx, fmt.Sprintf("%s %d, edited", daemon.name, files), true)
+}
+
+// compare prints the figures for builds with or without a changed line.
+func (w *warmComparison) compare(ctx context.Context, name string, edit bool) error {
+	medians, err := w.alternate(ctx, edit, w.timeCommit, w.timeFreshClone, w.timeRun)
+	if err != nil {
+		return err
+	}
+	commit, fresh, run := medians[0], medians[1], medians[2]
+	w.printFullSizeFigure(nearFreshClone(name+", commit", commit, fresh, w.daemon.builder))
+	w.printFullSizeFigure(nearFreshClone(name+", run", run, fresh, w.daemon.builder))
+	// These builds run in a row, since buildkitd holds only the context of the last build.
+	medians, err = w.alternate(ctx, edit, w.timeKeptCheckout)
+	if err != nil {
+		return err
+	}
+	kept, detail := medians[0], w.daemon.builder+" in a kept checkout, without weir"
+	w.printFigure(plainFigure(name+", kept", kept.Seconds(), "s", formatDuration(kept), detail))
+	return nil
+}
+
+// nearFreshClone compares the time of a job with that of a fresh clone and a direct build.
+func nearFreshClone(name string, got, direct time.Duration, builder string) Figure {
+	const times, extra = 1.1, 300 * time.Millisecond
+	f := atMostOf(name, got, direct, times, "limit: git clone from a local path, and "+builder)
+	f.Want += ", plus 0.3 s"
+	f.comparison += " +0.3s"
+	f.Met = (got - extra).Seconds() <= times*direct.Seconds()
+	return f
+}
+
+// alternate lets builds take turns, and returns the median of each without its first time.
+func (w *warmComparison) alternate(ctx context.Context, edit bool, builds ...timedBuild) (medians []time.Duration, err error) {
+	samples := make([]sample, len(builds))
+	for range 1 + w.fullOrQuick(3, 1) {
+		for i, build := range builds {
+			if err := w.daemon.waitImagesRemoved(ctx); err != nil {
+				return nil, err
+			}
+			took, err := build(ctx, edit)
+			if err != nil {
+				return nil, err
+			}
+			samples[i] = append(samples[i], took)
+		}
+	}
+	for _, times := range samples {
+		medians = append(medians, times[1:].quantile(0.5))
+	}
+	return medians, nil
+}
+
+// newLine returns a line that no build has seen, so that neither side finds the other's result in the cache.
+func (w *warmComparison) newLine() string {
+	w.edits++
+	return fmt.Sprintln("edit", w.edits)
+}
+
+// prepareCheckout changes a line in a checkout if edit is true, and waits until the machine is quiet.
+func (w *warmComparison) prepareCheckout(ctx context.Context, dir string, edit bool) error {
+	if edit {
+		if err := os.WriteFile(filepath.Join(dir, editedFile), []byte(w.newLine()), 0o644); err != nil {
+			return err
+		}
+	}
+	return w.cluster.waitWorkerIdle(ctx)
+}
+
+// prepareCommit commits a changed line if edit is true, and waits until the machine is quiet.
+func (w *warmComparison) prepareCommit(ctx context.Context, edit bool) (err error) {
+	if edit {
+		w.repo.main, err = w.repo.commitFile(ctx, editedFile, w.newLine())
+	}
+	return errors.Join(err, w.cluster.waitWorkerIdle(ctx))
+}
+
+func (w *warmComparison) timeKeptCheckout(ctx context.Context, edit bool) (time.Duration, error) {
+	if err := w.prepareCheckout(ctx, w.kept, edit); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	err := w.daemon.buildDirectory(ctx, w.kept)
+	return time.Since(began), err
+}
+
+func (w *warmComparison) timeFreshClone(ctx context.Context, edit bool) (time.Duration, error) {
+	if err := errors.Join(os.RemoveAll(w.fresh), w.prepareCommit(ctx, edit)); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if _, err := runGit(ctx, w.cluster.Dir, "clone", "--quiet", w.repo.dir, w.fresh); err != nil {
+		return 0, err
+	}
+	err := w.daemon.buildDirectory(ctx, w.fresh)
+	return time.Since(began), err
+}
+
+func (w *warmComparison) timeCommit(ctx context.Context, edit bool) (time.Duration, error) {
+	if err := w.prepareCommit(ctx, edit); err != nil {
+		return 0, err
+	}
+	return w.cluster.timeJob(ctx, dockerfileSpec(w.repo))
+}
+
+func (w *warmComparison) timeRun(ctx context.Context, edit bool) (time.Duration, error) {
+	if err := w.prepareCheckout(ctx, w.working, edit); err != nil {
+		return 0, err
+	}
+	cmd := exec.CommandContext(ctx, w.Binary, "run", "--pool", poolName, "--dockerfile", "Dockerfile")
+	cmd.Dir = w.working
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + w.cluster.Dir, "WEIR_CAPABILITY=" + w.cluster.submitCap}
+	began := time.Now()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("weir run: %w: %s", err, out)
+	}
+	return time.Since(began), nil
+}
+
+// dockerfileFiles are the names and contents of the files that make a generated repository a build context.
+var dockerfileFiles = []string{"Dockerfile", "FROM scratch\nCOPY packages/0 /first\nCOPY . /src/\n", ".dockerignore", ".git\n", editedFile, "no edit\n"}
+
+// dockerfileSpec returns the job that builds the last commit of such a repository.
+func dockerfileSpec(repo *repository) *pb.JobSpec {
+	return &pb.JobSpec{Git: &pb.GitContext{Url: repo.url, Commits: []string{repo.main}},
+		Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: "Dockerfile"}}}}
+}
