@@ -14,6 +14,9 @@ import (
 // engineTimeout is how long an engine may take to start or stop.
 const engineTimeout = time.Minute
 
+// thriftyGo are the variables with which an engine's programs need the least processor time.
+var thriftyGo = []string{"GOGC=400", "GOMAXPROCS=1"}
+
 // stopDaemon terminates a daemon, and waits for it to exit.
 func stopDaemon(t testing.TB, cmd *exec.Cmd, log func() string) {
 	t.Helper()

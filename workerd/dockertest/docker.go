@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -73,7 +74,8 @@ func configWithPlugin(t testing.TB, program string) (config string) {
 	t.Helper()
 	config = t.TempDir()
 	dir := filepath.Join(config, "cli-plugins")
-	testenv.Must(t, errors.Join(os.Mkdir(dir, 0o755), os.Symlink(program, filepath.Join(dir, "docker-buildx"))))
+	script := fmt.Sprintf("#!/bin/sh\nexport %s\nexec '%s' \"$@\"\n", strings.Join(thriftyGo, " "), program)
+	testenv.Must(t, errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(filepath.Join(dir, "docker-buildx"), []byte(script), 0o755)))
 	return config
 }
 
@@ -176,6 +178,7 @@ func (d *Docker) startDaemon() error {
 	}
 	d.cmd = exec.Command(d.dockerd, "--config-file", config, "--data-root", d.Root(), "--exec-root", filepath.Join(d.root, "exec"),
 		"--pidfile", filepath.Join(d.root, "pid"), "-H", d.Host)
+	d.cmd.Env = append(os.Environ(), thriftyGo...)
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return d.cmd.Start()

@@ -50,17 +50,23 @@ func TestBuildKit(t *testing.T) {
 		return
 	}
 	b, daemon := buildkitFixture(t)
-	for name, test := range map[string]func(*fixture){
-		"context": testBuildContext, "choices": testBuildOptions, "push": testPush, "caches": testRegistryCache, "failures": testFailures, "retries": testRetries, "pulls": testPulls,
-		"cancel": testCancel, "time limit": (*fixture).checkTimeLimit, "killed": testKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
-		"cut off": testRegistryDisconnects, "moved": testMovedBaseTag, "sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes,
-		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
-		"same size and time": testSameSizeAndTime, "phases": testPhases, "random histories": testShortHistory, "replaced files": testReplacedFiles, "output in a cache mount": testOutputInCacheMount, "logins": testWorkerLogins, "discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
-		"unmarked copy": testUnmarkedCopy, "output in a base image": testOutputInBaseImage,
-	} {
-		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
-	}
+	b.runTogether(subtests{
+		"context": testBuildContext, "choices": testBuildOptions, "push": testPush, "caches": testRegistryCache, "failures": testFailures,
+		"retries": testRetries, "pulls": testPulls, "cut off": testRegistryDisconnects, "moved": testMovedBaseTag,
+		"cancel": testCancel, "time limit": (*fixture).checkTimeLimit, "background": testBackgroundProcesses,
+		"sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments,
+		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
+		"discreet": testPushRevealsNothing, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,
+		"replaced files": testReplacedFiles, "unmarked copy": testUnmarkedCopy,
+		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
+	})
+	b.runAlone(subtests{
+		"killed": testKilledClient, "secrets": testSecrets, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
+		"subdirectory": testContextSubdirectory, "phases": testPhases, "logins": testWorkerLogins,
+		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, // these need the context of their last build
+	})
 	t.Run("history", func(t *testing.T) { testBuildKitHistory(b.forSubtest(t), daemon) })
+	t.Run("restarted", func(t *testing.T) { testBuildKitRestart(b.forSubtest(t), daemon) })
 	t.Run("daemon gone", func(t *testing.T) { testDaemonDown(b.forSubtest(t), daemon) })
 }
 
@@ -194,12 +200,9 @@ func testFailures(b *fixture) {
 
 // A flaky registry is retried, even after BuildKit has given up, and the build continues.
 func testRetries(b *fixture) {
-	puts := func(r *http.Request) bool {
-		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
-	}
 	job := inlineJob("FROM busybox\nRUN echo retried > /what\n")
-	job.Push = b.registry.host + "/app:retried"
-	b.registry.failNext(8, puts)
+	job.Push = b.registry.host + "/app/retried:1"
+	b.registry.failNext(8, isManifestPush("app/retried"))
 	b.mustBuild(nil, job, " is unavailable: push "+job.Push+": ", "500 Internal Server Error: stumbled", "\nPushed ")
 	b.checkPushToUnreachableRegistry()
 }
@@ -266,7 +269,7 @@ func testBackgroundProcesses(b *fixture) {
 func testLongLine(b *fixture) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	task := b.task(nil, inlineJob("FROM busybox\nRUN head -c 100000000 /dev/zero | tr '\\0' x\nRUN exit 4\n"))
+	task := b.task(nil, inlineJob("FROM busybox\nRUN head -c 30000000 /dev/zero | tr '\\0' x\nRUN exit 4\n"))
 	task.LogLimit = 1 << 20
 	var out bytes.Buffer
 	o, err := executor.Standard(b.executor, "w").Run(b.Context(), task, &out)
@@ -274,7 +277,7 @@ func testLongLine(b *fixture) {
 		b.Errorf("%v, %v, %d bytes of log", o, err, out.Len())
 	}
 	runtime.ReadMemStats(&after)
-	if grown := int64(after.HeapSys) - int64(before.HeapSys); grown > 64<<20 || out.Len() > 2<<20 {
+	if grown := int64(after.HeapSys) - int64(before.HeapSys); grown > 20<<20 || out.Len() > 2<<20 {
 		b.Errorf("%d bytes of log, %d more of memory", out.Len(), grown)
 	}
 }

@@ -18,11 +18,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -30,6 +32,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
@@ -46,20 +49,27 @@ const subprocessEnv = "WEIR_DOCKERTEST_APART"
 
 // runInSubprocess runs a test in its own process, in parallel with the tests of other engines, because it
 // changes environment variables that the engines' programs read. It reports whether this is that process.
+// Its temporary files are in memory, since the engines sync their databases many times in each build.
 func runInSubprocess(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(subprocessEnv) == t.Name() {
+		testenv.Must(t, syscall.Mount("weir-test", os.TempDir(), "tmpfs", 0, "mode=755"))
 		return true
 	}
+	testenv.Slow(t, "needs Docker")
 	testenv.NeedRoot(t)
 	t.Parallel()
 	program, err := os.Executable()
 	testenv.Must(t, err)
-	cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.run=^"+t.Name()+"$")
+	cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.parallel=4", "-test.run=^"+t.Name()+"$")
 	if end, ok := t.Deadline(); ok {
 		cmd.Args = append(cmd.Args, "-test.timeout="+(time.Until(end)*9/10).String())
 	}
-	cmd.Env = append(os.Environ(), subprocessEnv+"="+t.Name())
+	tmp, err := os.MkdirTemp("", "") // shorter than t.TempDir, for the paths of sockets
+	testenv.Must(t, err)
+	defer os.Remove(tmp)
+	cmd.Env = append(os.Environ(), subprocessEnv+"="+t.Name(), "TMPDIR="+tmp)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	out, err := cmd.CombinedOutput()
 	switch {
 	case strings.Contains(string(out), "--- SKIP: "+t.Name()+" "):
@@ -94,7 +104,7 @@ const unreachableAddr = "127.0.0.1:1"
 func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	t.Helper()
 	testenv.NeedRoot(t)
-	b := &fixture{T: t, dir: t.TempDir(), registry: newFlakyRegistry(t), measured: prometheus.NewRegistry(), lease: new(atomic.Uint64)}
+	b := &fixture{T: t, dir: t.TempDir(), registry: newFlakyRegistry(t), lease: new(atomic.Uint64)}
 	var err error
 	if b.runner, err = supervise.New(t.Context()); err != nil {
 		t.Fatal(err)
@@ -102,26 +112,59 @@ func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	t.Cleanup(b.runner.Close)
 	source, err := git.New(t.Context(), git.Config{Dir: filepath.Join(b.dir, "git"), Runner: b.runner})
 	testenv.Must(t, err)
-	work, engine := filepath.Join(b.dir, "work"), open(b)
+	engine := open(b)
+	t.Setenv("PASSED", b.registry.host) // differs in each run
+	b.config = docker.Config{Settings: jobdir.Settings{PassEnv: []string{"PASSED", "NOT_SET", "ftp_proxy"}, Source: source}, Engine: engine,
+		AllowPush: []string{b.registry.host + "/app", unreachableAddr, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute}
+	b.openExecutor(filepath.Join(b.dir, "work"))
+	return b
+}
+
+// openExecutor gives the fixture a new executor, whose attempts must leave nothing behind.
+func (b *fixture) openExecutor(work string) {
+	b.Helper()
 	secrets, err := secretdir.Open(work)
-	testenv.Must(t, err)
-	t.Cleanup(func() {
+	testenv.Must(b, err)
+	b.Cleanup(func() {
 		if left, err := os.ReadDir(secrets.Dir()); err != nil || len(left) != 0 {
-			t.Errorf("left in memory: %v, %v", left, err)
+			b.Errorf("left in memory: %v, %v", left, err)
 		}
 		secrets.Close()
 	})
-	t.Setenv("PASSED", b.registry.host) // differs in each run
-	b.config = docker.Config{Settings: jobdir.Settings{PassEnv: []string{"PASSED", "NOT_SET", "ftp_proxy"}, Secrets: secrets, WorkDir: work, Source: source}, Engine: engine,
-		AllowPush: []string{b.registry.host + "/app", unreachableAddr, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute, Metrics: docker.NewMetrics(b.measured)}
+	b.measured = prometheus.NewRegistry()
+	b.config.WorkDir, b.config.Secrets, b.config.Metrics = work, secrets, docker.NewMetrics(b.measured)
 	b.executor, err = docker.New(b.config)
-	testenv.Must(t, err)
-	t.Cleanup(func() {
+	testenv.Must(b, err)
+	b.Cleanup(func() {
 		if left, err := os.ReadDir(work); err != nil || len(left) != 0 {
-			t.Errorf("left of attempts: %v, %v", left, err)
+			b.Errorf("left of attempts: %v, %v", left, err)
 		}
 	})
-	return b
+}
+
+// subtests are tests on one engine, by name.
+type subtests map[string]func(*fixture)
+
+// runAlone runs subtests one by one. That is for those that change the environment, the umask or the registry's
+// logins, that prune the engine or count what it holds, or that measure time or memory.
+func (b *fixture) runAlone(tests subtests) {
+	for name, test := range tests {
+		b.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
+	}
+}
+
+// runTogether runs subtests in parallel, each with an executor of its own, and waits for them.
+func (b *fixture) runTogether(tests subtests) {
+	b.Run("together", func(t *testing.T) {
+		for name, test := range tests {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				own := b.forSubtest(t)
+				own.openExecutor(filepath.Join(t.TempDir(), "work"))
+				test(own)
+			})
+		}
+	})
 }
 
 // forSubtest returns the same fixture for a subtest.
@@ -171,14 +214,19 @@ type flakyRegistry struct {
 	localHost string // as the test sees it
 
 	mu      sync.Mutex
-	left    int
-	when    func(*http.Request) bool
-	cuts    bool                     // instead of an error there is no answer
+	faults  []*registryFault
 	hang    func(*http.Request) bool // selects the requests that get no answer; nil: none
 	user    string                   // the only user who may write to /private; empty: everybody
 	pass    string
 	refused string // it denies requests with this in their paths; empty: none
 	real    http.Handler
+}
+
+// registryFault fails some requests.
+type registryFault struct {
+	left int
+	when func(*http.Request) bool
+	cuts bool // instead of an error there is no answer
 }
 
 func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -240,18 +288,32 @@ func (s *flakyRegistry) requireLogin(user, pass string) []byte {
 	return []byte(`{"auths":{"` + s.host + `":{"auth":"` + auth + `"}}}`)
 }
 
-// failNext fails the next n requests for which when returns true.
-func (s *flakyRegistry) failNext(n int, when func(*http.Request) bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.left, s.when, s.cuts = n, when, false
+// failNext fails the next n requests for which when returns true, until end is called.
+func (s *flakyRegistry) failNext(n int, when func(*http.Request) bool) (end func()) {
+	return s.addFault(&registryFault{left: n, when: when})
 }
 
-// disconnectNext closes the connections of the next n requests for which when returns true.
-func (s *flakyRegistry) disconnectNext(n int, when func(*http.Request) bool) {
+// disconnectNext is like failNext, but closes the connections of the requests.
+func (s *flakyRegistry) disconnectNext(n int, when func(*http.Request) bool) (end func()) {
+	return s.addFault(&registryFault{left: n, when: when, cuts: true})
+}
+
+func (s *flakyRegistry) addFault(fault *registryFault) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.left, s.when, s.cuts = n, when, true
+	s.faults = append(s.faults, fault)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		fault.left = 0
+	}
+}
+
+// isManifestPush selects the requests that push a manifest to a repository.
+func isManifestPush(repository string) func(*http.Request) bool {
+	return func(r *http.Request) bool {
+		return r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/v2/"+repository+"/manifests/")
+	}
 }
 
 // stallRequests never answers the requests for which when returns true.
@@ -270,11 +332,27 @@ func (s *flakyRegistry) shouldStall(r *http.Request) bool {
 func (s *flakyRegistry) nextFault(r *http.Request) (fails, cuts bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.left == 0 || !s.when(r) {
-		return false, false
+	for _, fault := range s.faults {
+		if fault.left > 0 && fault.when(r) {
+			fault.left--
+			return true, fault.cuts
+		}
 	}
-	s.left--
-	return true, s.cuts
+	return false, false
+}
+
+// publishVersion pushes busybox with the file /version.
+func (s *flakyRegistry) publishVersion(t testing.TB, image, version string) {
+	t.Helper()
+	layers, err := fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("version", version, 0o644)}).Layers()
+	testenv.Must(t, err)
+	img, err := mutate.AppendLayers(enginetest.Busybox(t), layers...)
+	if err == nil {
+		err = remote.Write(s.ref(t, image), img)
+	}
+	if err != nil {
+		t.Error(err) // not Fatal: a job's log may call this
+	}
 }
 
 func (s *flakyRegistry) ref(t testing.TB, text string) name.Reference {

@@ -15,12 +15,10 @@ import (
 	"syscall"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
-	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 )
 
@@ -145,20 +143,7 @@ func testBuildArguments(b *fixture) {
 // A job can have its steps run again, and its base image's tag resolved again.
 func testNoCacheAndPull(b *fixture) {
 	repository := "fresh/" + strings.ToLower(rand.Text())
-	publish := func(version string) {
-		layers, err := fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("version", version, 0o644)}).Layers()
-		if err != nil {
-			b.Fatal(err)
-		}
-		image, err := mutate.AppendLayers(enginetest.Busybox(b), layers...)
-		if err == nil {
-			err = remote.Write(b.registry.ref(b, repository), image)
-		}
-		if err != nil {
-			b.Fatal(err)
-		}
-	}
-	publish("one")
+	b.registry.publishVersion(b, repository, "one")
 	if _, keepsImages := b.config.Engine.(*docker.Program); keepsImages {
 		b.commandOutput("docker", "pull", b.registry.host+"/"+repository)
 	}
@@ -169,7 +154,7 @@ func testNoCacheAndPull(b *fixture) {
 	if _, again := b.run(nil, job); ran.FindString(again) == "" || ran.FindString(again) == ran.FindString(first) {
 		b.Errorf("first:\n%s\nwithout a cache:\n%s", first, again)
 	}
-	publish("two")
+	b.registry.publishVersion(b, repository, "two")
 	job.NoCache = false
 	if o, said := b.runSpec(job, &pb.JobSpec{Pull: true}); !strings.Contains(said, "on two run") || !strings.HasSuffix(o.Message, b.registry.digest(b, repository)) {
 		b.Errorf("%v\n%s", o, said)

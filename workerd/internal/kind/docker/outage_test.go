@@ -15,11 +15,10 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
-	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 )
 
@@ -33,17 +32,19 @@ type daemon interface {
 // squashing is built by Docker's classic builder.
 func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 	b.Helper()
-	var up unix.Sysinfo_t
-	if err := unix.Sysinfo(&up); err != nil {
-		b.Fatal(err)
+	const base = "restart:v1" // its version says how long the step sleeps
+	seconds := "1000"
+	if _, isBuildKit := d.(*dockertest.BuildKit); isBuildKit {
+		seconds = "5" // buildkitd waits for its steps before it exits
 	}
-	end := up.Uptime + 20 // the builds run until then, so the restart comes after all have started
+	b.registry.publishVersion(b, base, seconds)
 	var logs []*watchedLog
 	var begun, ended sync.WaitGroup
 	for _, squash := range squash {
-		job := inlineJob(fmt.Sprintf("FROM busybox\nRUN echo begun; while [ $(cut -d. -f1 /proc/uptime) -lt %d ]; do sleep 1; done; echo ended # squash: %v\n", end, squash))
+		job := inlineJob(fmt.Sprintf("FROM %s/%s\nRUN echo begun; sleep $(cat /version); echo ended # squash: %v\n", b.registry.host, base, squash))
 		job.Squash = squash
 		task := b.task(nil, job)
+		task.Spec.Pull = true
 		begun.Add(1)
 		out := &watchedLog{want: "begun\n", then: begun.Done}
 		logs = append(logs, out)
@@ -60,6 +61,7 @@ func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 	}
 	d.Stop()
 	b.waitUntil("the worker to be not ready", func() bool { return strings.Contains(b.executor.Unready(), " is unavailable: ") })
+	b.registry.publishVersion(b, base, "0")
 	d.Start()
 	ended.Wait()
 	if why := b.executor.Unready(); why != "" {
@@ -83,37 +85,21 @@ func testRegistryDisconnects(b *fixture) {
 	}
 	job := inlineJob("FROM " + b.registry.host + "/cut:v1 AS cut\nFROM busybox\nCOPY --from=cut /cut /\nRUN echo with $(cat /cut) # " + b.Name() + "\n")
 	job.Push = b.registry.host + "/app/cut:1"
-	b.registry.disconnectNext(cuts, func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/cut/manifests/") })
+	end := b.registry.disconnectNext(cuts, func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/cut/manifests/") })
 	b.mustBuild(nil, job, "EOF; trying again in ", "with x\n", "\nPushed ")
-	b.registry.disconnectNext(cuts, func(r *http.Request) bool {
-		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
-	})
+	end()
+	end = b.registry.disconnectNext(cuts, isManifestPush("app/cut/again"))
 	job.Push = b.registry.host + "/app/cut/again:1"
 	b.mustBuild(nil, job, "\nPushed ")
-	b.registry.disconnectNext(0, nil)
+	end()
 }
 
 // The pushed image is the one that was built and logged, even if the base's tag moves in between.
 func testMovedBaseTag(b *fixture) {
-	put := func(text string) {
-		b.Helper()
-		layers, err := fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("version", text, 0o644)}).Layers()
-		if err != nil {
-			b.Fatal(err)
-		}
-		image, err := mutate.AppendLayers(enginetest.Busybox(b), layers...)
-		if err == nil {
-			err = remote.Write(b.registry.ref(b, "moving:v1"), image)
-		}
-		if err != nil {
-			b.Error(err)
-		}
-	}
-	put("one")
+	b.registry.publishVersion(b, "moving:v1", "one")
 	job := inlineJob("FROM " + b.registry.host + "/moving:v1\nRUN echo built on $(cat /version) | tee /what\n")
 	job.Push = b.registry.host + "/app/moving:1"
-	var once sync.Once
-	out := &watchedLog{want: "built on one\n", then: func() { once.Do(func() { put("two") }) }}
+	out := &watchedLog{want: "built on one\n", then: func() { b.registry.publishVersion(b, "moving:v1", "two") }}
 	o, err := b.executor.Run(b.Context(), b.task(nil, job), out)
 	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		b.Fatalf("%v, %v\n%s", o, err, out.text.String())
@@ -124,28 +110,24 @@ func testMovedBaseTag(b *fixture) {
 	}
 }
 
-func TestBuildKitIsRestarted(t *testing.T) {
-	if !runInSubprocess(t) {
-		return
-	}
-	b, d := buildkitFixture(t)
+func testBuildKitRestart(b *fixture, d *dockertest.BuildKit) {
 	checkHealthy(b)
 	testEngineRestart(b, d, false)
 	checkHealthy(b)
 
 	// The worker notices that the daemon is back even without a job.
 	d.Stop()
-	if err := b.executor.Healthcheck(t.Context()); err == nil || !strings.Contains(err.Error(), "connect") {
-		t.Errorf("a health check without the daemon: %v", err)
+	if err := b.executor.Healthcheck(b.Context()); err == nil || !strings.Contains(err.Error(), "connect") {
+		b.Errorf("a health check without the daemon: %v", err)
 	}
 	b = b.withOutageLimit(time.Second)
-	if o, err := b.executor.Run(t.Context(), b.task(nil, inlineJob("FROM busybox\n")), io.Discard); err == nil || !strings.Contains(err.Error(), "BuildKit at "+d.Addr+" was unavailable for ") {
-		t.Errorf("%v, %v", o, err)
+	if o, err := b.executor.Run(b.Context(), b.task(nil, inlineJob("FROM busybox\n")), io.Discard); err == nil || !strings.Contains(err.Error(), "BuildKit at "+d.Addr+" was unavailable for ") {
+		b.Errorf("%v, %v", o, err)
 	}
 	if b.executor.Unready() == "" {
-		t.Error("it takes jobs without a daemon")
+		b.Error("it takes jobs without a daemon")
 	}
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(b.Context())
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()

@@ -45,14 +45,17 @@ func TestDocker(t *testing.T) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.")
-	for name, test := range map[string]func(*fixture){
-		"context": testDockerContext, "classic": testClassicBuilder, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "retries": testDockerRetries, "images": testDockerImages, "files": testFiles,
-		"bases": testDockerBaseImages, "moved": testMovedBaseTag, "squashed": testSquash, "scopes": testCacheScopes,
-		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused,
-		"needs BuildKit": testNeedsBuildKit, "classic options": testClassicOptions, "replaced files": testReplacedFiles, "logins": testWorkerLogins,
-	} {
-		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
-	}
+	b.runTogether(subtests{
+		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel,
+		"background": testBackgroundProcesses, "retries": testDockerRetries, "files": testFiles, "moved": testMovedBaseTag,
+		"squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments, "fresh": testNoCacheAndPull,
+		"pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused, "replaced files": testReplacedFiles,
+	})
+	b.runAlone(subtests{
+		"classic": testClassicBuilder, "killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages,
+		"bases": testDockerBaseImages, "subdirectory": testContextSubdirectory, "needs BuildKit": testNeedsBuildKit,
+		"classic options": testClassicOptions, "logins": testWorkerLogins,
+	})
 	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
 	t.Run("classic scopes", func(t *testing.T) { testClassicScopes(b.forSubtest(t)) })
 	t.Run("old buildx", func(t *testing.T) { testOldBuildx(b.forSubtest(t)) })
@@ -70,9 +73,11 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
-	for name, test := range map[string]func(*fixture){"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms, "discreet": testPushRevealsNothing, "unmarked copy": testUnmarkedCopy, "replaced files": testReplacedFiles, "logins": testWorkerLogins} {
-		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
-	}
+	b.runTogether(subtests{
+		"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms,
+		"discreet": testPushRevealsNothing, "replaced files": testReplacedFiles, "unmarked copy": testUnmarkedCopy,
+	})
+	b.runAlone(subtests{"logins": testWorkerLogins})
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
 	job.Squash, job.Push = true, b.registry.host+"/app/layers:1"
 	b.mustBuild(nil, job, "the image keeps its layers\n", "\nPushed ")
@@ -85,14 +90,16 @@ func TestDockerWithContainerdsImagesInFull(t *testing.T) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
-	for name, test := range map[string]func(*fixture){
-		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses,
-		"retries": testDockerRetries, "images": testDockerImages, "bases": testDockerBaseImages, "scopes": testCacheScopes, "subdirectory": testContextSubdirectory, "arguments": testBuildArguments,
-		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "needs BuildKit": testNeedsBuildKit, "random histories": testLongHistory, "output in a cache mount": testOutputInCacheMount,
-		"directory modes": testDirectoryModes,
-	} {
-		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
-	}
+	b.runTogether(subtests{
+		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel,
+		"background": testBackgroundProcesses, "retries": testDockerRetries, "scopes": testCacheScopes, "arguments": testBuildArguments,
+		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "random histories": testLongHistory,
+		"directory modes": testDirectoryModes, "output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
+	})
+	b.runAlone(subtests{
+		"killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages, "bases": testDockerBaseImages,
+		"subdirectory": testContextSubdirectory, "needs BuildKit": testNeedsBuildKit,
+	})
 	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
 	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false) })
 }
@@ -106,11 +113,16 @@ func TestOlderDocker(t *testing.T) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
-	for name, test := range map[string]func(*fixture){"files": testFiles, "context": testDockerContext, "failures": testDockerFailures, "killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "aside": testInterleavedSecret, "size": testCacheSizeLimit, "cut off": testRegistryDisconnects,
-		"squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache, "unmarked copy": testUnmarkedCopy, "logins": testWorkerLogins,
-		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused, "platforms": testSeveralPlatformsRefused} {
-		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
-	}
+	b.runTogether(subtests{
+		"files": testFiles, "context": testDockerContext, "failures": testDockerFailures, "aside": testInterleavedSecret,
+		"cut off": testRegistryDisconnects, "squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache,
+		"arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused,
+		"platforms": testSeveralPlatformsRefused, "unmarked copy": testUnmarkedCopy,
+	})
+	b.runAlone(subtests{
+		"killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "size": testCacheSizeLimit,
+		"logins": testWorkerLogins, "subdirectory": testContextSubdirectory,
+	})
 	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false) })
 }
 
@@ -164,7 +176,8 @@ func testClassicBuilder(b *fixture) {
 	job.Squash = true
 	b.withPassedEnv("ftp_proxy", "one").mustBuild(nil, job, "\nby one\n")
 	b.withPassedEnv("ftp_proxy", "two").mustBuild(nil, job, "\n ---> Using cache\n")
-	b.registry.disconnectNext(2, func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/v2/library/") })
+	endCuts := b.registry.disconnectNext(2, func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/v2/library/") })
+	defer endCuts()
 	job = inlineJob("FROM " + b.registry.host + "/library/busybox\nRUN echo pulled\n")
 	job.Squash = true
 	b.mustBuild(nil, job, "EOF; trying again in ", "\npulled\n")
@@ -222,10 +235,8 @@ func testDockerCancel(b *fixture) {
 
 func testDockerRetries(b *fixture) {
 	job := inlineJob("FROM busybox\nRUN echo retried > /what\n")
-	job.Push = b.registry.host + "/app:retried"
-	b.registry.failNext(2, func(r *http.Request) bool {
-		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
-	})
+	job.Push = b.registry.host + "/app/retried:1"
+	b.registry.failNext(2, isManifestPush("app/retried"))
 	b.mustBuild(nil, job, "; trying again in ", "\nPushed ")
 	b.checkPushToUnreachableRegistry()
 }

@@ -11,56 +11,46 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 )
 
-// A disk that builds have filled is reported and pruned.
-func TestPruneFreesFullDisk(t *testing.T) {
+func TestBuildKitOnSmallDisk(t *testing.T) {
 	if !runInSubprocess(t) {
 		return
 	}
-	disktest.Disk(t, 260<<20, func(t *testing.T, dir string) {
-		t.Setenv("TMPDIR", dir)
-		t.Run("there", func(t *testing.T) { testPruneFullDisk(t, dir) }) // a test keeps the TMPDIR that it has used
-	})
+	testenv.Must(t, syscall.Mount("", os.TempDir(), "", syscall.MS_REMOUNT, "size=96m"))
+	b, daemon := buildkitFixture(t)
+	t.Run("reported", func(t *testing.T) { testFullDiskIsReported(b.forSubtest(t), daemon) })
+	t.Run("pruned", func(t *testing.T) { testPruneFullDisk(b.forSubtest(t)) })
 }
 
 // A build that fails after filling the engine's disk reports that, and the next build is not affected.
-func TestFullDiskIsReported(t *testing.T) {
-	if !runInSubprocess(t) {
-		return
+func testFullDiskIsReported(b *fixture, daemon *dockertest.BuildKit) {
+	job := inlineJob("FROM busybox\nRUN head -c 400000000 /dev/zero >/big || { sleep 2; rm /big; exit 3; }\n")
+	if o := b.mustFail(nil, job, "exit code: 3; the disk of "+daemon.Root()+" was nearly full during the build"); o.ExitCode != 3 {
+		b.Errorf("%v", o)
 	}
-	disktest.Disk(t, 260<<20, func(t *testing.T, dir string) {
-		t.Setenv("TMPDIR", dir)
-		t.Run("there", func(t *testing.T) {
-			b, daemon := buildkitFixture(t)
-			o := b.mustFail(nil, inlineJob("FROM busybox\nRUN head -c 400000000 /dev/zero >/big || { sleep 2; rm /big; exit 3; }\n"), "exit code: 3; the disk of "+daemon.Root()+" was nearly full during the build")
-			if o.ExitCode != 3 {
-				t.Errorf("%v", o)
-			}
-			if o := b.mustFail(nil, inlineJob("FROM busybox\nRUN exit 4\n"), "exit code: 4"); strings.Contains(o.Message, "disk") {
-				t.Errorf("with room: %v", o)
-			}
-		})
-	})
+	if o := b.mustFail(nil, inlineJob("FROM busybox\nRUN exit 4\n"), "exit code: 4"); strings.Contains(o.Message, "disk") {
+		b.Errorf("with room: %v", o)
+	}
 }
 
-func testPruneFullDisk(t *testing.T, dir string) {
-	b, daemon := buildkitFixture(t)
-	engine, err := docker.OpenBuildKit(t.Context(), b.engineConfig(daemon))
-	testenv.Must(t, err)
+// A disk that builds have filled is reported and pruned.
+func testPruneFullDisk(b *fixture) {
+	t, engine, dir := b.T, b.config.Engine, os.TempDir()
 	if !strings.HasPrefix(engine.Dir(), dir) {
 		t.Fatalf("BuildKit is in %s, not on the small disk", engine.Dir())
 	}
-	job := inlineJob("FROM busybox\nRUN head -c 180000000 /dev/zero >/big; echo written\n")
+	job := inlineJob("FROM busybox\nRUN head -c 50000000 /dev/zero >/big; echo written\n")
 	b.mustBuild(nil, job, "\nwritten\n")
 	left, task := "", b.task(nil, job)
 	task.CacheLeft = func(name string) { left = name }

@@ -35,7 +35,7 @@ func testWorkerLogins(b *fixture) {
 	}
 
 	job.Push = b.registry.host + "/app/private/lent:1"
-	b.registry.failNext(1, func(r *http.Request) bool { // is asked only for requests with the right login
+	endWatch := b.registry.failNext(1, func(r *http.Request) bool { // is asked only for requests with the right login
 		if strings.Contains(r.URL.Path, "/app/private/") {
 			b.Errorf("with the worker's login: %s %s", r.Method, r.URL)
 		}
@@ -49,7 +49,7 @@ func testWorkerLogins(b *fixture) {
 	} else if o := lending.mustFail(nil, job, advice); !strings.HasPrefix(o.Message, "push "+job.Push) {
 		b.Errorf("it is not the push that has failed: %v", o)
 	}
-	b.registry.failNext(0, nil)
+	endWatch()
 
 	task := b.task(nil, job)
 	task.Secrets = map[string][]byte{logins.Secret: config}
