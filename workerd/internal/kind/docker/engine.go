@@ -21,7 +21,7 @@ type Engine interface {
 	Ping(ctx context.Context) error
 	// Build builds the image of a request and writes the output of its steps to out as they run. A *jobfault.Failure
 	// is the build's fault, a *TransientError may go away on a retry, and any other error is the machine's
-	// fault. When ctx is done, the build is stopped. Build gives the context's files new times.
+	// fault. When ctx is done, the build is stopped. For BuildKit, the context's files get new times.
 	Build(ctx context.Context, r Request, out io.Writer) error
 	// Push pushes the image under one of the job's names unless Build has done so, and returns its
 	// digest in the registry.

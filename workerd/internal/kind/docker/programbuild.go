@@ -98,9 +98,6 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 	if err := p.checkOptions(r); err != nil {
 		return err
 	}
-	if err := r.renewFileTimes(); err != nil {
-		return err
-	}
 	found := &baseImageScanner{}
 	var err error
 	if p.usesBuildKit(r) {
@@ -119,6 +116,9 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 
 // buildWithBuildKit runs docker for a build with BuildKit, and records the base images in found.
 func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
+	if err := r.renewFileTimes(); err != nil {
+		return err
+	}
 	n := &outputParser{out: out, request: r, onStep: found.parseStepName}
 	var progress io.Writer = &plainParser{to: n}
 	switch {
@@ -145,7 +145,7 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 }
 
 // buildClassic does the same with the classic builder, which reports only that a pull has failed,
-// not why.
+// not why. It sees only whole seconds and has no cache mounts, so the files keep the times of their checkout.
 func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
 	args := p.buildArguments(r)
 	if alone, err := p.classic.claimCache(r.CacheScope); err != nil {
