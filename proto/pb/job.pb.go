@@ -930,7 +930,7 @@ type UploadLayers struct {
 	Files         []string               `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`     // their digests
 	Git           []string               `protobuf:"bytes,2,rep,name=git,proto3" json:"git,omitempty"`         // those with the .git directories, if the job gets them
 	Tree          string                 `protobuf:"bytes,3,opt,name=tree,proto3" json:"tree,omitempty"`       // the digest of the result, which the worker checks
-	Project       string                 `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"` // as in UploadDetails
+	Project       string                 `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"` // as in UploadDetails; for a job without a cache hint, the name of its project, then " #" and that
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3163,7 +3163,7 @@ type PoolConfig struct {
 	ShareCaches             CacheSharing           `protobuf:"varint,26,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`                 // default on
 	Terminals               Switch                 `protobuf:"varint,27,opt,name=terminals,proto3,enum=weir.v1.Switch" json:"terminals,omitempty"`                                              // jobs may have terminals and second processes; default on
 	Shares                  ShareRule              `protobuf:"varint,28,opt,name=shares,proto3,enum=weir.v1.ShareRule" json:"shares,omitempty"`                                                 // default for new pools from level 14: load; in the stored configuration, 0 is ocluster
-	HoldBack                Switch                 `protobuf:"varint,30,opt,name=hold_back,json=holdBack,proto3,enum=weir.v1.Switch" json:"hold_back,omitempty"`                                // workers that keep failing get no jobs for a while; default for new pools from level 15: on
+	HoldBack                Switch                 `protobuf:"varint,30,opt,name=hold_back,json=holdBack,proto3,enum=weir.v1.Switch" json:"hold_back,omitempty"`                                // workers that fail work which succeeds elsewhere get no jobs for a while; default for new pools from level 15: on
 	Recipient               string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                                   // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
 	ReserveMemory           Switch                 `protobuf:"varint,29,opt,name=reserve_memory,json=reserveMemory,proto3,enum=weir.v1.Switch" json:"reserve_memory,omitempty"`                 // a job's memory takes its part of a worker's slots; default for new pools from level 15: on
 	unknownFields           protoimpl.UnknownFields
@@ -3489,7 +3489,9 @@ type Worker struct {
 	Missing         []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,23,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"` // absent: the worker is not connected, or it or the leader is of an older release
 	Resources       *WorkerResources  `protobuf:"bytes,24,opt,name=resources,proto3" json:"resources,omitempty"`                                    // absent: it has not reported any; from level 15
-	Failing         *FailureStreak    `protobuf:"bytes,25,opt,name=failing,proto3" json:"failing,omitempty"`                                        // present while the worker keeps failing; state does not show this
+	Failing         *FailureStreak    `protobuf:"bytes,25,opt,name=failing,proto3" json:"failing,omitempty"`                                        // present while the worker keeps failing, be it through its jobs' fault; state does not show this
+	Blame           *WorkerBlame      `protobuf:"bytes,26,opt,name=blame,proto3" json:"blame,omitempty"`                                            // present while the worker fails work that succeeds on others; state does not show this
+	UsedSlots       uint32            `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"`                  // slots that its running jobs hold, extra slots included; 0 from a node of an older release
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3692,6 +3694,81 @@ func (x *Worker) GetFailing() *FailureStreak {
 	return nil
 }
 
+func (x *Worker) GetBlame() *WorkerBlame {
+	if x != nil {
+		return x.Blame
+	}
+	return nil
+}
+
+func (x *Worker) GetUsedSlots() uint32 {
+	if x != nil {
+		return x.UsedSlots
+	}
+	return 0
+}
+
+// WorkerBlame describes a worker on which work keeps failing that succeeds on other workers.
+type WorkerBlame struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Failures         uint32                 `protobuf:"varint,1,opt,name=failures,proto3" json:"failures,omitempty"`                                               // attempts of such work that have failed there
+	HeldBack         bool                   `protobuf:"varint,2,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`                               // as in FailureStreak
+	NextTryMsFromNow int64                  `protobuf:"varint,3,opt,name=next_try_ms_from_now,json=nextTryMsFromNow,proto3" json:"next_try_ms_from_now,omitempty"` // likewise
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *WorkerBlame) Reset() {
+	*x = WorkerBlame{}
+	mi := &file_weir_v1_job_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerBlame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerBlame) ProtoMessage() {}
+
+func (x *WorkerBlame) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerBlame.ProtoReflect.Descriptor instead.
+func (*WorkerBlame) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *WorkerBlame) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *WorkerBlame) GetHeldBack() bool {
+	if x != nil {
+		return x.HeldBack
+	}
+	return false
+}
+
+func (x *WorkerBlame) GetNextTryMsFromNow() int64 {
+	if x != nil {
+		return x.NextTryMsFromNow
+	}
+	return 0
+}
+
 // FailureStreak describes a worker whose latest attempts have all failed, five or more of them.
 type FailureStreak struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -3704,7 +3781,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3793,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3806,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -3764,7 +3841,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3853,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +3866,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -3816,7 +3893,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +3905,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3841,7 +3918,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -3862,7 +3939,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3874,7 +3951,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3887,7 +3964,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -3915,7 +3992,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4004,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4017,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -3968,7 +4045,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4057,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4070,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Revision) GetCommit() string {
@@ -4029,7 +4106,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4041,7 +4118,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +4131,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Client) GetName() string {
@@ -4145,7 +4222,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4157,7 +4234,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4170,7 +4247,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -4201,7 +4278,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4213,7 +4290,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4226,7 +4303,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -4276,7 +4353,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4288,7 +4365,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4301,7 +4378,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -4334,7 +4411,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4346,7 +4423,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[42]
+	mi := &file_weir_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4359,7 +4436,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Capability) GetId() string {
@@ -4719,7 +4796,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0ereserve_memory\x18\x1d \x01(\x0e2\x0f.weir.v1.SwitchR\rreserveMemory\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xbd\x06\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x88\a\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -4747,7 +4824,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\amissing\x18\x16 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\x12C\n" +
 	"\x10client_isolation\x18\x17 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\x126\n" +
 	"\tresources\x18\x18 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\x120\n" +
-	"\afailing\x18\x19 \x01(\v2\x16.weir.v1.FailureStreakR\afailing\"x\n" +
+	"\afailing\x18\x19 \x01(\v2\x16.weir.v1.FailureStreakR\afailing\x12*\n" +
+	"\x05blame\x18\x1a \x01(\v2\x14.weir.v1.WorkerBlameR\x05blame\x12\x1d\n" +
+	"\n" +
+	"used_slots\x18\x1b \x01(\rR\tusedSlots\"v\n" +
+	"\vWorkerBlame\x12\x1a\n" +
+	"\bfailures\x18\x01 \x01(\rR\bfailures\x12\x1b\n" +
+	"\theld_back\x18\x02 \x01(\bR\bheldBack\x12.\n" +
+	"\x14next_try_ms_from_now\x18\x03 \x01(\x03R\x10nextTryMsFromNow\"x\n" +
 	"\rFailureStreak\x12\x1a\n" +
 	"\bfailures\x18\x01 \x01(\rR\bfailures\x12\x1b\n" +
 	"\theld_back\x18\x02 \x01(\bR\bheldBack\x12.\n" +
@@ -4872,7 +4956,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -4913,19 +4997,20 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*PoolConfig)(nil),      // 36: weir.v1.PoolConfig
 	(*Pause)(nil),           // 37: weir.v1.Pause
 	(*Worker)(nil),          // 38: weir.v1.Worker
-	(*FailureStreak)(nil),   // 39: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 40: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 41: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 42: weir.v1.MissingFeature
-	(*Disk)(nil),            // 43: weir.v1.Disk
-	(*Revision)(nil),        // 44: weir.v1.Revision
-	(*Client)(nil),          // 45: weir.v1.Client
-	(*SharedJobs)(nil),      // 46: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 47: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 48: weir.v1.PrunedHint
-	(*Capability)(nil),      // 49: weir.v1.Capability
-	(*Artifacts)(nil),       // 50: weir.v1.Artifacts
-	(CacheSharing)(0),       // 51: weir.v1.CacheSharing
+	(*WorkerBlame)(nil),     // 39: weir.v1.WorkerBlame
+	(*FailureStreak)(nil),   // 40: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 41: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 42: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 43: weir.v1.MissingFeature
+	(*Disk)(nil),            // 44: weir.v1.Disk
+	(*Revision)(nil),        // 45: weir.v1.Revision
+	(*Client)(nil),          // 46: weir.v1.Client
+	(*SharedJobs)(nil),      // 47: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 48: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 49: weir.v1.PrunedHint
+	(*Capability)(nil),      // 50: weir.v1.Capability
+	(*Artifacts)(nil),       // 51: weir.v1.Artifacts
+	(CacheSharing)(0),       // 52: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	19, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -4960,7 +5045,7 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	27, // 29: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
 	30, // 30: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
 	17, // 31: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	50, // 32: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	51, // 32: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
 	14, // 33: weir.v1.Job.about:type_name -> weir.v1.JobAbout
 	15, // 34: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
 	5,  // 35: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
@@ -4970,29 +5055,30 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	36, // 39: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
 	4,  // 40: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
 	4,  // 41: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	51, // 42: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	52, // 42: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
 	4,  // 43: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
 	3,  // 44: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
 	4,  // 45: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
 	4,  // 46: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
 	25, // 47: weir.v1.Worker.labels:type_name -> weir.v1.Label
 	37, // 48: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	44, // 49: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	43, // 50: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	42, // 51: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	41, // 52: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	40, // 53: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	39, // 54: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	16, // 55: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	47, // 56: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	46, // 57: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	5,  // 58: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	6,  // 59: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	45, // 49: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	44, // 50: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	43, // 51: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	42, // 52: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	41, // 53: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	40, // 54: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	39, // 55: weir.v1.Worker.blame:type_name -> weir.v1.WorkerBlame
+	16, // 56: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	48, // 57: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	47, // 58: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	5,  // 59: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	6,  // 60: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -5019,7 +5105,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -116,6 +116,8 @@ type PoolReport struct {
 	FlakyNameCount   int64                  `protobuf:"varint,18,opt,name=flaky_name_count,json=flakyNameCount,proto3" json:"flaky_name_count,omitempty"`
 	Workers          []*WorkerReport        `protobuf:"bytes,19,rep,name=workers,proto3" json:"workers,omitempty"` // those that stand out first, then by name
 	WorkerCount      int64                  `protobuf:"varint,20,opt,name=worker_count,json=workerCount,proto3" json:"worker_count,omitempty"`
+	FullPoolWaits    *FullPoolWaits         `protobuf:"bytes,21,opt,name=full_pool_waits,json=fullPoolWaits,proto3" json:"full_pool_waits,omitempty"` // absent: the caller does not see all jobs, or the node is of an older release
+	Repeats          []*RepeatReport        `protobuf:"bytes,22,rep,name=repeats,proto3" json:"repeats,omitempty"`                                    // the most frequent cause first
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -290,6 +292,150 @@ func (x *PoolReport) GetWorkerCount() int64 {
 	return 0
 }
 
+func (x *PoolReport) GetFullPoolWaits() *FullPoolWaits {
+	if x != nil {
+		return x.FullPoolWaits
+	}
+	return nil
+}
+
+func (x *PoolReport) GetRepeats() []*RepeatReport {
+	if x != nil {
+		return x.Repeats
+	}
+	return nil
+}
+
+// FullPoolWaits says how much of the waiting in PoolLoad.waits came from a full pool.
+type FullPoolWaits struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slots         int64                  `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`                               // the pool's assumed size: PoolReport.slots or, if that is 0, the period's peak
+	WaitTimeMs    int64                  `protobuf:"varint,2,opt,name=wait_time_ms,json=waitTimeMs,proto3" json:"wait_time_ms,omitempty"` // the sum of all waits within the period
+	FullTimeMs    int64                  `protobuf:"varint,3,opt,name=full_time_ms,json=fullTimeMs,proto3" json:"full_time_ms,omitempty"` // of that: too few of those slots were free for the waiting job
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FullPoolWaits) Reset() {
+	*x = FullPoolWaits{}
+	mi := &file_weir_v1_report_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FullPoolWaits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FullPoolWaits) ProtoMessage() {}
+
+func (x *FullPoolWaits) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_report_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FullPoolWaits.ProtoReflect.Descriptor instead.
+func (*FullPoolWaits) Descriptor() ([]byte, []int) {
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *FullPoolWaits) GetSlots() int64 {
+	if x != nil {
+		return x.Slots
+	}
+	return 0
+}
+
+func (x *FullPoolWaits) GetWaitTimeMs() int64 {
+	if x != nil {
+		return x.WaitTimeMs
+	}
+	return 0
+}
+
+func (x *FullPoolWaits) GetFullTimeMs() int64 {
+	if x != nil {
+		return x.FullTimeMs
+	}
+	return 0
+}
+
+// RepeatReport counts the attempts that ended for one cause, and were followed by another attempt.
+type RepeatReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cause         string                 `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"` // such as "full disk" or "worker lost"
+	Attempts      int64                  `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	SucceededJobs int64                  `protobuf:"varint,3,opt,name=succeeded_jobs,json=succeededJobs,proto3" json:"succeeded_jobs,omitempty"` // jobs with such an attempt that succeeded in the end
+	LastJob       uint64                 `protobuf:"varint,4,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`                   // the newest job with such an attempt
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RepeatReport) Reset() {
+	*x = RepeatReport{}
+	mi := &file_weir_v1_report_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RepeatReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RepeatReport) ProtoMessage() {}
+
+func (x *RepeatReport) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_report_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RepeatReport.ProtoReflect.Descriptor instead.
+func (*RepeatReport) Descriptor() ([]byte, []int) {
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RepeatReport) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *RepeatReport) GetAttempts() int64 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *RepeatReport) GetSucceededJobs() int64 {
+	if x != nil {
+		return x.SucceededJobs
+	}
+	return 0
+}
+
+func (x *RepeatReport) GetLastJob() uint64 {
+	if x != nil {
+		return x.LastJob
+	}
+	return 0
+}
+
 // PoolLoad says how busy a pool was for some time.
 type PoolLoad struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -304,7 +450,7 @@ type PoolLoad struct {
 
 func (x *PoolLoad) Reset() {
 	*x = PoolLoad{}
-	mi := &file_weir_v1_report_proto_msgTypes[2]
+	mi := &file_weir_v1_report_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +462,7 @@ func (x *PoolLoad) String() string {
 func (*PoolLoad) ProtoMessage() {}
 
 func (x *PoolLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[2]
+	mi := &file_weir_v1_report_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +475,7 @@ func (x *PoolLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolLoad.ProtoReflect.Descriptor instead.
 func (*PoolLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PoolLoad) GetJobsRun() int64 {
@@ -381,7 +527,7 @@ type WaitTimes struct {
 
 func (x *WaitTimes) Reset() {
 	*x = WaitTimes{}
-	mi := &file_weir_v1_report_proto_msgTypes[3]
+	mi := &file_weir_v1_report_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -393,7 +539,7 @@ func (x *WaitTimes) String() string {
 func (*WaitTimes) ProtoMessage() {}
 
 func (x *WaitTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[3]
+	mi := &file_weir_v1_report_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -406,7 +552,7 @@ func (x *WaitTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitTimes.ProtoReflect.Descriptor instead.
 func (*WaitTimes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WaitTimes) GetJobs() int64 {
@@ -447,7 +593,7 @@ type ReportHour struct {
 
 func (x *ReportHour) Reset() {
 	*x = ReportHour{}
-	mi := &file_weir_v1_report_proto_msgTypes[4]
+	mi := &file_weir_v1_report_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -459,7 +605,7 @@ func (x *ReportHour) String() string {
 func (*ReportHour) ProtoMessage() {}
 
 func (x *ReportHour) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[4]
+	mi := &file_weir_v1_report_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -472,7 +618,7 @@ func (x *ReportHour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHour.ProtoReflect.Descriptor instead.
 func (*ReportHour) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReportHour) GetSinceMs() int64 {
@@ -500,7 +646,7 @@ type ReportHourOfDay struct {
 
 func (x *ReportHourOfDay) Reset() {
 	*x = ReportHourOfDay{}
-	mi := &file_weir_v1_report_proto_msgTypes[5]
+	mi := &file_weir_v1_report_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +658,7 @@ func (x *ReportHourOfDay) String() string {
 func (*ReportHourOfDay) ProtoMessage() {}
 
 func (x *ReportHourOfDay) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[5]
+	mi := &file_weir_v1_report_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +671,7 @@ func (x *ReportHourOfDay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHourOfDay.ProtoReflect.Descriptor instead.
 func (*ReportHourOfDay) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReportHourOfDay) GetHour() int32 {
@@ -556,7 +702,7 @@ type ClientReport struct {
 
 func (x *ClientReport) Reset() {
 	*x = ClientReport{}
-	mi := &file_weir_v1_report_proto_msgTypes[6]
+	mi := &file_weir_v1_report_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -568,7 +714,7 @@ func (x *ClientReport) String() string {
 func (*ClientReport) ProtoMessage() {}
 
 func (x *ClientReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[6]
+	mi := &file_weir_v1_report_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -581,7 +727,7 @@ func (x *ClientReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientReport.ProtoReflect.Descriptor instead.
 func (*ClientReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClientReport) GetClient() string {
@@ -626,7 +772,7 @@ func (x *ClientReport) GetWaits() *WaitTimes {
 	return nil
 }
 
-// NameReport covers the jobs with the same client, repository and name. Jobs without a name are told
+// NameReport covers the jobs with the same client, project and name. Jobs without a name are told
 // apart by their commands. A run is an attempt in which the build succeeded, failed or timed out.
 type NameReport struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -645,13 +791,14 @@ type NameReport struct {
 	RepeatedBuilds    int64                  `protobuf:"varint,13,opt,name=repeated_builds,json=repeatedBuilds,proto3" json:"repeated_builds,omitempty"` // builds, that is, combinations of source, command, image, variables and labels, with several runs
 	FlakyBuilds       int64                  `protobuf:"varint,14,opt,name=flaky_builds,json=flakyBuilds,proto3" json:"flaky_builds,omitempty"`          // of those: both failed and succeeded
 	FlakyExample      *FlakyExample          `protobuf:"bytes,15,opt,name=flaky_example,json=flakyExample,proto3" json:"flaky_example,omitempty"`        // the one that failed last; absent: there is none
+	Project           string                 `protobuf:"bytes,16,opt,name=project,proto3" json:"project,omitempty"`                                      // of jobs that upload their source: usually its repository or directory; empty: unknown
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NameReport) Reset() {
 	*x = NameReport{}
-	mi := &file_weir_v1_report_proto_msgTypes[7]
+	mi := &file_weir_v1_report_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +810,7 @@ func (x *NameReport) String() string {
 func (*NameReport) ProtoMessage() {}
 
 func (x *NameReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[7]
+	mi := &file_weir_v1_report_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +823,7 @@ func (x *NameReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameReport.ProtoReflect.Descriptor instead.
 func (*NameReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NameReport) GetName() string {
@@ -784,6 +931,13 @@ func (x *NameReport) GetFlakyExample() *FlakyExample {
 	return nil
 }
 
+func (x *NameReport) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
 // FlakyExample names two runs of the same build. They may be attempts of one job.
 type FlakyExample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -795,7 +949,7 @@ type FlakyExample struct {
 
 func (x *FlakyExample) Reset() {
 	*x = FlakyExample{}
-	mi := &file_weir_v1_report_proto_msgTypes[8]
+	mi := &file_weir_v1_report_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +961,7 @@ func (x *FlakyExample) String() string {
 func (*FlakyExample) ProtoMessage() {}
 
 func (x *FlakyExample) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[8]
+	mi := &file_weir_v1_report_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +974,7 @@ func (x *FlakyExample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlakyExample.ProtoReflect.Descriptor instead.
 func (*FlakyExample) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FlakyExample) GetFailedJob() uint64 {
@@ -837,7 +991,7 @@ func (x *FlakyExample) GetSucceededJob() uint64 {
 	return 0
 }
 
-// WorkerReport compares a worker with the others, on the names that they have run too.
+// WorkerReport compares a worker with the others, on the work that they have run too.
 type WorkerReport struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Worker           string                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
@@ -859,7 +1013,7 @@ type WorkerReport struct {
 
 func (x *WorkerReport) Reset() {
 	*x = WorkerReport{}
-	mi := &file_weir_v1_report_proto_msgTypes[9]
+	mi := &file_weir_v1_report_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +1025,7 @@ func (x *WorkerReport) String() string {
 func (*WorkerReport) ProtoMessage() {}
 
 func (x *WorkerReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_report_proto_msgTypes[9]
+	mi := &file_weir_v1_report_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +1038,7 @@ func (x *WorkerReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReport.ProtoReflect.Descriptor instead.
 func (*WorkerReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_report_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_report_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WorkerReport) GetWorker() string {
@@ -988,7 +1142,7 @@ const file_weir_v1_report_proto_rawDesc = "" +
 	"\n" +
 	"max_age_ms\x18\x02 \x01(\x03R\bmaxAgeMs\x12,\n" +
 	"\x12utc_offset_minutes\x18\x03 \x01(\x05R\x10utcOffsetMinutes\x12\x14\n" +
-	"\x05stale\x18\x04 \x01(\bR\x05stale\"\x96\x06\n" +
+	"\x05stale\x18\x04 \x01(\bR\x05stale\"\x87\a\n" +
 	"\n" +
 	"PoolReport\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x19\n" +
@@ -1014,7 +1168,20 @@ const file_weir_v1_report_proto_rawDesc = "" +
 	"flakyNames\x12(\n" +
 	"\x10flaky_name_count\x18\x12 \x01(\x03R\x0eflakyNameCount\x12/\n" +
 	"\aworkers\x18\x13 \x03(\v2\x15.weir.v1.WorkerReportR\aworkers\x12!\n" +
-	"\fworker_count\x18\x14 \x01(\x03R\vworkerCount\"\xaf\x01\n" +
+	"\fworker_count\x18\x14 \x01(\x03R\vworkerCount\x12>\n" +
+	"\x0ffull_pool_waits\x18\x15 \x01(\v2\x16.weir.v1.FullPoolWaitsR\rfullPoolWaits\x12/\n" +
+	"\arepeats\x18\x16 \x03(\v2\x15.weir.v1.RepeatReportR\arepeats\"i\n" +
+	"\rFullPoolWaits\x12\x14\n" +
+	"\x05slots\x18\x01 \x01(\x03R\x05slots\x12 \n" +
+	"\fwait_time_ms\x18\x02 \x01(\x03R\n" +
+	"waitTimeMs\x12 \n" +
+	"\ffull_time_ms\x18\x03 \x01(\x03R\n" +
+	"fullTimeMs\"\x82\x01\n" +
+	"\fRepeatReport\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x1a\n" +
+	"\battempts\x18\x02 \x01(\x03R\battempts\x12%\n" +
+	"\x0esucceeded_jobs\x18\x03 \x01(\x03R\rsucceededJobs\x12\x19\n" +
+	"\blast_job\x18\x04 \x01(\x04R\alastJob\"\xaf\x01\n" +
 	"\bPoolLoad\x12\x19\n" +
 	"\bjobs_run\x18\x01 \x01(\x03R\ajobsRun\x12 \n" +
 	"\fslot_time_ms\x18\x02 \x01(\x03R\n" +
@@ -1044,7 +1211,7 @@ const file_weir_v1_report_proto_rawDesc = "" +
 	"slotTimeMs\x12#\n" +
 	"\rused_fraction\x18\x04 \x01(\x01R\fusedFraction\x12%\n" +
 	"\x0eshare_fraction\x18\x05 \x01(\x01R\rshareFraction\x12(\n" +
-	"\x05waits\x18\x06 \x01(\v2\x12.weir.v1.WaitTimesR\x05waits\"\x92\x04\n" +
+	"\x05waits\x18\x06 \x01(\v2\x12.weir.v1.WaitTimesR\x05waits\"\xac\x04\n" +
 	"\n" +
 	"NameReport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
@@ -1066,7 +1233,8 @@ const file_weir_v1_report_proto_rawDesc = "" +
 	"\x11peak_memory_bytes\x18\f \x01(\x03R\x0fpeakMemoryBytes\x12'\n" +
 	"\x0frepeated_builds\x18\r \x01(\x03R\x0erepeatedBuilds\x12!\n" +
 	"\fflaky_builds\x18\x0e \x01(\x03R\vflakyBuilds\x12:\n" +
-	"\rflaky_example\x18\x0f \x01(\v2\x15.weir.v1.FlakyExampleR\fflakyExample\"R\n" +
+	"\rflaky_example\x18\x0f \x01(\v2\x15.weir.v1.FlakyExampleR\fflakyExample\x12\x18\n" +
+	"\aproject\x18\x10 \x01(\tR\aproject\"R\n" +
 	"\fFlakyExample\x12\x1d\n" +
 	"\n" +
 	"failed_job\x18\x01 \x01(\x04R\tfailedJob\x12#\n" +
@@ -1104,38 +1272,42 @@ func file_weir_v1_report_proto_rawDescGZIP() []byte {
 	return file_weir_v1_report_proto_rawDescData
 }
 
-var file_weir_v1_report_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_weir_v1_report_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_weir_v1_report_proto_goTypes = []any{
 	(*ReportPoolRequest)(nil), // 0: weir.v1.ReportPoolRequest
 	(*PoolReport)(nil),        // 1: weir.v1.PoolReport
-	(*PoolLoad)(nil),          // 2: weir.v1.PoolLoad
-	(*WaitTimes)(nil),         // 3: weir.v1.WaitTimes
-	(*ReportHour)(nil),        // 4: weir.v1.ReportHour
-	(*ReportHourOfDay)(nil),   // 5: weir.v1.ReportHourOfDay
-	(*ClientReport)(nil),      // 6: weir.v1.ClientReport
-	(*NameReport)(nil),        // 7: weir.v1.NameReport
-	(*FlakyExample)(nil),      // 8: weir.v1.FlakyExample
-	(*WorkerReport)(nil),      // 9: weir.v1.WorkerReport
+	(*FullPoolWaits)(nil),     // 2: weir.v1.FullPoolWaits
+	(*RepeatReport)(nil),      // 3: weir.v1.RepeatReport
+	(*PoolLoad)(nil),          // 4: weir.v1.PoolLoad
+	(*WaitTimes)(nil),         // 5: weir.v1.WaitTimes
+	(*ReportHour)(nil),        // 6: weir.v1.ReportHour
+	(*ReportHourOfDay)(nil),   // 7: weir.v1.ReportHourOfDay
+	(*ClientReport)(nil),      // 8: weir.v1.ClientReport
+	(*NameReport)(nil),        // 9: weir.v1.NameReport
+	(*FlakyExample)(nil),      // 10: weir.v1.FlakyExample
+	(*WorkerReport)(nil),      // 11: weir.v1.WorkerReport
 }
 var file_weir_v1_report_proto_depIdxs = []int32{
-	2,  // 0: weir.v1.PoolReport.load:type_name -> weir.v1.PoolLoad
-	4,  // 1: weir.v1.PoolReport.hours:type_name -> weir.v1.ReportHour
-	5,  // 2: weir.v1.PoolReport.hours_of_day:type_name -> weir.v1.ReportHourOfDay
-	6,  // 3: weir.v1.PoolReport.clients:type_name -> weir.v1.ClientReport
-	7,  // 4: weir.v1.PoolReport.names_by_time:type_name -> weir.v1.NameReport
-	7,  // 5: weir.v1.PoolReport.names_by_memory:type_name -> weir.v1.NameReport
-	7,  // 6: weir.v1.PoolReport.flaky_names:type_name -> weir.v1.NameReport
-	9,  // 7: weir.v1.PoolReport.workers:type_name -> weir.v1.WorkerReport
-	3,  // 8: weir.v1.PoolLoad.waits:type_name -> weir.v1.WaitTimes
-	2,  // 9: weir.v1.ReportHour.load:type_name -> weir.v1.PoolLoad
-	2,  // 10: weir.v1.ReportHourOfDay.load:type_name -> weir.v1.PoolLoad
-	3,  // 11: weir.v1.ClientReport.waits:type_name -> weir.v1.WaitTimes
-	8,  // 12: weir.v1.NameReport.flaky_example:type_name -> weir.v1.FlakyExample
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	4,  // 0: weir.v1.PoolReport.load:type_name -> weir.v1.PoolLoad
+	6,  // 1: weir.v1.PoolReport.hours:type_name -> weir.v1.ReportHour
+	7,  // 2: weir.v1.PoolReport.hours_of_day:type_name -> weir.v1.ReportHourOfDay
+	8,  // 3: weir.v1.PoolReport.clients:type_name -> weir.v1.ClientReport
+	9,  // 4: weir.v1.PoolReport.names_by_time:type_name -> weir.v1.NameReport
+	9,  // 5: weir.v1.PoolReport.names_by_memory:type_name -> weir.v1.NameReport
+	9,  // 6: weir.v1.PoolReport.flaky_names:type_name -> weir.v1.NameReport
+	11, // 7: weir.v1.PoolReport.workers:type_name -> weir.v1.WorkerReport
+	2,  // 8: weir.v1.PoolReport.full_pool_waits:type_name -> weir.v1.FullPoolWaits
+	3,  // 9: weir.v1.PoolReport.repeats:type_name -> weir.v1.RepeatReport
+	5,  // 10: weir.v1.PoolLoad.waits:type_name -> weir.v1.WaitTimes
+	4,  // 11: weir.v1.ReportHour.load:type_name -> weir.v1.PoolLoad
+	4,  // 12: weir.v1.ReportHourOfDay.load:type_name -> weir.v1.PoolLoad
+	5,  // 13: weir.v1.ClientReport.waits:type_name -> weir.v1.WaitTimes
+	10, // 14: weir.v1.NameReport.flaky_example:type_name -> weir.v1.FlakyExample
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_report_proto_init() }
@@ -1149,7 +1321,7 @@ func file_weir_v1_report_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_report_proto_rawDesc), len(file_weir_v1_report_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

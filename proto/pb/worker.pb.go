@@ -1149,7 +1149,8 @@ type Grant struct {
 	Client         string                 `protobuf:"bytes,14,opt,name=client,proto3" json:"client,omitempty"`                                        // the job's owner; empty: the node is of an older release
 	Reservation    *Reservation           `protobuf:"bytes,15,opt,name=reservation,proto3" json:"reservation,omitempty"`                              // as in Attempt
 	MemoryReserved bool                   `protobuf:"varint,16,opt,name=memory_reserved,json=memoryReserved,proto3" json:"memory_reserved,omitempty"` // the reservation covers all the memory that the job and its services ask for
-	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt, so the worker may run a build again that has failed on a full disk
+	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt
+	EarlierFailure string                 `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`  // which earlier attempt's build has failed through its worker's fault, and why; empty: none
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1301,6 +1302,13 @@ func (x *Grant) GetMayRepeat() bool {
 		return x.MayRepeat
 	}
 	return false
+}
+
+func (x *Grant) GetEarlierFailure() string {
+	if x != nil {
+		return x.EarlierFailure
+	}
+	return ""
 }
 
 // GrantFiles tells a worker about the files of an attempt.
@@ -2362,7 +2370,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\x89\x04\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xb2\x04\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2383,7 +2391,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vreservation\x18\x0f \x01(\v2\x14.weir.v1.ReservationR\vreservation\x12'\n" +
 	"\x0fmemory_reserved\x18\x10 \x01(\bR\x0ememoryReserved\x12\x1d\n" +
 	"\n" +
-	"may_repeat\x18\x11 \x01(\bR\tmayRepeat\"\xf2\x03\n" +
+	"may_repeat\x18\x11 \x01(\bR\tmayRepeat\x12'\n" +
+	"\x0fearlier_failure\x18\x12 \x01(\tR\x0eearlierFailure\"\xf2\x03\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
