@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/repeat"
 )
 
 // maxAvoided limits how many workers a job avoids, and how many lost workers are remembered for it.
@@ -31,12 +32,22 @@ func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
 		kind := a.Outcome.GetKind()
 		gone := kind == pb.OutcomeKind_OUTCOME_WORKER_LOST || kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED
 		onlyNeedsSlot := kind == pb.OutcomeKind_OUTCOME_EVICTED && a.Outcome.Message == jobkind.NeedsOwnSlot // the worker is sound
-		if gone == lost && !onlyNeedsSlot && !slices.Contains(names, a.Worker) {
+		hasMadeRoom := repeat.CauseOf(a.Outcome) == repeat.FullDisk
+		if gone == lost && !onlyNeedsSlot && !hasMadeRoom && !slices.Contains(names, a.Worker) {
 			names = append(names, a.Worker)
 		}
 	}
 	slices.Sort(names)
 	return names
+}
+
+// workerWithRoom returns the worker that has just made room on its disk for a waiting job, or "". The job
+// prefers that worker, since the disk of another may be full of caches too.
+func workerWithRoom(j *fsm.Job) string {
+	if last := j.Last(); last != nil && repeat.CauseOf(last.Outcome) == repeat.FullDisk {
+		return last.Worker
+	}
+	return ""
 }
 
 // wasLost reports whether a worker was lost while it ran the job.

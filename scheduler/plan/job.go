@@ -34,6 +34,7 @@ type Job struct {
 	Need      Need
 	Lost      []string // workers that were lost while running it; they are never preferred
 	FailedOn  string   // the worker on which the job failed that this one repeats; treated like those in Lost
+	RoomOn    string   // the worker that has made room on its disk for the job; preferred like one with its cache
 
 	Concurrency string // concurrency key; empty: none
 	AtMost      uint32 // how many jobs with that key may run at once
@@ -58,6 +59,7 @@ type job struct {
 	client         string
 	usage          *usage // its client's
 	hint           string
+	roomOn         string // see Job.RoomOn
 	class          *class
 	request        *Request  // as in Need; that of its class may differ
 	occupancy      occupancy // while it is granted
@@ -88,7 +90,7 @@ func (p *Pool) originalJob(j *job) *Job {
 	c := j.class
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
-		GoesFirst: j.goesFirst,
+		GoesFirst: j.goesFirst, RoomOn: j.roomOn,
 		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker, Interactive: c.interactive,
 			Request: j.request},
 	}

@@ -17,6 +17,9 @@ const (
 // reserveIfCached reserves a job for a worker that has its cache, and reports whether it did.
 func (p *Pool) reserveIfCached(j *job) bool {
 	w, cost := p.preferredWorker(j.client, j.hint, j.class, p.lost[j.id])
+	if roomy, ok := p.workers[j.roomOn]; ok && roomy.isActive() && j.class.fitsWorker(roomy) {
+		w, cost = roomy, p.history.Costs(j.client, j.hint).Uncached
+	}
 	if w == nil || !p.mayWaitFor(w, j) {
 		return false
 	}

@@ -28,7 +28,7 @@ const (
 // WantsArtifacts reports whether CollectArtifacts does anything.
 func (t Task) WantsArtifacts() bool { return t.collect != nil }
 
-// CollectArtifacts packs the job's artifacts. Call it from within Run, at most once for each run of the build, when the build has ended in
+// CollectArtifacts packs the job's artifacts. Call it from within Run, at most once, when the build has ended in
 // any way and none of its processes is left. The time limit no longer applies then, and the files may be
 // removed as soon as it returns.
 func (t Task) CollectArtifacts(from jobfiles.Tree) {
@@ -61,7 +61,6 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		}
 		isRescue = t.Files.IsRescuingChanges()
 		if storing.Err() == nil {
-			c.dropArtifacts() // those of a run that failed on a full disk
 			c.artifacts, c.err = t.Files.PackArtifacts(storing, from, t.Disks)
 		} else if isRescue {
 			c.err = context.Cause(storing)

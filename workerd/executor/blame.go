@@ -6,12 +6,19 @@ import (
 	"fmt"
 	"io"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/repeat"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
-// BlameWorker turns a failed build into an error, so that the job starts again, if the worker is known to be at
-// fault: its health command fails, or it has not kept the memory that was reserved for the job.
+// BlameWorker decides whether a failed build runs again. If the worker is known to be at fault and the job is
+// repeatable, the failure becomes an error, for which the cluster starts a new attempt. The worker is at fault if
+//
+//   - the build has complained of a full disk, which has room now,
+//   - it has not kept the memory that was reserved for the job, or
+//   - its health command fails.
 func BlameWorker(next Executor) Executor { return blameWorker{next} }
 
 type blameWorker struct{ next Executor }
@@ -21,28 +28,62 @@ var ErrReservationBroken = errors.New("the worker ran out of memory, and the ker
 
 func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	o, err := e.next.Run(ctx, t, out)
-	if err != nil || o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT {
+	if err != nil && t.Disks.HasCausedFailure() {
+		return nil, fmt.Errorf("%s%w", repeat.FullDiskPrefix, err)
+	}
+	if err != nil || o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED {
 		return o, err
 	}
-	if o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE && t.MemoryReserved && t.IsRepeatable() {
-		return nil, ErrReservationBroken
+	fault, note := t.findWorkersFault(ctx, o)
+	if fault != nil && t.IsRepeatable() {
+		return nil, fault
 	}
-	if t.CheckWorker == nil {
-		return o, nil
-	}
-	if !t.IsRepeatable() {
-		ended, cancel := context.WithCancel(ctx)
-		cancel()
-		_ = t.CheckWorker(ended) // it cannot change this result, so the user does not wait for it
-		return o, nil
-	}
-	defer phase.Begin(ctx, phase.Checking)()
-	if broken := t.CheckWorker(ctx); broken != nil {
-		return nil, fmt.Errorf("the build failed (%s), and %w", o.Message, broken)
+	if note != "" {
+		o = proto.CloneOf(o)
+		o.Message = oneLine(o.Message + "; " + note)
 	}
 	return o, nil
 }
 
-// IsRepeatable reports whether weir may run the job again after it has started. It never repeats a command
-// of weir exec or weir shell.
-func (t Task) IsRepeatable() bool { return !t.Spec.GetStreams() && t.Spec.GetWorkspace() == nil }
+// findWorkersFault returns the worker's fault that explains a failed build, or nil. If the build is not repeated,
+// note tells its owner what the outcome and the log do not say already.
+func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (fault error, note string) {
+	switch {
+	case t.Disks.HasCausedFailure():
+		return errors.New(repeat.FullDiskPrefix + o.Message), ""
+	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
+		return nil, ""
+	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE && t.MemoryReserved:
+		return ErrReservationBroken, ""
+	}
+	if broken := t.checkHealth(ctx); broken != nil {
+		return fmt.Errorf("%s%s), and %w", repeat.HealthCheckPrefix, o.Message, broken), broken.Error()
+	}
+	return nil, ""
+}
+
+// checkHealth has the health command run. A person does not wait for it, since it cannot change their result.
+func (t Task) checkHealth(ctx context.Context) error {
+	if t.CheckWorker == nil {
+		return nil
+	}
+	if t.isCommand() {
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = t.CheckWorker(ended)
+		return nil
+	}
+	defer phase.Begin(ctx, phase.Checking)()
+	return t.CheckWorker(ctx)
+}
+
+// isCommand reports whether the job is a command of weir exec or weir shell.
+func (t Task) isCommand() bool { return t.Spec.GetStreams() || t.Spec.GetWorkspace() != nil }
+
+// IsRepeatable reports whether a build that has failed may run again without anybody asking for that. One that a
+// person may have typed into, or that works in a kept directory, may not. Nor may one with a concurrency key, such
+// as a deployment.
+func (t Task) IsRepeatable() bool {
+	isPersonal := t.isCommand() || t.Spec.GetAllowShell() || t.Spec.GetReopens() != 0
+	return t.MayRepeat && !isPersonal && t.Spec.GetConcurrency().GetKey() == ""
+}

@@ -29,12 +29,13 @@ func TestBlameWorker(t *testing.T) {
 		"own limit":              {outcome: atLimit, task: Task{MemoryReserved: true}, check: broken},
 		"machine":                {outcome: byMachine, isChecked: true},
 		"machine, reserved":      {outcome: byMachine, task: Task{MemoryReserved: true}, want: ErrReservationBroken},
-		"machine, reserved exec": {outcome: byMachine, task: Task{MemoryReserved: true, Spec: attached}, isChecked: true},
+		"machine, reserved exec": {outcome: byMachine, task: Task{MemoryReserved: true, Spec: attached}},
 	} {
 		isChecked := false
+		c.task.MayRepeat = true
 		c.task.CheckWorker = func(ctx context.Context) error {
 			isChecked = true
-			if waits := ctx.Err() == nil; waits != c.task.IsRepeatable() {
+			if waits := ctx.Err() == nil; waits == c.task.isCommand() {
 				t.Errorf("%s: whether the result waits for the check: %v", name, waits)
 			}
 			return c.check
@@ -42,6 +43,28 @@ func TestBlameWorker(t *testing.T) {
 		o, err := BlameWorker(Refuse(c.outcome)).Run(t.Context(), c.task, io.Discard)
 		if !errors.Is(err, c.want) || (err == nil && o != c.outcome) || isChecked != c.isChecked {
 			t.Errorf("%s: %v, %v; checked: %v", name, o, err, isChecked)
+		}
+	}
+}
+
+func TestNoCauseRepeatsAJobThatIsNotRepeatable(t *testing.T) {
+	t.Parallel()
+	failed := Failed("the program exited with code 1")
+	byMachine := &pb.Outcome{Kind: failed.Kind, MemoryKill: pb.MemoryKill_MEMORY_KILL_MACHINE}
+	for name, task := range map[string]Task{
+		"a concurrency key": {MayRepeat: true, Spec: &pb.JobSpec{Concurrency: &pb.Concurrency{Key: "deploy"}}},
+		"--allow-shell":     {MayRepeat: true, Spec: &pb.JobSpec{AllowShell: true}},
+		"a kept directory":  {MayRepeat: true, Spec: &pb.JobSpec{Reopens: 7}},
+		"the last attempt":  {},
+	} {
+		task.MemoryReserved = true
+		task.CheckWorker = func(context.Context) error { return errors.New("the health command fails") }
+		if o, err := BlameWorker(Refuse(byMachine)).Run(t.Context(), task, io.Discard); err != nil || o != byMachine {
+			t.Errorf("%s, killed for memory: %v, %v", name, o, err)
+		}
+		o, err := BlameWorker(Refuse(failed)).Run(t.Context(), task, io.Discard)
+		if err != nil || o.Kind != failed.Kind || o.Message != "the program exited with code 1; the health command fails" {
+			t.Errorf("%s, on a broken worker: %v, %v", name, o, err)
 		}
 	}
 }

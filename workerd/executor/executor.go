@@ -60,6 +60,8 @@ type Task struct {
 	Disks *diskspace.Watch
 	// MayRepeat is true if the job's pool would allow it another attempt.
 	MayRepeat bool
+	// EarlierFailure says which earlier attempt has failed through its worker's fault, and why; empty: none.
+	EarlierFailure string
 
 	CacheLeft func(name string) // called by LeaveCache; may be nil
 

@@ -40,7 +40,7 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if slices.ContainsFunc(phases, isWorkersPhase) || isWorthShowing(used, t.Spec) {
 		_ = log.writeLine("Time: " + phasetext.FormatWithUsage(phases, used)) // the next line reports a broken log
 	}
-	if logErr := log.writeLine(lastLine(outcome, err)); logErr != nil {
+	if logErr := log.writeLine(lastLine(outcome, err, t.EarlierFailure)); logErr != nil {
 		return nil, errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
 	return outcome, err
@@ -63,13 +63,15 @@ func isWorkersPhase(p *pb.Phase) bool {
 // FirstLine returns the first line of every log.
 func FirstLine(worker string) string { return "Building on " + worker }
 
-func lastLine(o *pb.Outcome, err error) string {
+func lastLine(o *pb.Outcome, err error, earlierFailure string) string {
 	_, away := errors.AsType[*outage.Error](err)
 	switch {
 	case away:
 		return "Job stopped: " + oneLine(err.Error())
 	case err != nil:
 		return "Job stopped by its worker: " + oneLine(err.Error())
+	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && earlierFailure != "":
+		return "Job succeeded, but " + oneLine(earlierFailure)
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		return "Job succeeded"
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:

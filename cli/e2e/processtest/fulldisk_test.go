@@ -64,6 +64,21 @@ func TestFullWorkerDiskHealsItself(t *testing.T) {
 		w.checkRuns("echo No space left on device; exit 1", 1, 1)
 		w.checkRuns(writeScript(40)+" || { sleep 1; rm big; exit 1; }; echo made >out", 0, 2, "--artifact", "out", "--require-artifacts")
 	})
+	t.Run("the repeat is an attempt of its own", func(t *testing.T) {
+		w := cluster.startSmallWorker(t, "again", capFile, nil)
+		w.useCache("a")
+		a := w.weir(capFile, "submit", "--pool", w.pool, "--", "sh", "-c", "echo attempt $WEIR_ATTEMPT; "+writeScript(50))
+		const earlier = "attempt 1 had failed on again (full disk)\n"
+		if !strings.Contains(a.Out, "attempt 2\n") || !strings.HasSuffix(a.Out, earlier) || !strings.HasSuffix(a.Err, earlier) {
+			t.Errorf("exit code %d\n%s%s", a.Code, a.Out, a.Err)
+		}
+	})
+	t.Run("a build that does not complain only gets room", func(t *testing.T) {
+		w := cluster.startSmallWorker(t, "silent", capFile, nil)
+		w.useCache("a")
+		w.checkRuns(writeScript(50)+" 2>/dev/null", 1, 1)
+		w.checkRuns(writeScript(50), 0, 1)
+	})
 	t.Run("a build that fills any disk empties the caches once", func(t *testing.T) {
 		w := cluster.startSmallWorker(t, "fills", capFile, nil)
 		w.useCache("a")

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/proto/repeat"
 )
 
 // CancelReason is the reason in the history of a job that its submitter has cancelled with a signal.
@@ -184,7 +185,10 @@ func DescribeResult(j *pb.Job) string {
 		}
 	}
 	if j.GetOutcome().GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		text += ui.Why(j.Outcome)
+		return text + ui.Why(j.Outcome)
+	}
+	if earlier := repeat.DescribeEarlierFailure(j.Attempts); earlier != "" {
+		text += "; " + earlier
 	}
 	return text
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/repeat"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
@@ -143,8 +144,18 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *p
 		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
 		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files, WaitedMs: j.WaitedMs(),
 		Reservation: fsm.ReservationPB(a.Reservation), MemoryReserved: plan.IsMemoryReserved(j, a),
-		MayRepeat: j.Failures+1 < p.limits.Attempts,
+		MayRepeat: j.Failures+1 < p.limits.Attempts, EarlierFailure: describeEarlierFailure(j),
 	}
+}
+
+func describeEarlierFailure(j *fsm.Job) string {
+	var ended []*pb.Attempt
+	for i := range j.Attempts {
+		if a := &j.Attempts[i]; a.Outcome != nil {
+			ended = append(ended, &pb.Attempt{Number: uint32(a.No), Worker: a.Worker, Outcome: a.Outcome})
+		}
+	}
+	return repeat.DescribeEarlierFailure(ended)
 }
 
 // resolveLimit returns the limit that applies to a job: the default (usual) if it asked for none,

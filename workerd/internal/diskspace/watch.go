@@ -31,9 +31,10 @@ type Watch struct {
 	began time.Time
 	stop  func()
 
-	pruner      *Pruner // nil: it cannot make room
-	hasMadeRoom bool
-	countedIn   []*emptying // those whose roomyBuilds include this build
+	pruner            *Pruner // nil: it cannot make room
+	hasFailedForSpace bool    // see FindFullDisk
+	hasMadeRoom       bool
+	countedIn         []*emptying // those whose roomyBuilds include this build
 
 	mu    sync.Mutex
 	disks []*watchedDisk
@@ -136,8 +137,8 @@ func (w *Watch) WasNearlyFull() bool {
 	return slices.ContainsFunc(w.disks, func(d *watchedDisk) bool { return d.wasNearlyFull })
 }
 
-// FindFullDisk returns a directory on the disk whose lack of space explains why the build has just failed, or
-// "". err is the build's error, if it has one. A disk is to blame if
+// FindFullDisk returns a directory on a disk that was full when the build failed, or "". err is the build's
+// error, if it has one. A disk counts as full if
 //
 //   - a FullError names it,
 //   - the build has used it, and it was still full when the build stopped, or
@@ -146,18 +147,24 @@ func (w *Watch) FindFullDisk(err error) string {
 	if w == nil {
 		return ""
 	}
-	if full, ok := errors.AsType[*FullError](err); ok {
-		return full.Dir
-	}
 	w.sampleDisks()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	hasComplaint := w.hasComplaint || IsFull(err) || (err != nil && isComplaint([]byte(err.Error())))
+	dir := w.chooseFullDisk(err, hasComplaint)
+	w.hasFailedForSpace = dir != "" && hasComplaint
+	return dir
+}
+
+func (w *Watch) chooseFullDisk(err error, hasComplaint bool) string {
+	if full, ok := errors.AsType[*FullError](err); ok {
+		return full.Dir
+	}
 	for _, d := range w.disks {
 		if d.wasFullInUse {
 			return d.dir
 		}
 	}
-	hasComplaint := w.hasComplaint || IsFull(err) || (err != nil && isComplaint([]byte(err.Error())))
 	for _, d := range w.disks {
 		if d.wasNearlyFull && hasComplaint {
 			return d.dir
@@ -165,3 +172,7 @@ func (w *Watch) FindFullDisk(err error) string {
 	}
 	return ""
 }
+
+// HasCausedFailure reports whether another attempt may fare better: FindFullDisk has found a disk, the build has
+// complained of it, and MakeRoom has gained space. Without a complaint, the build may have failed by itself.
+func (w *Watch) HasCausedFailure() bool { return w != nil && w.hasFailedForSpace && w.hasMadeRoom }

@@ -59,6 +59,9 @@ func TestWatchBlamesADiskOnlyWithEvidence(t *testing.T) {
 				if got := w.FindFullDisk(c.err); (got == dir) != c.isBlamed || w.WasNearlyFull() != c.fills {
 					t.Errorf("%s: the full disk is %q, and nearly full is %v", name, got, w.WasNearlyFull())
 				}
+				if w.HasCausedFailure() {
+					t.Errorf("%s: the build would run again, although no room was made", name)
+				}
 			})
 		}
 	})

@@ -56,23 +56,7 @@ type Attempt struct {
 // Run gives an attempt its directory, and calls run, which must leave no process. Afterwards it keeps the
 // artifacts and caches of a program that has started, and removes the rest. The result is that of an
 // executor.Executor: a *jobfault.Failure from run becomes a failed build.
-//
-// If the build fails on a full disk and room can be made, Run may call run once more, with a new directory.
 func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func(*Attempt) (*pb.Outcome, error)) (*pb.Outcome, error) {
-	outcome, err := a.runOnce(ctx, t, out, run)
-	if err != errRunAgain {
-		return outcome, err
-	}
-	writeLine(out, "The disk was full, so this worker has removed old results and caches. Running the build again, from the start.")
-	t.Files.ForgetRun()
-	t.Disks = nil // there is no more room to make
-	return a.runOnce(ctx, t, out, run)
-}
-
-// errRunAgain means that a build has failed on a full disk, which has room now.
-var errRunAgain = errors.New("the build must run again")
-
-func (a *Area) runOnce(ctx context.Context, t executor.Task, out io.Writer, run func(*Attempt) (*pb.Outcome, error)) (*pb.Outcome, error) {
 	shared, needsSlot := a.findSharedDir(ctx, t, out)
 	if needsSlot {
 		return executor.Returned(jobkind.NeedsOwnSlot), nil
@@ -96,14 +80,11 @@ func (a *Area) runOnce(ctx context.Context, t executor.Task, out io.Writer, run 
 	} else {
 		outcome, err = executor.BlameJob(outcome, runErr)
 	}
-	fullDir := attempt.findFullDisk(ctx, outcome, runErr)
-	if fullDir != "" {
-		attempt.caches.NoteFullDisk()
-	}
-	hasMadeRoom := fullDir != "" && t.Disks.MakeRoom(ctx, fullDir)
-	if hasMadeRoom && isRepeatable(t) && ctx.Err() == nil {
+	hasMadeRoom := attempt.makeRoomAfterFailure(ctx, outcome, runErr)
+	if t.Disks.HasCausedFailure() && t.IsRepeatable() { // nothing is kept, since the next attempt needs the room
 		executor.CloseCaches(attempt.caches, outcome, out)
-		return nil, errRunAgain
+		writeLine(out, madeRoomLine)
+		return outcome, err
 	}
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
 	end := jobfiles.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
@@ -133,7 +114,7 @@ func (a *Area) runOnce(ctx context.Context, t executor.Task, out io.Writer, run 
 		writeLine(out, "The job's directory is not kept, since the disk is full")
 	}
 	if hasMadeRoom {
-		writeLine(out, "The disk was full, so this worker has removed old results and caches. The job may fit now.")
+		writeLine(out, madeRoomLine)
 	}
 	return outcome, err
 }

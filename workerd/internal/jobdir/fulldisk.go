@@ -6,24 +6,23 @@ import (
 	"io"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// isRepeatable reports whether a job may be run again without anybody asking for that. One that a person may
-// have typed into, or that works in a kept directory, may not. Nor may one with a concurrency key, such as a deployment.
-func isRepeatable(t executor.Task) bool {
-	spec := t.Spec
-	return t.MayRepeat && t.IsRepeatable() && !spec.GetAllowShell() && spec.GetReopens() == 0 && spec.GetConcurrency().GetKey() == ""
-}
+const madeRoomLine = "The disk was full, so this worker has removed old results and caches."
 
-// findFullDisk returns a directory on the full disk on which a build has failed, or "".
-func (a *Attempt) findFullDisk(ctx context.Context, outcome *pb.Outcome, err error) string {
+// makeRoomAfterFailure makes room if the build has failed while a disk was full, and reports whether it has.
+func (a *Attempt) makeRoomAfterFailure(ctx context.Context, outcome *pb.Outcome, err error) bool {
 	hasFailed := err != nil || outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	if !hasFailed || ctx.Err() != nil {
-		return ""
+		return false
 	}
 	a.Task.Disks.NoteUse(a.Dir)
-	return a.Task.Disks.FindFullDisk(err)
+	fullDir := a.Task.Disks.FindFullDisk(err)
+	if fullDir == "" {
+		return false
+	}
+	a.caches.NoteFullDisk()
+	return a.Task.Disks.MakeRoom(ctx, fullDir)
 }
 
 func writeLine(out io.Writer, line string) {

@@ -140,17 +140,6 @@ func (a *Attempt) Finish(succeeded bool) {
 	}
 }
 
-// ForgetRun prepares for another run of the build, after one whose caches are closed.
-func (a *Attempt) ForgetRun() {
-	if a == nil {
-		return
-	}
-	a.update, a.cacheDirs = nil, nil
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.saves = nil
-}
-
 // LeftCache names a cache that the attempt has left on this worker; "": none.
 func (a *Attempt) LeftCache() string {
 	if a == nil {

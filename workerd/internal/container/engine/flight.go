@@ -166,6 +166,9 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 // withDiskError adds to a step's error that the disk was full, or that the log could not be written.
 func withDiskError(err, fault error, dir string) error {
 	full := diskspace.Full(dir)
+	if full != "" && diskspace.IsFull(fault) { // the step's own complaint may be missing from its log
+		full += "; keep the step's log: " + fault.Error()
+	}
 	var failure *jobfault.Failure
 	switch {
 	case errors.As(err, &failure) && full != "":
