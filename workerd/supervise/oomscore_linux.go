@@ -13,6 +13,10 @@ import (
 const (
 	oomScoreFile = "/proc/self/oom_score_adj"
 	maxOOMScore  = 1000
+
+	// How far the score of a job lies above the worker's, with and without a reservation of its memory.
+	reservedOOMStep   = 20
+	unreservedOOMStep = 200
 )
 
 // readOwnOOMScore returns the oom_score_adj that this process has started with.
@@ -22,22 +26,17 @@ var readOwnOOMScore = sync.OnceValue(func() int {
 	return score
 })
 
-// JobOOMScore returns the oom_score_adj of a job. When the machine runs out of memory, the kernel then takes a job
-// that has asked for none first, and the worker last. Scores only rise, which needs no privilege.
+// JobOOMScore returns the oom_score_adj of a job. Scores only rise, which needs no privilege.
 //
-// The kernel adds a process's part of the memory, in thousandths. So the order holds while a job with a reservation has
-// less than three quarters of the machine, and the worker less than a quarter. A request that is not reserved may be
-// a generous ceiling. It counts for only a tenth, or small jobs would die for such a job without freeing anything.
-func JobOOMScore(hasMemoryRequest, isReserved bool) int {
-	switch {
-	case isReserved:
-	case hasMemoryRequest:
-		return max(readOwnOOMScore(), maxOOMScore-maxOOMScore/10)
-	default:
-		return maxOOMScore
+// When the machine runs out of memory, the kernel adds each process's part of it, in thousandths, and kills the
+// process with the highest sum. The steps are small, so that size still decides: a process outside the jobs, such as
+// a Dockerfile's step, goes before a tiny job once it has a fifth of the memory. If the operator has lowered the
+// worker's score, only jobs with a reservation follow it below 0, since their cgroups keep them from taking more.
+func JobOOMScore(isReserved bool) int {
+	if isReserved {
+		return min(readOwnOOMScore()+reservedOOMStep, maxOOMScore)
 	}
-	worker := max(0, readOwnOOMScore())
-	return worker + (maxOOMScore-worker+3)/4
+	return min(max(readOwnOOMScore(), 0)+unreservedOOMStep, maxOOMScore)
 }
 
 // ownOOMScore is the supervisor's oomScoreFile, or nil. It is opened early, since it belongs to root once the

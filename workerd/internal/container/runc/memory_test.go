@@ -42,7 +42,7 @@ func TestMemoryOfContainers(t *testing.T) {
 		if err != nil || exit.MemoryKill() != c.kill || (exit.Code != 0) != exit.HadMemoryKill() {
 			t.Errorf("%s within %d MiB: %+v, %v, %q; want %v", c.text, c.limit, exit, err, &out, c.kill)
 		}
-		if !strings.HasPrefix(out.String(), fmt.Sprintln(supervise.JobOOMScore(c.limit > 0, command.IsMemoryReserved))) {
+		if !strings.HasPrefix(out.String(), fmt.Sprintln(supervise.JobOOMScore(command.IsMemoryReserved))) {
 			t.Errorf("the score within %d MiB: %q", c.limit, &out)
 		}
 		used := meter.Total()

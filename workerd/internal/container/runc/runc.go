@@ -211,7 +211,7 @@ type instance struct {
 }
 
 func (s *Sandbox) newContainer(root string, c container.Command) *instance {
-	oomScore := supervise.JobOOMScore(c.Limits.Memory > 0, c.IsMemoryReserved) // the sandbox's own limit is no request
+	oomScore := supervise.JobOOMScore(c.IsMemoryReserved)
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
 	return &instance{Sandbox: s, Command: c, root: root, id: id, oomScore: oomScore, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),

@@ -70,7 +70,7 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 	f := a.limiter
 	asked := cgroup.LimitsOf(a.Task.Spec)
 	limits := asked.Within(f.limits)
-	c.OOMScore = supervise.JobOOMScore(asked.Memory > 0, a.Task.MemoryReserved)
+	c.OOMScore = supervise.JobOOMScore(a.Task.MemoryReserved)
 	sharedKills := f.countSharedKills()
 	if limits == (cgroup.Limits{}) || (f.unavailable != nil && asked == (cgroup.Limits{})) {
 		exit, err = a.runner.Run(ctx, c, out)

@@ -122,20 +122,20 @@ func TestMemoryScores(t *testing.T) {
 		e := newExecutor(t, r)
 		const text = "cat /proc/self/oom_score_adj; until [ $(cat /proc/$PPID/oom_score_adj) = $OWN ]; do sleep 0.05; done"
 		spec := script(text, &pb.EnvVar{Name: "OWN", Value: strings.TrimSpace(string(own))})
-		if o, log := run(t, e, spec); log != "1000\n" {
+		if o, log := run(t, e, spec); log != fmt.Sprintln(supervise.JobOOMScore(false)) {
 			t.Errorf("without a request: %v, %q", o, log)
 		}
 		if e.limiter.whyUnavailable() != nil {
 			return
 		}
 		spec.Limits = &pb.Limits{MemoryBytes: 64 << 20}
-		if o, log := run(t, e, spec); log != fmt.Sprintln(supervise.JobOOMScore(true, false)) {
+		if o, log := run(t, e, spec); log != fmt.Sprintln(supervise.JobOOMScore(false)) {
 			t.Errorf("with a request: %v, %q", o, log)
 		}
 		reserved := task(spec)
 		reserved.MemoryReserved = true
 		var log strings.Builder
-		if o, err := e.Run(t.Context(), reserved, &log); log.String() != fmt.Sprintln(supervise.JobOOMScore(true, true)) {
+		if o, err := e.Run(t.Context(), reserved, &log); log.String() != fmt.Sprintln(supervise.JobOOMScore(true)) {
 			t.Errorf("with a reservation: %v, %v, %q", o, err, &log)
 		}
 	})
