@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -226,6 +227,9 @@ func (a *attempt) runToOutcome(ctx context.Context, command supervise.Command, o
 		return nil, err
 	case exit.Stopped && ctx.Err() != nil:
 		return executor.Ended(ctx)
+	case exit.Ok():
+		a.reportSurvivedKill(kill, out)
+		return outcomeOf(exit), nil
 	case kill.cause != pb.MemoryKill_MEMORY_KILL_UNSPECIFIED:
 		failed := executor.KilledForMemory(kill.cause, max(0, exit.Code))
 		failed.Signal = exit.SignalName()
@@ -238,10 +242,28 @@ func (a *attempt) runToOutcome(ctx context.Context, command supervise.Command, o
 	return executor.OnDisk(outcome, diskspace.Full(a.Dir)), nil
 }
 
-// memoryKill says whether the kernel has killed a process of a failed program for lack of memory.
+// memoryKill says whether the kernel has killed a process of a program for lack of memory.
 type memoryKill struct {
 	cause      pb.MemoryKill
 	isPossible bool // it has killed one in a cgroup that the program shares with others
+}
+
+// reportSurvivedKill tells the owner of a program that has succeeded if it has lost a process, which it may not
+// have noticed.
+func (a *attempt) reportSurvivedKill(kill memoryKill, out io.Writer) {
+	line := "the command succeeded, but "
+	switch {
+	case kill.cause == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
+		line += "one of its processes was killed at its memory limit"
+	case kill.cause == pb.MemoryKill_MEMORY_KILL_MACHINE:
+		line += "one of its processes was killed because the worker ran out of memory"
+	case kill.isPossible:
+		line += "the worker ran out of memory meanwhile, and the kernel may have killed one of its processes"
+	default:
+		return
+	}
+	_, _ = fmt.Fprintf(out, "\n[%s]\n", line) // the last line reports a broken log
+	a.Task.Console.ShowNotice(line)
 }
 
 // reportProcesses reports the processes of a program that is about to be stopped. Those of a custom kind

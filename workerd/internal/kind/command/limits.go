@@ -93,10 +93,12 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 	exit, err = a.runner.Run(ctx, c, out)
 	cause, unknown := stopWatching()
 	switch {
-	case err != nil || exit.Ok():
+	case err != nil:
 		return exit, kill, err
 	case unknown != nil && limits.Memory == 0: // the group does not count memory
 		return exit, f.findSharedKill(exit, sharedKills), nil
+	case unknown != nil && exit.Ok(): // a success does not depend on the count
+		return exit, kill, nil
 	case cause == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
 		c.Meter.AddCommand(limits.Memory, 0) // which the samples may have missed
 	}
@@ -116,7 +118,7 @@ func (f *limiter) countSharedKills() int64 {
 // findSharedKill compares countSharedKills with its result from before a program's start.
 func (f *limiter) findSharedKill(exit supervise.Exit, before int64) memoryKill {
 	switch {
-	case exit.Ok() || f.countSharedKills() <= before:
+	case f.countSharedKills() <= before:
 		return memoryKill{}
 	case exit.Signal == syscall.SIGKILL || exit.Code == 128+int(syscall.SIGKILL):
 		return memoryKill{cause: pb.MemoryKill_MEMORY_KILL_MACHINE}

@@ -67,6 +67,10 @@ func TestMemoryOfTheMachineRunsOut(t *testing.T) {
 	}
 	o, _ := run(t, e, withMemory(32, cgrouptest.Touch(64)))
 	wantKill(t, o, pb.MemoryKill_MEMORY_KILL_OWN_LIMIT, "exceeded its memory limit")
+	o, said := run(t, e, withMemory(32, cgrouptest.Touch(64)+"; true"))
+	if o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(said, "one of its processes was killed at its memory limit") {
+		t.Errorf("a job that outlives a kill: %v, %q", o, said)
+	}
 	o, _ = run(t, e, withMemory(32, "kill -9 $$"))
 	wantKill(t, o, pb.MemoryKill_MEMORY_KILL_UNSPECIFIED, "killed by SIGKILL")
 }
