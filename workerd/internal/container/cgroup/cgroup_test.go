@@ -126,6 +126,18 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
+func TestWatchLimitIgnoresTheLimitsOfSubgroups(t *testing.T) {
+	t.Parallel()
+	for local, want := range map[string]bool{"oom 0\n": false, "oom 1\n": true} {
+		files := machineOf("2")
+		wasExhausted := In(files).WatchLimit("job")
+		files[root+"/job/memory.events"], files[root+"/job/memory.events.local"] = "oom 1\n", local
+		if got := wasExhausted(); got != want {
+			t.Errorf("with the local events %q, the group's limit was reached: %v", local, got)
+		}
+	}
+}
+
 func TestLimits(t *testing.T) {
 	for version, want := range map[string]map[string]string{
 		"1": {"/memory/new/memory.limit_in_bytes": "1048576", "/memory/new/memory.memsw.limit_in_bytes": "3145728", "/pids/new/pids.max": "20", "/cpu/new/cpu.cfs_quota_us": "150000"},

@@ -123,12 +123,20 @@ func (v version2) Kills(group string) (int64, error) {
 // WatchLimit reads the event "oom". Unlike "max", the page cache does not cause it, and unlike "oom_kill", only the
 // group's own limit does.
 func (v version2) WatchLimit(group string) (stop func() bool) {
-	file := v.filePath(group, "memory.events")
-	before, _ := readCounter(v, file, "oom") // the group may not exist yet
+	before, _ := v.countExhaustions(group) // the group may not exist yet
 	return func() bool {
-		after, err := readCounter(v, file, "oom")
+		after, err := v.countExhaustions(group)
 		return err != nil || after > before
 	}
+}
+
+// countExhaustions leaves out the limits of subgroups, which memory.events includes. Linux before 5.2 has only that
+// file, and does not include them.
+func (v version2) countExhaustions(group string) (int64, error) {
+	if count, err := readCounter(v, v.filePath(group, "memory.events.local"), "oom"); err == nil {
+		return count, nil
+	}
+	return readCounter(v, v.filePath(group, "memory.events"), "oom")
 }
 
 func (v version2) OwnMemoryGroup() (string, error) { return v.ownGroup() }
