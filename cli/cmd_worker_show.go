@@ -49,8 +49,8 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	t.Row("state", ui.DescribeWorkerState(w))
 	ui.ShowPause(t, w.Pause)
 	ui.ShowWrapped(t, "why", w.Why)
-	if w.Failing != nil {
-		ui.ShowWrapped(t, "failing", "it "+ui.DescribeStreak(w.Failing))
+	if blame := ui.DescribeBlame(w); blame != "" {
+		ui.ShowWrapped(t, "failing", "it "+blame)
 	}
 	ui.ShowWrapped(t, "takes", strings.Join(kindname.FormatAll(w.Kinds), " "))
 	for _, m := range w.Missing {
@@ -59,7 +59,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	if w.Connected {
 		t.Row("clients", health.DescribeIsolation(w))
 	}
-	t.Row("jobs", fmt.Sprintf("%d running, on %d slots", w.Running, w.Slots))
+	t.Row("jobs", fmt.Sprintf("%d running, in %d of %d slots", w.Running, ui.UsedSlots(w), w.Slots))
 	if w.ExtraSlots > 0 {
 		t.Row("extra slots", fmt.Sprintf("%d, only for weir exec and weir shell", w.ExtraSlots))
 	}

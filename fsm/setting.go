@@ -139,7 +139,7 @@ var Settings = []Setting{
 	},
 	{
 		Field: "hold_back", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: HoldBackLevel,
-		Help: "give a worker no jobs for a while after five attempts in a row have failed there",
+		Help: "give a worker no jobs for a while if work keeps failing there that succeeds elsewhere",
 	},
 	{
 		Field: "reserve_memory", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: MemoryLevel,

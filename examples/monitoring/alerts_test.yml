@@ -106,7 +106,8 @@ tests:
   - name: a worker keeps failing until it is repaired
     interval: 1m
     input_series:
-      - {series: 'weir_failures_in_a_row{instance="n1",pool="linux",worker="w5"}', values: '5x3 7x12 stale'}
+      - {series: 'weir_failures_blamed{instance="n1",pool="linux",worker="w5"}', values: '6x3 7x12 stale'}
+      - {series: 'weir_failures_in_a_row{instance="n1",pool="linux",worker="w1"}', values: '50x20'}
     alert_rule_test:
       - {eval_time: 5m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
       - eval_time: 12m
@@ -114,8 +115,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, pool: linux, worker: w5}
             exp_annotations:
-              summary: worker w5 of pool linux has failed 7 attempts in a row
-              action: "'weir worker show linux w5' lists its jobs. If they succeed elsewhere, repair the machine and run 'weir worker unpause'"
+              summary: worker w5 of pool linux has failed 7 attempts at work that succeeds elsewhere
+              action: "'weir worker show linux w5' lists its jobs. Repair the machine and run 'weir worker unpause'"
       - {eval_time: 20m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
   - name: a git server that is away is not the workers' fault
     interval: 1m

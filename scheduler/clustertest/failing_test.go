@@ -53,9 +53,9 @@ func TestUnpauseClearsAStreakAndRerunsStillAvoidTheWorker(t *testing.T) {
 	for range 4 {
 		run(Job("fail", "2"), 0)
 	}
-	c.Wait("w1 to be named", func() bool { return worker("w1").GetFailing().GetFailures() == 5 })
+	c.Wait("the failures to be counted", func() bool { return worker("w1").GetFailing().GetFailures() == 5 })
 	c.StartWorker(workerCap, "p", "w2", 1, builds)
-	c.Wait("w1 to be held back", func() bool { return worker("w1").GetFailing().GetHeldBack() })
+	c.Wait("w2 to be ready", func() bool { return worker("w2").GetState() == "ready" })
 
 	_, err := admin.PauseWorkers(c.Context(), &pb.PauseWorkersRequest{Pool: "p", Names: []string{"w1"}, Resume: true})
 	c.must(err)

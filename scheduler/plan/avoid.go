@@ -75,7 +75,12 @@ func longestIdleBesides(idle *btree.BTreeG[*worker], lastResorts []string) (long
 
 // avoidsWorker reports whether the class's jobs should not run on the worker.
 func (c *class) avoidsWorker(w *worker) bool {
-	return w.isHeldBackFrom(c) || (c.alternativeCount > 0 && slices.Contains(c.avoid, w.name))
+	return w.isHeldBackFrom(c) || c.avoidsByName(w)
+}
+
+// avoidsByName is like avoidsWorker, but ignores whether the worker is held back.
+func (c *class) avoidsByName(w *worker) bool {
+	return c.alternativeCount > 0 && slices.Contains(c.avoid, w.name)
 }
 
 // isAlternative reports whether a worker can stand in for the avoided ones: it takes jobs, is not held
@@ -125,9 +130,9 @@ func (p *Pool) refitToClass(w *worker, c *class) {
 	p.requeueWorker(w)
 }
 
-// addAvoidingClass registers a new class in p.avoiding if it has workers to avoid.
+// addAvoidingClass registers a new class in p.avoiding if it has workers to avoid, or may get some.
 func (p *Pool) addAvoidingClass(c *class) {
-	if len(c.avoid) > 0 {
+	if len(c.avoid) > 0 || c.client != "" {
 		p.findAlternatives(c)
 		p.avoiding = append(p.avoiding, c)
 	}
@@ -135,7 +140,7 @@ func (p *Pool) addAvoidingClass(c *class) {
 
 // findAlternatives records the workers that can stand in for those that the class avoids, if any.
 func (p *Pool) findAlternatives(c *class) {
-	if len(c.avoid) == 0 {
+	if len(c.avoid) == 0 && c.client == "" {
 		return
 	}
 	c.alternatives = map[string]bool{}

@@ -20,7 +20,9 @@ type class struct {
 	slots      int // on any worker at least; see slotsOn
 	labels     []fsm.Label
 	features   jobkind.Features
-	avoid      []string // workers that its jobs avoid while others take jobs
+	avoid      []string // workers that its jobs avoid while others take jobs: ownAvoid and the client's suspects
+	ownAvoid   []string // see Need.Avoid
+	client     string   // the only one whose jobs it has, which has had suspects; empty: any
 	worker     string   // the only one that can run its jobs; empty: any
 	secretsKey string   // id of the key that a worker needs for its secrets; empty: none
 	jobs       int      // number of its jobs, in any place
@@ -68,7 +70,8 @@ func (p *Pool) classOf(n Need) *class {
 		p.removeEmptyClasses()
 	}
 	c := &class{
-		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, avoid: n.Avoid, worker: n.Worker,
+		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, worker: n.Worker,
+		avoid: mergeNames(n.Avoid, p.suspects[n.client].avoided), ownAvoid: n.Avoid, client: n.client,
 		interactive: n.Interactive, waiting: p.rule.newBacklog(), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
 		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger), deadlines: newTree(deadlineLess),
 	}

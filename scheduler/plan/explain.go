@@ -104,11 +104,15 @@ func (p *Pool) classCapacity(c *class) *capacity {
 	return &c.capacity
 }
 
-// explainAvoided names the workers that could run the class's jobs, but are avoided because an earlier attempt ended there.
+// explainAvoided names the workers that could run the class's jobs, but are avoided.
 func (p *Pool) explainAvoided(c *class) (lines []string) {
 	for _, name := range c.avoid {
 		if w, ok := p.workers[name]; ok && w.isActive() && c.couldRun(w) && c.avoidsWorker(w) {
-			lines = append(lines, fmt.Sprintf("avoids worker %q, where an earlier attempt ended, while other workers can run it", name))
+			why := "where an earlier attempt ended"
+			if !slices.Contains(c.ownAvoid, name) {
+				why = "where several jobs of its client have just failed"
+			}
+			lines = append(lines, fmt.Sprintf("avoids worker %q, %s, while other workers can run it", name, why))
 		}
 	}
 	return lines
@@ -331,14 +335,14 @@ func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
 	return what
 }
 
-// explainInactiveWorkers lists the connected workers that take no jobs or keep failing, by name.
+// explainInactiveWorkers lists the connected workers that take no jobs or are blamed, by name.
 func (p *Pool) explainInactiveWorkers() []string {
 	var lines []string
 	for _, w := range p.workers {
 		if w.connected && w.inactive != "" {
 			lines = append(lines, fmt.Sprintf("worker %q %s", w.name, w.inactive))
 		} else if w.connected {
-			lines = append(lines, p.ExplainStreak(w.name)...)
+			lines = append(lines, p.ExplainBlame(w.name)...)
 		}
 	}
 	slices.Sort(lines)

@@ -29,6 +29,7 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	j.place, j.worker = granted, w
 	p.queued--
 	p.occupySlots(w, j.hint, j.occupancy)
+	p.noteSuspectsTrial(w, j.class)
 	g := Grant{Job: j.id, Worker: w.name, RenewalTimeout: j.key != "", Reservation: j.class.reservationOn(w)}
 	if other := j.inPlaceOf(); other != nil {
 		g.InPlaceOf = other.id
@@ -142,7 +143,7 @@ func (s *Suggestion) Worker() string {
 // would start at once, and if enough slots remain for all earlier submits without a worker. The
 // decision takes its slots until Withdraw.
 func (p *Pool) Suggest(j Job) *Suggestion {
-	s := &Suggestion{hint: j.Hint, class: p.classOf(j.Need), client: j.Client}
+	s := &Suggestion{hint: j.Hint, class: p.classOf(p.needOf(j)), client: j.Client}
 	s.worker = p.suggestWorker(j, s.class)
 	if s.worker == nil {
 		p.unplaced += s.class.slots
@@ -151,6 +152,7 @@ func (p *Pool) Suggest(j Job) *Suggestion {
 	p.unmarkIdle(s.worker)
 	s.occupancy = s.class.occupancyOn(s.worker)
 	p.occupySlots(s.worker, s.hint, s.occupancy)
+	p.noteSuspectsTrial(s.worker, s.class)
 	p.adjustUsage(s.client, "", 0, func(g *limit) { g.pending++ })
 	p.requeueWorker(s.worker)
 	p.matchWorkers()

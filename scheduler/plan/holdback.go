@@ -6,15 +6,13 @@ import (
 	"strings"
 )
 
-// A broken worker fails each job at once, so it is always free and would get most of the queue. With
-// Policy.HoldBack, a failing worker gets no job during the pause of its streak, and then one at a time.
-//
-// A bad commit makes sound workers fail too, and the planner cannot tell the difference. So the harm of
-// a mistake is limited in three ways:
+// With Policy.HoldBack, a worker that is blamed gets no job during its pause, and then one at a time. The
+// harm of a mistake is limited in four ways:
 //
 //   - Only a fifth of the pool is held back.
 //   - A job that no other worker can run still goes there.
 //   - A client waits for the worker only if a job of its own has failed there: see lendToOtherClient.
+//   - A command still goes to the worker that has its workspace: see findWorkspace.
 
 // heldBackShare says that one in so many workers may be held back.
 const heldBackShare = 5
@@ -39,7 +37,7 @@ func (p *Pool) updateSoundWorker(c *class) {
 	}
 }
 
-// reviewHolds chooses the workers to hold back, after a change of the streaks, the workers or the policy.
+// reviewHolds chooses the workers to hold back, after a change of the blames, the workers or the policy.
 // The caller must call matchWorkers.
 func (p *Pool) reviewHolds() {
 	before := p.heldBack
@@ -65,14 +63,14 @@ func (p *Pool) reviewHolds() {
 	}
 }
 
-// chooseHeldBack returns the failing workers with the longest streaks: a fifth of those that take jobs,
+// chooseHeldBack returns the blamed workers with the most failures: a fifth of those that take jobs,
 // or one, but never the only one.
 func (p *Pool) chooseHeldBack() (failing []*worker) {
 	if !p.policy.HoldBack {
 		return nil
 	}
-	for name := range p.streaks {
-		if w, ok := p.workers[name]; ok && w.isActive() && p.isFailing(name) {
+	for name, r := range p.records {
+		if w, ok := p.workers[name]; ok && w.isActive() && r.blame != nil {
 			failing = append(failing, w)
 		}
 	}
@@ -86,19 +84,19 @@ func (p *Pool) chooseHeldBack() (failing []*worker) {
 		}
 	}
 	slices.SortFunc(failing, func(a, b *worker) int {
-		return cmp.Or(cmp.Compare(p.CountFailures(b.name), p.CountFailures(a.name)), strings.Compare(a.name, b.name))
+		return cmp.Or(cmp.Compare(p.blameOf(b.name).failures, p.blameOf(a.name).failures), strings.Compare(a.name, b.name))
 	})
 	room := min(max(active/heldBackShare, 1), active-1)
 	return failing[:min(room, len(failing))]
 }
 
-// overtakesHeldBack reports whether a worker is not held back, but has a longer streak than one that is.
+// overtakesHeldBack reports whether a blamed worker is not held back, but has more failures than one that is.
 func (p *Pool) overtakesHeldBack(name string) bool {
 	if w, ok := p.workers[name]; !ok || w.isHeldBack {
 		return false
 	}
-	failures := p.CountFailures(name)
-	return slices.ContainsFunc(p.heldBack, func(w *worker) bool { return p.CountFailures(w.name) < failures })
+	failures := p.blameOf(name).failures
+	return slices.ContainsFunc(p.heldBack, func(w *worker) bool { return p.blameOf(w.name).failures < failures })
 }
 
 // refitWorker finds the classes again whose jobs a worker considers.
@@ -114,7 +112,7 @@ func (p *Pool) refitWorker(w *worker) {
 
 // isDueForTrial reports whether a failing worker's pause has ended, and no job that it got since is running.
 func (p *Pool) isDueForTrial(w *worker) bool {
-	end := p.streaks[w.name].pauseEnd
+	end := p.blameOf(w.name).pause.end
 	isTrial := func(l *lease) bool { return l.started >= end && !l.interactive }
 	return p.now >= end && w.pending == 0 && !slices.ContainsFunc(w.held, isTrial)
 }
@@ -140,7 +138,7 @@ func (p *Pool) advanceHolds() {
 }
 
 // lendToOtherClient gives a worker that is held back one waiting job of a client that has no part in its
-// streak. If the worker is sound, that ends the streak. If it is broken, it costs the client that job.
+// blame. The worker may be sound for that client's work. If it is not, that costs the client one job.
 func (p *Pool) lendToOtherClient(w *worker) {
 	canStart := func(j *job) bool {
 		c := j.class
@@ -148,7 +146,7 @@ func (p *Pool) lendToOtherClient(w *worker) {
 	}
 	var best *job
 	for client, u := range p.usages { // the order does not matter
-		if slices.Contains(p.streaks[w.name].clients, client) {
+		if slices.Contains(p.blameOf(w.name).clients, client) {
 			continue
 		}
 		if j := firstMatching(u.jobs, canStart); j != nil && (best == nil || p.rule.goesBefore(j, best)) {

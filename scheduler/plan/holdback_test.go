@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -14,11 +15,11 @@ type sharedCaches struct{}
 
 func (sharedCaches) Has(_, worker string) bool    { return worker[len(worker)-1]%2 == 0 }
 func (sharedCaches) Workers(string, int) []string { return []string{"w0", "w2", "w4"} }
-func (sharedCaches) Costs(_, _ string) Costs {
-	return Costs{Cached: 10_000, Uncached: 600_000, Measured: true}
+func (sharedCaches) Costs(_, hint string) Costs {
+	return Costs{Cached: 10_000, Uncached: 600_000, Measured: true, IsWorkspace: jobkind.IsWorkspaceHint(hint)}
 }
 
-func TestStreaksCountOnlyWhatMayBeTheWorkersFault(t *testing.T) {
+func TestFailuresCountOnlyWhatMayBeTheWorkersFault(t *testing.T) {
 	const failed = pb.OutcomeKind_OUTCOME_FAILED
 	for outcome, want := range map[*pb.Outcome]bool{
 		{Kind: failed}: true,
@@ -29,13 +30,13 @@ func TestStreaksCountOnlyWhatMayBeTheWorkersFault(t *testing.T) {
 		{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT}:                        false,
 		{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST}:                      false,
 	} {
-		if got := ExtendsStreak(&fsm.Job{Submission: &fsm.Submission{}}, outcome); got != want {
+		if got := MayBeWorkersFault(&fsm.Job{Submission: &fsm.Submission{}}, outcome); got != want {
 			t.Errorf("%v counts: %v, want %v", outcome, got, want)
 		}
 	}
 }
 
-// failingHistory drives a pool in which most attempts fail.
+// failingHistory drives a pool in which most attempts fail on w0 and w1, and few on the others.
 type failingHistory struct {
 	*Pool
 	random  *rand.Rand
@@ -44,13 +45,13 @@ type failingHistory struct {
 }
 
 func TestHoldsKeepTheIndexesRight(t *testing.T) {
-	stepsWithHolds := 0
+	stepsWithHolds, stepsWithSuspects := 0, 0
 	for seed := range uint64(20) {
 		policy := Policy{HoldBack: true, ByLoad: seed%2 == 0, Steal: seed%3 > 0, Learn: true, WideAfter: 60_000, MaxRunningPerClient: int(seed % 5 * 2)}
 		h := &failingHistory{Pool: New(policy, sharedCaches{}), random: rand.New(rand.NewPCG(seed, 3))}
 		h.Advance(1)
 		h.Resume()
-		for step := range 600 {
+		for step := range 1500 {
 			h.takeStep()
 			h.startGrants()
 			checkIndexes(t, h.Pool)
@@ -59,10 +60,11 @@ func TestHoldsKeepTheIndexesRight(t *testing.T) {
 				t.Fatalf("seed %d, step %d", seed, step)
 			}
 			stepsWithHolds += min(len(h.heldBack), 1)
+			stepsWithSuspects += min(len(h.suspects), 1)
 		}
 	}
-	if stepsWithHolds < 2000 {
-		t.Errorf("workers were held back in only %d steps", stepsWithHolds)
+	if min(stepsWithHolds, stepsWithSuspects) < 2000 {
+		t.Errorf("workers were held back in only %d steps, and suspected in %d", stepsWithHolds, stepsWithSuspects)
 	}
 }
 
@@ -84,13 +86,13 @@ func (h *failingHistory) takeStep() {
 		h.SetPolicy(policy)
 	case n < 22:
 		h.Advance(h.now + h.random.Int64N(40_000))
-	case n < 58:
+	case n < 50:
 		h.lastJob++
 		need := Need{Slots: uint32(1 + h.random.IntN(5)/4), Labels: gpu[:h.random.IntN(5)/4], Interactive: h.random.IntN(12) == 0}
 		if h.random.IntN(5) == 0 {
 			need.Avoid = []string{name}
 		}
-		h.Queue(Job{ID: h.lastJob, QueuedAt: h.now, Client: fmt.Sprint("c", h.random.IntN(6)), Hint: []string{"", "a", "b"}[n%3], Need: need})
+		h.Queue(Job{ID: h.lastJob, QueuedAt: h.now, Client: fmt.Sprint("c", h.random.IntN(3)), Hint: []string{"", "", "a", "b", "weir-workspace/c"}[n%5], Need: need})
 	case len(h.running) > 0:
 		h.endAttempt(h.random.IntN(len(h.running)))
 	}
@@ -100,10 +102,10 @@ func (h *failingHistory) endAttempt(i int) {
 	l := h.running[i]
 	h.running = append(h.running[:i], h.running[i+1:]...)
 	outcome := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED}
-	if h.random.IntN(12) == 0 {
+	if isSound := l.Worker > "w1"; isSound == (h.random.IntN(20) > 0) {
 		outcome.Kind = pb.OutcomeKind_OUTCOME_SUCCEEDED
 	}
-	j := &fsm.Job{Submission: &fsm.Submission{Client: l.Client, Hint: l.Hint, Terms: fsm.Terms{Interactive: l.Interactive}}}
+	j := &fsm.Job{ID: l.Job, Submission: &fsm.Submission{Client: l.Client, Hint: l.Hint, Terms: fsm.Terms{Interactive: l.Interactive}}}
 	h.recordOutcome(j, &fsm.Attempt{Worker: l.Worker, Started: l.Started, Ended: h.now, Outcome: outcome})
 	h.RemoveLease(l.ID)
 }

@@ -19,6 +19,8 @@ type Need struct {
 	Worker      string           // the only worker that can run it; empty: any
 	Interactive bool             // it may use a worker's extra slots
 	Request     *Request         // nil: it asks for no limits
+
+	client string // set by needOf: the job also avoids this client's suspects
 }
 
 // Job holds the properties of a queued job that affect decisions.
@@ -91,7 +93,7 @@ func (p *Pool) originalJob(j *job) *Job {
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
 		GoesFirst: j.goesFirst, RoomOn: j.roomOn,
-		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker, Interactive: c.interactive,
+		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.ownAvoid, Features: c.features, Worker: c.worker, Interactive: c.interactive,
 			Request: j.request},
 	}
 }
@@ -145,7 +147,7 @@ func (j *job) slotsOn(w *worker) int { return j.class.slotsOn(w) }
 
 // classKey returns the name of the class for these needs.
 func (n Need) classKey() string {
-	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" && !n.Interactive && n.Request == nil {
+	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" && !n.Interactive && n.Request == nil && n.client == "" {
 		return n.Kind + "\x00" + strconv.Itoa(n.slotsNeeded())
 	}
 	key := append([]byte(n.Kind), 0)
@@ -173,6 +175,10 @@ func (n Need) classKey() string {
 	if n.Worker != "" {
 		key = append(key, "\x00@"...)
 		key = append(key, n.Worker...)
+	}
+	if n.client != "" {
+		key = append(key, "\x00?"...)
+		key = append(key, n.client...)
 	}
 	for _, name := range n.Avoid {
 		key = append(key, "\x00!"...)

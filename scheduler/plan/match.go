@@ -141,6 +141,7 @@ func (p *Pool) placeJob(j *job) {
 	p.mayFillExtraSlot = p.mayFillExtraSlot || c.interactive
 	able, partial := p.longestIdle(c.idleReady, j), p.longestIdle(c.idlePartial, j)
 	switch {
+	case p.isWorkspaceHeldBack(j.hint, c, p.lost[j.id]) && p.reserveIfCached(j):
 	case able == nil && partial == nil:
 		p.addToBacklog(j)
 		p.offerToGatherer(j)

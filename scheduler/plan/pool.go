@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/scheduler/internal/work"
 )
 
 // Costs are estimated build times in ms. They weigh a cache against a wait.
@@ -49,7 +50,7 @@ type Policy struct {
 	// WideAfter is how long, in ms, smaller jobs go before a job at the head of the backlog
 	// that needs several slots. Then a worker gathers slots for it. 0: never.
 	WideAfter int64
-	// HoldBack keeps jobs away from workers that keep failing: see holdback.go.
+	// HoldBack keeps jobs away from workers that keep failing: see suspect.go and holdback.go.
 	HoldBack bool
 	// ReserveMemory makes the requests of jobs count: see request.go and largest.go.
 	ReserveMemory bool
@@ -97,8 +98,11 @@ type Pool struct {
 	interactive      map[fsm.JobID]*job // the interactive ones among jobs
 	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
 
-	streaks       map[string]*streak        // by worker; they outlast its connections
-	heldBack      []*worker                 // workers that get hardly any jobs, because they keep failing
+	records       map[string]*workerRecord  // of the workers on which jobs have failed
+	results       map[work.Key]*workResults // of the work that has failed
+	tallyCount    int                       // in all results
+	suspects      map[string]suspects       // by client
+	heldBack      []*worker                 // workers that get hardly any jobs, because they are blamed
 	cacheFailures map[string]*cacheFailures // by hint
 
 	absent    map[string]*absence  // workers that are expected to reconnect
@@ -153,7 +157,9 @@ func New(policy Policy, history History) *Pool {
 		usages:          map[string]*usage{},
 		rates:           map[string]float64{},
 		interactive:     map[fsm.JobID]*job{},
-		streaks:         map[string]*streak{},
+		records:         map[string]*workerRecord{},
+		results:         map[work.Key]*workResults{},
+		suspects:        map[string]suspects{},
 		cacheFailures:   map[string]*cacheFailures{},
 		absent:          map[string]*absence{},
 		returning:       map[string]*absence{},
@@ -182,6 +188,7 @@ func (p *Pool) SetPolicy(policy Policy) {
 	if !policy.avoidsFailures() {
 		clear(p.cacheFailures)
 	}
+	p.reviewSuspects()
 	p.reviewHolds()
 	p.matchWorkers()
 }
@@ -197,6 +204,7 @@ func (p *Pool) Advance(now int64) {
 	p.endAbsences()
 	p.endReturnWaits()
 	p.endCacheWaits()
+	p.reviewSuspects()
 	p.advanceHolds()
 	p.mayFillExtraSlot = true
 	p.matchWorkers()
@@ -234,8 +242,13 @@ func (p *Pool) setTimeBack(by int64) {
 	for _, a := range p.absent {
 		shift(&a.until)
 	}
-	for _, s := range p.streaks {
-		shift(&s.pauseEnd)
+	for _, r := range p.records {
+		if r.blame != nil {
+			shift(&r.blame.since, &r.blame.pause.end)
+		}
+		for _, d := range r.doubts {
+			shift(&d.pause.end, &d.nextTrial)
+		}
 	}
 	for _, a := range p.returning {
 		shift(&a.until)
@@ -244,7 +257,7 @@ func (p *Pool) setTimeBack(by int64) {
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
-	if len(p.returning) > 0 && p.queued > 0 {
+	if (len(p.returning) > 0 && p.queued > 0) || p.avoidsSuspects() {
 		return true
 	}
 	return p.needsSearch() || p.hasPausedHolds() || len(p.interactive) > 0 || (p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.keys) > 0)

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/tidwall/btree"
+
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 const (
@@ -38,7 +40,7 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 	}
 	lost = p.lastResorts(hint, lost)
 	costs := p.history.Costs(client, hint)
-	if costs.IsWorkspace && p.policy.limitsCacheWaits() {
+	if costs.IsWorkspace && (p.policy.limitsCacheWaits() || p.isWorkspaceHeldBack(hint, c, lost)) {
 		return p.findWorkspace(hint, c, lost), costs.Cached
 	}
 	if p.policy.limitsCacheWaits() && c.idleReady.Len() > 0 {
@@ -50,12 +52,12 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 	return p.leastLoadedWithCache(hint, c, lost, costs.Uncached), costs.Cached
 }
 
-// findWorkspace returns the worker on which a workspace was last used, however busy it is. But a job does not
-// wait behind another one of the same workspace, which may be a shell.
+// findWorkspace returns the worker on which a workspace was last used, even if it is busy or held back. But a
+// job does not wait behind another one of the same workspace, which may be a shell.
 func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
 	for _, name := range p.history.Workers(hint, maxRecentWorkers) {
 		w, ok := p.workers[name]
-		if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
+		if !ok || !w.isActive() || !c.couldRun(w) || c.avoidsByName(w) || slices.Contains(lost, name) {
 			continue
 		}
 		if w.freeSlots() >= c.slotsOn(w) || w.hasExtraSlotsFor(c) || !slices.ContainsFunc(w.held, func(l *lease) bool { return l.hint == hint }) {
@@ -63,6 +65,16 @@ func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
 		}
 	}
 	return nil
+}
+
+// isWorkspaceHeldBack reports whether a hint stands for a workspace on a worker that is held back. Such a worker
+// looks for no jobs in the backlog.
+func (p *Pool) isWorkspaceHeldBack(hint string, c *class, lost []string) bool {
+	if len(p.heldBack) == 0 || !jobkind.IsWorkspaceHint(hint) {
+		return false
+	}
+	home := p.findWorkspace(hint, c, lost)
+	return home != nil && home.isHeldBack
 }
 
 // soonestWithCache returns the worker with the cache where a job would wait least, if that wait is at

@@ -116,6 +116,7 @@ func (c *Cluster) SetRate(client string, rate float64) error {
 // Submission is a job to submit.
 type Submission struct {
 	Client string
+	Name   string
 	Hint   string
 	Urgent bool
 	Slots  uint32
@@ -176,7 +177,7 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 		Client: s.Client, Pool: Pool, Spec: marshalled, SpecSha256: specSHA256[:],
 		CacheHint: s.Hint, Urgent: s.Urgent, Slots: s.Slots, Labels: s.Labels, GrantTo: suggestion.Worker(),
 		Concurrency: s.Concurrency, Priority: s.Priority, Interactive: s.Interactive, GoesFirst: s.Interactive && s.Priority == 0,
-		About: fsm.KnownAbout(&pb.JobAbout{RerunOf: uint64(s.RerunOf)}),
+		About: fsm.KnownAbout(&pb.JobAbout{Name: s.Name, RerunOf: uint64(s.RerunOf)}),
 	}}})
 	c.plan.Withdraw(suggestion)
 	if err != nil {

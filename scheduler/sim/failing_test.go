@@ -15,8 +15,9 @@ import (
 
 // build is what a job does on a sound worker.
 type build struct {
-	takes time.Duration
-	fails bool
+	takes          time.Duration
+	fails          bool
+	passesAnywhere bool // even on a broken worker, as a linter would
 }
 
 var soundBuild = build{takes: time.Minute}
@@ -31,12 +32,15 @@ type farm struct {
 	builds           map[fsm.JobID]build
 	broken           map[string]bool
 	hasHealthCommand bool
+	hasNoCaches      bool // pushFor gives its jobs no hints
+	passingNames     int  // of each four names in pushFor, so many pass anywhere
 	finished         []*fsm.Job
+	everBlamed       map[string]bool
 }
 
 func newFarm(t *testing.T, config *pb.PoolConfig, workers int, slots uint32) *farm {
 	t.Helper()
-	f := &farm{t: t, builds: map[fsm.JobID]build{}, broken: map[string]bool{}}
+	f := &farm{t: t, builds: map[fsm.JobID]build{}, broken: map[string]bool{}, everBlamed: map[string]bool{}}
 	var err error
 	f.Cluster, err = New(config, Observer{Started: f.runBuild, Ended: func(j *fsm.Job) { f.finished = append(f.finished, j) }})
 	f.must(err)
@@ -62,10 +66,11 @@ func (f *farm) must(err error) {
 func (f *farm) runBuild(j *fsm.Job, a *fsm.Attempt) {
 	b, worker, lease := f.builds[j.ID], a.Worker, a.Lease
 	kind := pb.OutcomeKind_OUTCOME_SUCCEEDED
+	isBroken := f.broken[worker] && !b.passesAnywhere
 	switch {
-	case f.broken[worker] && f.hasHealthCommand:
+	case isBroken && f.hasHealthCommand:
 		b.takes, kind = brokenBuildTime, pb.OutcomeKind_OUTCOME_WORKER_ERROR
-	case f.broken[worker]:
+	case isBroken:
 		b.takes, kind = brokenBuildTime, pb.OutcomeKind_OUTCOME_FAILED
 	case b.fails:
 		kind = pb.OutcomeKind_OUTCOME_FAILED
@@ -74,7 +79,11 @@ func (f *farm) runBuild(j *fsm.Job, a *fsm.Attempt) {
 		if kind == pb.OutcomeKind_OUTCOME_WORKER_ERROR {
 			f.must(f.SetPaused(worker, true))
 		}
-		return f.endBuild(worker, lease, kind)
+		err := f.endBuild(worker, lease, kind)
+		if f.plan.ShowBlame(worker) != nil {
+			f.everBlamed[worker] = true
+		}
+		return err
 	})
 }
 
@@ -128,7 +137,7 @@ func (f *farm) expectSoundFailures(most int) {
 
 func (f *farm) heldBack() (names []string) {
 	for _, w := range f.workers {
-		if f.plan.ShowStreak(w.name).GetHeldBack() {
+		if f.plan.ShowBlame(w.name).GetHeldBack() {
 			names = append(names, w.name)
 		}
 	}
@@ -142,6 +151,20 @@ func (f *farm) expectHeldBack(want ...string) {
 	}
 }
 
+// breakWorker breaks a worker, and runs jobs of a client until the worker is blamed and the pool is idle.
+func (f *farm) breakWorker(name, client string) {
+	f.t.Helper()
+	f.broken[name] = true
+	for range 100 {
+		f.submit(len(f.workers), Submission{Client: client}, build{takes: 3 * time.Second})
+		f.finishAll()
+		if f.plan.ShowBlame(name) != nil {
+			return
+		}
+	}
+	f.t.Fatalf("%s is not blamed", name)
+}
+
 // pushFor lets three clients push for some time. That uses about two thirds of the given slots. One
 // job in twenty has a real error.
 func (f *farm) pushFor(length time.Duration, slots int, seed uint64) {
@@ -153,8 +176,13 @@ func (f *farm) pushFor(length time.Duration, slots int, seed uint64) {
 		client := fmt.Sprint("team", random.IntN(3))
 		for target := range 1 + random.IntN(2*meanJobs-1) {
 			b := build{takes: time.Duration(60+random.IntN(241)) * time.Second, fails: random.IntN(20) == 0}
+			b.passesAnywhere = target%4 < f.passingNames
+			s := Submission{Client: client, Name: fmt.Sprint("target ", target)}
+			if !f.hasNoCaches {
+				s.Hint = fmt.Sprint(client, "/", target)
+			}
 			f.At(at, func() error {
-				f.submit(1, Submission{Client: client, Hint: fmt.Sprint(client, "/", target)}, b)
+				f.submit(1, s, b)
 				return nil
 			})
 		}
@@ -232,25 +260,26 @@ func TestBadCommitHardlyDelaysOtherClients(t *testing.T) {
 func TestBrokenWorkerIsHeldBackAgainAfterFailover(t *testing.T) {
 	f := newFarm(t, unlimitedQueueConfig(), 5, 2)
 	f.broken["w5"] = true
-	f.submit(80, Submission{Client: "ci"}, soundBuild)
+	f.submit(300, Submission{Client: "ci"}, build{takes: 10 * time.Second})
 	f.must(f.Advance(30 * time.Second))
 	f.expectHeldBack("w5")
-	f.expectSoundFailures(6)
-	if details := f.plan.Explain(f.state.LastJob(), 0).Details; !strings.Contains(fmt.Sprint(details), `"w5" has failed 6 attempts in a row, and is held back for another 36s`) {
+	f.expectSoundFailures(7)
+	const explanation = `"w5" has failed 7 attempts at work that succeeds elsewhere, and is held back for another`
+	if details := f.plan.Explain(f.state.LastJob(), 0).Details; !strings.Contains(fmt.Sprint(details), explanation) {
 		t.Errorf("a waiting job is explained with %q", details)
 	}
-	if wanted, jobs := f.plan.WantedSlots(), 80-len(f.finished); wanted != jobs+2 || f.plan.FreeSlots() != 0 {
+	if wanted, jobs := f.plan.WantedSlots(), 300-len(f.finished); wanted != jobs+2 || f.plan.FreeSlots() != 0 {
 		t.Errorf("%d jobs want %d slots, and %d are free", jobs, wanted, f.plan.FreeSlots())
 	}
 	f.must(f.Leave("w5"))
 	f.must(f.Connect("w5", 2, nil))
 	f.expectHeldBack("w5")
 	f.must(f.Failover())
-	f.must(f.Advance(20 * time.Second))
+	f.must(f.Advance(40 * time.Second))
 	f.expectHeldBack("w5")
-	f.expectSoundFailures(12)
+	f.expectSoundFailures(14)
 	f.finishAll()
-	f.expectSoundFailures(16)
+	f.expectSoundFailures(17)
 	if wanted := f.plan.WantedSlots(); wanted != 0 {
 		t.Errorf("a pool without jobs wants %d slots", wanted)
 	}
@@ -258,19 +287,19 @@ func TestBrokenWorkerIsHeldBackAgainAfterFailover(t *testing.T) {
 
 func TestPausesDoubleUntilTheWorkerIsRepaired(t *testing.T) {
 	f := newFarm(t, unlimitedQueueConfig(), 2, 5)
-	f.broken["w2"] = true
+	f.breakWorker("w2", "ci")
+	before := len(f.finished)
 	f.submit(100, Submission{Client: "ci"}, build{takes: 2 * time.Hour})
 	f.must(f.Advance(100 * time.Minute))
 	var pauses []int64
-	for i, j := range f.finished[1:] {
-		if pause := j.Last().Started - f.finished[i].Last().Ended; pause > 0 {
-			pauses = append(pauses, (pause+30_000)/60_000)
-		}
+	for i, j := range f.finished[before:] {
+		pause := j.Last().Started - f.finished[before+i-1].Last().Ended
+		pauses = append(pauses, (pause+30_000)/60_000)
 	}
 	if want := []int64{1, 2, 4, 8, 16, 30, 30}; !slices.Equal(pauses, want) {
 		t.Errorf("the pauses took %v minutes, want %v", pauses, want)
 	}
-	f.expectSoundFailures(9 + len(pauses))
+	f.expectSoundFailures(6 + len(pauses))
 
 	f.broken["w2"] = false
 	f.must(f.Advance(time.Hour))
@@ -286,9 +315,7 @@ func TestPausesDoubleUntilTheWorkerIsRepaired(t *testing.T) {
 
 func TestRepairedWorkerReturnsToAnIdlePool(t *testing.T) {
 	f := newFarm(t, unlimitedQueueConfig(), 2, 1)
-	f.broken["w2"] = true
-	f.submit(6, Submission{Client: "ci"}, soundBuild)
-	f.finishAll()
+	f.breakWorker("w2", "ci")
 	f.expectHeldBack("w2")
 	f.broken["w2"] = false
 	f.must(f.Advance(time.Minute))
@@ -300,22 +327,18 @@ func TestRepairedWorkerReturnsToAnIdlePool(t *testing.T) {
 
 func TestHoldsLeaveNoJobWithoutAWorker(t *testing.T) {
 	gpu := []*pb.Label{{Name: "gpu", Value: "yes"}}
-	bad := build{takes: time.Second, fails: true}
 	f := newFarm(t, unlimitedQueueConfig(), 9, 1)
-	f.must(f.Connect("gpu", 2, gpu))
-	f.submit(20, Submission{Client: "ci", Labels: gpu}, bad)
-	f.must(f.Advance(10 * time.Second))
-	f.expectHeldBack("gpu")
-	if len(f.finished) != 20 {
-		t.Errorf("%d of 20 jobs have run on the only worker with their label", len(f.finished))
+	f.must(f.Connect("gpu", 1, gpu))
+	for _, name := range []string{"gpu", "w1", "w2"} {
+		f.breakWorker(name, "ci")
 	}
-
-	f.submit(500, Submission{Client: "ci"}, bad)
-	for len(f.finished) < len(f.builds) {
-		f.must(f.Advance(time.Second))
-		if held := f.heldBack(); len(held) > 2 || f.Now() > 80*time.Second {
-			t.Fatalf("at %v, %v are held back, and %d jobs have finished", f.Now(), held, len(f.finished))
-		}
+	if held := f.heldBack(); len(held) != 2 || !slices.Contains(held, "gpu") {
+		t.Fatalf("of three blamed workers among ten, %v are held back", held)
+	}
+	f.submit(20, Submission{Client: "ci", Labels: gpu}, build{takes: time.Second, passesAnywhere: true})
+	f.must(f.Advance(21 * time.Second))
+	if left := len(f.builds) - len(f.finished); left > 0 {
+		t.Errorf("%d of 20 jobs have not run on the only worker with their label", left)
 	}
 
 	f.submit(30, Submission{Client: "ci"}, soundBuild)
@@ -329,30 +352,27 @@ func TestHoldsLeaveNoJobWithoutAWorker(t *testing.T) {
 	}
 }
 
-func TestLongerStreakReplacesShorterOne(t *testing.T) {
-	gpu := []*pb.Label{{Name: "gpu", Value: "yes"}}
-	f := newFarm(t, unlimitedQueueConfig(), 4, 1)
-	f.must(f.Connect("gpu", 1, gpu))
-	f.submit(7, Submission{Client: "ci", Labels: gpu}, build{takes: time.Second, fails: true})
-	f.finishAll()
-	f.expectHeldBack("gpu")
-	f.broken["w2"] = true
-	f.submit(30, Submission{Client: "ci"}, soundBuild)
-	f.must(f.Advance(30 * time.Second))
+func TestWorkerWithMoreFailuresReplacesOneThatIsHeldBack(t *testing.T) {
+	f := newFarm(t, unlimitedQueueConfig(), 5, 1)
+	f.breakWorker("w1", "ci")
+	f.must(f.SetPaused("w1", true))
+	f.breakWorker("w2", "ci")
+	for f.plan.ShowBlame("w2").Failures <= f.plan.ShowBlame("w1").Failures {
+		f.run(Submission{Client: "ci"}, soundBuild)
+	}
+	f.must(f.SetPaused("w1", false))
 	f.expectHeldBack("w2")
-	f.expectSoundFailures(8)
 }
 
 func TestBrokenWorkerCostsEachFurtherClientOneJob(t *testing.T) {
 	f := newFarm(t, unlimitedQueueConfig(), 2, 1)
-	f.broken["w2"] = true
-	f.submit(10, Submission{Client: "first"}, soundBuild)
-	f.must(f.Advance(15 * time.Second))
+	f.breakWorker("w2", "first")
+	_, before := f.countSound()
 	f.submit(10, Submission{Client: "second"}, soundBuild)
 	f.submit(1, Submission{Client: "desk", Interactive: true}, soundBuild)
 	f.must(f.Advance(30 * time.Second))
-	if _, failed := f.countSound(); failed != 6 || f.finished[5].Client != "second" {
-		t.Errorf("%d jobs failed, want five of the first client and one of the second", failed)
+	if _, failed := f.countSound(); failed != before+1 {
+		t.Errorf("%d further jobs failed, want one of the second client", failed-before)
 	}
 }
 
@@ -428,8 +448,8 @@ func TestFailingCommandsKeepTheirWorkspace(t *testing.T) {
 			t.Fatalf("command %d ran %d times, on %s; its workspace is on %s", i, len(j.Attempts), j.Worker(), home)
 		}
 	}
-	if n := f.plan.CountFailures(home); n != 0 {
-		t.Errorf("%d commands count against the worker", n)
+	if s := f.plan.ShowStreak(home); s != nil {
+		t.Errorf("%d commands count against the worker", s.Failures)
 	}
 }
 

@@ -8,25 +8,43 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// WorkerState is a worker's state. One that is ready but keeps failing is "held back" or "failing".
+// BlameOf returns what the leader has found against a worker, or nil. Failures in a row are no evidence, but a
+// leader of release 0.6.0 holds workers back for them.
+func BlameOf(w *pb.Worker) *pb.WorkerBlame {
+	if w.Blame == nil && w.Failing.GetHeldBack() {
+		return &pb.WorkerBlame{Failures: w.Failing.Failures, HeldBack: true, NextTryMsFromNow: w.Failing.NextTryMsFromNow}
+	}
+	return w.Blame
+}
+
+// WorkerState is a worker's state. One that is ready but blamed is "held back" or "failing".
 func WorkerState(w *pb.Worker) string {
+	blame := BlameOf(w)
 	switch {
-	case w.State != "ready" || w.Failing == nil:
+	case w.State != "ready" || blame == nil:
 		return w.State
-	case w.Failing.HeldBack:
+	case blame.HeldBack:
 		return "held back"
 	}
 	return "failing"
 }
 
-// DescribeStreak says what a failing worker has done, and what follows. It continues the worker's name.
-func DescribeStreak(s *pb.FailureStreak) string {
-	text := fmt.Sprintf("has failed %d attempts in a row", s.Failures)
+// DescribeBlame says what a blamed worker has done, and what follows. It continues the worker's name, and is ""
+// for any other worker.
+func DescribeBlame(w *pb.Worker) string {
+	blame := BlameOf(w)
+	if blame == nil {
+		return ""
+	}
+	text := fmt.Sprintf("has failed %d attempts at work that succeeds elsewhere", blame.Failures)
+	if w.Blame == nil {
+		text = fmt.Sprintf("has failed %d attempts in a row", blame.Failures)
+	}
 	switch {
-	case s.NextTryMsFromNow > 0:
-		left := time.Duration(s.NextTryMsFromNow) * time.Millisecond
+	case blame.NextTryMsFromNow > 0:
+		left := time.Duration(blame.NextTryMsFromNow) * time.Millisecond
 		return text + ", and is held back for another " + Short(max(left, time.Second))
-	case s.HeldBack:
+	case blame.HeldBack:
 		return text + ", and gets one job at a time"
 	}
 	return text
@@ -41,7 +59,7 @@ type FailingWorkers struct {
 // maxFailingNamed is how many failing workers of a pool are named.
 const maxFailingNamed = 5
 
-// FindFailingWorkers returns a finding for each pool with workers that take jobs and keep failing.
+// FindFailingWorkers returns a finding for each pool with workers that take jobs and are blamed.
 func FindFailingWorkers(workers []*pb.Worker) (found []FailingWorkers) {
 	var pools []string
 	ready, failing := map[string]int{}, map[string][]*pb.Worker{}
@@ -50,7 +68,7 @@ func FindFailingWorkers(workers []*pb.Worker) (found []FailingWorkers) {
 			continue
 		}
 		ready[w.Pool]++
-		if w.Failing == nil {
+		if BlameOf(w) == nil {
 			continue
 		}
 		if len(failing[w.Pool]) == 0 {
@@ -67,22 +85,19 @@ func FindFailingWorkers(workers []*pb.Worker) (found []FailingWorkers) {
 func describeFailing(failing []*pb.Worker, ready int) string {
 	first := failing[0]
 	if len(failing) == 1 {
-		return fmt.Sprintf("worker %s of pool %s %s", first.Name, first.Pool, DescribeStreak(first.Failing))
+		return fmt.Sprintf("worker %s of pool %s %s", first.Name, first.Pool, DescribeBlame(first))
 	}
 	var names []string
 	for _, w := range failing[:min(len(failing), maxFailingNamed)] {
-		heldBack := ""
-		if w.Failing.HeldBack {
+		blame, heldBack := BlameOf(w), ""
+		if blame.HeldBack {
 			heldBack = ", held back"
 		}
-		names = append(names, fmt.Sprintf("%s (%d in a row%s)", w.Name, w.Failing.Failures, heldBack))
+		names = append(names, fmt.Sprintf("%s (%d attempts%s)", w.Name, blame.Failures, heldBack))
 	}
 	text := fmt.Sprintf("%d of %d workers of pool %s keep failing: %s", len(failing), ready, first.Pool, strings.Join(names, ", "))
 	if len(failing) > maxFailingNamed {
 		text += fmt.Sprintf(" and %d more", len(failing)-maxFailingNamed)
-	}
-	if 2*len(failing) > ready {
-		text += "; the cause is probably in the jobs"
 	}
 	return text
 }

@@ -1,18 +1,22 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// WorkerLoad returns a worker's running jobs and its slots, as in "3/8", or "9/8+1" with an extra slot.
+// UsedSlots returns the slots that a worker's jobs hold. A node of an older release reports only their number.
+func UsedSlots(w *pb.Worker) uint32 { return cmp.Or(w.UsedSlots, w.Running) }
+
+// WorkerLoad returns a worker's used slots and all its slots, as in "3/8", or "9/8+1" with an extra slot.
 func WorkerLoad(w *pb.Worker) string {
 	if w.ExtraSlots == 0 {
-		return fmt.Sprintf("%d/%d", w.Running, w.Slots)
+		return fmt.Sprintf("%d/%d", UsedSlots(w), w.Slots)
 	}
-	return fmt.Sprintf("%d/%d+%d", w.Running, w.Slots, w.ExtraSlots)
+	return fmt.Sprintf("%d/%d+%d", UsedSlots(w), w.Slots, w.ExtraSlots)
 }
 
 // ShareCells returns a client's share, held slots and recent average, for a table. A client without

@@ -12,7 +12,7 @@ import (
 func TestOverviewListsWarningsOnce(t *testing.T) {
 	var d overviewData
 	d.addWorkerProblems([]*pb.Worker{{Name: "w1", Pool: "linux", Connected: true, Why: "the disk is nearly full"}, {Name: "w2", Connected: true},
-		{Name: "w3", Pool: "linux", Connected: true, State: "ready", Failing: &pb.FailureStreak{Failures: 6}}})
+		{Name: "w3", Pool: "linux", Connected: true, State: "ready", Blame: &pb.WorkerBlame{Failures: 6}}})
 	d.addNodes(nodeRows([]client.NodeReport{
 		{Status: &pb.NodeStatus{Name: "n1", State: "leader", Warning: "the last backup is old"}},
 		{Status: &pb.NodeStatus{Name: "n2", Warning: "the certificate expires"}},
@@ -24,7 +24,7 @@ func TestOverviewListsWarningsOnce(t *testing.T) {
 		{"nodes n2, n3: the certificate expires", "/cluster"},
 		{"node n3: disk error: no space left", "/cluster"},
 		{"worker w1 of pool linux takes no jobs: the disk is nearly full", "/worker/linux/w1"},
-		{"worker w3 of pool linux has failed 6 attempts in a row", "/worker/linux/w3"},
+		{"worker w3 of pool linux has failed 6 attempts at work that succeeds elsewhere", "/worker/linux/w3"},
 	}
 	if !slices.Equal(d.Problems, want) {
 		t.Errorf("the problems are %q; want %q", d.Problems, want)

@@ -97,7 +97,7 @@ var templateFuncs = template.FuncMap{
 	"clock": func(at int64) template.HTML {
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
 	},
-	"kind": func(k pb.OutcomeKind) stateLabel { return outcomeLabel(&pb.Outcome{Kind: k}) }, "worker": workerLabel, "streak": ui.DescribeStreak, "spelled": ui.AuditDetail,
+	"kind": func(k pb.OutcomeKind) stateLabel { return outcomeLabel(&pb.Outcome{Kind: k}) }, "worker": workerLabel, "blame": ui.DescribeBlame, "spelled": ui.AuditDetail,
 	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause, "measurements": phasetext.FormatWithUsage,
 }
 

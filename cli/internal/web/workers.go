@@ -31,9 +31,9 @@ func workerLabel(w *pb.Worker) stateLabel {
 		return stateLabel{"off", "unknown"}
 	case w.Pause != nil:
 		return stateLabel{"off", strings.TrimPrefix(word, ", ")}
-	case w.State == "ready" && w.Failing != nil:
+	case w.State == "ready" && ui.BlameOf(w) != nil:
 		return stateLabel{"bad", ui.WorkerState(w)}
-	case w.State == "ready" && w.Running > 0 && w.Running >= w.Slots:
+	case w.State == "ready" && w.Running > 0 && ui.UsedSlots(w) >= w.Slots:
 		return stateLabel{"run", "full"}
 	case w.State == "ready" && w.Running > 0:
 		return stateLabel{"run", "busy"}

@@ -25,14 +25,14 @@ func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string
 			details = append(details, "previously, "+last.End())
 		}
 	case pb.JobState_JOB_STATE_BACKOFF:
-		why, details = t.backoffReason(j), t.explainStreak(j)
+		why, details = t.backoffReason(j), t.explainBlame(j)
 	case pb.JobState_JOB_STATE_RUNNING:
 		why, details = t.explainRunning(j)
-		details = append(details, t.explainStreak(j)...)
+		details = append(details, t.explainBlame(j)...)
 	default:
 		why = "the job has finished: " + fsm.OutcomeName(j.Outcome.GetKind())
-		if plan.ExtendsStreak(j, j.Outcome) {
-			details = t.explainStreak(j)
+		if plan.MayBeWorkersFault(j, j.Outcome) {
+			details = t.explainBlame(j)
 		}
 	}
 	return ahead, why, details, nil

@@ -27,35 +27,34 @@ func (l *Leader) ClearFailures(pool string, workers []string) {
 	chans.Wake(t.results.wake)
 }
 
-// mentionStreak adds to the message of a failed attempt that its worker keeps failing, if it does. The
-// count leaves out results that are still in flight.
-func (s *session) mentionStreak(lease fsm.LeaseID, o *pb.Outcome) {
+// mentionBlame adds to the message of a failed attempt that its worker is blamed, if it is.
+func (s *session) mentionBlame(lease fsm.LeaseID, o *pb.Outcome) {
 	if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return
 	}
-	extends := false
+	counts := false
 	s.term.store.View(func(st *fsm.State) {
 		j, _, ok := st.Attempt(lease)
-		extends = ok && plan.ExtendsStreak(j, o)
+		counts = ok && plan.MayBeWorkersFault(j, o)
 	})
 	s.term.mu.Lock()
-	failures := s.pool.plan.CountFailures(s.name) + 1
+	blame := s.pool.plan.ShowBlame(s.name)
 	s.term.mu.Unlock()
-	if !extends || failures < plan.FailingAfter {
+	if !counts || blame == nil {
 		return
 	}
 	if o.Message != "" {
 		o.Message += "; "
 	}
-	o.Message += fmt.Sprintf("worker %s has failed %d attempts in a row", s.name, failures)
+	o.Message += fmt.Sprintf("worker %s has failed %d attempts at work that succeeds elsewhere", s.name, blame.Failures)
 }
 
-// explainStreak returns a line of explanation if the worker of a job's last attempt keeps failing.
-func (t *term) explainStreak(j *fsm.Job) []string {
+// explainBlame returns a line of explanation if the worker of a job's last attempt is blamed.
+func (t *term) explainBlame(j *fsm.Job) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p, ok := t.pools[j.Pool]; ok {
-		return p.plan.ExplainStreak(j.Worker())
+		return p.plan.ExplainBlame(j.Worker())
 	}
 	return nil
 }

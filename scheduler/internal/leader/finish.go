@@ -21,7 +21,7 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 		return
 	}
 	outcome := sanitizeOutcome(f.Outcome)
-	s.mentionStreak(fsm.LeaseID(f.Lease), outcome)
+	s.mentionBlame(fsm.LeaseID(f.Lease), outcome)
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 		Lease:   f.Lease,
 		Holder:  &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]},

@@ -20,12 +20,12 @@ const (
 // gauges are read from the state and the leader's memory at scrape time. Only the leader reports them,
 // so a sum over all nodes is correct. No gauge iterates over all jobs.
 type gauges struct {
-	leader              *Leader
-	submitted           *prometheus.Desc
-	perPool             []poolGauge
-	clients             *prometheus.Desc
-	workers, streaks    *prometheus.Desc
-	share, held, recent *prometheus.Desc
+	leader                   *Leader
+	submitted                *prometheus.Desc
+	perPool                  []poolGauge
+	clients                  *prometheus.Desc
+	workers, streaks, blames *prometheus.Desc
+	share, held, recent      *prometheus.Desc
 }
 
 // poolGauge is a gauge with one value per pool.
@@ -68,6 +68,7 @@ func (m *metrics) registerGauges(l *Leader) {
 		recent:    desc("client_slots_recent", "Slots that a client has held on average, with a half-life of five minutes.", "pool", "client"),
 		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
 		streaks:   desc("failures_in_a_row", "Attempts that have failed in a row on a worker. Only ready workers with five or more are listed.", "pool", "worker"),
+		blames:    desc("failures_blamed", "Attempts that have failed on a worker although the same work succeeds elsewhere. Only ready workers that are blamed are listed.", "pool", "worker"),
 		perPool: []poolGauge{
 			gauge("jobs_queued", "Queued jobs.", func(f *poolStats) int { return f.Queued }),
 			gauge("jobs_queued_urgent", "Queued jobs that are urgent.", func(f *poolStats) int { return f.urgent }),
@@ -85,7 +86,7 @@ func (m *metrics) registerGauges(l *Leader) {
 }
 
 func (g *gauges) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{g.submitted, g.clients, g.workers, g.streaks, g.share, g.held, g.recent} {
+	for _, d := range []*prometheus.Desc{g.submitted, g.clients, g.workers, g.streaks, g.blames, g.share, g.held, g.recent} {
 		out <- d
 	}
 	for _, p := range g.perPool {
@@ -121,6 +122,9 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		}
 		for worker, n := range f.streaks {
 			send(g.streaks, n, f.Name, worker)
+		}
+		for worker, n := range f.blames {
+			send(g.blames, n, f.Name, worker)
 		}
 		for _, c := range topWaitingClients(f.waiting) {
 			send(g.clients, c.jobs, f.Name, c.client)

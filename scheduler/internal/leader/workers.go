@@ -24,7 +24,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		if !ok {
 			continue
 		}
-		w.Failing = p.plan.ShowStreak(w.Name)
+		w.Failing, w.Blame = p.plan.ShowStreak(w.Name), p.plan.ShowBlame(w.Name)
 		if m.isAwaited(now) {
 			w.State = Awaited
 		}
@@ -66,6 +66,7 @@ type workerCounts struct {
 	connected, lost, slots, free int
 	heldBack                     int
 	streaks                      map[string]int // failures in a row, of the ready workers that keep failing
+	blames                       map[string]int // failures of work that succeeds elsewhere, of the ready workers that are blamed
 }
 
 // countWorkers returns the counts for a pool with the given number of registered workers.
@@ -73,7 +74,7 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := workerCounts{states: map[string]int{"ready": 0, "paused": 0, "draining": 0, "not ready": 0, Silent: 0, "disconnected": 0}}
-	c.streaks = map[string]int{}
+	c.streaks, c.blames = map[string]int{}, map[string]int{}
 	if p, ok := t.pools[pool]; ok {
 		now := t.elapsed()
 		for _, m := range p.roster.workers {
@@ -82,7 +83,7 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 				c.connected++
 				c.slots += int(m.session.slots)
 				c.states[m.session.stateName()]++
-				c.addStreak(m, p.plan.ShowStreak(m.name))
+				c.addFailures(m, p.plan.ShowStreak(m.name), p.plan.ShowBlame(m.name))
 			case m.pause == nil && !m.isAwaited(now):
 				c.lost++
 			}
@@ -93,14 +94,19 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 	return c
 }
 
-// addStreak counts a connected worker if it keeps failing. An operator has already dealt with one that is
+// addFailures counts a connected worker if it keeps failing. An operator has already dealt with one that is
 // paused, and one that is not ready has an alert of its own.
-func (c *workerCounts) addStreak(m *workerState, s *pb.FailureStreak) {
-	if s == nil || m.session.stateName() != "ready" {
+func (c *workerCounts) addFailures(m *workerState, streak *pb.FailureStreak, blame *pb.WorkerBlame) {
+	if m.session.stateName() != "ready" {
 		return
 	}
-	c.streaks[m.name] = int(s.Failures)
-	if s.HeldBack {
+	if streak != nil {
+		c.streaks[m.name] = int(streak.Failures)
+	}
+	if blame != nil {
+		c.blames[m.name] = int(blame.Failures)
+	}
+	if blame.GetHeldBack() {
 		c.heldBack++
 	}
 }

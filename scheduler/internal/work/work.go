@@ -1,0 +1,65 @@
+// Package work says which jobs do the same work, whatever their commits. Workers are compared only on such jobs.
+package work
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"strings"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
+)
+
+// Title is what people know a job by: its client, its project, and its name or else its command.
+type Title struct {
+	Client     string
+	repository string // of a checkout, in the same form for all its addresses; of an upload, see UploadedProject
+	directory  string // tells uploads with the same repository apart
+	name       string
+	command    fsm.Digest // only without a name
+}
+
+// Key is equal for jobs that do the same work. Their labels count too, since the same tests may fail on one
+// kind of machine only.
+type Key struct {
+	Title
+	labels string
+}
+
+// Identify returns a job's work. spec may be nil.
+func Identify(j *fsm.Job, spec *pb.JobSpec) Key {
+	key := Key{Title: Title{Client: j.Client, name: j.About.GetName()}}
+	if url := spec.GetGit().GetUrl(); url != "" {
+		key.repository = jobkind.ProjectHint(url, url)
+	} else {
+		key.repository, key.directory = UploadedProject(spec), spec.GetLayers().GetProject()
+	}
+	if key.name == "" && spec != nil {
+		key.command = identifyCommand(spec)
+	}
+	for _, label := range j.Labels {
+		key.labels += label.Name + "=" + label.Value + "\x00"
+	}
+	return key
+}
+
+// UploadedProject returns the name of the project that a job has uploaded, or "" if it is unknown. Clients put it
+// into the cache hint or, for a job without caches, into the layers.
+func UploadedProject(spec *pb.JobSpec) string {
+	if spec.GetUpload() == "" {
+		return ""
+	}
+	name, _, _ := strings.Cut(spec.GetLayers().GetProject(), " #")
+	return cmp.Or(spec.CacheHint, name)
+}
+
+// identifyCommand avoids the cost of a summary where it can.
+func identifyCommand(spec *pb.JobSpec) fsm.Digest {
+	if kind := kinds.Of(spec); kind != nil && kind.Command != nil {
+		command := kind.Command(spec)
+		return sha256.Sum256([]byte(command.GetDir() + "\x00" + strings.Join(command.GetArgv(), "\x00")))
+	}
+	return sha256.Sum256([]byte(kinds.Summarize(&pb.JobSpec{Kind: spec.Kind}).Command))
+}

@@ -1,0 +1,192 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
+)
+
+// A broken worker fails each job at once, so it would use up the queue before any other worker has shown that
+// the jobs are sound. With Policy.HoldBack, a client's jobs therefore go to other workers for a pause, once
+// five more of them have failed on a worker than succeeded. Then the worker gets them one by one, until one
+// succeeds. That blames nobody, and concerns no other client.
+
+// trialInterval is how long a suspect waits for a further job while its trial runs, in ms.
+const trialInterval = 15_000
+
+// suspects lists the workers that a client's jobs are kept from. Both lists are sorted, and never changed in place.
+type suspects struct {
+	all     []string
+	avoided []string // those that may not take a trial now
+}
+
+// isSuspect reports whether a client's jobs keep failing on the worker. Five failures in a row count for
+// each client that had a part in them.
+func (r *workerRecord) isSuspect(client string) bool {
+	d, ok := r.doubts[client]
+	return ok && (d.excess >= FailingAfter || r.inARow >= FailingAfter)
+}
+
+// failsOnMostWorkers reports whether a client suspects more than half of the workers, as after a bad commit.
+func (p *Pool) failsOnMostWorkers(client string) bool {
+	active, suspects := 0, 0
+	for name, w := range p.workers {
+		if !w.isActive() {
+			continue
+		}
+		active++
+		if r, ok := p.records[name]; ok && r.isSuspect(client) {
+			suspects++
+		}
+	}
+	return 2*suspects > active
+}
+
+// dropSuspicions is called when a client's jobs have turned out to be at fault. Their failures are no
+// evidence, and they avoid no worker.
+func (p *Pool) dropSuspicions(client string) {
+	for _, r := range p.records {
+		if d, ok := r.doubts[client]; ok {
+			d.evidence, d.pause, d.nextTrial = nil, pause{}, 0
+		}
+	}
+	p.setSuspects(client, nil)
+}
+
+// avoidSuspect keeps a client's jobs from the worker of a failed attempt. A worker that is held back has
+// pauses of its own.
+func (p *Pool) avoidSuspect(client string, d *doubt, a *fsm.Attempt) {
+	if w, ok := p.workers[a.Worker]; !ok || w.isHeldBack || !p.policy.HoldBack {
+		return
+	}
+	d.pause.extend(a)
+	d.nextTrial = max(d.nextTrial, d.pause.end)
+	p.setSuspects(client, mergeNames(p.suspects[client].all, []string{a.Worker}))
+}
+
+func (p *Pool) stopAvoiding(client, worker string) {
+	p.setSuspects(client, withoutName(slices.Clone(p.suspects[client].all), worker))
+}
+
+// retrySuspects ends the pauses of workers that a success has added evidence against, if one more failure
+// may now settle the matter. before is the work's previous lastSuccess.
+func (p *Pool) retrySuspects(results *workResults, before fsm.JobID, now int64) {
+	isNew := func(f failure) bool { return f.work == results && f.job > before && f.isConfirmed() }
+	for _, name := range p.suspects[results.client].avoided {
+		r := p.records[name]
+		d := r.doubts[results.client]
+		if r.blame == nil && slices.ContainsFunc(d.evidence, isNew) && len(r.confirmedFailures()) >= FailingAfter {
+			d.pause.end, d.nextTrial = min(d.pause.end, now), 0
+		}
+	}
+	p.setSuspects(results.client, p.suspects[results.client].all)
+}
+
+// reviewSuspects offers trials to the suspects whose time has come, and forgets those that were cleared.
+func (p *Pool) reviewSuspects() {
+	if len(p.suspects) == 0 {
+		return
+	}
+	isCleared := func(name string) bool { return p.records[name] == nil || !p.policy.HoldBack }
+	for _, client := range slices.Sorted(maps.Keys(p.suspects)) {
+		p.setSuspects(client, slices.DeleteFunc(slices.Clone(p.suspects[client].all), isCleared))
+	}
+}
+
+// avoidsSuspects reports whether any suspect waits for its next trial.
+func (p *Pool) avoidsSuspects() bool {
+	for _, s := range p.suspects {
+		if len(s.avoided) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// noteSuspectsTrial is called when a worker gets a job of a class. If that is a trial, the next has to wait.
+func (p *Pool) noteSuspectsTrial(w *worker, c *class) {
+	if all := p.suspects[c.client].all; slices.Contains(all, w.name) {
+		d := p.records[w.name].doubts[c.client]
+		d.nextTrial = max(d.nextTrial, p.now+trialInterval)
+		p.storeSuspects(c.client, p.listSuspects(c.client, all))
+	}
+}
+
+// listSuspects finds out which of a client's suspects are avoided now.
+func (p *Pool) listSuspects(client string, all []string) suspects {
+	mayTakeTrial := func(name string) bool { return p.records[name].doubts[client].nextTrial <= p.now }
+	return suspects{all, slices.DeleteFunc(slices.Clone(all), mayTakeTrial)}
+}
+
+// setSuspects changes a client's suspects, and plans its jobs again. While there are any, the client's jobs
+// have classes of their own, so that a further change costs no time for each job.
+func (p *Pool) setSuspects(client string, all []string) {
+	before, after := p.suspects[client], p.listSuspects(client, all)
+	if slices.Equal(before.all, after.all) && slices.Equal(before.avoided, after.avoided) {
+		return
+	}
+	p.Batch(func() {
+		p.storeSuspects(client, after)
+		if len(before.all) == 0 {
+			p.reclassifyJobsOf(client)
+		}
+		for _, name := range after.avoided {
+			if w, ok := p.workers[name]; ok {
+				p.replanJobsOf(w, func(j *job) bool { return j.class.client == client && j.class.avoidsByName(w) })
+			}
+		}
+	})
+}
+
+// storeSuspects applies a change of a client's suspects to its classes.
+func (p *Pool) storeSuspects(client string, s suspects) {
+	p.suspects[client] = s
+	if len(s.all) == 0 {
+		delete(p.suspects, client)
+	}
+	for _, c := range p.avoiding {
+		if c.client != client {
+			continue
+		}
+		before := c.avoid
+		c.avoid = mergeNames(c.ownAvoid, s.avoided)
+		p.findAlternatives(c)
+		for _, name := range mergeNames(before, c.avoid) {
+			if w, ok := p.workers[name]; ok && w.connected {
+				p.refitToClass(w, c)
+			}
+		}
+	}
+}
+
+// reclassifyJobsOf moves the waiting jobs of a client to classes of its own.
+func (p *Pool) reclassifyJobsOf(client string) {
+	u, ok := p.usages[client]
+	if !ok {
+		return
+	}
+	for _, j := range u.jobs.Items() {
+		again := p.originalJob(j)
+		if j.place != granted && p.needOf(*again).client != j.class.client {
+			p.Remove(j.id)
+			p.Queue(*again)
+		}
+	}
+}
+
+// needOf returns the needs that decide a job's class. A person's commands never avoid suspects.
+func (p *Pool) needOf(j Job) Need {
+	if len(p.suspects[j.Client].all) > 0 && !j.Need.Interactive && !jobkind.IsWorkspaceHint(j.Hint) {
+		j.Need.client = j.Client
+	}
+	return j.Need
+}
+
+// mergeNames returns the names of two lists, sorted, in a new list.
+func mergeNames(a, b []string) []string {
+	names := slices.Concat(a, b)
+	slices.Sort(names)
+	return slices.Compact(names)
+}

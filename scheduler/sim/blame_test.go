@@ -1,0 +1,201 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+const day = 24 * time.Hour
+
+func (f *farm) expectEverBlamed(want ...string) {
+	f.t.Helper()
+	if got := slices.Sorted(maps.Keys(f.everBlamed)); !slices.Equal(got, want) {
+		f.t.Errorf("the workers %v were blamed, want %v", got, want)
+	}
+}
+
+// eachDay plays days on a pool of ten workers with four slots, with and without caches.
+func eachDay(t *testing.T, play func(f *farm, seed uint64)) {
+	for seed := range uint64(testenv.Shrink(t, 4, 2)) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			f := newFarm(t, unlimitedQueueConfig(), 10, 4)
+			f.hasNoCaches = seed%2 == 1
+			play(f, seed)
+		})
+	}
+}
+
+func TestBlameSavesTheJobsOfADay(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name         string
+		broken       []string
+		passingNames int
+		most         float64 // per cent
+	}{
+		{"one broken worker", []string{"w7"}, 0, 2},
+		{"a quarter of the names pass there", []string{"w7"}, 1, 4},
+		{"two broken workers", []string{"w3", "w7"}, 0, 4},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			eachDay(t, func(f *farm, seed uint64) {
+				f.passingNames = c.passingNames
+				f.At(time.Duration(seed/2)*time.Hour, func() error {
+					for _, name := range c.broken {
+						f.broken[name] = true
+					}
+					return nil
+				})
+				f.pushFor(day, 40, seed)
+				all, failed := f.countSound()
+				share := 100 * float64(failed) / float64(all)
+				f.t.Logf("%d of %d sound jobs failed (%.2f %%)", failed, all, share)
+				if share >= c.most {
+					f.t.Errorf("want less than %v %%", c.most)
+				}
+				f.expectEverBlamed(c.broken...)
+			})
+		})
+	}
+}
+
+// Each hour has a bad commit, and ten minutes later its fix. The commits differ in how soon their jobs fail, and
+// in how many names these have.
+func TestBlameSparesWorkersAfterBadCommits(t *testing.T) {
+	t.Parallel()
+	eachDay(t, func(f *farm, seed uint64) {
+		push := func(at time.Duration, names int, b build) {
+			f.At(at, func() error {
+				for n := range 500 {
+					f.submit(1, Submission{Client: "team0", Name: fmt.Sprint("target ", n%names)}, b)
+				}
+				return nil
+			})
+		}
+		for hour := range 18 {
+			at, names := time.Duration(hour+1)*time.Hour, []int{1, 20, 500}[hour/2%3]
+			push(at, names, build{takes: []time.Duration{brokenBuildTime, 30 * time.Second}[hour%2], fails: true})
+			push(at+10*time.Minute, names, build{takes: 20 * time.Second})
+		}
+		f.pushFor(day, 40, seed)
+		f.expectEverBlamed()
+	})
+}
+
+// A developer's builds fail for a while, and then pass for a while.
+func TestBlameSparesWorkersOfAFailingDeveloper(t *testing.T) {
+	t.Parallel()
+	develop := func(f *farm, seed uint64, hint string) {
+		random := rand.New(rand.NewPCG(seed, 5))
+		b := build{takes: 20 * time.Second}
+		for at := time.Duration(0); at < day; at += 3 * time.Minute {
+			b.fails = random.IntN(10) < map[bool]int{true: 7, false: 4}[b.fails]
+			next := b
+			f.At(at, func() error {
+				f.submit(1, Submission{Client: "ada" + hint, Name: "test", Hint: hint}, next)
+				return nil
+			})
+		}
+	}
+	eachDay(t, func(f *farm, seed uint64) {
+		develop(f, seed, "")
+		develop(f, seed+100, "app")
+		f.pushFor(day, 40, seed)
+		f.expectEverBlamed()
+	})
+	for seed := range uint64(12) {
+		f := newFarm(t, unlimitedQueueConfig(), 1+int(seed%3), 2)
+		develop(f, seed, []string{"", "app"}[seed%2])
+		f.must(f.Advance(day))
+		f.expectEverBlamed()
+	}
+}
+
+// The broken worker could fail the whole queue before any other has a result.
+func TestBlameSavesABurstOfJobs(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name        string
+		names, most int
+		hasLinter   bool
+		blamed      []string
+	}{
+		{"one name", 1, 6, false, []string{"w5"}},
+		{"one of four names passes", 4, 9, true, []string{"w5"}},
+		{"no work runs twice", 60, 7, false, nil},
+	} {
+		f := newFarm(t, unlimitedQueueConfig(), 5, 1)
+		f.broken["w5"] = true
+		for n := range 60 {
+			b := build{takes: 5 * time.Second, passesAnywhere: c.hasLinter && n%4 == 0}
+			f.submit(1, Submission{Client: "ci", Name: fmt.Sprint("job ", n%c.names)}, b)
+		}
+		f.finishAll()
+		_, failed := f.countSound()
+		t.Logf("%s: %d of 60 failed", c.name, failed)
+		f.expectSoundFailures(c.most)
+		f.expectEverBlamed(c.blamed...)
+	}
+}
+
+func TestBlameAddsUpTheFailuresOfManyClients(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t, unlimitedQueueConfig(), 3, 1)
+	f.broken["w2"] = true
+	for n := range 200 {
+		f.run(Submission{Client: fmt.Sprint("dev", n%10)}, soundBuild)
+	}
+	f.expectHeldBack("w2")
+	f.expectSoundFailures(25)
+}
+
+func TestHeldBackWorkerKeepsItsWorkspaces(t *testing.T) {
+	t.Parallel()
+	for _, isPoolFull := range []bool{false, true} {
+		f := newFarm(t, unlimitedQueueConfig(), 2, 1)
+		command := Submission{Client: "ci", Hint: "weir-workspace/app", Interactive: true}
+		quick := build{takes: time.Second, passesAnywhere: true}
+		home := f.run(command, quick).Worker()
+		f.broken[home] = true
+		f.submit(30, Submission{Client: "ci"}, soundBuild)
+		f.finishAll()
+		if isPoolFull {
+			f.submit(3, Submission{Client: "ci"}, soundBuild)
+			f.must(f.Advance(5 * time.Second))
+		}
+		f.expectHeldBack(home)
+		f.submit(1, command, quick)
+		f.must(f.Advance(2 * time.Second))
+		if j := f.finished[len(f.finished)-1]; !j.Interactive || j.Worker() != home {
+			t.Errorf("full pool %v: the last job to finish is %d, on %s; the workspace is on %s", isPoolFull, j.ID, j.Worker(), home)
+		}
+		command.Hint = "weir-workspace/new"
+		if j := f.run(command, quick); j.Worker() == home {
+			t.Errorf("full pool %v: a new workspace went to the worker that is held back", isPoolFull)
+		}
+	}
+}
+
+// Until the first of these builds ends, nothing shows whether they are sound.
+func TestSuspectGetsLongBuildsOneByOne(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t, unlimitedQueueConfig(), 2, 8)
+	f.broken["w2"] = true
+	f.submit(100, Submission{Client: "ci"}, build{takes: 2 * time.Hour})
+	f.must(f.Advance(100 * time.Minute))
+	f.expectSoundFailures(12 + 7) // those before the first pause, and one after each
+	f.expectEverBlamed()
+	f.submit(8, Submission{Client: "other"}, build{takes: time.Minute, passesAnywhere: true})
+	f.must(f.Advance(time.Second))
+	if w, _ := f.state.Worker(Pool, "w2"); w.Leases != 8 {
+		t.Errorf("the suspect runs %d jobs of another client", w.Leases)
+	}
+}
