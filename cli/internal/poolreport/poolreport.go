@@ -83,6 +83,31 @@ func (r Report) DescribeLoad() string {
 	return text
 }
 
+// DescribeFullPool says in one sentence whether jobs waited because the pool was full. It returns "" if the
+// report cannot tell.
+func (r Report) DescribeFullPool() string {
+	waits := r.FullPoolWaits
+	if waits == nil {
+		return ""
+	}
+	if waits.WaitTimeMs <= r.GetLoad().GetWaits().GetJobs()*time.Second.Milliseconds() {
+		return "Jobs hardly waited, so the pool was large enough."
+	}
+	if waits.Slots == 0 {
+		return "Jobs waited because the pool has no workers."
+	}
+	size := "today's " + count(waits.Slots, "slot", "slots")
+	if r.Slots == 0 {
+		size = "the " + count(waits.Slots, "slot", "slots") + " of its peak"
+	}
+	part := float64(waits.FullTimeMs) / float64(waits.WaitTimeMs)
+	if part >= 0.5 {
+		return fmt.Sprintf("Jobs waited because the pool was full: for %s of their waiting time, %s had no room for them.", formatPercent(part), size)
+	}
+	return fmt.Sprintf("Jobs waited mostly for labels, limits, caches or absent workers, not for a full pool: "+
+		"for %s of their waiting time, %s had room for them.", formatPercent(1-part), size)
+}
+
 // IsLong reports whether the period has too many hours to list them.
 func (r Report) IsLong() bool { return len(r.Hours) > maxHoursListed }
 

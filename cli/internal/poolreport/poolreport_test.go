@@ -3,6 +3,7 @@ package poolreport_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -31,9 +32,11 @@ func crowdedReport(hours int) *pb.PoolReport {
 	}}
 	r := &pb.PoolReport{
 		Pool: long, NowMs: time.Date(2026, time.March, 2, 9, 0, 0, 0, time.UTC).UnixMilli(), UtcOffsetMinutes: 345, Shortened: true, Jobs: many, Slots: 4096, Load: load,
-		HoursOfDay:  []*pb.ReportHourOfDay{{Hour: 9, Load: load}},
-		Clients:     []*pb.ClientReport{{Client: long, Jobs: many, SlotTimeMs: 4096 * month, UsedFraction: 0.001, ShareFraction: 1, Waits: waits}},
-		NamesByTime: names, NamesByMemory: names, FlakyNames: names, NameCount: many,
+		FullPoolWaits: &pb.FullPoolWaits{Slots: 4096, WaitTimeMs: many * month, FullTimeMs: many * month / 4 * 3},
+		Repeats:       []*pb.RepeatReport{{Cause: "failed health check", Attempts: many, SucceededJobs: many, LastJob: 100 * many}},
+		HoursOfDay:    []*pb.ReportHourOfDay{{Hour: 9, Load: load}},
+		Clients:       []*pb.ClientReport{{Client: long, Jobs: many, SlotTimeMs: 4096 * month, UsedFraction: 0.001, ShareFraction: 1, Waits: waits}},
+		NamesByTime:   names, NamesByMemory: names, FlakyNames: names, NameCount: many,
 		Workers: []*pb.WorkerReport{{
 			Worker: long, Attempts: many, WorkerErrors: many, ComparedAttempts: many, ComparedFailures: many, ExpectedFailures: many, TimedRuns: many, TimeRatio: 100,
 			FailsMore: true, Slower: true,
@@ -60,7 +63,8 @@ func TestReportFits80Columns(t *testing.T) {
 				t.Errorf("too wide, or not plain text: %q", line)
 			}
 		}
-		for _, want := range []string{title, "14:45 (UTC+05:45)", "--keep-jobs", "first 1 of 1000000", "<1%", "fails more often", "is slower"} {
+		for _, want := range []string{title, "14:45 (UTC+05:45)", "--keep-jobs", "first 1 of 1000000", "<1%", "fails more often", "is slower",
+			"the pool was full: for 75% of", "failed health check 1000000"} {
 			if !strings.Contains(strings.Join(strings.Fields(text), " "), want) {
 				t.Errorf("want %q in:\n%s", want, text)
 			}
@@ -72,6 +76,19 @@ func TestClientsReportSaysWhatItCovers(t *testing.T) {
 	r := crowdedReport(1)
 	r.OnlyClients, r.Clients[0].ShareFraction = []string{"ada", "ci"}, 0
 	if text := printReport(t, r); !strings.Contains(text, "only the jobs of 2 clients: ada, ci.") || strings.Contains(text, "SHARE") {
+		t.Errorf("got:\n%s", text)
+	}
+}
+
+func TestReportListsFewOfManyWorkers(t *testing.T) {
+	t.Parallel()
+	r := crowdedReport(1)
+	for n := range int64(400) {
+		r.Workers = append(r.Workers, &pb.WorkerReport{Worker: fmt.Sprint("spot-", n), Attempts: n})
+	}
+	r.WorkerCount = int64(len(r.Workers))
+	text := printReport(t, r)
+	if strings.Count(text, "spot-") != 19 || !strings.Contains(text, "spot-399 ") || !strings.Contains(text, "20 of 401") {
 		t.Errorf("got:\n%s", text)
 	}
 }

@@ -1,7 +1,10 @@
 package poolreport
 
 import (
+	"cmp"
 	"fmt"
+	"math"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,8 +14,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// namesShown is how many names a table has. The report itself has more.
-const namesShown = 10
+// How many rows a table has, and how many findings follow the workers. The report itself has more.
+const (
+	namesShown    = 10
+	workersShown  = 20
+	findingsShown = 10
+)
 
 // Table is a section of a report. Its first column names the rows, and an empty cell means "unknown".
 type Table struct {
@@ -100,8 +107,21 @@ func (r Report) FlakyTable() Table {
 	})
 	const same = "with the same source, command, image, variables and labels"
 	t.Title, t.Total = "Flaky", r.FlakyNameCount
-	t.Note = "A build is flaky if it both failed and succeeded " + same + ". The number after the slash counts the builds that ran more than once. The two jobs are an example."
-	t.Empty = "No build both failed and succeeded " + same + "."
+	t.Note = "A build is flaky if it both failed and succeeded " + same + ", unless a broken worker failed it. " +
+		"The number after the slash counts the builds that ran more than once. The two jobs are an example."
+	t.Empty = "No build both failed and succeeded " + same + ", except on a broken worker."
+	return t
+}
+
+// RepeatTable says why jobs have started again. Its last column is the id of a job.
+func (r Report) RepeatTable() Table {
+	t := Table{
+		Title: "Repeats", Note: "These attempts were followed by another. \"Succeeded\" counts the jobs that succeeded in the end.",
+		Columns: []ui.Column{{Title: "CAUSE", Room: 24}, {Title: "ATTEMPTS"}, {Title: "SUCCEEDED"}, {Title: "LAST JOB"}},
+	}
+	for _, c := range r.Repeats {
+		t.Rows = append(t.Rows, []string{c.Cause, formatNumber(c.Attempts), formatNumber(c.SucceededJobs), fmt.Sprint(c.LastJob)})
+	}
 	return t
 }
 
@@ -115,6 +135,8 @@ func nameTable(names []*pb.NameReport, titles []string, cells func(*pb.NameRepor
 		from := n.Client
 		if n.Repository != "" {
 			from += ": " + ui.ShortRepository(n.Repository)
+		} else if n.Project != "" {
+			from += ": " + ui.Clean(path.Base(n.Project))
 		}
 		t.Rows = append(t.Rows, append([]string{Title(n), from}, cells(n)...))
 	}
@@ -127,22 +149,38 @@ func (r Report) WorkerTable() Table {
 		Title: "Workers", Total: r.WorkerCount, Empty: "No job has run.",
 		Note: "An error means that the worker was lost, restarted, ran out of memory or could not run the job.",
 		Columns: []ui.Column{
-			{Title: "WORKER", Room: 14}, {Title: "ATTEMPTS"}, {Title: "ERRORS"}, {Title: "FAILED"}, {Title: "EXPECTED"}, {Title: "TIME (RUNS)"},
+			{Title: "WORKER", Room: 14}, {Title: "ATTEMPTS"}, {Title: "ERRORS"}, {Title: "FAILED"}, {Title: "ELSEWHERE"}, {Title: "TIME (RUNS)"},
 		},
 	}
 	if r.canCompareWorkers() {
-		t.Note += " The other figures cover the names that other workers ran too: the failures and errors, " +
-			"how many the others would have had, and the duration compared with theirs."
+		t.Note += " The other figures cover the work that other workers ran too: how much of it failed here, " +
+			"how often it failed elsewhere, and its duration compared with theirs."
 	}
-	for _, w := range r.Workers {
+	for _, w := range r.chooseWorkers() {
 		t.Rows = append(t.Rows, []string{
 			w.Worker, formatNumber(w.Attempts), formatNumber(w.WorkerErrors),
 			emptyUnless(w.ComparedAttempts > 0, formatPart(w.ComparedFailures, w.ComparedAttempts)),
-			emptyUnless(w.ComparedAttempts > 0, fmt.Sprintf("%.1f", w.ExpectedFailures)),
+			emptyUnless(w.ComparedAttempts > 0, formatPercent(w.ExpectedFailures/float64(w.ComparedAttempts))),
 			emptyUnless(w.TimedRuns > 0, fmt.Sprintf("%.2fx (%d)", w.TimeRatio, w.TimedRuns)),
 		})
 	}
 	return t
+}
+
+// chooseWorkers returns all workers or, if they are too many, those that stand out and the busiest.
+func (r Report) chooseWorkers() []*pb.WorkerReport {
+	if len(r.Workers) <= workersShown {
+		return r.Workers
+	}
+	weight := func(w *pb.WorkerReport) int64 {
+		if w.FailsMore || w.Slower {
+			return math.MaxInt64
+		}
+		return w.Attempts
+	}
+	workers := slices.Clone(r.Workers)
+	slices.SortStableFunc(workers, func(a, b *pb.WorkerReport) int { return cmp.Compare(weight(b), weight(a)) })
+	return workers[:workersShown]
 }
 
 // ListWorkerFindings says which workers stand out.
@@ -156,6 +194,9 @@ func (r Report) ListWorkerFindings() (findings []string) {
 			findings = append(findings, fmt.Sprintf("%s is slower: in %d runs, it took %.1f times as long as the other workers.", w.Worker, w.TimedRuns, w.TimeRatio))
 		}
 	}
+	if len(findings) > findingsShown {
+		return append(findings[:findingsShown], fmt.Sprintf("The report's JSON has %d more findings.", len(findings)-findingsShown))
+	}
 	return findings
 }
 
@@ -164,7 +205,7 @@ func (r Report) DescribeEqualWorkers() string {
 	if r.canCompareWorkers() {
 		return "These jobs do not show that any worker fails more often or is slower."
 	}
-	return "No name has run on several workers, so they cannot be compared."
+	return "No work has run on several workers, so they cannot be compared."
 }
 
 func (r Report) canCompareWorkers() bool {

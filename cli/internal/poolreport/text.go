@@ -15,10 +15,14 @@ func (r Report) Print(t *ui.Table) {
 	if r.Jobs == 0 {
 		return
 	}
-	printParagraphs(t, r.DescribeLoad())
-	for _, table := range []Table{r.ClientTable(), r.HourTable(), r.TimeTable(), r.MemoryTable(), r.FlakyTable(), r.WorkerTable()} {
+	printParagraphs(t, r.DescribeLoad(), r.DescribeFullPool())
+	for _, table := range []Table{r.ClientTable(), r.HourTable(), r.TimeTable(), r.MemoryTable(), r.FlakyTable()} {
 		printTable(t, table)
 	}
+	if len(r.Repeats) > 0 {
+		printTable(t, r.RepeatTable())
+	}
+	printTable(t, r.WorkerTable())
 	if len(r.Workers) == 0 {
 		return
 	}

@@ -23,10 +23,10 @@ const defaultReportPeriod = "7d"
 // reportData is a pool's report, with its charts and tables.
 type reportData struct {
 	poolreport.Report
-	Periods                                             []periodLink
-	Charts                                              []barChart
-	ShareBars                                           []shareBar
-	ByClient, ByHour, ByTime, ByMemory, Flaky, ByWorker reportTable
+	Periods                                                      []periodLink
+	Charts                                                       []barChart
+	ShareBars                                                    []shareBar
+	ByClient, ByHour, ByTime, ByMemory, Flaky, ByCause, ByWorker reportTable
 }
 
 type periodLink struct {
@@ -97,6 +97,11 @@ func (d *reportData) addTables(root string) {
 		for i := len(row) - 2; i < len(row); i++ {
 			row[i].URL = root + pathTo("job", row[i].Text)
 		}
+	}
+	d.ByCause = newReportTable(d.RepeatTable())
+	for _, row := range d.ByCause.Cells {
+		last := &row[len(row)-1]
+		last.URL = root + pathTo("job", last.Text)
 	}
 	for _, row := range d.ByWorker.Cells { // a worker may be gone, but its jobs are not
 		row[0].URL = root + jobsQuery{Pool: d.Pool, Worker: row[0].Text}.path()

@@ -44,17 +44,13 @@ func (s *Server) ReportPool(ctx context.Context, req *pb.ReportPoolRequest) (*pb
 	case <-time.After(reportTurnTimeout):
 		return nil, withReason(codes.Unavailable, reason.Busy, "the node is busy with other reports: try again in a moment")
 	}
-	r, err := s.computeReport(ctx, req)
-	if err != nil {
-		return nil, err
+	if req.Stale {
+		return s.computeReport(ctx, req, 0)
 	}
-	if !req.Stale {
-		r.Slots = pool.Slots
-	}
-	return r, nil
+	return s.computeReport(ctx, req, pool.Slots)
 }
 
-func (s *Server) computeReport(ctx context.Context, req *pb.ReportPoolRequest) (*pb.PoolReport, error) {
+func (s *Server) computeReport(ctx context.Context, req *pb.ReportPoolRequest, slots int64) (*pb.PoolReport, error) {
 	id, st := auth.From(ctx), s.Store.Copy(nil)
 	pool, ok := st.Pool(req.Pool)
 	if !ok {
@@ -66,6 +62,7 @@ func (s *Server) computeReport(ctx context.Context, req *pb.ReportPoolRequest) (
 	r, err := report.Compute(limited, st, report.Request{
 		Pool: pool, Since: now - cmp.Or(req.MaxAgeMs, defaultReportAge.Milliseconds()), Now: now, UTCOffsetMinutes: req.UtcOffsetMinutes,
 		Sees: func(j *fsm.Job) bool { return id.SeesJob(st, j) }, WithShares: id.SeesShares(),
+		SeesAll: id.Kind != auth.Submit, Slots: slots,
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("the report on pool %s took longer than %v: choose a shorter period with --since", pool.Name, reportTimeout)}

@@ -15,7 +15,7 @@ const (
 	minUsualMs      = 100 // shorter runs measure only the overhead of a job
 )
 
-// deviation sums, over all names, how far a statistic is above what chance would give.
+// deviation sums, over all work, how far a statistic is above what chance would give.
 type deviation struct{ excess, variance float64 }
 
 func (d deviation) isSignificant() bool {
@@ -35,14 +35,14 @@ func (c *failureComparison) standsOut() bool {
 
 type failureCount struct{ attempts, failures int64 }
 
-// compareFailures adds the attempts of one name to the comparisons of their workers.
+// compareFailures adds the attempts of one work to the comparisons of their workers.
 func compareFailures(samples []sample) {
 	all := failureCount{attempts: int64(len(samples))}
 	byWorker := map[*workerTally]*failureCount{}
 	for _, s := range samples {
 		own := entryOf(byWorker, s.worker)
 		own.attempts++
-		if s.verdict == failed || s.verdict == workerError {
+		if s.isFailure() {
 			own.failures++
 			all.failures++
 		}
@@ -74,7 +74,7 @@ func (c *timeComparison) standsOut() bool {
 	return median(c.ratios) >= minTimeRatio && c.isSignificant()
 }
 
-// compareTimes adds successful runs of one name to the comparisons of their workers.
+// compareTimes adds successful runs of one work to the comparisons of their workers.
 func compareTimes(runs []sample) {
 	slices.SortFunc(runs, func(a, b sample) int { return cmp.Compare(a.duration, b.duration) })
 	ranks := map[*workerTally][]int{}

@@ -44,6 +44,7 @@ type loadTally struct {
 	hours          []loadBucket
 	hoursOfDay     [hoursPerDay]loadBucket
 	changes        []change // of the slots in use
+	waits          []wait
 	jobs           int64
 }
 
@@ -75,6 +76,7 @@ func (t *loadTally) bucketsOf(hour int) [3]*loadBucket {
 }
 
 func (t *loadTally) addWait(w wait) {
+	t.waits = append(t.waits, w)
 	for _, b := range t.bucketsOf(t.hourAt(w.ended)) {
 		b.waits.add(w)
 	}

@@ -6,14 +6,9 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/work"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
-
-// nameKey is what the jobs of one name have in common. Many projects have a job named "test".
-type nameKey struct {
-	client, repository, name string
-	command                  fsm.Digest // only without a name
-}
 
 type nameTally struct {
 	first          *fsm.Job
@@ -42,45 +37,46 @@ func (b *buildTally) isFlaky() bool { return b.lastFailed != 0 && b.lastSucceede
 
 // nameTallies collects what the jobs of each name took, and how they ended.
 type nameTallies struct {
-	list         []*nameTally // by their first jobs
-	byKey        map[nameKey]*nameTally
-	builds       map[buildKey]*buildTally
-	repositories map[string]string // URLs without their credentials
-	identifier   buildIdentifier
+	list       []*nameTally // by their first jobs
+	byTitle    map[work.Title]*nameTally
+	runs       []buildRun // by job
+	identifier buildIdentifier
 }
 
-func newNameTallies() *nameTallies {
-	return &nameTallies{byKey: map[nameKey]*nameTally{}, builds: map[buildKey]*buildTally{}, repositories: map[string]string{}}
+// buildRun is an attempt in which a build has succeeded or failed.
+type buildRun struct {
+	build   buildKey
+	job     fsm.JobID
+	lease   fsm.LeaseID
+	verdict verdict
 }
 
-// addJob counts a job that ran in the period, and returns its name. Jobs must come by id. It changes spec.
-func (t *nameTallies) addJob(j *fsm.Job, spec *pb.JobSpec, attempts []attempt) *nameTally {
-	name := t.nameOf(j, spec)
-	name.addAttempts(attempts)
-	digest, ok := t.identifier.identifyBuild(spec)
-	for _, a := range attempts {
-		if ok && (a.verdict == succeeded || a.verdict == failed) {
-			name.addRun(entryOf(t.builds, buildKey{name, digest}), j.ID, a.verdict)
-		}
-	}
-	return name
-}
+func newNameTallies() *nameTallies { return &nameTallies{byTitle: map[work.Title]*nameTally{}} }
 
-func (t *nameTallies) nameOf(j *fsm.Job, spec *pb.JobSpec) *nameTally {
-	url := spec.GetGit().GetUrl()
-	if _, ok := t.repositories[url]; !ok {
-		t.repositories[url] = kinds.HideLogins(url)
-	}
-	key := nameKey{client: j.Client, repository: t.repositories[url], name: j.About.GetName()}
-	if key.name == "" {
-		key.command = identifyCommand(spec)
-	}
-	name := entryOf(t.byKey, key)
+// addJob counts a job that ran in the period. Jobs must come by id. It changes spec.
+func (t *nameTallies) addJob(j *fsm.Job, title work.Title, spec *pb.JobSpec, attempts []attempt) {
+	name := entryOf(t.byTitle, title)
 	if name.first == nil {
 		name.first = j
 		t.list = append(t.list, name)
 	}
-	return name
+	name.addAttempts(attempts)
+	digest, ok := t.identifier.identifyBuild(spec)
+	for _, a := range attempts {
+		if ok && (a.verdict == succeeded || a.verdict == failed) {
+			t.runs = append(t.runs, buildRun{buildKey{name, digest}, j.ID, a.Lease, a.verdict})
+		}
+	}
+}
+
+// findFlakyBuilds compares the runs of each build, without the failures that are their workers' fault.
+func (t *nameTallies) findFlakyBuilds(workersFaults map[fsm.LeaseID]bool) {
+	builds := map[buildKey]*buildTally{}
+	for _, run := range t.runs {
+		if !workersFaults[run.lease] {
+			run.build.name.addRun(entryOf(builds, run.build), run.job, run.verdict)
+		}
+	}
 }
 
 // addAttempts counts the attempts of one job.
@@ -126,12 +122,13 @@ func (n *nameTally) addRun(build *buildTally, job fsm.JobID, result verdict) {
 }
 
 func (n *nameTally) summarize() *pb.NameReport {
-	summary := kinds.Summarize(parseSpec(n.first))
+	spec := parseSpec(n.first)
+	summary := kinds.Summarize(spec)
 	r := &pb.NameReport{
 		Name: n.first.About.GetName(), Client: n.first.Client, Repository: summary.Repository, Jobs: n.jobs, SlotTimeMs: n.slotTime,
 		Runs: n.failedRuns + int64(len(n.successTimes)), FailedRuns: n.failedRuns, MedianSuccessMs: median(n.successTimes),
 		MeasuredJobs: int64(len(n.memoryPeaks)), MedianMemoryBytes: median(n.memoryPeaks), PeakMemoryBytes: n.peakMemory,
-		RepeatedBuilds: n.repeatedBuilds, FlakyBuilds: n.flakyBuilds,
+		RepeatedBuilds: n.repeatedBuilds, FlakyBuilds: n.flakyBuilds, Project: kinds.HideLogins(work.UploadedProject(spec)),
 	}
 	if r.Name == "" {
 		r.Command = summary.Command

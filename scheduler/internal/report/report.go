@@ -3,12 +3,14 @@
 package report
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/work"
 )
 
 // Limits on the lists of a report, so that it fits into one message.
@@ -24,10 +26,12 @@ type Request struct {
 	Since, Now       int64
 	UTCOffsetMinutes int32
 	Sees             func(*fsm.Job) bool // reports whether the caller may see a job
+	SeesAll          bool
 	WithShares       bool
+	Slots            int64 // of the workers that are connected now; 0: unknown
 }
 
-// Compute makes a report, without the fields slots and only_clients. It reads all jobs, so st should be a
+// Compute makes a report, without the field only_clients. It reads all jobs, so st should be a
 // copy that no command waits for. It fails only if ctx ends.
 func Compute(ctx context.Context, st *fsm.State, req Request) (*pb.PoolReport, error) {
 	var jobs []*fsm.Job
@@ -48,6 +52,7 @@ func Compute(ctx context.Context, st *fsm.State, req Request) (*pb.PoolReport, e
 	}
 	r := &pb.PoolReport{
 		Pool: req.Pool.Name, SinceMs: span.from, NowMs: span.to, Shortened: shortened, UtcOffsetMinutes: req.UTCOffsetMinutes, Jobs: t.jobs,
+		Slots: req.Slots,
 	}
 	t.load.fillReport(r)
 	t.clients.fillReport(r, func(client string) float64 {
@@ -56,8 +61,13 @@ func Compute(ctx context.Context, st *fsm.State, req Request) (*pb.PoolReport, e
 		}
 		return 0
 	})
-	t.names.fillReport(r)
 	t.workers.fillReport(r)
+	t.names.findFlakyBuilds(t.workers.findWorkersFaults())
+	t.names.fillReport(r)
+	t.repeats.fillReport(r)
+	if req.SeesAll {
+		r.FullPoolWaits = t.load.measureFullPool(cmp.Or(req.Slots, r.Load.PeakSlots))
+	}
 	return r, nil
 }
 
@@ -70,12 +80,13 @@ type tally struct {
 	clients  clientTallies
 	names    *nameTallies
 	workers  *workerTallies
+	repeats  repeatTallies
 }
 
 func newTally(period interval, utcOffsetMinutes int32, keys fullKeys) *tally {
 	return &tally{
 		period: period, fullKeys: keys, load: newLoadTally(period, utcOffsetMinutes),
-		clients: clientTallies{}, names: newNameTallies(), workers: newWorkerTallies(),
+		clients: clientTallies{}, names: newNameTallies(), workers: newWorkerTallies(), repeats: repeatTallies{},
 	}
 }
 
@@ -100,8 +111,10 @@ func (t *tally) addJob(j *fsm.Job) {
 		client.slotTime += a.slotTime()
 	}
 	t.load.addAttempts(attempts)
-	name := t.names.addJob(j, spec, attempts)
-	t.workers.addAttempts(name, attempts)
+	key := work.Identify(j, spec)
+	t.names.addJob(j, key.Title, spec, attempts)
+	t.workers.addAttempts(key, j.Hint, attempts)
+	t.repeats.addJob(j, attempts)
 }
 
 // entryOf returns the value of a key, which it adds if it is missing.

@@ -71,7 +71,8 @@ func TestReportHasTheKnownAnswers(t *testing.T) {
 		},
 		NameCount: 3, NamesByTime: []*pb.NameReport{test, unnamed, {Name: "still runs", Client: "ci", Repository: repository, Jobs: 1, SlotTimeMs: 40 * minute}},
 		NamesByMemory: []*pb.NameReport{unnamed, test}, FlakyNameCount: 1, FlakyNames: []*pb.NameReport{test},
-		WorkerCount: 2, Workers: []*pb.WorkerReport{
+		WorkerCount: 2,
+		Repeats:     []*pb.RepeatReport{{Cause: "worker lost", Attempts: 1, LastJob: 4}}, Workers: []*pb.WorkerReport{
 			{Worker: "w0", Jobs: 2, SlotTimeMs: 120 * minute, Attempts: 2, FailedRuns: 1, ComparedAttempts: 2, ComparedFailures: 1, ExpectedFailures: 2},
 			{Worker: "w1", Jobs: 3, SlotTimeMs: 150 * minute, Attempts: 2, WorkerErrors: 1, ComparedAttempts: 1, ComparedFailures: 1, ExpectedFailures: 0.5},
 		},

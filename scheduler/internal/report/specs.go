@@ -18,14 +18,6 @@ func parseSpec(j *fsm.Job) *pb.JobSpec {
 	return spec
 }
 
-// identifyCommand returns what tells jobs without a name apart. It avoids the cost of their summaries.
-func identifyCommand(spec *pb.JobSpec) fsm.Digest {
-	if kind := kinds.Of(spec); kind != nil && kind.Command != nil {
-		return sha256.Sum256([]byte(strings.Join(kind.Command(spec).GetArgv(), "\x00")))
-	}
-	return sha256.Sum256([]byte(kinds.Summarize(&pb.JobSpec{Kind: spec.Kind}).Command))
-}
-
 // buildIdentifier reuses its buffer, since garbage would slow down the whole node.
 type buildIdentifier struct{ buffer []byte }
 

@@ -11,17 +11,19 @@ import (
 // wait is how long a job waited for a worker.
 type wait struct {
 	ended, length int64
+	slots         int64 // that the job needed
 	hasStarted    bool
 }
 
 // firstWait returns a job's wait for its first attempt, unless that attempt is no longer kept. Jobs that
 // have not started count too: in a full pool, theirs are the longest waits.
 func firstWait(j *fsm.Job, keys fullKeys, now int64) (w wait, ok bool) {
+	w.slots = int64(j.Slots)
 	switch {
 	case len(j.Attempts) > 0 && j.Attempts[0].No != 1:
 		return w, false
 	case len(j.Attempts) > 0:
-		w.ended, w.hasStarted = j.Attempts[0].Started, true
+		w.ended, w.slots, w.hasStarted = j.Attempts[0].Started, int64(j.SlotsOf(&j.Attempts[0])), true
 	case j.Waiting():
 		w.ended = now
 	default:

@@ -5,7 +5,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/work"
 )
 
 type workerTally struct {
@@ -15,31 +17,58 @@ type workerTally struct {
 	attempts       int64
 	failures       failureComparison
 	times          timeComparison
+	samples        []sample
 }
 
 // workerTallies collects what each worker ran, and the attempts by which to compare them.
 type workerTallies struct {
 	byName map[string]*workerTally
 	groups []*attemptGroup // in a fixed order, so that sums are the same each time
-	byJobs map[*nameTally]*attemptGroup
+	byWork map[work.Key]*attemptGroup
 }
 
-// attemptGroup has the attempts of one job name that have a verdict.
-type attemptGroup struct{ samples []sample }
+// attemptGroup has the attempts of one work that have a verdict.
+type attemptGroup struct {
+	samples     []sample
+	succeededOn []*workerTally // the first two
+}
+
+func (g *attemptGroup) add(s sample) {
+	g.samples = append(g.samples, s)
+	if s.verdict == succeeded && len(g.succeededOn) < 2 && !slices.Contains(g.succeededOn, s.worker) {
+		g.succeededOn = append(g.succeededOn, s.worker)
+	}
+}
+
+// hasSucceededBeside reports whether the work has succeeded on a worker other than w.
+func (g *attemptGroup) hasSucceededBeside(w *workerTally) bool {
+	return slices.ContainsFunc(g.succeededOn, func(other *workerTally) bool { return other != w })
+}
 
 type sample struct {
 	worker   *workerTally
+	group    *attemptGroup
+	lease    fsm.LeaseID
 	duration int64
 	verdict  verdict
-	cached   bool
+	cache    cacheUse
+}
+
+func (s sample) isFailure() bool { return s.verdict == failed || s.verdict == workerError }
+
+// cacheUse tells runs apart whose times say nothing about their workers. A hint keeps its jobs on a few workers,
+// and those jobs may be longer than others with their name. A new worker has few caches, but is not slow.
+type cacheUse struct {
+	hint   string
+	isWarm bool
 }
 
 func newWorkerTallies() *workerTallies {
-	return &workerTallies{byName: map[string]*workerTally{}, byJobs: map[*nameTally]*attemptGroup{}}
+	return &workerTallies{byName: map[string]*workerTally{}, byWork: map[work.Key]*attemptGroup{}}
 }
 
 // addAttempts counts the attempts of one job.
-func (t *workerTallies) addAttempts(name *nameTally, attempts []attempt) {
+func (t *workerTallies) addAttempts(key work.Key, hint string, attempts []attempt) {
 	for i, a := range attempts {
 		w := entryOf(t.byName, a.Worker)
 		w.slotTime += a.slotTime()
@@ -50,11 +79,13 @@ func (t *workerTallies) addAttempts(name *nameTally, attempts []attempt) {
 			continue
 		}
 		w.countVerdict(a.verdict)
-		group := entryOf(t.byJobs, name)
+		group := entryOf(t.byWork, key)
 		if len(group.samples) == 0 {
 			t.groups = append(t.groups, group)
 		}
-		group.samples = append(group.samples, sample{w, a.duration(), a.verdict, a.Cached})
+		s := sample{w, group, a.Lease, a.duration(), a.verdict, cacheUse{hint, a.Cached}}
+		group.add(s)
+		w.samples = append(w.samples, s)
 	}
 }
 
@@ -81,8 +112,9 @@ func (t *workerTallies) fillReport(r *pb.PoolReport) {
 	for _, group := range t.groups {
 		if len(group.samples) > 1 {
 			compareFailures(group.samples)
-			compareTimes(successesOf(group.samples, true))
-			compareTimes(successesOf(group.samples, false))
+			for _, runs := range groupSuccesses(group.samples) {
+				compareTimes(runs)
+			}
 		}
 	}
 	var list []*pb.WorkerReport
@@ -93,10 +125,21 @@ func (t *workerTallies) fillReport(r *pb.PoolReport) {
 	r.Workers, r.WorkerCount = firstOf(list, maxWorkers), int64(len(list))
 }
 
-// successesOf returns the successful runs with a cache, or those without. A new worker has few caches, but
-// is not slow.
-func successesOf(samples []sample, cached bool) []sample {
-	return slices.DeleteFunc(slices.Clone(samples), func(s sample) bool { return s.verdict != succeeded || s.cached != cached })
+// groupSuccesses returns the successful runs in groups with the same use of a cache, in a fixed order.
+func groupSuccesses(samples []sample) (groups [][]sample) {
+	indexes := map[cacheUse]int{}
+	for _, s := range samples {
+		if s.verdict != succeeded {
+			continue
+		}
+		i, ok := indexes[s.cache]
+		if !ok {
+			i = len(groups)
+			indexes[s.cache], groups = i, append(groups, nil)
+		}
+		groups[i] = append(groups[i], s)
+	}
+	return groups
 }
 
 // rankWorker returns a lower number for a worker that needs more attention.

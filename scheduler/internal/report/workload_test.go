@@ -50,6 +50,7 @@ type run struct {
 	memory   int64
 	kill     pb.MemoryKill
 	reserved uint32 // slots
+	message  string
 }
 
 // step is a command of a workload, which may need the results of earlier ones.
@@ -133,6 +134,7 @@ func (r run) endCommand(pool string, lease fsm.LeaseID) *pb.Command {
 	c := fsmtest.Finish(lease, fsmtest.Holder(pool, r.worker), r.outcome)
 	out := c.GetFinishAttempt().Outcome
 	out.Usage, out.MemoryKill = &pb.Usage{PeakMemoryBytes: r.memory}, r.kill
+	out.Message = r.message
 	out.Phases = []*pb.Phase{{Name: "fetching", DurationMs: 1}, {Name: "running", DurationMs: r.to - r.from}}
 	if r.outcome == failed {
 		out.ExitCode = 1

@@ -1,0 +1,56 @@
+package report
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// findWorkersFaults returns the failed attempts that say nothing about their builds. Their work has succeeded on
+// another worker, and their own worker fails more often than the others, or had a spell of failures then.
+// It must run after fillReport.
+func (t *workerTallies) findWorkersFaults() map[fsm.LeaseID]bool {
+	faults := map[fsm.LeaseID]bool{}
+	for _, w := range t.byName {
+		suspicious := w.samples
+		if !w.failures.standsOut() {
+			suspicious = findSpells(w.samples)
+		}
+		for _, s := range suspicious {
+			if s.isFailure() && s.group.hasSucceededBeside(w) {
+				faults[s.lease] = true
+			}
+		}
+	}
+	return faults
+}
+
+// findSpells returns the failures of one worker that belong to a spell: at least minFailures of them, until work
+// succeeds that has failed in the spell, or as many attempts have succeeded as failed. A worker that is soon held
+// back or repaired has such a spell, but does not stand out over a whole week.
+func findSpells(samples []sample) (inSpells []sample) {
+	slices.SortFunc(samples, func(a, b sample) int { return cmp.Compare(a.lease, b.lease) })
+	var spell []sample
+	hasFailed, successes := map[*attemptGroup]bool{}, 0
+	endSpell := func() {
+		if len(spell) >= minFailures {
+			inSpells = append(inSpells, spell...)
+		}
+		spell, successes = nil, 0
+		clear(hasFailed)
+	}
+	for _, s := range samples {
+		switch {
+		case s.isFailure():
+			spell, hasFailed[s.group] = append(spell, s), true
+		case s.verdict == succeeded && len(spell) > 0:
+			successes++
+			if hasFailed[s.group] || successes == len(spell) {
+				endSpell()
+			}
+		}
+	}
+	endSpell()
+	return inSpells
+}
