@@ -173,7 +173,7 @@ func describeHint(t *ui.Table, q *pb.JobView) string {
 }
 
 func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) string) {
-	t.Row("WORKER", "STATE", "RUNNING", "RESERVED", "JOBS")
+	t.Row("WORKER", "STATE", "SLOTS", "RESERVED", "JOBS")
 	for _, v := range workers {
 		w := v.Worker
 		lines := ui.Wrap(jobNames(v.Running, int(w.Running), name), 19)

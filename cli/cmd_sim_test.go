@@ -55,7 +55,7 @@ func TestSimShowsThePool(t *testing.T) {
 	_, out, said := runSim(t, "costs cached=2s uncached=10s\nworker w1 slots=4\nsubmit a client=c\nsubmit big client=c slots=5\nshow\n")
 	for _, want := range []string{
 		"jobs      1 queued, 1 running, 0 finished", "cached-cost=2s uncached-cost=10s",
-		"WORKER  STATE  RUNNING", "w1      ready  1/4      0         a\n", "\nbig     c       0.0s  5 ", "SHARE  HOLDS  RECENTLY",
+		"WORKER  STATE  SLOTS", "w1      ready  1/4    0         a\n", "\nbig     c       0.0s  5 ", "SHARE  HOLDS  RECENTLY",
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("printed\n%s%s\nwithout %q", out, said, want)

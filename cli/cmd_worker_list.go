@@ -61,7 +61,7 @@ func newWorkerList(e *cmdenv.Env) *cobra.Command {
 }
 
 func listWorkers(t *ui.Table, workers []*pb.Worker) {
-	t.Row("POOL", "WORKER", "STATE", "RUNNING", "HEARD", "VERSION", "KINDS")
+	t.Row("POOL", "WORKER", "STATE", "SLOTS", "HEARD", "VERSION", "KINDS")
 	for _, w := range workers {
 		heard := "-"
 		if w.Connected {

@@ -59,7 +59,7 @@ func WorkerPB(w *Worker) *pb.Worker {
 	return &pb.Worker{
 		Pool: w.Pool, Name: w.Name, Slots: w.Slots, Labels: labelsPB(w.Labels), Version: w.Version,
 		FirstSeenMs: w.FirstSeen, Pause: pausePB(w.Pause), Running: uint32(w.Leases), ExtraSlots: w.ExtraSlots,
-		Resources: resourcesPB(w.Resources),
+		Resources: resourcesPB(w.Resources), UsedSlots: w.Used,
 	}
 }
 

@@ -26,6 +26,9 @@ func VisibleWorkers(ctx context.Context, cl *client.Client, ready bool) []*pb.Wo
 	return list.Workers
 }
 
+// maxWorkersNamed is how many workers of a version are named, even through a pipe.
+const maxWorkersNamed = 5
+
 // versionGroup is a version with the nodes and workers that run it.
 type versionGroup struct {
 	version, commit, day string
@@ -65,7 +68,10 @@ func PrintVersions(t *ui.Table, all *pb.StatusOfNodes) {
 		slices.Sort(v.nodes)
 		workers := "-"
 		if len(v.workers) > 0 {
-			workers = fmt.Sprintf("%d: %s", len(v.workers), strings.Join(v.workers, " "))
+			workers = fmt.Sprintf("%d: %s", len(v.workers), strings.Join(v.workers[:min(len(v.workers), maxWorkersNamed)], " "))
+		}
+		if len(v.workers) > maxWorkersNamed {
+			workers += " …"
 		}
 		t.Row(t.Clip(v.version, 14), ui.Clean(v.commit), v.day, t.Clip(ui.OrDash(strings.Join(v.nodes, " ")), 18), t.Clip(workers, 20))
 	}

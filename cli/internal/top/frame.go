@@ -195,7 +195,7 @@ func workerLines(s Sample, width int) []string {
 	slices.SortStableFunc(list, func(a, b *pb.Worker) int {
 		return cmp.Or(-cmp.Compare(a.Running, b.Running), cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name))
 	})
-	lines := []string{fmt.Sprintf("%-22s %-14s %-14s %8s %6s %s", "WORKER", "POOL", "STATE", "RUNNING", "HEARD", "VERSION")}
+	lines := []string{fmt.Sprintf("%-22s %-14s %-14s %8s %6s %s", "WORKER", "POOL", "STATE", "SLOTS", "HEARD", "VERSION")}
 	for _, w := range list {
 		heard := "-"
 		if w.Connected {
