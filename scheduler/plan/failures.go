@@ -42,6 +42,8 @@ type doubt struct {
 	evidence  []failure // the failures that nothing has explained yet
 	pause     pause     // while it lasts, the client's jobs avoid the worker
 	nextTrial int64     // they also do until then
+
+	hasSuccessElsewhere bool // since the pause began
 }
 
 // failure is a failed attempt. Job ids stand for the order of commits.
@@ -129,6 +131,9 @@ func (p *Pool) recordSuccess(j *fsm.Job, a *fsm.Attempt) {
 		if len(r.doubts) == 0 && r.blame == nil {
 			delete(p.records, a.Worker)
 		}
+	}
+	for _, suspect := range p.suspects[j.Client].all {
+		p.records[suspect].doubts[j.Client].hasSuccessElsewhere = true
 	}
 	if results != nil {
 		before := results.lastSuccess

@@ -56,14 +56,37 @@ func (p *Pool) dropSuspicions(client string) {
 }
 
 // avoidSuspect keeps a client's jobs from the worker of a failed attempt. A worker that is held back has
-// pauses of its own.
+// pauses of its own. The pauses grow only while the jobs fare better elsewhere, or still may. Otherwise a
+// developer whose tests fail would wait ever longer beside the only free worker.
 func (p *Pool) avoidSuspect(client string, d *doubt, a *fsm.Attempt) {
-	if w, ok := p.workers[a.Worker]; !ok || w.isHeldBack || !p.policy.HoldBack {
+	w, ok := p.workers[a.Worker]
+	if !ok || w.isHeldBack || !p.policy.HoldBack {
 		return
+	}
+	if a.Started >= d.pause.end {
+		if !d.hasSuccessElsewhere && !p.runsElsewhere(client, w) {
+			d.pause.length = 0
+		}
+		d.hasSuccessElsewhere = false
 	}
 	d.pause.extend(a)
 	d.nextTrial = max(d.nextTrial, d.pause.end)
 	p.setSuspects(client, mergeNames(p.suspects[client].all, []string{a.Worker}))
+}
+
+// runsElsewhere reports whether a client holds slots of a worker other than w.
+func (p *Pool) runsElsewhere(client string, w *worker) bool {
+	u, ok := p.usages[client]
+	if !ok {
+		return false
+	}
+	elsewhere := u.held
+	for _, l := range w.held {
+		if l.client == client {
+			elsewhere -= l.slots
+		}
+	}
+	return elsewhere > 0
 }
 
 func (p *Pool) stopAvoiding(client, worker string) {

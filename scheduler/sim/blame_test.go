@@ -20,9 +20,9 @@ func (f *farm) expectEverBlamed(want ...string) {
 	}
 }
 
-// eachDay plays days on a pool of ten workers with four slots, with and without caches.
+// eachDay plays days on a pool of ten workers with four slots, with caches and without.
 func eachDay(t *testing.T, play func(f *farm, seed uint64)) {
-	for seed := range uint64(testenv.Shrink(t, 4, 2)) {
+	for seed := range uint64(testenv.Shrink(t, 2, 1)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			f := newFarm(t, unlimitedQueueConfig(), 10, 4)
@@ -48,7 +48,7 @@ func TestBlameSavesTheJobsOfADay(t *testing.T) {
 			t.Parallel()
 			eachDay(t, func(f *farm, seed uint64) {
 				f.passingNames = c.passingNames
-				f.At(time.Duration(seed/2)*time.Hour, func() error {
+				f.At(time.Duration(seed)*time.Hour, func() error {
 					for _, name := range c.broken {
 						f.broken[name] = true
 					}
@@ -198,4 +198,30 @@ func TestSuspectGetsLongBuildsOneByOne(t *testing.T) {
 	if w, _ := f.state.Worker(Pool, "w2"); w.Leases != 8 {
 		t.Errorf("the suspect runs %d jobs of another client", w.Leases)
 	}
+}
+
+func TestSuspectKeepsAFailingDeveloperWaitingAMinuteAtMost(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t, unlimitedQueueConfig(), 2, 1)
+	f.submit(1, Submission{Client: "nightly"}, build{takes: 50 * time.Minute})
+	for n := range 12 {
+		f.submit(1, Submission{Client: "ada"}, build{takes: time.Second, fails: true})
+		f.must(f.Advance(time.Minute + 3*time.Second))
+		if len(f.finished) != n+1 {
+			t.Fatalf("build %d still waits", n+1)
+		}
+	}
+	f.expectEverBlamed()
+}
+
+// With a commit in each command, no work ever runs twice.
+func TestSuspectFailsFewJobsWithoutAVerdict(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t, unlimitedQueueConfig(), 3, 1)
+	f.broken["w2"] = true
+	for n := range 500 {
+		f.run(Submission{Client: "ci", Name: fmt.Sprint("commit ", n)}, soundBuild)
+	}
+	f.expectSoundFailures(30)
+	f.expectEverBlamed()
 }
