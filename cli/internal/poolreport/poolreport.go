@@ -104,7 +104,7 @@ func (r Report) DescribeFullPool() string {
 	if part >= 0.5 {
 		return fmt.Sprintf("Jobs waited because the pool was full: for %s of their waiting time, %s had no room for them.", formatPercent(part), size)
 	}
-	return fmt.Sprintf("Jobs waited mostly for labels, limits, caches or absent workers, not for a full pool: "+
+	return fmt.Sprintf("Jobs waited mostly for labels, limits, caches, pauses or absent workers, not for a full pool: "+
 		"for %s of their waiting time, %s had room for them.", formatPercent(1-part), size)
 }
 
