@@ -167,8 +167,18 @@ func (o *FileOptions) uploadLayers(ctx context.Context, e *cmdenv.Env, store *la
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
 	if spec.CacheHint == "" && len(spec.Caches) > 0 {
 		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.Upload)
+	} else if spec.CacheHint == "" && !o.ForWorkspace {
+		spec.Layers.Project = nameProject(ctx, o.Upload)
 	}
 	return nil
+}
+
+// nameProject returns pb.UploadLayers.Project for a job without a cache hint. The cluster compares workers only
+// on jobs of the same project.
+func nameProject(ctx context.Context, dir string) string {
+	const maxNameBytes = 200 // the whole may have 256
+	name, directory := client.IdentifyProject(ctx, dir)
+	return strings.ToValidUTF8(name[max(len(name)-maxNameBytes, 0):], "") + " #" + directory
 }
 
 // layerStore is the cluster as the upload.Store for a request.
