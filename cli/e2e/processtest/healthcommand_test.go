@@ -40,5 +40,5 @@ func TestHealthCommand(t *testing.T) {
 	w.worker("jobs", "solid", workerCap, 2)
 	a := sound.wait()
 	w.checkOutputHas(a, "Job stopped by its worker: the build failed (the program exited with code 1), and "+why+"\n")
-	w.checkOutputHas(a, "Building on solid\nJob succeeded, but attempt 1 had failed on jobs (failed health check)\n")
+	w.checkOutputHas(a, "Building on solid\nJob succeeded, but attempt 1 had failed on fragile (failed health check)\n")
 }
