@@ -29,7 +29,7 @@ const (
 
 // listHistoryObjects returns the ids of the objects that make up a history. isPartial means that older files are left out.
 func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []string, isPartial bool, err error) {
-	var tagObjects, files, allFiles, names, tags []string
+	var tagObjects, current, files, allFiles, names, tags []string
 	for _, t := range h.tags {
 		if t.object != t.commit {
 			tagObjects = append(tagObjects, t.object)
@@ -47,6 +47,7 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 			return err
 		})
 	}
+	listObjects(&current, strings.Fields(x.refs.head+" "+h.pinned), "--no-walk")
 	listObjects(&files, h.snapshots, "--no-walk")
 	listObjects(&names, strings.Fields(x.refs.head), "--filter=blob:none", fmt.Sprint("--max-count=", maxCommitsWithNames))
 	listObjects(&tags, tagObjects, "--no-walk", "--filter=tree:0") // a tag may be of another tag
@@ -58,21 +59,25 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 		return nil, false, err
 	}
 	isMissing := func(id string) bool { return id[0] == '?' }
-	ids = slices.Concat(h.commits, files, tags)
+	older, isPartial := names, true
 	if isShort && !slices.ContainsFunc(allFiles, isMissing) {
-		older := subtractIDs(allFiles, ids)
-		size, err := x.measureObjects(ctx, older)
+		allOlder := subtractIDs(allFiles, slices.Concat(h.commits, files))
+		size, err := x.measureObjects(ctx, allOlder)
 		if err != nil {
 			return nil, false, err
 		}
 		if size <= maxOlderBytes {
-			withdrawn, err := x.listWithdrawnFiles(ctx, h.commits)
-			x.explainWithdrawnFiles(older, withdrawn)
-			sent := slices.DeleteFunc(older, func(id string) bool { return withdrawn[id] != "" })
-			return append(ids, sent...), len(sent) < len(older), err
+			older, isPartial = allOlder, false
 		}
 	}
-	return slices.DeleteFunc(append(ids, names...), isMissing), true, nil
+	withdrawn, err := x.listWithdrawnFiles(ctx, h.commits)
+	for _, id := range current {
+		delete(withdrawn, id)
+	}
+	ids = slices.DeleteFunc(slices.Concat(h.commits, current, files, tags, older), isMissing)
+	x.explainWithdrawnFiles(ids, withdrawn)
+	sent := slices.DeleteFunc(ids, func(id string) bool { return withdrawn[id] != "" })
+	return sent, isPartial || len(sent) < len(ids), err
 }
 
 // listWithdrawnFiles returns the files that commits have added and deleted again without any remote having them.
@@ -81,7 +86,7 @@ func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[
 	if len(commits) == 0 {
 		return nil, nil
 	}
-	unpushed, err := x.runGit(ctx, commits, "rev-list", "--stdin", "--not", "--remotes")
+	unpushed, err := x.runGit(ctx, commits, "rev-list", fmt.Sprint("--max-count=", maxCommitsWithFiles), "--stdin", "--not", "--remotes")
 	if err != nil || unpushed == "" {
 		return nil, err
 	}
@@ -108,11 +113,11 @@ func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[
 	return names, nil
 }
 
-// explainWithdrawnFiles adds the lines with which missingScript names the withdrawn ones among some older files.
-func (x *export) explainWithdrawnFiles(older []string, withdrawn map[string]string) {
+// explainWithdrawnFiles adds the lines with which missingScript names the withdrawn ones among some objects.
+func (x *export) explainWithdrawnFiles(ids []string, withdrawn map[string]string) {
 	const maxNames = 20
 	var names []string
-	for _, id := range older {
+	for _, id := range ids {
 		if withdrawn[id] != "" {
 			names = append(names, withdrawn[id])
 		}
