@@ -94,6 +94,9 @@ type export struct {
 	hasExcludesFile bool
 }
 
+// exportVersion changes whenever the same repository gives another copy than in the release before.
+const exportVersion = 2
+
 // exportNote says what a copy was made from.
 type exportNote struct {
 	Version string   `json:"version"` // a digest of all that can be known without listing the index
@@ -127,7 +130,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	shallow, _ := os.ReadFile(x.refs.shallowFile)
 	attributes, _ := os.ReadFile(x.refs.attributesFile)
 	note.Boot = digestValues(bootid.Read())
-	note.History = digestValues(x.refs.listing, x.settings, x.filters, x.origins, x.pinned, string(shallow))
+	note.History = digestValues(exportVersion, x.refs.listing, x.settings, x.filters, x.origins, x.pinned, string(shallow))
 	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)

@@ -17,7 +17,17 @@ const noPushAddress = "a-weir-job-cannot-push-to-origin"
 // refuseLocalFetch stands for git-upload-pack. On the worker, a path of the user's could lead to another repository.
 const refuseLocalFetch = "echo 'weir: origin is a directory on the machine that has sent this job' >&2; false"
 
-// formatOrigin returns the lines for the section [remote "origin"], whose addresses have passed removeLogin.
+// The job has none of the user's credentials, and a build that tries git fetch must not stop to ask for them. Both
+// settings give way to what the job has set up for itself.
+const (
+	// refuseLogin is the last credential helper for origin.
+	refuseLogin = "!env | grep -Eq '^GIT_(ASKPASS=|CONFIG.*credential)' || git config core.askPass >/dev/null || echo quit=1 #"
+	// sshWithoutQuestions is for the whole repository, since git has no such setting for one remote.
+	sshWithoutQuestions = "$(git config --global core.sshCommand || echo ${GIT_SSH:-ssh -o BatchMode=yes})"
+)
+
+// formatOrigin returns the last lines of the section [remote "origin"], and the sections that belong to it. The
+// addresses have passed removeLogin.
 func formatOrigin(addresses []string) (lines string) {
 	if len(addresses) == 0 {
 		return ""
@@ -26,10 +36,13 @@ func formatOrigin(addresses []string) (lines string) {
 		lines += fmt.Sprintf("\turl = \"%s\"\n", escapeConfigValue(address))
 	}
 	lines += "\tpushurl = " + noPushAddress + "\n"
-	if isLocalAddress(addresses[0]) { // git fetches from the first
-		lines += "\tuploadpack = \"" + refuseLocalFetch + "\"\n"
+	switch first := addresses[0]; { // git fetches from that one
+	case isLocalAddress(first):
+		return lines + "\tuploadpack = \"" + refuseLocalFetch + "\"\n"
+	case strings.HasPrefix(first, "http://"), strings.HasPrefix(first, "https://"):
+		return lines + fmt.Sprintf("[credential \"%s\"]\n\thelper = \"%s\"\n", escapeConfigValue(first), refuseLogin)
 	}
-	return lines
+	return lines + "[core]\n\tsshCommand = \"" + sshWithoutQuestions + "\"\n"
 }
 
 var escapeConfigValue = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`).Replace

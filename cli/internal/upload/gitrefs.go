@@ -182,7 +182,7 @@ func (x *export) addConfig() {
 	theirs, isOrigin := strings.CutPrefix(r.upstream, "refs/remotes/origin/")
 	hasUpstream := isOrigin && r.branches[r.upstream] != ""
 	if hasUpstream || len(x.origins) > 0 {
-		config = fmt.Appendf(config, "[remote \"origin\"]\n%s\tfetch = +refs/heads/*:refs/remotes/origin/*\n", formatOrigin(x.origins))
+		config = fmt.Appendf(config, "[remote \"origin\"]\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n%s", formatOrigin(x.origins))
 	}
 	if hasUpstream {
 		config = fmt.Appendf(config, "[branch \"%s\"]\n\tremote = origin\n\tmerge = \"refs/heads/%s\"\n",
