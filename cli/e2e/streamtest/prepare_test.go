@@ -23,7 +23,7 @@ func (w *world) savePrepare(dir, script string) {
 	w.saveFile(dir+"/.weir.yaml", fmt.Sprintf("prepare: %q\n", script))
 }
 
-const prepareFailure = "weir: prepare has failed, so the command did not run: the program exited with code 3\n"
+const prepareFailure = "weir: prepare has failed, so the command did not run: the program exited with code 3; --prepare= skips it\n"
 
 func TestPrepare(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){

@@ -102,6 +102,9 @@ func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error 
 	w.place += " aside"
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
+		if p.Commands > 0 {
+			p.Commands++ // the gap tells the worker that this workspace has missed what has run in the other
+		}
 		p.Commands++
 		request.Id = fmt.Sprintf("%.16x", sha256.Sum256([]byte(s.ID+" aside")))
 		request.Command, request.LastWorker, request.WrittenBack, request.WrittenBackNs = p.Commands, p.Worker, p.WrittenBack, p.WrittenBackNs

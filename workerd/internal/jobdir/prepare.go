@@ -39,7 +39,8 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 	case err != nil:
 		return nil, fmt.Errorf("run prepare: %w", err)
 	case outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
-		failed := executor.Failed("%s%s", jobkind.PrepareFailure, outcome.Message) // without an exit code, which would pass for the command's
+		// It has no exit code, which would pass for the command's.
+		failed := executor.Failed("%s%s; --prepare= skips it", jobkind.PrepareFailure, outcome.Message)
 		failed.MemoryKill = outcome.MemoryKill
 		return failed, nil
 	}

@@ -100,6 +100,9 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	if a.update.IsCold() {
 		a.update.AddSources(sources)
 	}
+	if w.isSpare { // it misses whatever the running command installs
+		a.update.Prepared = nil
+	}
 	a.describeStart(w, why, log)
 	return w.dirName, nil
 }

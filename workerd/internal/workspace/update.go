@@ -100,6 +100,7 @@ func (u *Update) IsCold() bool { return u.isCold }
 func (u *Update) explainPlan(p *plan) {
 	switch command, latest := u.request.GetCommand(), max(u.Command, u.LatestCommand); {
 	case command != latest && command != latest+1:
+		u.Prepared = nil // that command may have upgraded dependencies
 		u.addNote("the workspace has missed a command of this working tree, so ignored files may be out of date; --fresh starts again")
 	case u.hasLostChanges:
 		u.addNote("changes of the last command did not reach your tree, so they are undone, and all sources count as changed")
