@@ -22,7 +22,7 @@ type converter struct {
 }
 
 type attributeLine struct {
-	pattern  *ignoreRules
+	pattern  *tree.IgnoreRules
 	settings []string // such as "text", "-text" and "eol=crlf"
 }
 
@@ -65,7 +65,7 @@ func (c *converter) findAttributes(name string) map[string]string {
 	values := map[string]string{}
 	applyFile := func(file, prefix string) {
 		for _, line := range c.readLines(file, prefix) {
-			if line.pattern.isExcluded(name, false) {
+			if line.pattern.IsExcluded(name, false) {
 				c.applySettings(values, line.settings)
 			}
 		}
@@ -107,7 +107,7 @@ func (c *converter) readLines(file, prefix string) []attributeLine {
 		if macro, isMacro := strings.CutPrefix(pattern, "[attr]"); isMacro {
 			c.macros[macro] = settings
 		} else if pattern != "" && pattern[0] != '!' {
-			lines = append(lines, attributeLine{parseIgnoreRules([]byte(pattern), prefix, nil), settings})
+			lines = append(lines, attributeLine{tree.ParseIgnoreRules([]byte(pattern), prefix, nil), settings})
 		}
 	}
 	c.lines[file] = lines

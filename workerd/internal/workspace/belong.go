@@ -35,12 +35,12 @@ func preferTexts(texts map[string][]byte, read readFunc) readFunc {
 type gitView struct {
 	files   []tree.File // which say where the repositories are
 	read    readFunc
-	rules   map[string]*ignoreRules // by directory
+	rules   map[string]*tree.IgnoreRules // by directory
 	tracked []string                // sorted; nil until it is needed
 }
 
 func newGitView(files []tree.File, read readFunc) *gitView {
-	return &gitView{files: files, read: read, rules: map[string]*ignoreRules{}}
+	return &gitView{files: files, read: read, rules: map[string]*tree.IgnoreRules{}}
 }
 
 // belongs reports whether a name belongs to the tree. All that is in the .git of an uploaded repository does, so
@@ -53,10 +53,10 @@ func (v *gitView) belongs(name string, t tree.Type) bool {
 		return t != tree.Regular || !strings.HasSuffix("/"+name, "/.git/index") // which the worker writes
 	}
 	isDir := t == tree.Directory
-	return !v.findRules(path.Dir(name)).isIgnored(name, isDir) || v.isTracked(name, isDir)
+	return !v.findRules(path.Dir(name)).IsIgnored(name, isDir) || v.isTracked(name, isDir)
 }
 
-func (v *gitView) findRules(dir string) *ignoreRules {
+func (v *gitView) findRules(dir string) *tree.IgnoreRules {
 	rules, isKnown := v.rules[dir]
 	if isKnown {
 		return rules
@@ -70,10 +70,10 @@ func (v *gitView) findRules(dir string) *ignoreRules {
 	if tree.Find(v.files, prefix+".git") != nil {
 		config, _ := v.read(prefix + ".git/config")
 		excludes, _ := v.read(prefix + ".git/info/exclude")
-		rules = parseIgnoreRules(excludes, prefix, &ignoreRules{ignoresCase: bytes.Contains(config, []byte("ignorecase = true"))})
+		rules = tree.ParseIgnoreRules(excludes, prefix, &tree.IgnoreRules{IgnoresCase: bytes.Contains(config, []byte("ignorecase = true"))})
 	}
 	if text, err := v.read(prefix + ".gitignore"); err == nil {
-		rules = parseIgnoreRules(text, prefix, rules)
+		rules = tree.ParseIgnoreRules(text, prefix, rules)
 	}
 	v.rules[dir] = rules
 	return rules

@@ -1,4 +1,4 @@
-package workspace
+package tree
 
 import (
 	"bytes"
@@ -9,12 +9,12 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// ignoreRules are the patterns of one .gitignore, see gitignore(5).
-type ignoreRules struct {
+// IgnoreRules are the patterns of one .gitignore, see gitignore(5).
+type IgnoreRules struct {
 	prefix      string // of the names in its directory
 	patterns    []ignorePattern
-	outer       *ignoreRules
-	ignoresCase bool
+	outer       *IgnoreRules
+	IgnoresCase bool
 }
 
 type ignorePattern struct {
@@ -29,10 +29,10 @@ var toDoublestar = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, "{", 
 	"[:digit:]", "0-9", "[:alpha:]", "a-zA-Z", "[:alnum:]", "a-zA-Z0-9", "[:lower:]", "a-z", "[:upper:]", "A-Z", "[:xdigit:]", "0-9a-fA-F",
 	"[:blank:]", " \t", "[:space:]", " \t\r\n")
 
-// parseIgnoreRules returns the rules of the directory with a prefix. outer may be nil.
-func parseIgnoreRules(text []byte, prefix string, outer *ignoreRules) *ignoreRules {
-	rules := &ignoreRules{prefix: prefix, outer: outer, ignoresCase: outer != nil && outer.ignoresCase}
-	if rules.ignoresCase {
+// ParseIgnoreRules returns the rules of the directory with a prefix. outer may be nil.
+func ParseIgnoreRules(text []byte, prefix string, outer *IgnoreRules) *IgnoreRules {
+	rules := &IgnoreRules{prefix: prefix, outer: outer, IgnoresCase: outer != nil && outer.IgnoresCase}
+	if rules.IgnoresCase {
 		text = bytes.ToLower(text)
 	}
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
@@ -59,24 +59,24 @@ func parseIgnoreRules(text []byte, prefix string, outer *ignoreRules) *ignoreRul
 	return rules
 }
 
-// isIgnored reports whether git ignores an untracked name, by itself or with a directory above it. r may be nil.
-func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
+// IsIgnored reports whether git ignores an untracked name, by itself or with a directory above it. r may be nil.
+func (r *IgnoreRules) IsIgnored(name string, isDir bool) bool {
 	for ; name != "."; name, isDir = path.Dir(name), true {
-		if r.isExcluded(name, isDir) {
+		if r.IsExcluded(name, isDir) {
 			return true
 		}
 	}
 	return false
 }
 
-// isExcluded reports whether a name itself is ignored. The last pattern of the innermost file decides.
-func (r *ignoreRules) isExcluded(name string, isDir bool) bool {
+// IsExcluded reports whether a name itself is ignored. The last pattern of the innermost file decides.
+func (r *IgnoreRules) IsExcluded(name string, isDir bool) bool {
 	for ; r != nil; r = r.outer {
 		below, isBelow := strings.CutPrefix(name, r.prefix)
 		if !isBelow {
 			continue
 		}
-		if r.ignoresCase {
+		if r.IgnoresCase {
 			below = strings.ToLower(below)
 		}
 		for _, p := range slices.Backward(r.patterns) {

@@ -1,4 +1,4 @@
-package workspace
+package tree
 
 import (
 	"errors"
@@ -36,18 +36,18 @@ func TestIgnoreRulesAgreeWithGit(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	pick := func(from ...string) string { return from[random.IntN(len(from))] }
 	for range 200 {
-		var rules [2]*ignoreRules
+		var rules [2]*IgnoreRules
 		var texts [2]string
 		for i, prefix := range []string{"", "a/"} {
 			for range random.IntN(4) {
 				texts[i] += pick("", "", "!") + pick("", "", "/") + pick(parts...) + pick("", "", "/"+pick(parts...), "/**/"+pick(parts...)) + pick("", "", "/") + pick("\n", "\r\n")
 			}
 			testenv.Must(t, root.WriteFile(prefix+".gitignore", []byte(texts[i]), fs.ModePerm))
-			rules[i] = parseIgnoreRules([]byte(texts[i]), prefix, rules[0])
+			rules[i] = ParseIgnoreRules([]byte(texts[i]), prefix, rules[0])
 		}
 		listed := strings.Split(runGit("ls-files", "-z", "--others", "--exclude-standard"), "\x00")
 		for _, name := range names {
-			if got := rules[1].isIgnored(name, false); got == slices.Contains(listed, name) {
+			if got := rules[1].IsIgnored(name, false); got == slices.Contains(listed, name) {
 				t.Fatalf("with %q, %q is ignored: %v; git says otherwise", texts, name, got)
 			}
 		}
