@@ -2,8 +2,6 @@ package tree
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -15,22 +13,25 @@ import (
 	"github.com/weirbuild/weir/internal/gitcmd"
 )
 
-// A job's changes may make git stop ignoring a file of the user's, such as a .env. That file is then held: it does not
-// belong to the working tree until the user adds it to git's index.
+// git may stop ignoring a file of the user's, such as a .env, through a job's changes or while a job follows edits. That
+// file is then held: it does not belong to the working tree until the user adds it to git's index.
 
-// HeldFile is the file in a repository's own git directory that lists its held names. Each ends with a zero byte.
+// HeldFile is the file in a repository's own git directory that lists its held names. Each ends with a zero byte. Two
+// forms match no name, so releases before 0.7.0 pass over them:
+//   - /NAME is ignored, and is held in advance while the rules may change. So no upload and no crash finds a gap.
+//   - NAME/ is a directory that was ignored. It belongs only if a file in it does.
 const HeldFile = "weir-unignored"
 
 // HeldReason says why a held file is not sent, and how to consent.
-const HeldReason = "a command has made git stop ignoring it; ignore it again, or git add it to send it"
+const HeldReason = "git has stopped ignoring it while weir was running; ignore it again, or git add it to send it"
 
-// NameSet has names in one repository. A directory stands for all that is in it.
+// NameSet has names in one repository, in the forms of HeldFile. A directory stands for all that is in it.
 type NameSet map[string]bool
 
 // Covers reports whether the set has a name, or a directory above it.
 func (s NameSet) Covers(name string) bool {
 	for ; len(s) > 0 && name != "." && name != "/"; name = path.Dir(name) {
-		if s[name] {
+		if s[name] || s["/"+name] {
 			return true
 		}
 	}
@@ -52,26 +53,38 @@ func ReadHeld(top string) (NameSet, error) {
 	return held, nil
 }
 
-// LockHeld waits until no other process may change the held names of the repository at top.
-func LockHeld(ctx context.Context, top string) (unlock func(), err error) {
-	return fsutil.Lock(ctx, findHeldFile(top)+".lock", fsutil.Exclusive, func() error { return nil })
-}
-
-// WriteHeld needs the lock of LockHeld. An empty list stays on disk, so that a listing notices each change.
-func WriteHeld(top string, held NameSet) error {
+// ChangeHeld adds the names for which changes has true, and removes those for which it has false.
+func ChangeHeld(ctx context.Context, top string, changes NameSet) error {
+	held, err := ReadHeld(top)
+	isChanged := func(name string) bool { return held[name] != changes[name] }
+	if err != nil || !slices.ContainsFunc(slices.Collect(maps.Keys(changes)), isChanged) { // the usual case needs no lock
+		return err
+	}
+	unlock, err := fsutil.Lock(ctx, findHeldFile(top)+".lock", fsutil.Exclusive, func() error { return nil })
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if held, err = ReadHeld(top); err != nil {
+		return err
+	}
+	maps.Copy(held, changes)
 	var text []byte
 	for _, name := range slices.Sorted(maps.Keys(held)) {
-		text = append(append(text, name...), 0)
+		if held[name] {
+			text = append(append(text, name...), 0)
+		}
 	}
 	return fsutil.WriteFile(findHeldFile(top), text, 0o600, fsutil.SoleWriter|fsutil.Durable)
 }
 
-// ListIgnored returns the untracked names that git ignores in the repository at top.
+// ListIgnored returns the untracked names that git ignores in the repository at top, in the form /NAME.
 func ListIgnored(ctx context.Context, top string) (NameSet, error) {
 	names, err := (&gitDir{dir: top}).runLsFiles(ctx, "--ignored", "--directory")
 	ignored := NameSet{}
 	for _, name := range names {
-		ignored[name] = true
+		delete(ignored, "/"+path.Dir(name)) // git lists the content of a directory only if no rule names that itself
+		ignored["/"+name] = true
 	}
 	return ignored, err
 }
@@ -81,36 +94,19 @@ func ListUntracked(ctx context.Context, top string) ([]string, error) {
 	return (&gitDir{dir: top}).runLsFiles(ctx)
 }
 
-// listFilesAndHeld is listFiles, and also reads the held names. A write-back holds all ignored names before it changes
-// a rule, and lets go afterwards, so git is asked again if the list has changed meanwhile.
+// listFilesAndHeld is listFiles, and then reads the held names. Each is held before git stops ignoring it.
 func (g *gitDir) listFilesAndHeld(ctx context.Context) (names []string, isTop bool, err error) {
-	top, prefix := gitcmd.FindTopAndPrefix(g.dir)
-	if top == "" {
-		return g.listFiles(ctx)
-	}
-	for {
-		before, _ := os.Stat(findHeldFile(top)) // ReadHeld reports why it failed
-		names, isTop, err = g.listFiles(ctx)
-		if err != nil || g.scratch != "" {
-			return names, isTop, err
-		}
+	names, isTop, err = g.listFiles(ctx)
+	if top, prefix := gitcmd.FindTopAndPrefix(g.dir); err == nil && top != "" && g.scratch == "" {
 		g.prefix = prefix
 		g.held, err = ReadHeld(top)
-		after, statErr := os.Stat(findHeldFile(top))
-		if err != nil || errors.Is(statErr, fs.ErrNotExist) || isSameFileVersion(before, after) {
-			return names, isTop, err
-		}
 	}
+	return names, isTop, err
 }
 
-func isSameFileVersion(a, b fs.FileInfo) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
+func (g *gitDir) isHeld(name string) bool {
+	return len(g.held) > 0 && (g.held.Covers(g.prefix+name) || g.held[g.prefix+name+"/"])
 }
-
-func (g *gitDir) isHeld(name string) bool { return len(g.held) > 0 && g.held.Covers(g.prefix+name) }
 
 // dropHeld takes the held names out of a listing, unless git tracks them, and passes them to skip.
 func (g *gitDir) dropHeld(ctx context.Context, names []string, skip func(name string)) ([]string, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Clients from 0.6.0 on, and the planner, recognise these sentences of a worker by their words. Keep the words as they
+// Clients of 0.6.0, and the planner, recognise these sentences of a worker by their words. Keep the words as they
 // are, and give anything new a field.
 
 // NeedsOwnSlot is the message with which a worker returns a command that cannot share a workspace after all.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
@@ -28,11 +27,15 @@ type Edit struct {
 	Touched []tree.File // only their names and new times
 	Removed []string    // in order
 	Reader  *bundle.Reader
+
+	SaveWins bool            // see pb.TreeEdit
+	IsCopied map[string]bool // by the ids of pb.TreeEdit.Copied
 }
 
-// SendEdit writes a layer to a stream.
-func SendEdit(to io.Writer, layer *bundle.Packed, isGit bool, savedAt time.Time) error {
-	if _, err := protodelim.MarshalTo(to, &pb.TreeEdit{Layer: layer.Manifest, IsGit: isGit, SavedNs: savedAt.UnixNano()}); err != nil {
+// SendEdit writes a layer to a stream. It adds the layer's manifest to the header.
+func SendEdit(to io.Writer, header *pb.TreeEdit, layer *bundle.Packed) error {
+	header.Layer = layer.Manifest
+	if _, err := protodelim.MarshalTo(to, header); err != nil {
 		return err
 	}
 	for i := range layer.Manifest.Pieces {
@@ -41,11 +44,6 @@ func SendEdit(to io.Writer, layer *bundle.Packed, isGit bool, savedAt time.Time)
 		}
 	}
 	return nil
-}
-
-// SendDelivered answers a worker's request for edits.
-func SendDelivered(to io.Writer, answer *pb.EditsDelivered) error {
-	return SendWithoutLayer(to, &pb.TreeEdit{Delivered: answer})
 }
 
 // SendWithoutLayer writes a message of the client's that has no files.
@@ -121,7 +119,10 @@ func OpenEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader, scratc
 	if err != nil {
 		return nil, err
 	}
-	edit := &Edit{IsGit: header.IsGit, SavedAt: header.SavedNs, Reader: reader}
+	edit := &Edit{IsGit: header.IsGit, SavedAt: header.SavedNs, Reader: reader, SaveWins: header.SaveWins, IsCopied: map[string]bool{}}
+	for _, id := range header.Copied {
+		edit.IsCopied[string(id)] = true
+	}
 	for i := range entries {
 		e := &entries[i]
 		if e.Type == bundle.HardLink {

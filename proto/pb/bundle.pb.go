@@ -552,8 +552,11 @@ type TreeEdit struct {
 	// In place of all else, with Workspace.has_prompts:
 	FetchesChanges bool         `protobuf:"varint,5,opt,name=fetches_changes,json=fetchesChanges,proto3" json:"fetches_changes,omitempty"` // after a Prompt; the receipt has the changes
 	WrittenBack    *WrittenBack `protobuf:"bytes,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`           // after those
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Releases before 0.7.0 neither write nor read the rest.
+	SaveWins      bool     `protobuf:"varint,7,opt,name=save_wins,json=saveWins,proto3" json:"save_wins,omitempty"` // the client copies each RefusedEdit.version, and sends that name again
+	Copied        [][]byte `protobuf:"bytes,8,rep,name=copied,proto3" json:"copied,omitempty"`                      // the ids of the versions that it has copied, which the layer may replace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TreeEdit) Reset() {
@@ -624,6 +627,20 @@ func (x *TreeEdit) GetFetchesChanges() bool {
 func (x *TreeEdit) GetWrittenBack() *WrittenBack {
 	if x != nil {
 		return x.WrittenBack
+	}
+	return nil
+}
+
+func (x *TreeEdit) GetSaveWins() bool {
+	if x != nil {
+		return x.SaveWins
+	}
+	return false
+}
+
+func (x *TreeEdit) GetCopied() [][]byte {
+	if x != nil {
+		return x.Copied
 	}
 	return nil
 }
@@ -930,9 +947,12 @@ func (x *EditReceipt) GetPiece() []byte {
 
 // RefusedEdit is a name that stays as it is in a workspace.
 type RefusedEdit struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// With TreeEdit.save_wins:
+	IsConflict    bool         `protobuf:"varint,3,opt,name=is_conflict,json=isConflict,proto3" json:"is_conflict,omitempty"` // a command has changed the name too, and the worker says so before each line
+	Version       *FileVersion `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                          // the command's; absent if it is a directory, or too large
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -981,6 +1001,89 @@ func (x *RefusedEdit) GetReason() string {
 	return ""
 }
 
+func (x *RefusedEdit) GetIsConflict() bool {
+	if x != nil {
+		return x.IsConflict
+	}
+	return false
+}
+
+func (x *RefusedEdit) GetVersion() *FileVersion {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+// FileVersion is what a command has left under a name.
+type FileVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Type          uint32                 `protobuf:"varint,2,opt,name=type,proto3" json:"type,omitempty"` // as in tar: a regular file or a link; 0: the command has deleted it
+	IsExecutable  bool                   `protobuf:"varint,3,opt,name=is_executable,json=isExecutable,proto3" json:"is_executable,omitempty"`
+	Content       []byte                 `protobuf:"bytes,4,opt,name=content,proto3" json:"content,omitempty"` // or the link's target
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileVersion) Reset() {
+	*x = FileVersion{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileVersion) ProtoMessage() {}
+
+func (x *FileVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileVersion.ProtoReflect.Descriptor instead.
+func (*FileVersion) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *FileVersion) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *FileVersion) GetType() uint32 {
+	if x != nil {
+		return x.Type
+	}
+	return 0
+}
+
+func (x *FileVersion) GetIsExecutable() bool {
+	if x != nil {
+		return x.IsExecutable
+	}
+	return false
+}
+
+func (x *FileVersion) GetContent() []byte {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
 // WorkspaceChanges lists what a job has done to its workspace, beside the files that it has written.
 type WorkspaceChanges struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -997,7 +1100,7 @@ type WorkspaceChanges struct {
 
 func (x *WorkspaceChanges) Reset() {
 	*x = WorkspaceChanges{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	mi := &file_weir_v1_bundle_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1112,7 @@ func (x *WorkspaceChanges) String() string {
 func (*WorkspaceChanges) ProtoMessage() {}
 
 func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[12]
+	mi := &file_weir_v1_bundle_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1125,7 @@ func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkspaceChanges.ProtoReflect.Descriptor instead.
 func (*WorkspaceChanges) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WorkspaceChanges) GetRemoved() [][]byte {
@@ -1078,7 +1181,7 @@ type FileTime struct {
 
 func (x *FileTime) Reset() {
 	*x = FileTime{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[13]
+	mi := &file_weir_v1_bundle_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1193,7 @@ func (x *FileTime) String() string {
 func (*FileTime) ProtoMessage() {}
 
 func (x *FileTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[13]
+	mi := &file_weir_v1_bundle_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1206,7 @@ func (x *FileTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileTime.ProtoReflect.Descriptor instead.
 func (*FileTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FileTime) GetName() []byte {
@@ -1131,7 +1234,7 @@ type IgnoredMove struct {
 
 func (x *IgnoredMove) Reset() {
 	*x = IgnoredMove{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[14]
+	mi := &file_weir_v1_bundle_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1246,7 @@ func (x *IgnoredMove) String() string {
 func (*IgnoredMove) ProtoMessage() {}
 
 func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[14]
+	mi := &file_weir_v1_bundle_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1259,7 @@ func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IgnoredMove.ProtoReflect.Descriptor instead.
 func (*IgnoredMove) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *IgnoredMove) GetOldName() []byte {
@@ -1186,7 +1289,7 @@ type Artifacts struct {
 
 func (x *Artifacts) Reset() {
 	*x = Artifacts{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[15]
+	mi := &file_weir_v1_bundle_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1301,7 @@ func (x *Artifacts) String() string {
 func (*Artifacts) ProtoMessage() {}
 
 func (x *Artifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[15]
+	mi := &file_weir_v1_bundle_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1314,7 @@ func (x *Artifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifacts.ProtoReflect.Descriptor instead.
 func (*Artifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Artifacts) GetBundle() string {
@@ -1286,14 +1389,16 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x14\n" +
 	"\x05dated\x18\x02 \x03(\fR\x05dated\x12\x1d\n" +
 	"\n" +
-	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\xfe\x01\n" +
+	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\xb3\x02\n" +
 	"\bTreeEdit\x12'\n" +
 	"\x05layer\x18\x01 \x01(\v2\x11.weir.v1.ManifestR\x05layer\x12\x15\n" +
 	"\x06is_git\x18\x02 \x01(\bR\x05isGit\x12\x19\n" +
 	"\bsaved_ns\x18\x03 \x01(\x12R\asavedNs\x125\n" +
 	"\tdelivered\x18\x04 \x01(\v2\x17.weir.v1.EditsDeliveredR\tdelivered\x12'\n" +
 	"\x0ffetches_changes\x18\x05 \x01(\bR\x0efetchesChanges\x127\n" +
-	"\fwritten_back\x18\x06 \x01(\v2\x14.weir.v1.WrittenBackR\vwrittenBack\"9\n" +
+	"\fwritten_back\x18\x06 \x01(\v2\x14.weir.v1.WrittenBackR\vwrittenBack\x12\x1b\n" +
+	"\tsave_wins\x18\a \x01(\bR\bsaveWins\x12\x16\n" +
+	"\x06copied\x18\b \x03(\fR\x06copied\"9\n" +
 	"\vWrittenBack\x12*\n" +
 	"\x05taken\x18\x01 \x03(\v2\x14.weir.v1.TakenChangeR\x05taken\"R\n" +
 	"\vTakenChange\x12\x12\n" +
@@ -1313,10 +1418,18 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\arequest\x18\x03 \x01(\x04R\arequest\x12'\n" +
 	"\x06prompt\x18\x04 \x01(\v2\x0f.weir.v1.PromptR\x06prompt\x12+\n" +
 	"\achanges\x18\x05 \x01(\v2\x11.weir.v1.ManifestR\achanges\x12\x14\n" +
-	"\x05piece\x18\x06 \x01(\fR\x05piece\"9\n" +
+	"\x05piece\x18\x06 \x01(\fR\x05piece\"\x8a\x01\n" +
 	"\vRefusedEdit\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x97\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1f\n" +
+	"\vis_conflict\x18\x03 \x01(\bR\n" +
+	"isConflict\x12.\n" +
+	"\aversion\x18\x04 \x01(\v2\x14.weir.v1.FileVersionR\aversion\"p\n" +
+	"\vFileVersion\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\rR\x04type\x12#\n" +
+	"\ris_executable\x18\x03 \x01(\bR\fisExecutable\x12\x18\n" +
+	"\acontent\x18\x04 \x01(\fR\acontent\"\x97\x02\n" +
 	"\x10WorkspaceChanges\x12\x18\n" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x1b\n" +
 	"\tmade_dirs\x18\x02 \x03(\fR\bmadeDirs\x12+\n" +
@@ -1360,7 +1473,7 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_weir_v1_bundle_proto_goTypes = []any{
 	(BundleKind)(0),          // 0: weir.v1.BundleKind
 	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
@@ -1376,10 +1489,11 @@ var file_weir_v1_bundle_proto_goTypes = []any{
 	(*EditsDelivered)(nil),   // 11: weir.v1.EditsDelivered
 	(*EditReceipt)(nil),      // 12: weir.v1.EditReceipt
 	(*RefusedEdit)(nil),      // 13: weir.v1.RefusedEdit
-	(*WorkspaceChanges)(nil), // 14: weir.v1.WorkspaceChanges
-	(*FileTime)(nil),         // 15: weir.v1.FileTime
-	(*IgnoredMove)(nil),      // 16: weir.v1.IgnoredMove
-	(*Artifacts)(nil),        // 17: weir.v1.Artifacts
+	(*FileVersion)(nil),      // 14: weir.v1.FileVersion
+	(*WorkspaceChanges)(nil), // 15: weir.v1.WorkspaceChanges
+	(*FileTime)(nil),         // 16: weir.v1.FileTime
+	(*IgnoredMove)(nil),      // 17: weir.v1.IgnoredMove
+	(*Artifacts)(nil),        // 18: weir.v1.Artifacts
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
@@ -1392,15 +1506,16 @@ var file_weir_v1_bundle_proto_depIdxs = []int32{
 	13, // 7: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
 	10, // 8: weir.v1.EditReceipt.prompt:type_name -> weir.v1.Prompt
 	2,  // 9: weir.v1.EditReceipt.changes:type_name -> weir.v1.Manifest
-	15, // 10: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
-	15, // 11: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
-	16, // 12: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
-	15, // 13: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	14, // 10: weir.v1.RefusedEdit.version:type_name -> weir.v1.FileVersion
+	16, // 11: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
+	16, // 12: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
+	17, // 13: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
+	16, // 14: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_bundle_proto_init() }
@@ -1414,7 +1529,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

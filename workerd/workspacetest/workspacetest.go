@@ -110,15 +110,25 @@ func (w *Workspace) ServeEdits(ctx context.Context, stream io.ReadWriter) error 
 	}
 }
 
-// HasNews reports whether a shell at its prompt would announce changes.
-func (w *Workspace) HasNews() (bool, error) {
+func (w *Workspace) findChanges() (*workspace.Changes, error) {
 	root, err := os.OpenRoot(w.Checkout())
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer root.Close()
-	changes, err := w.update.FindChanges(root, w.Dir)
+	return w.update.FindChanges(root, w.Dir)
+}
+
+// HasNews reports whether a shell at its prompt would announce changes.
+func (w *Workspace) HasNews() (bool, error) {
+	changes, err := w.findChanges()
 	return err == nil && w.update.HasNews(changes), err
+}
+
+// HasDifference reports whether a shell would be warned before its next line.
+func (w *Workspace) HasDifference() (bool, error) {
+	changes, err := w.findChanges()
+	return err == nil && w.update.DescribeDifference(changes, nil) != "", err
 }
 
 func (w *Workspace) sendChanges(ctx context.Context, to io.Writer) error {

@@ -216,6 +216,7 @@ func TestLostWorker(t *testing.T) {
 }
 
 func TestTwoMinutesAway(t *testing.T) {
+	t.Parallel()
 	testenv.ReleaseOnly(t)
 	w := startWorld(t, 1, 2)
 	node := w.Nodes[0].Process
@@ -236,6 +237,7 @@ func TestTwoMinutesAway(t *testing.T) {
 }
 
 func TestLongSuspension(t *testing.T) {
+	t.Parallel()
 	testenv.ReleaseOnly(t)
 	shell := startWorld(t, 1, 2).startOnTerminal("env", "PS1="+prompt, "bash", "--norc")
 	shell.typeAndAwait("weir exec -- sh -c 'kill -TSTP $$; echo back-$?'\r", "Stopped")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestOrdinaryHabits(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"a log in the tree": func(w *world) {
 			w.inNewTree("echo 1 >a").expect(`weir run -- cat a >build.log 2>&1 && grep -c -e ^1$ -e 'at one moment: build.log' build.log`, result{Out: "2\n"})

@@ -13,6 +13,7 @@ import (
 )
 
 func TestWorkOutlastsItsShell(t *testing.T) {
+	t.Parallel()
 	testenv.Slow(t, "runs a cluster as processes")
 	testenv.Need(t, "vim", "vim")
 	w := startWorld(t, 1, 2)
@@ -49,6 +50,7 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 }
 
 func TestWorkOutlastsThePoolsLimits(t *testing.T) {
+	t.Parallel()
 	w := startWorld(t, 1, 2)
 	w.RunAsAdmin("pool", "set", "p", "--max-upload", "100KiB", "--max-upload-files", "45")
 	const work = "echo draft >sub/notes; git add sub/notes; git -c user.name=a -c user.email=a@example.org commit -qm notes; " +

@@ -19,11 +19,12 @@ import (
 )
 
 func TestLiveEdits(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"before the next line":  editsArriveBeforeLine,
 		"git":                   gitFollows,
-		"conflicts":             commandsChangesStay,
-		"resolved conflicts":    refusedFilesAreRetried,
+		"conflicts":             savesWinInLiveCommand,
+		"no room for a copy":    bothVersionsStayWithoutCopy,
 		"links":                 editsFollowNoLink,
 		"without an event":      silentWritesArrive,
 		"ignored, then gone":    ignoredFileIsDeleted,
@@ -77,8 +78,20 @@ func (s *pipedShell) expectLine(line, want string) {
 	}
 }
 
-// waitNotice may appear at any time on a busy machine.
-var waitNotice = regexp.MustCompile(`weir: the (\w+ waits for your edits|changes to .* come back with those of another command).*\n`)
+// waitNotice may appear at any time on a busy machine. expectDifference is for the line about differences.
+var waitNotice = regexp.MustCompile(`weir: (the \w+ waits for your edits|the changes to .* come back with those of another|` + differenceNotice + `).*\n`)
+
+const differenceNotice = "warning: the worker differs from your tree in "
+
+// expectDifference enters lines until weir names a difference before one: a line that overtakes the prompt is told nothing.
+func (s *pipedShell) expectDifference(text string) {
+	s.w.Helper()
+	before := len(s.errs.String())
+	s.w.WaitUntil("a difference in "+text, func() bool {
+		s.expectLine("true", "")
+		return strings.Contains(s.errs.String()[before:], differenceNotice+text)
+	})
+}
 
 // expectEnd closes the input. weir must have printed just one line for each of some texts.
 func (s *pipedShell) expectEnd(texts ...string) {
@@ -145,17 +158,22 @@ func gitFollows(w *world) {
 	s.expectLine("git -c user.name=a -c user.email=a@example.org commit -qm theirs --allow-empty", "")
 	w.editTree("git commit -qm five --allow-empty")
 	s.expectLine("git log -1 --format=%s", "theirs\n")
-	s.expectEnd(`your HEAD has moved without the command's changes to "b"`, "git does not follow yours: the command has moved HEAD", "its changes to \"b\" do not come back", "commits and stashes do not come back")
+	s.expectEnd("git does not follow yours: the command has moved HEAD", "its changes to \"b\" do not come back", "commits and stashes do not come back")
 }
 
-func commandsChangesStay(w *world) {
-	w = w.inNewTree("echo 1 >a; echo 1 >b")
+func savesWinInLiveCommand(w *world) {
+	w = w.inNewTree("mkdir dir; for name in a deleted same dir/saved dir/other; do echo 1 >$name; done")
 	s := w.startLiveShell()
-	s.expectLine("echo theirs >a", "")
-	w.editTree("echo mine >a; echo mine >b")
-	s.expectLine("cat a b", "theirs\nmine\n")
-	s.expectEnd("left a alone on the worker: the command has changed it too", "did not get your edits of a\n", "you have changed it meanwhile")
-	w.expect("weir exec -- cat a b", result{Out: "mine\nmine\n"})
+	s.expectLine("echo theirs | tee a same >new; rm -r deleted dir", "")
+	w.awaitNextTick()
+	w.editTree("for name in a new deleted dir/saved; do echo mine >../saved; mv ../saved $name; done; touch same")
+	s.expectLine("cat a new deleted dir/* same", "mine\nmine\nmine\nmine\n1\n")
+	s.expectEndWith("weir: deleted dir/other;")
+	said := s.errs.String()
+	if got := w.readCopies(said, "a") + w.readCopies(said, "new") + w.readCopies(said, "same"); got != strings.Repeat("theirs\n", 3) {
+		w.Errorf("the copies have %q; weir has said %q", got, said)
+	}
+	w.expect("weir exec -- cat a dir/saved", result{Out: "mine\nmine\n"})
 }
 
 // datesSuitLocalMake plays each history through a shell, and in one local directory. In both, make must then do the same.
@@ -189,7 +207,8 @@ func datesSuitLocalMake(w *world) {
 		}
 		remote.awaitNextTick()
 		s.expectEnd("changed")
-		if _, backdated, _ := strings.Cut(s.errs.String(), "your later edits: "); strings.TrimSpace(backdated) != history.backdated {
+		_, rest, _ := strings.Cut(s.errs.String(), "the command wrote ")
+		if backdated, _, _ := strings.Cut(rest, " without your latest edits"); backdated != history.backdated {
 			w.Errorf("after %q, weir has said %q", history.steps, &s.errs)
 		}
 		if got, want := remote.runScript(build), local.runScript(build); got != want {
@@ -213,20 +232,19 @@ func commandsModeStays(w *world) {
 	w.expect("./a", result{Out: "2\n"})
 }
 
-func refusedFilesAreRetried(w *world) {
-	w = w.inNewTree("echo 1 >a; echo 1 >b; echo 1 >c")
-	s := w.startLiveShell()
-	s.expectLine("echo theirs >a; echo theirs >b; rm c", "")
-	for _, name := range []string{"a", "b", "c"} {
-		w.editTree("echo mine >../saved; mv ../saved " + name)
-	}
-	s.expectLine("echo 1 >a; rm b", "")
-	s.expectLine("ls; cat a b; echo mine >c", "a\nb\nmine\nmine\n")
-	w.Must(s.lines.Close())
-	awaitExitCode(s.cmd)
-	if said := s.errs.String(); !strings.Contains(said, "to get yours, delete it there") || strings.Contains(said, "did not get") {
-		w.Errorf("weir has said %q", said)
-	}
+func bothVersionsStayWithoutCopy(w *world) {
+	w = w.inNewTree("echo 1 >a; echo 1 >b")
+	s := w.startPipedShell("shell")
+	finish := s.beginLine("truncate -s 65M a; rm b; mkdir b; touch b/in")
+	w.editTree("for name in a b; do echo mine >../saved; mv ../saved $name; done")
+	finish()
+	s.expectDifference(`"a", "b", "b/in"`)
+	w.saveFile("a", "1\n") // which must not let the old change in
+	s.expectDifference(`"a", "b", "b/in"`)
+	s.expectLine("rm -r a b", "")
+	s.expectLine("cat a b", "1\nmine\n")
+	s.expectEndWith("too large to copy")
+	w.expect("cat a b", result{Out: "1\nmine\n"})
 }
 
 func silentWritesArrive(w *world) {
@@ -264,8 +282,8 @@ func outputsOfDeletedDirsStayAway(w *world) {
 	w.editTree("rm -r web")
 	s.expectLine("true", "")
 	w.editTree("mv api proto; echo /proto/out >.gitignore")
-	s.expectEnd("left web alone", "left api alone", "made api/work;")
-	w.expect("weir exec -- sh -c 'echo * api/*'", result{Out: "api proto api/work\n"})
+	s.expectEnd("left web alone", "left api alone", `git no longer ignores "api/out" and 1 more`, "made api/work;")
+	w.expect("weir exec -- sh -c 'echo * api/*'", result{Out: "api proto api/out api/work\n", Err: `lost the ignored files in "web"`})
 }
 
 func gitFollowsAfterGC(w *world) {
@@ -296,12 +314,8 @@ func editsFollowNoLink(w *world) {
 	s := w.startPipedShell("shell", "--no-write-back")
 	s.expectLine(fmt.Sprintf("mv dir %s/outside; ln -s %[1]s/outside dir; ln -sf dir/a b", w.shared), "")
 	w.editTree("echo 2 >dir/new; echo 2 >b")
-	s.expectLine("ls dir/; cat dir/a", "a\n1\n")
-	w.Must(s.lines.Close())
-	awaitExitCode(s.cmd)
-	if said := s.errs.String(); !strings.Contains(said, "left dir/new alone") || !strings.Contains(said, "left b alone") {
-		w.Errorf("weir has said %q", said)
-	}
+	s.expectLine(fmt.Sprintf("ls dir/; cat b %s/outside/*", w.shared), "new\n2\n1\n")
+	s.expectEndWith("your save replaces")
 }
 
 // watchersSeeEdits also shows that edits do not wait behind input that nobody reads.
@@ -354,12 +368,13 @@ func secondShellWaitsForEdits(w *world) {
 		second.expectLine("cat a", fmt.Sprintln(i))
 	}
 	second.expectLine("echo theirs >b", "")
+	second.expectDifference(`"b": nothing comes back with --no-write-back`)
+	first.expectDifference(`"b"`)
+	w.expect("seq 300000 | weir exec --job "+job+" -- wc -l", result{Out: "300000\n", Err: differenceNotice})
 	w.editTree("echo mine >../saved; mv ../saved b")
-	second.expectLine("cat b", "theirs\n")
-	second.expectLine("true", "")
-	second.expectEnd("left b alone", "left b alone", "left b alone") // at each line, and at the end of the input
-	w.expect("seq 300000 | weir exec --job "+job+" -- wc -l", result{Out: "300000\n", Err: "left b alone"})
-	first.expectEnd("left b alone", "left b alone", "did not get your edits of b")
+	second.expectLine("cat b", "mine\n")
+	second.expectEnd()
+	first.expectEnd("your save replaces the command's change to b;")
 }
 
 func secondTerminalNamesItsWait(w *world) {
@@ -438,7 +453,7 @@ func unseenEditsAreNamed(w *world) {
 	s := w.startPipedShell("exec", "sh")
 	w.editTree("echo 2 >a; touch b my.log; echo 1 >new")
 	s.expectLine("cat a; echo 2 >c", "1\n")
-	s.expectEnd("did not see your later edits of a new; --live sends them", "dated before your later edits: c\n")
+	s.expectEnd("did not see your later edits of a new; --live sends them", "the command wrote c without your latest edits")
 	w.expect("weir exec -- cat a >result; cat result", result{Out: "2\n"})
 }
 
@@ -448,6 +463,7 @@ func secretsNeedAllowShell(w *world) {
 }
 
 func TestLiveEditsSurviveFailover(t *testing.T) {
+	t.Parallel()
 	w := startWorld(t, 3, 1).inNewTree("echo 0 >a")
 	network := w.routeThroughProxies()
 	s := w.startPipedShell("shell")

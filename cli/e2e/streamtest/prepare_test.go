@@ -26,6 +26,7 @@ func (w *world) savePrepare(dir, script string) {
 const prepareFailure = "weir: prepare has failed, so the command did not run: the program exited with code 3; --prepare= skips it\n"
 
 func TestPrepare(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"runs once in each workspace": func(w *world) {
 			w = w.withPrepare("echo 1 >>deps")

@@ -6,28 +6,29 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 func TestChangesComeBackAtPrompts(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"formatter":         formattedFileTakesLaterSaves,
 		"running line":      changesWaitForThePrompt,
 		"terminal":          typedLineIsNotDisturbed,
 		"question":          changesComeBackAfterAQuestion,
-		"conflicts":         conflictsAreNamedAtEachLine,
+		"conflicts":         savesWinInShell,
 		"renamed directory": renamedDirectoryReturns,
 		"moved HEAD":        changesBesideACommitStay,
 		"closed window":     returnedChangesAreNotUndone,
 		"ignored later":     returnedFilesBecomeOutputs,
 		"local make":        returnedFilesSuitMake,
 		"--no-write-back":   promptsHonourNoWriteBack,
-		"--live, each save": liveConflictsAreNamedAtEachSave,
+		"--live, each save": liveSavesWinEachTime,
 	})
 }
 
@@ -79,7 +80,7 @@ func changesWaitForThePrompt(w *world) {
 	s.expectLine("sleep 600 >/dev/null & true", "") // a process in the background does not count
 	finish := s.beginLine("echo half >a")
 	w.saveFile("b", "2\n")
-	w.expect(fmt.Sprintf("sleep 2; weir exec --job %d -- cat b; cat a", w.findLastJob().Id), result{Out: "2\n1\n"})
+	w.expect(fmt.Sprintf("sleep 2; weir exec --job %d -- cat b; cat a", w.findLastJob().Id), result{Out: "2\n1\n", Err: differenceNotice + `"a"`})
 	finish()
 	w.awaitFile("a", "half\n")
 	s.expectLine("kill $!", "")
@@ -104,44 +105,50 @@ func typedLineIsNotDisturbed(w *world) {
 	t.expectExit(0)
 }
 
+// outlastLineDelay keeps a shell busy for longer than the worker expects a line to be on its way. So a change that comes
+// back after it shows that the worker has seen the prompt, and takes further keys for typing.
+const outlastLineDelay = "sleep 0.5"
+
 // A script's question looks like a prompt, and no line comes between it and the real one.
 func changesComeBackAfterAQuestion(w *world) {
-	w = w.inNewTree(`echo 1 >a; echo 'echo 2 >a; read -n 1 -p "go on? "; echo 3 >a' >script`)
+	w = w.inNewTree(`echo 1 >a; echo '` + outlastLineDelay + `; echo 2 >a; read -n 1 -p "go on? "; echo 3 >a' >script`)
 	t := w.startOnTerminal(w.Binary, "shell")
 	t.typeAndAwait("bash script\r", "go on? ")
 	w.awaitFile("a", "2\n")
-	time.Sleep(time.Second) // until the worker no longer expects the line to arrive
 	t.typeAndAwait("y", "y")
 	w.awaitFile("a", "3\n")
 	t.typeAndAwait("exit\r", "")
 	t.expectExit(0)
 }
 
-func conflictsAreNamedAtEachLine(w *world) {
+// readCopies returns the command's versions of a file, of which weir has told the user.
+func (w *world) readCopies(said, name string) (versions string) {
+	for _, match := range copyNotice.FindAllStringSubmatch(said, -1) {
+		text, _ := os.ReadFile(filepath.Join(match[1], name)) // it may be a copy of other files
+		versions += string(text)
+	}
+	return versions
+}
+
+var copyNotice = regexp.MustCompile(`your save replaces .*; its version stays for a day in (\S+)`)
+
+func savesWinInShell(w *world) {
 	w = w.inNewTree("for name in edited deleted undone; do echo 1 >$name; done")
 	s := w.startPipedShell("shell")
 	finish := s.beginLine("echo theirs | tee edited deleted undone >/dev/null")
-	w.editTree("echo mine | tee edited undone >/dev/null; rm deleted")
+	w.editTree("for name in edited undone; do echo mine >../saved; mv ../saved $name; done; rm deleted")
 	finish()
-	expectWarning := func(line, out, names string) {
-		w.Helper()
-		before := len(s.errs.String())
-		s.expectLine(line, out)
-		w.WaitUntil("a warning about "+names, func() bool {
-			return strings.Contains(s.errs.String()[before:], "left "+names+" alone on the worker: the command has changed it too; to get yours")
-		})
+	s.expectLine("cat *", "mine\nmine\n")
+	w.saveFile("undone", "1\n") // as a rebase would
+	s.expectLine("cat undone", "1\n")
+	w.expect("weir exec --job "+fmt.Sprint(w.findLastJob().Id)+" -- true", result{}) // it would be told of a difference
+	s.expectEndWith()
+	w.expect("cat *", result{Out: "mine\n1\n"})
+	for _, name := range []string{"edited", "deleted", "undone"} {
+		if got := w.readCopies(s.errs.String(), name); got != "theirs\n" {
+			w.Errorf("the copies of %s have %q; weir has said %q", name, got, &s.errs)
+		}
 	}
-	s.expectLine("true", "")
-	for range 3 {
-		expectWarning("cat edited deleted", "theirs\ntheirs\n", "deleted edited undone")
-	}
-	w.saveFile("undone", "1\n")
-	expectWarning("true", "", "deleted edited")
-	w.awaitFile("undone", "theirs\n")
-	expectWarning("rm deleted edited", "", "deleted edited")
-	s.expectLine("ls; cat edited", "edited\nundone\nmine\n")
-	w.expect("weir exec --job "+fmt.Sprint(w.findLastJob().Id)+" -- true", result{}) // it would be told of a conflict
-	s.expectEndWith("changed undone;")
 }
 
 func renamedDirectoryReturns(w *world) {
@@ -158,11 +165,11 @@ func changesBesideACommitStay(w *world) {
 	w = w.inNewTree("echo 1 >a" + commitAll)
 	s := w.startPipedShell("shell")
 	s.expectLine("echo 2 >a; git -c user.name=a -c user.email=a@example.org stash -q; echo 3 >a", "")
-	w.WaitUntil("the warning", func() bool { return strings.Contains(s.errs.String(), `the shell's changes to "a" do not come back`) })
+	s.expectDifference(`"a": the stash has moved there`)
 	w.expect("cat a", result{Out: "1\n"})
 	s.expectLine("git checkout -q a; git stash pop -q", "")
 	w.awaitFile("a", "2\n")
-	s.expectEnd("HEAD or the stash has moved", "changed a;")
+	s.expectEnd("changed a;")
 }
 
 func returnedChangesAreNotUndone(w *world) {
@@ -208,27 +215,27 @@ func promptsHonourNoWriteBack(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	s := w.startPipedShell("shell", "--no-write-back")
 	s.expectLine("echo 2 >a", "")
-	w.expect(fmt.Sprintf("sleep 1; weir exec --job %d -- cat a; cat a", w.findLastJob().Id), result{Out: "2\n1\n"})
+	w.expect(fmt.Sprintf("sleep 1; weir exec --job %d -- cat a; cat a", w.findLastJob().Id), result{Out: "2\n1\n", Err: differenceNotice + `"a"`})
 	s.expectEnd()
 	w.expect("cat a", result{Out: "1\n"})
 }
 
-func liveConflictsAreNamedAtEachSave(w *world) {
-	w = w.inNewTree("echo 1 >a; echo 1 >lock" + commitAll)
-	c, output := w.startSleeper("echo theirs | tee a lock", "--live")
+func liveSavesWinEachTime(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	c, output := w.startSleeper(`echo theirs >a; while sleep 0.05; do grep -q mine a && echo theirs >a && echo again; done &`, "--live")
 	for i := range 3 {
-		w.editTree(fmt.Sprintf("echo %d. >../saved; mv ../saved a", i))
-		w.WaitUntil("the next warning", func() bool { return strings.Count(output.String(), "left a alone") > i })
+		w.editTree(fmt.Sprintf("echo mine %d >../saved; mv ../saved a", i))
+		w.WaitUntil("the command's next change", func() bool { return strings.Count(output.String(), "again") > i })
 	}
-	w.editTree("git -c user.name=a -c user.email=a@example.org commit -qam mine")
-	w.WaitUntil("the warning about the commit", func() bool {
-		return strings.Contains(output.String(), "your HEAD has moved without the command's changes to")
-	})
+	if got := w.readCopies(output.String(), "a"); got != strings.Repeat("theirs\n", 3) {
+		w.Errorf("the copies have %q; weir has said %q", got, output)
+	}
 	w.Must(c.Process.Signal(syscall.SIGTERM))
 	awaitExitCode(c)
 }
 
 func TestPromptsSurviveFailover(t *testing.T) {
+	t.Parallel()
 	w := startWorld(t, 3, 1).inNewTree("echo 0 >a")
 	s := w.startPipedShell("shell")
 	finish := s.beginLine("head -c 20M /dev/urandom >large; cksum large >a")

@@ -15,6 +15,7 @@ import (
 )
 
 func TestRights(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 4).runSubtests(map[string]func(*world){
 		"only-the-client": testOnlyTheClient, "only-commands": testOnlyCommands, "secrets": testSecrets, "audit": testAudit,
 		"revocation": testRevocation, "pool": testPoolForbidsTerminals,

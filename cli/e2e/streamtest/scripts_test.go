@@ -11,6 +11,7 @@ import (
 )
 
 func TestCallingScripts(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"2>&1 keeps the order": func(w *world) {
 			const script = `sh -c 'for i in $(seq 200); do echo out $i; echo error $i >&2; done' 2>&1`

@@ -20,6 +20,7 @@ var (
 // TestSharingHistories runs edits, shells and second commands through weir, and the same in a local directory. Each
 // line and command must find the same files in both, and leave the user the same sources.
 func TestSharingHistories(t *testing.T) {
+	t.Parallel()
 	tests := map[string]func(*world){}
 	for seed := range *sharingSeeds {
 		tests[fmt.Sprint("seed ", seed)] = func(w *world) {
@@ -109,7 +110,9 @@ func (h *sharingHistory) cancelCommand() {
 	s := h.shells[0]
 	before := len(s.errs.String())
 	s.expectLine("cat a", "half\n")
-	h.WaitUntil("a warning", func() bool { return strings.Contains(s.errs.String()[before:], `earlier command's changes to "a"`) })
+	h.WaitUntil("a warning", func() bool {
+		return strings.Contains(s.errs.String()[before:], differenceNotice+`"a": git or a stopped`)
+	})
 	h.expect(listSources, result{Out: h.local.runScript(listSources).Out})
 	h.editBoth(fmt.Sprintf("echo after %d >a", h.step))
 }

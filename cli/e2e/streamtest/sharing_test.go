@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/creack/pty"
 
@@ -18,6 +17,7 @@ import (
 
 // The worker has one slot, which the first command holds.
 func TestSecondCommands(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 1).runSubtests(map[string]func(*world){
 		"own job":         secondCommandIsAJobOfItsOwn,
 		"outlasts":        secondCommandOutlastsTheShell,
@@ -74,7 +74,7 @@ func cancelledChangesStayAway(w *world) {
 	}
 	s.expectLine("echo 1 >late", "")
 	w.awaitFile("late", "1\n")
-	const warning = "an earlier command's changes to"
+	const warning = "git or a stopped command has made that change"
 	w.expect("cat edited kept undone; echo mine >edited; weir exec -- cat edited", result{Out: "1\n1\n1\nmine\n", Err: warning})
 	s.expectLine("touch kept", "")
 	w.awaitFile("kept", "half\n")
@@ -179,6 +179,7 @@ func stagedChangesAreNamed(w *world) {
 
 // A command that cannot share must not lead later ones to a workspace with older dependencies.
 func TestSpareWorkspaceDoesNotReplaceTheShells(t *testing.T) {
+	t.Parallel()
 	w := startWorld(t, 1, 1).inNewTree("echo deps >.gitignore")
 	s := w.startPipedShell("shell")
 	w.startWorker("w2", 1)
@@ -192,7 +193,8 @@ func resizedShellTakesNothing(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	t := w.startOnTerminal(w.Binary, "shell")
 	t.typeAndAwait("PS1=rea''dy'> '\r", prompt)
-	time.Sleep(time.Second) // until the worker no longer expects a line to arrive
+	t.typeAndAwait(outlastLineDelay+"; touch settled\r", prompt)
+	w.WaitUntil("the worker to see the prompt", func() bool { return isPresent(w.tree + "/settled") })
 	command := w.startWaiter("echo half >a")
 	w.Must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
 	w.expect("sleep 2.5; cat a", result{Out: "1\n"}) // the worker looks at an idle shell once a second
@@ -202,6 +204,7 @@ func resizedShellTakesNothing(w *world) {
 }
 
 func TestCommandsThatDoNotShare(t *testing.T) {
+	t.Parallel()
 	w := startWorld(t, 1, 3).inNewTree("echo deps >.gitignore; echo one >$SHARED/one; echo two >$SHARED/two" + commitAll)
 	s := w.startPipedShell("shell", "--allow-shell", "--secret", "key:"+w.shared+"/one")
 	s.expectLine("touch deps", "")
@@ -269,6 +272,7 @@ func TestSharingInEveryEngine(t *testing.T) {
 }
 
 func TestSharingSurvivesFailover(t *testing.T) {
+	t.Parallel()
 	w := startWorld(t, 3, 1).inNewTree("echo deps >.gitignore; echo 1 >a")
 	first := w.startPipedShell("shell")
 	first.expectLine("echo lib >deps", "")

@@ -14,6 +14,7 @@ import (
 )
 
 func TestShell(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"workspace": testShellInWorkspace, "running": testShellInRunningJob, "finished": testShellAfterJob, "no-cache": testShellSavesNoCache,
 		"no-secrets": testShellGetsNoOldSecrets, "kept": testKeptDirectory, "kept-private": testKeptDirectoryIsPrivate,

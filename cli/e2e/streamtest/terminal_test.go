@@ -104,6 +104,7 @@ func (w *world) startBash(flags ...string) *terminal {
 }
 
 func TestTerminal(t *testing.T) {
+	t.Parallel()
 	testenv.Slow(t, "runs a cluster as processes")
 	testenv.Need(t, "less", "less")
 	testenv.Need(t, "vim", "vim")

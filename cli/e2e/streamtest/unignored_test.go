@@ -5,6 +5,7 @@ package streamtest
 import "testing"
 
 func TestUnignoredFiles(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"stay here after their directory is replaced": func(w *world) {
 			w = w.inNewTree("mkdir a b; echo .env >a/.gitignore; echo secret >a/.env; echo 1 >a/x; echo 2 >b/x" + commitAll)
@@ -28,7 +29,31 @@ func TestUnignoredFiles(t *testing.T) {
 			s.expectLine("ls -A", ".git\n.gitignore\n")
 			w.editTree("git add -N .env")
 			s.expectLine("cat .env", "newer\n")
-			s.expectEnd("git add it to send it")
+			s.expectEnd("git no longer ignores .env")
+		},
+		"stay on their sides during a visit to another branch": func(w *world) {
+			w = w.inNewTree("echo 1 >a" + commitAll + "; git branch old; printf '.env\\ndeps\\n' >.gitignore" + commitAll)
+			s := w.startPipedShell("shell")
+			s.expectLine("mkdir -p deps/empty; echo lib >deps/lib", "")
+			w.editTree("echo secret >.env; mkdir -p deps/mine; echo mine >deps/mine/lib; git checkout -q old")
+			s.expectLine("echo 1 >deps/new; ls -A . deps", ".:\n.git\na\ndeps\n\ndeps:\nempty\nlib\nnew\n")
+			w.awaitFile("deps/new", "1\n")
+			s.expectEndWith("git no longer ignores .env deps/mine/lib;", `git no longer ignores "deps/lib" in the workspace`)
+			w.expect("weir exec -- sh -c 'ls -A . deps' 2>/dev/null; ls deps", result{Out: ".:\n.git\na\ndeps\n\ndeps:\nempty\nlib\nnew\nmine\nnew\n"})
+			w.expect("git add -N .env; weir exec -- cat .env deps/lib 2>/dev/null", result{Out: "secret\nlib\n"})
+		},
+		"are sent after a change of rules between sessions": func(w *world) {
+			w = w.inNewTree("echo a >.gitignore; echo 1 >a")
+			w.startPipedShell("shell").expectEnd()
+			w.expect("rm .gitignore; weir exec -- cat a", result{Out: "1\n"})
+		},
+		"do not follow the --include of a command that has ended": func(w *world) {
+			w = w.inNewTree("echo .env >.gitignore; echo test >.env")
+			s := w.startPipedShell("shell")
+			w.expect("weir exec --include .env -- cat .env", result{Out: "test\n"})
+			w.saveFile(".env", "secret\n")
+			s.expectLine("grep -s secret .env", "")
+			s.expectEnd()
 		},
 	})
 }

@@ -23,6 +23,7 @@ func (w *world) inNewTree(script string) *world {
 const commitAll = " && git add -A && git commit -qm one"
 
 func TestWorkspace(t *testing.T) {
+	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"keeps ignored files and the home until --fresh": func(w *world) {
 			w = w.inNewTree("echo kept >.gitignore")

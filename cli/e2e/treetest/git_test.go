@@ -97,16 +97,7 @@ var usersSteps = []string{
 }
 
 func TestJobsGitAnswersAsTheUsersDoes(t *testing.T) {
-	home := makeScratchDir(t)
-	for _, name := range []string{"HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"} {
-		t.Setenv(name, home)
-	}
-	t.Setenv("GIT_CONFIG_NOSYSTEM", "1")
-	for _, role := range []string{"GIT_AUTHOR_", "GIT_COMMITTER_"} {
-		t.Setenv(role+"NAME", "a")
-		t.Setenv(role+"EMAIL", "a@localhost")
-		t.Setenv(role+"DATE", "1100000000 +0000")
-	}
+	t.Parallel()
 	for i := range testenv.Shrink(t, *repositories, 1) {
 		seed := *firstSeed + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -53,7 +54,7 @@ func listSeeds() (seeds []uint64) {
 }
 
 func TestHistories(t *testing.T) {
-	useEmptyHome(t)
+	t.Parallel()
 	var mu sync.Mutex
 	totals := map[string]int{}
 	t.Cleanup(func() { t.Log(totals) })
@@ -77,12 +78,24 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-func useEmptyHome(t *testing.T) {
-	home := makeScratchDir(t)
-	t.Setenv("HOME", home)
-	t.Setenv("XDG_CONFIG_HOME", home)
-	t.Setenv("XDG_CACHE_HOME", home)
-	t.Setenv("GIT_CONFIG_NOSYSTEM", "1")
+// TestMain keeps the user's settings away from git, and gives all commits the same author and date.
+func TestMain(m *testing.M) {
+	home, err := os.MkdirTemp("/dev/shm", "weir-treetest-")
+	if err != nil {
+		home, err = os.MkdirTemp("", "weir-treetest-")
+	}
+	variables := map[string]string{"HOME": home, "XDG_CONFIG_HOME": home, "XDG_CACHE_HOME": home, "GIT_CONFIG_NOSYSTEM": "1"}
+	for _, role := range []string{"GIT_AUTHOR_", "GIT_COMMITTER_"} {
+		variables[role+"NAME"], variables[role+"EMAIL"], variables[role+"DATE"] = "a", "a@localhost", "1100000000 +0000"
+	}
+	for name, value := range variables {
+		err = errors.Join(err, os.Setenv(name, value))
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = os.RemoveAll(home) }()
+	m.Run()
 }
 
 // makeScratchDir prefers memory, where waiting for the disk costs nothing.
@@ -116,7 +129,9 @@ type history struct {
 	user                          files // the user's tree
 	cameBack                      files // the last version of each file that a write-back has written
 	isTracked                     map[string]bool
-	includes                      bool // commands get includedName
+	copies                        files   // of the versions of a command that the user's saves have replaced
+	earlierWorkspaces             []files // with the ignore rules that they had
+	includes                      bool    // commands get includedName
 	model
 }
 
@@ -175,6 +190,8 @@ type command struct {
 	request *pb.Workspace
 	at      int64
 
+	followsEdits bool
+
 	sent, found, left files
 	realBefore        files // the workspace, as the command has found it
 }
@@ -214,6 +231,7 @@ func (h *history) beginCommand(c *command) notes {
 	c.state = upload.FindWorkspace(h.top)
 	c.request, _, err = c.state.BeginCommand(ctx, "pool", nil)
 	h.must(err)
+	c.request.FollowsEdits = c.followsEdits
 	sent, err := h.store.openLayers(ctx, c.result.Layers)
 	h.must(err)
 	said, err := h.workspace.Begin(ctx, sent, c.request)

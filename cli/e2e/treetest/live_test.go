@@ -14,6 +14,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/internal/testenv"
@@ -23,7 +24,7 @@ import (
 
 // TestLiveHistories lets the user and a running command change their trees in turns.
 func TestLiveHistories(t *testing.T) {
-	useEmptyHome(t)
+	t.Parallel()
 	seeds := []uint64{424257} // an ignored file takes the name of a directory that git tracks
 	for i := range testenv.Shrink(t, *histories/2, 1) {
 		seeds = append(seeds, *firstSeed+uint64(i))
@@ -59,7 +60,7 @@ func (h *history) playLiveCommand(last *liveCommand, polls bool) *liveCommand {
 	h.job++
 	h.includes = h.random.IntN(3) == 0
 	h.noteStep("weir shell, with --include: %v", h.includes)
-	c := &liveCommand{history: h, command: &command{}, isTouched: map[string]bool{}, isDeleted: map[string]bool{}}
+	c := &liveCommand{history: h, command: &command{followsEdits: true}, isTouched: map[string]bool{}, isDeleted: map[string]bool{}}
 	c.isSkipped = map[string]bool{}
 	if last != nil {
 		c.isSkipped = last.isSkipped
@@ -133,16 +134,44 @@ func (h *history) followEdits(sent *upload.Result, o upload.FollowOptions, noteW
 			noteWarning(s.Name)
 		}
 	}
+	o.Held = func(names []string) { h.noteStep("weir: held %v", names) }
+	o.Replaced = func(names []string, dir string) {
+		h.noteStep("weir: replaced %v", names)
+		h.counts["copies"] += len(names)
+		maps.Copy(h.copies, h.readFiles(dir))
+		h.must(os.RemoveAll(dir))
+	}
+	h.copies = files{}
+	endSession, err := sent.BeginSession(h.t.Context())
+	h.must(err)
 	follower := sent.Follow(client, o)
 	serving.Go(func() { follower.Serve(h.t.Context()) })
 	stop = sync.OnceFunc(func() {
 		client.Close()
 		serving.Wait()
 		_ = follower.Close(h.t.Context()) // a failed write-back has been reported
+		endSession()
+		h.releaseHeld()
 	})
 	h.t.Cleanup(stop)
 	follower.Deliver(h.t.Context())
 	return follower, worker, stop
+}
+
+// deliverWithConsent delivers the user's edits, and then the files that weir has held.
+func (h *history) deliverWithConsent(follower *upload.Follower) {
+	h.earlierWorkspaces = append(h.earlierWorkspaces, h.readFiles(h.workspace.Checkout()))
+	follower.Deliver(h.t.Context())
+	if h.releaseHeld() {
+		h.must(os.Chtimes(filepath.Join(h.top, ".git", "HEAD"), time.Now(), time.Now())) // as after git add, weir looks again
+		follower.Deliver(h.t.Context())
+	}
+	h.earlierWorkspaces = append(h.earlierWorkspaces, h.readFiles(h.workspace.Checkout()))
+}
+
+// mayBeHeldOutput reports whether the workspace has ever ignored a name.
+func (h *history) mayBeHeldOutput(name string) bool {
+	return slices.ContainsFunc(h.earlierWorkspaces, func(f files) bool { return f.isIgnored(name, false) })
 }
 
 func (c *liveCommand) playCommandsTurn() {
@@ -164,7 +193,8 @@ func (c *liveCommand) playUsersTurn() {
 	c.noteStep("Enter")
 	sent, before := c.selectSent(), c.readFiles(c.workspace.Checkout())
 	c.isWarned = map[string]bool{}
-	c.follower.Deliver(c.t.Context())
+	clear(c.copies)
+	c.deliverWithConsent(c.follower)
 	after := c.readFiles(c.workspace.Checkout())
 	names := slices.Concat(c.sent.listNames(), sent.listNames(), before.listNames(), after.listNames())
 	slices.Sort(names)
@@ -188,6 +218,11 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 	switch {
 	case hasOnlyNewMode && has.hasSameContent(merged):
 		c.arrived[name] = users
+	case c.copies[name].isFile():
+		if !c.copies[name].hasSameContent(had) || !has.hasSameContent(users) {
+			c.failf("the command's %s has become %s, and its copy is %s", name, describeNode(has), describeNode(c.copies[name]))
+		}
+		c.noteArrival(name, before, after)
 	case had.isFile() && isCommandsWork && !had.hasSameContent(c.kept[name]) && !has.hasSameContent(had):
 		c.failf("the command's %s has become %s", name, describeNode(has))
 	case c.isWarned[name]:
@@ -272,7 +307,7 @@ func (c *liveCommand) checkEnd() {
 		c.must(err)
 		c.must(c.state.EndCommand(ctx, c.request, "worker", applied))
 		c.must(os.RemoveAll(applied.BackupDir))
-		c.must(tree.WriteHeld(c.top, nil)) // as releaseUnignored does
+		c.releaseHeld()
 	}
 	mentioned := slices.Concat(applied.Changed, applied.Made, applied.Deleted)
 	for _, s := range applied.Skipped {

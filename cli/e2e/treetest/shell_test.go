@@ -22,7 +22,7 @@ import (
 // TestShellHistories plays shells whose changes come back at each prompt. Each line finds the user's sources, and after
 // it the user has the shell's, unless weir has named the file.
 func TestShellHistories(t *testing.T) {
-	useEmptyHome(t)
+	t.Parallel()
 	for i := range testenv.Shrink(t, *histories/2, 1) {
 		seed := *firstSeed + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -44,17 +44,16 @@ type shell struct {
 	toClient  io.Writer
 	wroteBack chan *upload.Applied
 
-	shared   files           // the last version of each source that both sides have had
-	excused  files           // the user's version of the names whose change a write-back has skipped
-	isWarned map[string]bool // at the last Enter
-
-	isLeftDir map[string]bool // the worker has kept it for the shell's files
+	shared    files           // the last version of each source that both sides have had
+	excused   files           // the user's version of the names whose change a write-back has skipped
+	isWarned  map[string]bool // at the last Enter
+	wasWarned map[string]bool // at any time
 }
 
 func (h *history) playShell(polls bool) {
 	h.job++
 	h.noteStep("weir shell")
-	s := &shell{history: h, command: &command{}, wroteBack: make(chan *upload.Applied, 1), shared: files{}, excused: files{}}
+	s := &shell{history: h, command: &command{followsEdits: true}, wroteBack: make(chan *upload.Applied, 1), shared: files{}, excused: files{}}
 	said := h.beginCommand(s.command)
 	found := h.readFiles(h.workspace.Checkout())
 	for name, n := range h.user.selectSources(h.isTracked) {
@@ -73,11 +72,8 @@ func (h *history) playShell(polls bool) {
 		PromptNote: func(line string) { h.t.Errorf("weir: %s", line) },
 	}
 	var stop func()
-	s.isWarned, s.isLeftDir = map[string]bool{}, map[string]bool{}
-	s.follower, s.toClient, stop = h.followEdits(s.result, options, func(name string) {
-		s.isWarned[name] = true
-		s.isLeftDir[name] = true
-	})
+	s.isWarned, s.wasWarned = map[string]bool{}, map[string]bool{}
+	s.follower, s.toClient, stop = h.followEdits(s.result, options, func(name string) { s.isWarned[name], s.wasWarned[name] = true, true })
 	for range 15 {
 		s.playLine()
 	}
@@ -99,7 +95,7 @@ func (s *shell) playLine() {
 	if s.random.IntN(3) == 0 {
 		s.noteStep("while the line runs:")
 		s.playUsersStep()
-		s.follower.Deliver(s.t.Context())
+		s.deliverWithConsent(s.follower)
 		s.noteShared()
 	}
 	s.returnToPrompt()
@@ -109,7 +105,7 @@ func (s *shell) playLine() {
 func (s *shell) pressEnter() {
 	s.noteStep("Enter")
 	s.isWarned = map[string]bool{}
-	s.follower.Deliver(s.t.Context())
+	s.deliverWithConsent(s.follower)
 	found, sources := s.readFiles(s.workspace.Checkout()), s.user.selectSources(s.isTracked)
 	for _, name := range slices.Concat(sources.listNames(), s.shared.listNames()) {
 		users, has := s.user[name], found[name]
@@ -119,7 +115,7 @@ func (s *shell) pressEnter() {
 		case has.hasSameContent(users):
 			s.shared[name] = users
 			delete(s.excused, name)
-		case s.isWarned[name]:
+		case s.isWarned[name] || s.isInConflict(name):
 			s.counts["warnings"]++
 		case !s.isExcused(name):
 			s.failf("the line finds %s as %s, and locally as %s", name, describeNode(has), describeNode(users))
@@ -138,9 +134,11 @@ func (s *shell) noteShared() {
 	}
 }
 
-// isInDeletedDir reports whether a name may be an output in a directory that the user no longer has.
-func (s *shell) isInDeletedDir(name string) bool {
-	return slices.ContainsFunc(listAbove(name), func(dir string) bool { return s.isLeftDir[dir] })
+// isInConflict reports whether the worker itself names a difference before each line.
+func (s *shell) isInConflict(name string) bool {
+	hasDifference, err := s.workspace.HasDifference()
+	s.must(err)
+	return s.wasWarned[name] && hasDifference
 }
 
 func (s *shell) isExcused(name string) bool {
@@ -160,7 +158,6 @@ func (s *shell) returnToPrompt() {
 	applied := <-s.wroteBack
 	s.noteStep("weir: changed %v, made %v, deleted %v, skipped %v", applied.Changed, applied.Made, applied.Deleted, applied.Skipped)
 	s.counts["write-backs"]++
-	s.must(tree.WriteHeld(s.top, nil)) // the user consents, as in releaseUnignored
 	s.must(os.RemoveAll(applied.BackupDir))
 	for _, name := range slices.Concat(applied.Changed, applied.Deleted) {
 		if s.shared[name].isFile() && !s.user[name].hasSameContent(s.shared[name]) {
@@ -175,8 +172,8 @@ func (s *shell) returnToPrompt() {
 	left := s.readFiles(s.workspace.Checkout())
 	for name, n := range left.selectSources(nil) {
 		_, wasSkipped := s.excused[name]
-		isNamed := wasSkipped || s.isWarned[name]
-		if n.isFile() && s.user[name].kind == tree.Absent && !isNamed && !s.isInDeletedDir(name) {
+		isNamed := wasSkipped || s.wasWarned[name]
+		if n.isFile() && s.user[name].kind == tree.Absent && !isNamed && !s.mayBeHeldOutput(name) {
 			s.failf("the shell's %s has not come back", name)
 		}
 	}
@@ -197,10 +194,10 @@ func (s *shell) checkExit() {
 		applied, err = s.result.WriteBack(ctx, s.job, reader, s.result.ChooseNewestTime(ctx))
 		s.must(err)
 		s.must(os.RemoveAll(applied.BackupDir))
-		s.must(tree.WriteHeld(s.top, nil))
+		s.releaseHeld()
 		s.noteStep("exit: changed %v, made %v, deleted %v, skipped %v", applied.Changed, applied.Made, applied.Deleted, applied.Skipped)
 		for _, name := range slices.Concat(applied.Changed, applied.Made, applied.Deleted) {
-			if _, wasSkipped := s.excused[name]; !wasSkipped && !s.isWarned[name] {
+			if _, wasSkipped := s.excused[name]; !wasSkipped && !s.wasWarned[name] {
 				s.failf("%s has come back only at the exit", name)
 			}
 		}

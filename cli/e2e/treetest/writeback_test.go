@@ -88,7 +88,7 @@ func (h *history) releaseUnignored(applied *upload.Applied, left, after files) {
 		}
 	}
 	if len(applied.Unignored) > 0 {
-		h.must(tree.WriteHeld(h.top, nil))
+		h.releaseHeld()
 		h.counts["held files"]++
 	}
 }
@@ -163,3 +163,15 @@ func (h *history) checkOrder(c *command, after files) {
 
 // isNear allows for the microseconds that a write-back keeps between files.
 func isNear(a, b int64) bool { return time.Duration(a-b).Abs() <= time.Millisecond }
+
+// releaseHeld stands for the user's consent to send all held files. It reports whether there were any.
+func (h *history) releaseHeld() (wereAny bool) {
+	held, err := tree.ReadHeld(h.top)
+	h.must(err)
+	for name := range held {
+		held[name] = name[0] == '/' // which git still ignores
+		wereAny = wereAny || !held[name]
+	}
+	h.must(tree.ChangeHeld(h.t.Context(), h.top, held))
+	return wereAny
+}

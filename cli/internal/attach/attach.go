@@ -134,6 +134,13 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 	if shared.hasToldWhyNot {
 		marks = j.moveAside(e, marks)
 	}
+	if j.Request.Spec.Workspace.GetFollowsEdits() {
+		endSession, err := j.Sent.BeginSession(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer endSession()
+	}
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})
 	ctx, a := beginAttachment(ctx, e, func(ctx context.Context, stop *stopRequest) error {

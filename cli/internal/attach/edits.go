@@ -72,6 +72,10 @@ func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter
 		Failed:   func(err error) { f.warnOfMissingEdits(err, nil) },
 		Refused:  func(refused []bundle.Skipped) { f.warnOfMissingEdits(nil, refused) },
 		Describe: describeMissingEdits,
+		Held:     func(names []string) { f.printLine(DescribeUnignored(names)) },
+		Replaced: func(names []string, dir string) {
+			f.printLine(fmt.Sprintf("your save replaces the command's change to %s; its version stays for a day in %s", ui.ListNames(names), ui.CommandLine([]string{dir})))
+		},
 
 		WarnsAtEachLine: f.job.IsShell || hasKeys,
 		Journal:         f.offerWorkspace(ctx),

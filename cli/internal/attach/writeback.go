@@ -22,7 +22,8 @@ func DescribeWriteBack(a *upload.Applied) []string {
 		parts = append(parts, ui.DescribeBackups(a.BackupDir))
 	}
 	if names := a.ListBackdated(); len(names) > 0 {
-		parts = append(parts, "if you have run make here meanwhile, touch the sources, but no generated file, among those dated before your later edits: "+ui.ListNames(names))
+		parts = append(parts, "the command wrote "+ui.ListNames(names)+" without your latest edits, and weir has kept that order of times; "+
+			"if a local make misses the change, touch the file")
 	}
 	lines := cmdenv.DescribeSkipped(a.Skipped)
 	if len(parts) > 0 {
@@ -34,7 +35,7 @@ func DescribeWriteBack(a *upload.Applied) []string {
 	return lines
 }
 
-// DescribeUnignored warns of the user's files that git has stopped ignoring because of a job.
+// DescribeUnignored warns of the user's files that git has stopped ignoring because of a job, or during a session.
 func DescribeUnignored(names []string) string {
 	return "warning: git no longer ignores " + ui.ListNames(names) + "; weir sends none of that until you git add it, but it does send new files"
 }

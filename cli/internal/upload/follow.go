@@ -24,17 +24,17 @@ const (
 	maxRest = time.Second
 	// repeatWarningDelay is how long the same failure is not reported again.
 	repeatWarningDelay = 5 * time.Second
-	// repeatRefusalDelay is the same for a file that is still refused, if the lines of input may be mere data.
-	repeatRefusalDelay = time.Minute
 	// maxRetriedBytes limits the refused files that a line waits for again.
 	maxRetriedBytes = 1 << 20
 )
 
 // FollowOptions mostly tell the user what does not reach a job.
 type FollowOptions struct {
-	Failed  func(error) // nothing has arrived; it is tried again
-	Refused func([]bundle.Skipped)
-	Note    func(line string)
+	Failed   func(error) // nothing has arrived; it is tried again
+	Refused  func([]bundle.Skipped)
+	Held     func(names []string)             // git has stopped ignoring them
+	Replaced func(names []string, dir string) // the user's saves replace the command's versions, which are in dir now
+	Note     func(line string)
 	// Describe returns the lines that tell a second terminal of a failure, which may be nil, and of refused names.
 	Describe func(failure error, refused []bundle.Skipped) []string
 	Polls    bool // although the system reports changes
@@ -63,9 +63,10 @@ type Follower struct {
 	view      *view
 	monitor   *monitor
 	seenGit   []tree.File
-	isSkipped map[string]bool    // the names that cannot be sent, and that the user was told of
-	refusals  map[string]refusal // of the names that the worker has left alone
-	failure   error              // of the last delivery
+	isSkipped map[string]bool     // the names that cannot be sent, and that the user was told of
+	refusals  map[string]*refusal // of the names that the worker has left alone
+	copied    [][]byte            // the ids of the command's versions that the next edit may replace
+	failure   error               // of the last delivery
 	warnedAt  time.Time
 
 	toldSkips        map[bundle.Skipped]bool // of the last write-back
@@ -74,23 +75,26 @@ type Follower struct {
 	knowsWorkspace  bool   // it has joined others, and has read the journal's first entry
 	endHook         func() // nil unless it is a git hook that has joined others
 	hasWarnedOfHook bool   // of another command, which keeps .git as it is
+	isGitRefused    bool   // the last edit of .git
 	mayHaveOtherGit bool   // the worker's .git may differ from this command's, although that has not changed
 }
 
 type refusal struct {
 	reason string
-	toldAt time.Time // when the user was last told
-	// isConflict means that the job has another version of a file. That is repeated until it ends. A directory or .git is named once.
-	isConflict bool
+	isTold bool
+	isFile bool // it is sent again before each line
+	// isRepeated means that the user is told at each line. Otherwise the worker does that, or the name is of no source.
+	isRepeated bool
 }
 
 // Follow returns a follower that sends edits to the stream of client.Console.Edits.
 func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	r.files = tree.Patch(r.files, nil)
 	r.gitFiles = tree.Patch(r.gitFiles, nil)
+	r.isFollowed, r.isFromOthers = true, map[string]bool{}
 	f := &Follower{
 		result: r, options: o, stream: stream, receipts: make(chan *pb.EditReceipt),
-		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{}, refusals: map[string]refusal{},
+		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{}, refusals: map[string]*refusal{},
 	}
 	f.monitor = newMonitor(f.view, o)
 	for _, s := range r.skipped {
@@ -118,27 +122,13 @@ func (f *Follower) Run(ctx context.Context) {
 // Deliver returns once all that was saved before the call has arrived, or the user has been told otherwise.
 func (f *Follower) Deliver(ctx context.Context) {
 	defer f.beginTurn(ctx)()
-	calledAt := time.Now()
-	f.deliverEdits(ctx, true)
-	if ctx.Err() != nil {
-		return
-	}
-	dueBefore := calledAt.Add(-repeatRefusalDelay)
 	if f.options.WarnsAtEachLine {
-		dueBefore = calledAt
-		if f.failure != nil && f.warnedAt.Before(calledAt) {
-			f.options.Failed(f.failure)
+		f.warnedAt = time.Time{}
+		for _, r := range f.refusals {
+			r.isTold = r.isTold && !r.isRepeated
 		}
 	}
-	conflicts := f.listRefused(func(r refusal) bool { return r.isConflict && r.toldAt.Before(dueBefore) })
-	for _, c := range conflicts {
-		r := f.refusals[c.Name]
-		r.toldAt = time.Now()
-		f.refusals[c.Name] = r
-	}
-	if len(conflicts) > 0 {
-		f.options.Refused(conflicts)
-	}
+	f.deliverEdits(ctx, true)
 }
 
 // Close waits for a delivery, which ends with its context and the stream. Run and Serve must have returned. It returns
@@ -151,6 +141,7 @@ func (f *Follower) Close(ctx context.Context) error {
 		f.endHook()
 	}
 	f.monitor.closeWatcher()
+	f.result.isFollowed = false
 	return f.writeBackFailure
 }
 
@@ -181,6 +172,13 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 		f.failure = nil
 		f.options.Note("your edits reach the command again")
 	}
+	untold := f.listRefused(func(r *refusal) bool { return !r.isTold })
+	for _, s := range untold {
+		f.refusals[s.Name].isTold = true
+	}
+	if len(untold) > 0 && ctx.Err() == nil {
+		f.options.Refused(untold)
+	}
 }
 
 func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
@@ -204,7 +202,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 		}
 	default:
 		err = f.deliverGit(ctx)
-		f.mayHaveOtherGit = err != nil
+		f.mayHaveOtherGit = err != nil || f.isGitRefused
 	}
 	if err != nil {
 		f.monitor.restoreHints(hints)
@@ -222,7 +220,7 @@ func (f *Follower) listRetried() (names []string) {
 		if file := tree.Find(f.view.files, name); file != nil {
 			cost += file.Size
 		}
-		if f.refusals[name].isConflict && bytes+cost <= maxRetriedBytes {
+		if f.refusals[name].isFile && bytes+cost <= maxRetriedBytes {
 			bytes += cost
 			names = append(names, name)
 		}
@@ -231,23 +229,25 @@ func (f *Follower) listRetried() (names []string) {
 }
 
 // listRefused returns some of the names that the worker has left alone.
-func (f *Follower) listRefused(isWanted func(refusal) bool) (refused []bundle.Skipped) {
+func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.Skipped) {
 	retried := f.listRetried()
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
 		r := f.refusals[name]
-		if _, isRetried := slices.BinarySearch(retried, name); r.isConflict && !isRetried {
-			r.reason += "; then save yours again"
+		reason := r.reason
+		if _, isRetried := slices.BinarySearch(retried, name); r.isFile && !isRetried {
+			reason += "; then save yours again"
 		}
 		if isWanted(r) {
-			refused = append(refused, bundle.Skipped{Name: name, Reason: r.reason})
+			refused = append(refused, bundle.Skipped{Name: name, Reason: reason})
 		}
 	}
 	return refused
 }
 
-// deliverFiles looks again if it has found new directories, since those were not watched during the first look.
+// deliverFiles looks again if it has found new directories, since those were not watched during the first look, and
+// if it has copied versions of the command's, which the user's then replace.
 func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
-	for {
+	for round := 1; ; round++ {
 		now, err := f.listHinted(ctx, hints)
 		if err != nil {
 			return err
@@ -258,42 +258,53 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 			return err
 		}
 		f.view.files = tree.Patch(f.view.files, changes)
-		f.result.repositories = f.view.repositories
 		f.reportSkipped(now.skipped)
-		if !now.isComplete {
-			return nil
-		}
-		f.view.unlisted = now.unlisted
-		f.result.unlisted = now.unlisted
-		for name := range now.unlisted { // git now ignores it, and such files are never compared
-			delete(f.refusals, name)
-		}
-		if !f.monitor.watchDirs() {
-			return nil
+		hasNewDirs := false
+		if now.isComplete {
+			f.view.unlisted = now.unlisted
+			f.result.unlisted = now.unlisted
+			for name := range now.unlisted { // git now ignores it, and such files are never compared
+				delete(f.refusals, name)
+			}
+			hasNewDirs = f.monitor.watchDirs()
 		}
 		hints.retried = nil
+		if len(f.copied) > 0 && round <= maxTries { // the command may keep writing
+			hints.retried = slices.Sorted(maps.Keys(f.refusals))
+		}
+		if !hasNewDirs && len(hints.retried) == 0 {
+			return nil
+		}
 		hints.needsListing = true
-		hints.hasGitChanged = true // one of them may be a repository
+		hints.hasGitChanged = hints.hasGitChanged || hasNewDirs // one of them may be a repository
 	}
 }
 
 func (f *Follower) listHinted(ctx context.Context, hints *changeHints) (*listing, error) {
 	if hints.needsListing {
-		return f.view.listAll(ctx)
+		return f.listHolding(ctx)
 	}
-	return f.view.listNames(ctx, hints.names)
+	return f.view.listNames(ctx, hints.names, f.listHolding)
 }
 
 func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
-	var unknown []bundle.Skipped
+	var held []string
+	var others []bundle.Skipped
 	for _, s := range skipped {
-		if !f.isSkipped[s.Name] {
-			f.isSkipped[s.Name] = true
-			unknown = append(unknown, s)
+		switch {
+		case f.isSkipped[s.Name]:
+		case s.Reason == tree.HeldReason:
+			held = append(held, s.Name)
+		default:
+			others = append(others, s)
 		}
+		f.isSkipped[s.Name] = true
 	}
-	if len(unknown) > 0 {
-		f.options.Refused(unknown)
+	if len(held) > 0 {
+		f.options.Held(held)
+	}
+	if len(others) > 0 {
+		f.options.Refused(others)
 	}
 }
 
@@ -305,16 +316,16 @@ func (f *Follower) deliverGit(ctx context.Context) error {
 	}
 	defer release()
 	changes, err := f.sendListing(ctx, now, &f.result.gitFiles)
-	if refused, ok := errors.AsType[*editError](err); ok { // it would be the same until git's state changes again
-		if time.Since(f.refusals[".git"].toldAt) > repeatWarningDelay { // one commit changes it several times
-			f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
-			f.refusals[".git"] = refusal{reason: refused.why, toldAt: time.Now()}
-		}
+	refused, isRefused := errors.AsType[*editError](err)
+	if isRefused && !f.isGitRefused {
+		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
+	}
+	f.isGitRefused = isRefused
+	if isRefused {
 		return nil
 	}
 	if err == nil {
 		f.seenGit = tree.Patch(f.seenGit, changes)
-		delete(f.refusals, ".git")
 	}
 	return err
 }

@@ -27,7 +27,7 @@ func (r *Result) ListWriteBacks() []*Applied { return r.writeBacks }
 // takeChanges fetches the changes that the worker has announced, and writes them back.
 func (f *Follower) takeChanges(ctx context.Context) {
 	defer f.beginTurn(ctx)()
-	f.deliverEdits(ctx, true) // the user may just have ended a conflict by deleting the shell's version
+	f.deliverEdits(ctx, true) // the user's latest saves win
 	if ctx.Err() != nil {
 		return
 	}
@@ -93,8 +93,11 @@ func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tre
 	f.toldSkips = map[bundle.Skipped]bool{}
 	w.Skipped = slices.DeleteFunc(w.Skipped, func(s bundle.Skipped) bool {
 		f.toldSkips[s] = true
-		return told[s] || f.refusals[s.Name].isConflict
+		return told[s] || f.refusals[s.Name] != nil
 	})
+	for _, name := range w.Unignored {
+		f.isSkipped[name] = true
+	}
 	f.options.WroteBack(w.Applied)
 	return taken, err
 }

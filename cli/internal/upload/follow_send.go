@@ -7,6 +7,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
@@ -30,7 +31,9 @@ type editStore struct {
 }
 
 func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, total int64)) error {
-	if err := layers.SendEdit(s.follower.stream, packed, s.isGit, s.savedAt); err != nil {
+	header := &pb.TreeEdit{IsGit: s.isGit, SavedNs: s.savedAt.UnixNano(), SaveWins: true, Copied: s.follower.copied}
+	s.follower.copied = nil
+	if err := layers.SendEdit(s.follower.stream, header, packed); err != nil {
 		return fmt.Errorf("send them to the worker: %w", err)
 	}
 	receipt, err := s.follower.awaitReceipt()
@@ -85,7 +88,7 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 			*file = packed
 		}
 	}
-	arrived := f.dropRefused(now.before, layer.files, store.refused)
+	arrived := f.dropRefused(ctx, now.before, layer.files, store.refused)
 	*sent = tree.Patch(*sent, arrived)
 	if now.isGit {
 		f.options.Journal.addEntry(journalEntry{GitFiles: arrived})
@@ -95,35 +98,77 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 	return seen, nil
 }
 
-// dropRefused tells the user of the names that the worker has left alone, and returns the other files.
-func (f *Follower) dropRefused(before, files []tree.File, refused []*pb.RefusedEdit) []tree.File {
+// dropRefused notes the names that the worker has left alone, and returns the other files.
+func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, refused []*pb.RefusedEdit) []tree.File {
+	f.copyVersions(ctx, refused)
 	isRefused := map[string]bool{}
-	var skipped []bundle.Skipped
 	for _, r := range refused {
 		name := string(r.Name)
 		isRefused[name] = true
-		old, file := tree.Find(before, name), tree.Find(files, name)
+		old, file, sent := tree.Find(before, name), tree.Find(files, name), f.result.findSent(name)
+		if r.IsConflict && isFileOrLink(sent) {
+			sent.Digest = tree.Digest{1} // no file has that, so the user's content is sent again, and no write-back replaces it
+		}
 		isDeletion := file == nil || file.Type == tree.Absent
 		isRetry := isUnchanged(old, file) || (old == nil && isDeletion)
-		told, wasTold := f.refusals[name]
-		if isRetry && wasTold && told.reason == r.Reason {
+		if last := f.refusals[name]; isRetry && last != nil && last.reason == r.Reason {
 			continue
 		}
-		isConflict := isFileOrLink(file)
-		if isDeletion {
-			isConflict = isFileOrLink(f.result.findSent(name))
-		}
-		f.refusals[name] = refusal{reason: r.Reason, toldAt: time.Now(), isConflict: isConflict && !tree.IsInGit(name)}
-		skipped = append(skipped, bundle.Skipped{Name: name, Reason: r.Reason})
-	}
-	if len(skipped) > 0 {
-		f.options.Refused(skipped)
+		isFile := !tree.IsInGit(name) && ((isDeletion && isFileOrLink(sent)) || (!isDeletion && isFileOrLink(file)))
+		f.refusals[name] = &refusal{reason: r.Reason, isFile: isFile || r.IsConflict, isRepeated: isFile && !r.IsConflict}
 	}
 	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
 	for i := range arrived {
 		delete(f.refusals, arrived[i].Name)
 	}
 	return arrived
+}
+
+// copyVersions puts the command's versions of refused files on the user's disk, so that the next edit may replace them.
+// It brings their reasons up to date.
+func (f *Follower) copyVersions(ctx context.Context, refused []*pb.RefusedEdit) {
+	makeDir := sync.OnceValues(func() (string, error) { return MakeBackupDir(ctx, f.options.Job, f.result.dir) })
+	var names []string
+	for _, r := range refused {
+		if r.Version == nil {
+			continue
+		}
+		r.Reason = "the command keeps changing it"
+		if tree.Type(r.Version.Type) != tree.Absent {
+			if err := copyVersion(makeDir, string(r.Name), r.Version); err != nil {
+				r.Reason = "the command has changed it too, and weir cannot copy that version: " + err.Error()
+				continue
+			}
+			names = append(names, string(r.Name))
+		}
+		f.copied = append(f.copied, r.Version.Id)
+	}
+	if len(names) > 0 {
+		dir, _ := makeDir()
+		f.options.Replaced(names, dir)
+	}
+}
+
+func copyVersion(makeDir func() (string, error), name string, v *pb.FileVersion) error {
+	dir, err := makeDir()
+	if err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir) // the worker has chosen the name
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if err := root.MkdirAll(path.Dir(name), 0o700); err != nil {
+		return err
+	}
+	if tree.Type(v.Type) == tree.Symlink {
+		return root.Symlink(string(v.Content), name)
+	}
+	if v.IsExecutable {
+		return root.WriteFile(name, v.Content, 0o700)
+	}
+	return root.WriteFile(name, v.Content, 0o600)
 }
 
 func isUnchanged(old, f *tree.File) bool {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/weirbuild/weir/internal/chans"
 	"github.com/weirbuild/weir/proto/layers"
@@ -68,10 +67,10 @@ func (f *Follower) answerRequest(ctx context.Context, request uint64) {
 	if ctx.Err() != nil {
 		return
 	}
-	refused := f.listRefused(func(r refusal) bool { return r.isConflict || time.Since(r.toldAt) <= repeatRefusalDelay })
+	refused := f.listRefused(func(r *refusal) bool { return r.isRepeated })
 	answer := &pb.EditsDelivered{Request: request}
 	for _, line := range f.options.Describe(f.failure, refused) {
 		answer.Warnings = append(answer.Warnings, strings.ToValidUTF8(line, "?"))
 	}
-	_ = layers.SendDelivered(f.stream, answer) // it fails only after the command
+	_ = layers.SendWithoutLayer(f.stream, &pb.TreeEdit{Delivered: answer}) // it fails only after the command
 }

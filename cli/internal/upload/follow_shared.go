@@ -83,9 +83,10 @@ func (f *Follower) adoptFiles(files []tree.File) {
 		switch {
 		case isUnchanged(seen, file), seen == nil && file.Type == tree.Absent:
 			continue
-		case file.Type == tree.Regular:
+		case file.Type == tree.Regular && seen != nil:
 			pending.names = append(pending.names, file.Name)
-		default:
+		default: // only a listing can tell whether this command follows the name: the other may have --include
+			f.result.isFromOthers[file.Name] = seen == nil
 			pending.needsListing = true
 		}
 		f.result.hasEdits = true

@@ -221,3 +221,15 @@ func TestExportNamesFileThatIsHeldBack(t *testing.T) {
 		t.Errorf("git log has ended with %v and %q", err, said)
 	}
 }
+
+func TestExportHoldsBackFileThatLastCommitWithdraws(t *testing.T) {
+	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
+	store, dir := newStore(t), newRepository(t)
+	askGit(dir, commit+"from b9^0\nM 644 inline key\ndata 6\nsecret\n"+commit+"D key\n", "fast-import", "--quiet")
+	if got := askGit(dir, "", "show", "HEAD~1:key"); got != "secret" {
+		t.Fatalf("the user's git shows %q", got)
+	}
+	if got := askGit(exportRepository(t, store, dir), "", "show", "HEAD~1:key"); got != "failed" {
+		t.Errorf("the job's git shows %q", got)
+	}
+}

@@ -49,7 +49,7 @@ type monitor struct {
 	nextCheck    time.Time   // see findSilentWrites
 	gitDirs      []string
 	gitTimes     string          // see describeGitDirs
-	isIgnored    map[string]bool // git's answers since the last listing, so that git is toCheck once for each file
+	isIgnored    map[string]bool // git's answers since the last listing, so that git is asked once for each file
 }
 
 func newMonitor(v *view, o FollowOptions) *monitor {
@@ -150,8 +150,8 @@ func (m *monitor) mayIncludeUnwatched() bool {
 }
 
 // mayInclude reports whether --include may match a name, or something below it.
-func (m *monitor) mayInclude(name string) bool {
-	return slices.ContainsFunc(m.view.options.Include, func(pattern string) bool {
+func (o *Options) mayInclude(name string) bool {
+	return slices.ContainsFunc(o.Include, func(pattern string) bool {
 		pattern = path.Clean(pattern)
 		return strings.ContainsAny(pattern, `*?[{\`) || tree.IsWithin(name, pattern) || tree.IsWithin(pattern, name)
 	})
@@ -216,12 +216,12 @@ func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, hin
 func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *changeHints) error {
 	toCheck := map[*repository][]string{}
 	for _, name := range names {
-		info, err := m.view.statName(name)
+		info, err := m.view.options.statName(name)
 		if tree.IsGone(err) && !m.view.unlisted[name] {
 			continue
 		}
 		r := findRepository(m.view.repositories, name)
-		if err != nil || r == nil || m.mayInclude(name) {
+		if err != nil || r == nil || m.view.options.mayInclude(name) {
 			hints.needsListing = true
 			return nil
 		}
@@ -239,6 +239,7 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 			hints.needsListing = true
 			return ctx.Err()
 		}
+		ignored := tree.NameSet{}
 		for _, name := range names {
 			if !matchesRule[name] {
 				hints.names = append(hints.names, r.prefix+name)
@@ -248,9 +249,11 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 				hints.needsListing = true
 				continue
 			}
-			info, err := m.view.statName(r.prefix + name)
+			info, err := m.view.options.statName(r.prefix + name)
 			m.isIgnored[r.prefix+name] = err == nil && !info.IsDir() // a rule may be for directories only
+			ignored["/"+name] = true
 		}
+		_ = tree.ChangeHeld(ctx, r.dir, ignored) // that is for other uploads; this view has wasIgnored
 	}
 	return nil
 }
@@ -283,7 +286,7 @@ func listGitDirs(repositories []repository) (dirs []string) {
 
 // isGitState reports whether a file in one of git's directories may matter to a job.
 func isGitState(base string) bool {
-	return !strings.HasSuffix(base, ".lock") && !strings.Contains(base, "weir-workspace")
+	return !strings.HasSuffix(base, ".lock") && !strings.Contains(base, "weir-workspace") && !strings.Contains(base, tree.HeldFile)
 }
 
 // describeGitDirs returns a digest of the sizes and times of git's files, which changes when git's state does.

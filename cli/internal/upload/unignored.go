@@ -5,22 +5,139 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
+	"strings"
 
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// A write-back must not cause the upload of a file that git has ignored until then. So it compares git's answers before
-// and after, whichever rule has changed, and holds such files: see tree.HeldFile.
+// Neither a write-back nor a change of rules during a session may cause the upload of a file that git has ignored until
+// then. So both hold all ignored names in advance, and the last to end lets go of those that are still ignored.
+// See tree.HeldFile.
 
-// ignoreGuard is one repository during a write-back.
-type ignoreGuard struct {
-	*repository
-	ignored tree.NameSet // before the write-back
-	held    tree.NameSet // likewise
-	unlock  func()       // nil: it does not have the lock of the held names
+// lockHolding takes the lock that all sessions and write-backs share while they need names held in advance.
+func (r *Result) lockHolding(ctx context.Context) (unlock func(), err error) {
+	if len(r.repositories) == 0 {
+		return func() {}, nil
+	}
+	return fsutil.Lock(ctx, r.holdingLock(), fsutil.Shared, func() error { return nil })
+}
+
+func (r *Result) holdingLock() string {
+	return filepath.Join(gitcmd.FindGitDir(r.repositories[0].dir), tree.HeldFile+".in-use")
+}
+
+// askAboutOthers reports whether others have that lock. Otherwise nobody gets it until release is called.
+func (r *Result) askAboutOthers(ctx context.Context) (isInUse bool, release func()) {
+	if len(r.repositories) == 0 {
+		return false, func() {}
+	}
+	unlock, err := fsutil.Try(context.WithoutCancel(ctx), r.holdingLock())
+	if err != nil {
+		return errors.Is(err, fsutil.ErrBusy), func() {}
+	}
+	return false, func() {
+		_ = os.Remove(r.holdingLock()) // it is empty
+		unlock()
+	}
+}
+
+// listIgnored returns what git ignores, by the repositories' prefixes. With holds, it also holds those names in advance.
+func (r *Result) listIgnored(ctx context.Context, holds bool) (ignored map[string]tree.NameSet, err error) {
+	ignored = map[string]tree.NameSet{}
+	for _, repo := range r.repositories {
+		ignored[repo.prefix], err = tree.ListIgnored(ctx, repo.dir)
+		if err == nil && holds {
+			err = tree.ChangeHeld(ctx, repo.dir, ignored[repo.prefix])
+		}
+		if err != nil {
+			return nil, fmt.Errorf("note which files git ignores: %w", err)
+		}
+	}
+	return ignored, nil
+}
+
+// updateHeld holds and returns the files that git would add, if they were ignored or held. With holdsIgnored, it also
+// holds in advance what git ignores now.
+func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored func(*repository, string) bool, isJobs map[string]bool) (all []string, _ error) {
+	for i := range r.repositories {
+		repo := &r.repositories[i]
+		held, err := tree.ReadHeld(repo.dir)
+		ignored := tree.NameSet{}
+		if err == nil && (holdsIgnored || len(held) > 0) {
+			ignored, err = tree.ListIgnored(ctx, repo.dir)
+		}
+		if err != nil {
+			return all, err
+		}
+		untracked, err := tree.ListUntracked(ctx, repo.dir)
+		if err != nil {
+			return all, err
+		}
+		next := tree.NameSet{}
+		for name := range held { // a file that has been held stays so while git ignores it again
+			next[name] = name[0] != '/' && ignored.Covers(strings.TrimSuffix(name, "/"))
+		}
+		if holdsIgnored {
+			maps.Copy(next, ignored)
+		}
+		for _, name := range untracked {
+			if (!held.Covers(name) && !wasIgnored(repo, name)) || isJobs[repo.prefix+name] || r.isKnownToJob(repo.prefix+name) {
+				continue
+			}
+			next[name] = true
+			all = append(all, repo.prefix+name)
+			for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+				next[dir+"/"] = held.Covers(dir+"/") || wasIgnored(repo, dir+"/")
+			}
+		}
+		if err := tree.ChangeHeld(ctx, repo.dir, next); err != nil {
+			return all, err
+		}
+	}
+	return all, nil
+}
+
+// isKnownToJob reports whether the job has got a file as it is now, and not through --include.
+func (r *Result) isKnownToJob(name string) bool {
+	sent := r.findSent(name)
+	if sent == nil || r.isFromOthers[name] || r.options.mayInclude(name) {
+		return false
+	}
+	info, err := r.options.statName(name)
+	return err == nil && info.ModTime().UnixNano() == sent.Time
+}
+
+// BeginSession is called as early as possible for a job that follows edits. Call endSession after Follower.Close.
+func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error) {
+	r.rules = readRules(r.dir, r.files, r.repositories)
+	isInUse, release := r.askAboutOthers(ctx)
+	release()
+	unlock, err := r.lockHolding(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !isInUse { // otherwise they are held already
+		_, err = r.listIgnored(ctx, true)
+	}
+	if err != nil {
+		unlock()
+		return nil, err
+	}
+	return func() {
+		unlock()
+		isInUse, release := r.askAboutOthers(ctx)
+		defer release()
+		if !isInUse { // after an error, all stays held
+			_, _ = r.updateHeld(context.WithoutCancel(ctx), false, func(*repository, string) bool { return false }, nil)
+		}
+	}, nil
 }
 
 // applyHoldingIgnored is applyByRules, and holds the user's files that git stops ignoring.
@@ -48,23 +165,33 @@ func (r *Result) HoldIgnoredDuring(ctx context.Context, entries []bundle.Entry, 
 func mayHaveRules(name string) bool { return tree.FoldName(path.Base(name)) == ".gitignore" }
 
 // holdIgnoredDuring calls change, which returns the files that have got the job's content.
-func (r *Result) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (all []string, err error) {
-	var guards []*ignoreGuard
-	for i := range r.repositories {
-		g := &ignoreGuard{repository: &r.repositories[i]}
-		defer g.releaseLock()
-		if err := g.noteIgnored(ctx, changesRules); err != nil {
-			return nil, fmt.Errorf("nothing was changed, since weir could not note which files git ignores: %w", err)
-		}
-		guards = append(guards, g)
+func (r *Result) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (_ []string, err error) {
+	if r.isFollowed && !changesRules { // the session holds all that is ignored
+		_, err := change()
+		return nil, err
+	}
+	unlock := func() {}
+	if changesRules {
+		unlock, err = r.lockHolding(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ignored, err := r.listIgnored(ctx, changesRules)
+	if err != nil {
+		unlock()
+		return nil, err
 	}
 	isJobs, err := change()
-	for _, g := range guards {
-		unignored, holdErr := g.holdUnignored(context.WithoutCancel(ctx), isJobs)
-		all = append(all, unignored...)
-		err = errors.Join(err, holdErr)
-	}
-	return all, err
+	unlock()
+	isInUse, release := r.askAboutOthers(ctx)
+	defer release()
+	wasIgnored := func(r *repository, name string) bool { return ignored[r.prefix].Covers(name) }
+	held, holdErr := r.updateHeld(context.WithoutCancel(ctx), isInUse, wasIgnored, isJobs)
+	return slices.DeleteFunc(held, func(name string) bool {
+		repo := findRepository(r.repositories, name)
+		return !wasIgnored(repo, name[len(repo.prefix):])
+	}), errors.Join(err, holdErr)
 }
 
 // listArrivals returns the files that now have the job's content, which is no secret from the job.
@@ -80,90 +207,4 @@ func (w *writeBack) listArrivals(isComplete bool) map[string]bool {
 		hasArrived[name] = true
 	}
 	return hasArrived
-}
-
-// lockAndReadHeld keeps other write-backs from changing the held names, until releaseLock.
-func (g *ignoreGuard) lockAndReadHeld(ctx context.Context) (err error) {
-	if g.unlock, err = tree.LockHeld(ctx, g.dir); err != nil {
-		return err
-	}
-	g.held, err = tree.ReadHeld(g.dir)
-	return err
-}
-
-func (g *ignoreGuard) releaseLock() {
-	if g.unlock != nil {
-		g.unlock()
-	}
-}
-
-// noteIgnored comes before any change. If a .gitignore is about to change, it holds all ignored names, for an upload
-// that runs meanwhile or after a crash.
-func (g *ignoreGuard) noteIgnored(ctx context.Context, changesRules bool) (err error) {
-	if changesRules {
-		err = g.lockAndReadHeld(ctx)
-	} else {
-		g.held, err = tree.ReadHeld(g.dir)
-	}
-	if err == nil {
-		g.ignored, err = tree.ListIgnored(ctx, g.dir)
-	}
-	if err != nil || !changesRules {
-		return err
-	}
-	all := maps.Clone(g.held)
-	maps.Copy(all, g.ignored)
-	return tree.WriteHeld(g.dir, all)
-}
-
-// holdUnignored holds the files that were ignored or held and that git would now add, and no others. It returns those
-// that were not held before.
-func (g *ignoreGuard) holdUnignored(ctx context.Context, isJobs map[string]bool) (unignored []string, err error) {
-	if len(g.ignored)+len(g.held) == 0 {
-		return nil, nil
-	}
-	untracked, err := tree.ListUntracked(ctx, g.dir)
-	if err != nil {
-		return nil, err
-	}
-	held := tree.NameSet{}
-	for _, name := range untracked {
-		switch {
-		case isJobs[g.prefix+name]:
-		case g.held.Covers(name):
-			held[name] = true
-		case g.ignored.Covers(name):
-			held[name] = true
-			unignored = append(unignored, g.prefix+name)
-		}
-	}
-	if g.unlock != nil {
-		return unignored, tree.WriteHeld(g.dir, held)
-	}
-	if maps.Equal(held, g.held) { // the usual case needs no lock
-		return nil, nil
-	}
-	if err := g.lockAndReadHeld(ctx); err != nil {
-		return nil, err
-	}
-	return g.holdUnignored(ctx, isJobs)
-}
-
-// mayBeHeld reports whether one of some names is new to the view, and needs a listing to tell if it may be sent.
-func (v *view) mayBeHeld(names []string) bool {
-	heldIn := map[*repository]tree.NameSet{}
-	for _, name := range names {
-		r := findRepository(v.repositories, name)
-		if r == nil || tree.Find(v.files, name) != nil {
-			continue
-		}
-		var err error
-		if heldIn[r] == nil {
-			heldIn[r], err = tree.ReadHeld(r.dir)
-		}
-		if err != nil || heldIn[r].Covers(name[len(r.prefix):]) {
-			return true
-		}
-	}
-	return false
 }

@@ -23,6 +23,8 @@ type view struct {
 	options      *Options
 	repositories []repository
 	files        []tree.File // a regular file has no digest if it was never needed
+	rules        ruleTexts   // at the last listing
+	parsedRules  map[string]*tree.IgnoreRules
 	topTime      int64
 	seenAt       time.Time // before the last look at all of it
 	// unlisted has the names that the job still has, since they were on disk when they left the listing.
@@ -42,7 +44,10 @@ type listing struct {
 }
 
 func (r *Result) newView() *view {
-	return &view{options: &r.options, repositories: r.repositories, files: tree.Patch(r.files, nil), topTime: r.topTime, seenAt: r.startedAt}
+	return &view{
+		options: &r.options, repositories: r.repositories, files: tree.Patch(r.files, nil), topTime: r.topTime, seenAt: r.startedAt,
+		rules: r.rules, parsedRules: map[string]*tree.IgnoreRules{},
+	}
 }
 
 // ListEdits returns the files and links that differ from what the job has got.
@@ -67,7 +72,7 @@ func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
 	if err != nil || len(suspects) == 0 {
 		return &listing{stack: &stack{}}, err
 	}
-	return v.listNames(ctx, suspects)
+	return v.listNames(ctx, suspects, v.listAll)
 }
 
 // dateChanges returns when the first change in a listing was made, as make would see it: by the time of the file, and
@@ -148,16 +153,16 @@ func (v *view) isSuspect(f *tree.File, stat tree.Stat) bool {
 }
 
 // listNames lists only some names if they are files that have stayed files or are new in a known directory, and cannot
-// change what else belongs to the tree. Otherwise it lists everything. git must not ignore a new one.
-func (v *view) listNames(ctx context.Context, names []string) (*listing, error) {
+// change what else belongs to the tree. Otherwise it calls listAll. git must not ignore a new one.
+func (v *view) listNames(ctx context.Context, names []string, listAll func(context.Context) (*listing, error)) (*listing, error) {
 	if slices.ContainsFunc(v.repositories, func(r repository) bool { return r.convertsLineEnds || r.ignoresModes }) || v.mayBeHeld(names) {
-		return v.listAll(ctx)
+		return listAll(ctx)
 	}
 	entries := map[string]bundle.Entry{}
 	for _, name := range names {
-		info, err := v.statName(name)
+		info, err := v.options.statName(name)
 		if !v.hasPlaceForFile(name) || isRulesFile(name) || err != nil || !info.Mode().IsRegular() {
-			return v.listAll(ctx)
+			return listAll(ctx)
 		}
 		entries[name] = bundle.Entry{Name: name, Type: bundle.File, Mode: info.Mode(), Size: info.Size(), ModTime: info.ModTime()}
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
@@ -204,14 +209,14 @@ func (v *view) hasPlaceForFile(name string) bool {
 	return bundle.IsSafeName(name) && (path.Dir(name) == "." || (parent != nil && parent.Type == tree.Directory))
 }
 
-func (v *view) statName(name string) (fs.FileInfo, error) {
-	return os.Lstat(filepath.Join(v.options.Dir, filepath.FromSlash(name)))
+func (o *Options) statName(name string) (fs.FileInfo, error) {
+	return os.Lstat(filepath.Join(o.Dir, filepath.FromSlash(name)))
 }
 
 // listAll selects the files as an upload does.
 func (v *view) listAll(ctx context.Context) (*listing, error) {
 	o := v.options
-	top, err := v.statName(".")
+	top, err := v.options.statName(".")
 	if err != nil {
 		return nil, err
 	}

@@ -25,16 +25,18 @@ func (j *Job) serveEdits(t *executor.Task) {
 		j.edits.deliverEnd(nil, j.ended) // it does not wait: no edit has been applied since the command has ended
 	}
 	toClient := &sharedWriter{to: j.edits.endpoint.Data()}
-	j.requests = &deliveryRequests{to: toClient, answered: make(chan struct{})}
+	j.requests = &deliveryRequests{to: toClient, compare: files.CompareForGuest, answered: make(chan struct{})}
 	stream := struct {
 		io.Reader
 		io.Writer
 	}{&inputReader{from: j.edits.endpoint}, toClient}
 	hooks := jobfiles.EditHooks{NoteAnswer: j.requests.noteAnswer}
-	if t.Spec.Workspace.HasPrompts {
-		var prompts *promptWatcher
-		prompts = newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient, prompts.hasNewLine) })
+	var prompts *promptWatcher
+	if w := t.Spec.Workspace; w.Shares == 0 || w.IsLive || w.HasPrompts { // the input of a plain command is mere data
+		prompts = newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
 		prompts.beginLine = files.BeginLine
+	}
+	if t.Spec.Workspace.HasPrompts {
 		j.command.noteResize = func() { prompts.noteInput(false) } // the shell draws its line again, as after a key
 		hooks.IsStillAtPrompt = prompts.isStillAtPrompt
 		j.serving.Go(func() { prompts.watchShell(ctx) })

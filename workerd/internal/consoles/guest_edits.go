@@ -23,7 +23,8 @@ const (
 
 // deliveryRequests are a job's requests to that client.
 type deliveryRequests struct {
-	to io.Writer
+	to      io.Writer
+	compare func() (warning string) // see jobfiles.Attempt.CompareForGuest
 
 	mu       sync.Mutex
 	count    uint64
@@ -77,6 +78,9 @@ type editWaiter struct {
 
 func (w *editWaiter) awaitEdits(ctx context.Context) {
 	warnings := w.requests.requestDelivery(ctx)
+	if difference := w.requests.compare(); difference != "" {
+		warnings = append([]string{difference}, warnings...)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	warnedAt := map[string]time.Time{}

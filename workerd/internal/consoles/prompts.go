@@ -32,8 +32,8 @@ const (
 // promptWatcher notices when a shell has returned to its prompt.
 type promptWatcher struct {
 	announce  func()
-	beginLine func()        // is called before the shell gets a line
-	woken     chan struct{} // buffer 1
+	beginLine func(isAtPrompt bool) // is called before the shell gets a line
+	woken     chan struct{}         // buffer 1
 
 	mu             sync.Mutex
 	shell          proclist.Shell
@@ -47,7 +47,7 @@ type promptWatcher struct {
 
 // newPromptWatcher hooks into the console of a shell. announce is called at each prompt.
 func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
-	w := &promptWatcher{announce: announce, beginLine: func() {}, woken: make(chan struct{}, 1)}
+	w := &promptWatcher{announce: announce, beginLine: func(bool) {}, woken: make(chan struct{}, 1)}
 	c.Running = func(ancestor int) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -119,6 +119,18 @@ func (w *promptWatcher) isStillAtPrompt() bool {
 	return false
 }
 
+func (w *promptWatcher) isAtPromptNow() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.readState().IsAtPrompt
+}
+
+func (w *promptWatcher) isShellAlone() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.isHidden && w.shell.IsAlone()
+}
+
 // hasNewLine reports whether a line has been entered since the last prompt.
 func (w *promptWatcher) hasNewLine() bool {
 	w.mu.Lock()
@@ -157,7 +169,7 @@ func (in *watchedInput) Read(p []byte) (int, error) {
 	n, err := in.from.Read(p)
 	in.hadLine = bytes.ContainsAny(p[:n], "\r\n")
 	if in.hadLine {
-		w.beginLine()
+		w.beginLine(w.isAtPromptNow())
 	}
 	w.noteInput(in.hadLine)
 	return n, err

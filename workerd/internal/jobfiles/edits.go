@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -32,6 +31,8 @@ type editGate struct {
 	offeredTo        *editSession // which has fetched changes last
 	toldNotes        []string     // of the changes at all prompts so far
 	hasKilledCommand bool         // among those that have left
+	hasGuests        bool         // second processes, now or earlier
+	isUnchanged      bool         // the last prompt has found no difference, and no process has been able to make one since
 }
 
 // editSession is one command's use of a gate, whose lock also guards these fields.
@@ -41,12 +42,14 @@ type editSession struct {
 	command *workspace.Command
 	notice  func(line string)
 
-	lastScan     *workspace.Changes // of all commands, after this one has ended before others
-	lastObstacle string             // why nothing came back at the last prompt
-	hasEnded     bool               // before other commands
-	isLastFetch  bool               // the client has asked for changes since then
-	hasLeft      bool               // its turn is over
-	fetched      chan error         // buffer 1: the client has got the changes of a command that has ended, or why not
+	hasPrompts bool // at which its changes come back
+
+	lastScan    *workspace.Changes // of all commands, after this one has ended before others
+	isSettled   bool               // the write-back after the shell's last line is over, or there is none
+	hasEnded    bool               // before other commands
+	isLastFetch bool               // the client has asked for changes since then
+	hasLeft     bool               // its turn is over
+	fetched     chan error         // buffer 1: the client has got the changes of a command that has ended, or why not
 }
 
 // admitEdits is called when the job's files are ready.
@@ -60,9 +63,10 @@ func (a *Attempt) addSession(g *editGate) {
 	isLive := !request.HasPrompts && (request.Shares == 0 || request.IsLive)
 	s := &editSession{
 		editGate: g, job: a.Job(), command: &workspace.Command{IsLive: isLive}, notice: a.workspace.Notice,
-		fetched: make(chan error, 1),
+		hasPrompts: request.HasPrompts, fetched: make(chan error, 1),
 	}
 	g.sessions = append(g.sessions, s)
+	g.isUnchanged = false
 	g.update.AddCommand(s.command, request.Command)
 	a.edits.Store(s)
 }
@@ -168,25 +172,5 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(scratchDir) }() // what stays goes with the workspace
-	refused, err := g.update.ApplyEdit(ctx, root, edit, scratchDir, g.owner)
-	if err == nil && workspace.MovesHead(edit) {
-		g.warnOfMissingChanges()
-	}
-	return refused, err
-}
-
-// warnOfMissingChanges tells a user who has just committed of the commands' changes that the commit cannot have.
-func (g *editGate) warnOfMissingChanges() {
-	if !g.workspace.request.WriteBack {
-		return
-	}
-	all, err := g.findChanges()
-	if err != nil {
-		return
-	}
-	for _, s := range g.sessions {
-		if own := g.update.SelectOwn(all, s.command); own.HasFiles() {
-			s.notice(fmt.Sprintf("warning: your HEAD has moved without the command's changes to %s, which have not come back yet", describeChanges(own)))
-		}
-	}
+	return g.update.ApplyEdit(ctx, root, edit, scratchDir, g.owner)
 }

@@ -3,7 +3,6 @@ package jobfiles
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -23,49 +22,91 @@ import (
 const maxScans = 3
 
 // AnnounceChanges tells the client of a shell at its prompt what is new, if anything is. hasNewLine reports
-// whether the shell has got a line since that prompt.
-func (a *Attempt) AnnounceChanges(to io.Writer, hasNewLine func() bool) {
+// whether the shell has got a line since that prompt. isAlone means that the shell is its job's only process.
+func (a *Attempt) AnnounceChanges(to io.Writer, hasNewLine func() bool, isAlone bool) {
 	s := a.edits.Load()
 	if s == nil {
 		return
 	}
-	prompt := s.describePrompt(hasNewLine)
+	prompt := s.describePrompt(hasNewLine, isAlone)
 	if prompt.HasChanges || len(prompt.Notes) > 0 {
 		_ = layers.SendReceipt(to, &pb.EditReceipt{Prompt: prompt}) // it fails only after the job
 	}
 }
 
-func (s *editSession) describePrompt(hasNewLine func() bool) *pb.Prompt {
+func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.Prompt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	prompt := &pb.Prompt{}
 	if s.hasEnded {
 		return prompt
 	}
-	obstacle := ""
 	s.command.IsIdle = false // it has done something, even if it has got no line
 	all, err := s.findChanges()
 	s.command.IsIdle = !hasNewLine()
-	var changes *workspace.Changes
-	if err == nil {
-		changes = s.update.SelectOwn(all, s.command)
+	if err == nil { // otherwise the check before the next line says why
+		changes := s.update.SelectOwn(all, s.command)
+		if mayComeBack(changes) {
+			prompt.HasChanges = s.update.HasNews(changes)
+			prompt.Notes = s.selectNewNotes(changes.Notes)
+		}
 	}
+	s.isSettled = s.command.IsIdle && !prompt.HasChanges
+	s.isUnchanged = err == nil && s.isSettled && isAlone && len(s.sessions) == 1 && !s.hasGuests && s.update.DescribeDifference(all, nil) == ""
+	return prompt
+}
+
+// BeginLine is called before a command gets a line of input. A shell at its prompt is told if it lacks the user's files.
+func (a *Attempt) BeginLine(isAtPrompt bool) {
+	s := a.edits.Load()
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dir == "" {
+		return
+	}
+	if (isAtPrompt || s.command.IsIdle) && !s.isUnchanged {
+		var overtaken *workspace.Command // by this line, before its changes were fetched
+		if s.hasPrompts && !s.isSettled {
+			overtaken = s.command
+		}
+		if line := s.compareWithUsers(overtaken); line != "" {
+			s.notice(line)
+		}
+	}
+	s.isSettled, s.isUnchanged = false, false
+	if s.command.IsIdle {
+		s.update.MarkBusy(s.command)
+	}
+}
+
+// CompareForGuest returns the line that tells a second process which of the user's files it lacks, or "".
+func (a *Attempt) CompareForGuest() string {
+	s := a.edits.Load()
+	if s == nil {
+		return ""
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasGuests, s.isUnchanged = true, false
+	return s.compareWithUsers(nil)
+}
+
+// compareWithUsers returns a line if the workspace's sources are not the user's. It leaves out what is about to come back
+// from one command, which may be nil. The gate's lock is held.
+func (g *editGate) compareWithUsers(returning *workspace.Command) string {
+	all, err := g.findChanges()
 	switch {
 	case errors.Is(err, errNotRunning):
+		return ""
 	case err != nil:
-		obstacle = fmt.Sprintf("warning: the shell's changes do not come back for now: %v", err)
-	case whyWithheld(changes) == "":
-		prompt.HasChanges = s.update.HasNews(changes)
-		prompt.Notes = s.selectNewNotes(changes.Notes)
-		obstacle = strings.Join(describeDoubts(s.update, all, s.command), "; ")
-	case changes.HasFiles():
-		obstacle = fmt.Sprintf("warning: %s, so the shell's changes to %s do not come back", whyWithheld(changes), describeChanges(changes))
+		return strings.ToValidUTF8("warning: the worker cannot compare its files with your tree, so nothing comes back: "+err.Error(), "?")
+	case returning != nil && mayComeBack(g.update.SelectOwn(all, returning)):
+		return g.update.DescribeDifference(all, g.update.SelectOwn(all, returning))
 	}
-	if obstacle != "" && obstacle != s.lastObstacle {
-		prompt.Notes = append(prompt.Notes, strings.ToValidUTF8(obstacle, "?"))
-	}
-	s.lastObstacle = obstacle
-	return prompt
+	return g.update.DescribeDifference(all, nil)
 }
 
 // selectNewNotes returns those of a scan's notes that the user has not been told.
@@ -75,24 +116,8 @@ func (g *editGate) selectNewNotes(notes []string) []string {
 	return notes
 }
 
-// whyWithheld says why changes must not reach the user's tree, or returns "".
-func whyWithheld(changes *workspace.Changes) string {
-	switch {
-	case changes.HasMissedHistory:
-		return "git has lacked history or a filter"
-	case changes.HasMovedHead:
-		return "HEAD or the stash has moved on the worker"
-	}
-	return ""
-}
-
-// findOwnChanges returns what the session's command has changed. The gate's lock is held.
-func (s *editSession) findOwnChanges() (*workspace.Changes, error) {
-	all, err := s.findChanges()
-	if err != nil {
-		return nil, err
-	}
-	return s.update.SelectOwn(all, s.command), nil
+func mayComeBack(changes *workspace.Changes) bool {
+	return !changes.HasMissedHistory && !changes.HasMovedHead
 }
 
 // findChanges returns what the running commands have changed. The gate's lock is held.
@@ -151,9 +176,13 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 		return nil, nil
 	}
 	s.isLastFetch = s.hasEnded
-	changes, err := s.findOwnChanges()
-	if err != nil || whyWithheld(changes) != "" || !s.update.HasNews(changes) {
+	all, err := s.findChanges()
+	if err != nil {
 		return nil, err
+	}
+	changes := s.update.SelectOwn(all, s.command)
+	if !mayComeBack(changes) || !s.update.HasNews(changes) {
+		return nil, nil
 	}
 	changes.Commits = nil // they are stored at the end
 	checkout, _, _ := strings.Cut(s.tree.Dir, "/")
@@ -193,6 +222,7 @@ func (s *editSession) noteEmptyFetch(err error) {
 }
 
 func (s *editSession) endFetch(err error) {
+	s.isSettled = s.command.IsIdle
 	if !s.isLastFetch {
 		return
 	}

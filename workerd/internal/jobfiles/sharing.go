@@ -29,7 +29,6 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 	if spec.Prepare != "" && !g.update.IsPrepared(spec.Prepare) { // it would run before the user's latest edits have arrived
 		return "its prepare has not run there", nil
 	}
-	g.update.BeginSharing()
 	all, err := g.findChanges()
 	switch {
 	case err != nil:
@@ -37,7 +36,7 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 	case all.HasMovedHead:
 		return "HEAD or the stash has moved there", nil
 	}
-	if warning := warnOfWithheld(g.update.SelectWithheld(all)); warning != "" {
+	if warning := g.update.DescribeDifference(all, nil); warning != "" {
 		warnings = append(warnings, warning)
 	}
 	if all.HasStaged {
@@ -61,18 +60,9 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string)) {
 	a.addSession(g)
 }
 
-// warnOfWithheld returns "" if there is nothing to warn of.
-func warnOfWithheld(withheld *workspace.Changes) string {
-	if !withheld.HasFiles() {
-		return ""
-	}
-	return fmt.Sprintf("warning: the workspace has an earlier command's changes to %s, which do not come back; "+
-		"edit your files to replace them, or touch them there to keep them", describeChanges(withheld))
-}
-
 // describeDoubts tells a command of the changes that may be its own, and do not come back with them.
 func describeDoubts(u *workspace.Update, all *workspace.Changes, c *workspace.Command) (lines []string) {
-	waiting, withheld := u.SelectDoubtful(all, c)
+	waiting, withheld, gits := u.SelectDoubtful(all, c)
 	if waiting.HasFiles() {
 		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them", describeChanges(waiting)))
 	}
@@ -80,34 +70,10 @@ func describeDoubts(u *workspace.Update, all *workspace.Changes, c *workspace.Co
 		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since a command that was stopped may have made them; "+
 			"weir job download has them with that job", describeChanges(withheld)))
 	}
+	if gits.HasFiles() {
+		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since HEAD or the stash had moved", describeChanges(gits)))
+	}
 	return lines
-}
-
-// BeginLine is called before a shell gets a line of input.
-func (a *Attempt) BeginLine() {
-	s := a.edits.Load()
-	if s == nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.dir == "" || !s.command.IsIdle {
-		return
-	}
-	if s.update.NeedsScanBeforeLine() {
-		s.scanBeforeLine()
-	}
-	s.update.MarkBusy(s.command)
-}
-
-func (s *editSession) scanBeforeLine() {
-	all, err := s.findChanges()
-	if err != nil { // the scan at the next prompt reports that
-		return
-	}
-	if warning := warnOfWithheld(s.update.SelectWithheld(all)); warning != "" {
-		s.notice(warning)
-	}
 }
 
 // scanBeforeLeaving returns the changes of a command that has ended before others.

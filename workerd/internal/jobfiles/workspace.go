@@ -301,9 +301,6 @@ func (a *Attempt) ScanWorkspace(ctx context.Context, end WorkspaceEnd, log io.Wr
 		if end.OthersGoOn {
 			changes = a.edits.Load().withholdFromOthers()
 		}
-		if end.OthersGoOn && changes.HasMovedHead {
-			w.tellUser(log, "warning: HEAD or the stash has moved in the shared workspace, so no changes come back from there until you undo that, or end all its commands")
-		}
 		if changes.HasFiles() { // new times and empty directories stay here
 			w.tellUser(log, "%s changes to %s do not come back%s", refusal, describeChanges(changes), a.withholdChanges(changes, end))
 		}
@@ -369,6 +366,10 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
 		return all, err
 	}
 	own := a.update.SelectOwn(all, s.command)
+	if _, _, gits := a.update.SelectDoubtful(all, s.command); gits.HasFiles() && own.IsEmpty() {
+		gits.HasMovedHead = true // so they are stored, since some may be typed by hand
+		return gits, nil
+	}
 	own.Notes = append(own.Notes, describeDoubts(a.update, all, s.command)...)
 	return own, nil
 }

@@ -47,15 +47,29 @@ func (s *Shell) ReadState() (ShellState, error) {
 	return ShellState{IsAtPrompt: isWaiting, Reader: reader, Activity: activity}, err
 }
 
+// IsAlone reports whether the job has no process but the shell that ReadState has found, and those that have started it.
+func (s *Shell) IsAlone() bool {
+	children, last := listChildren(), s.Ancestor
+	for len(children[last]) == 1 && last != s.pid {
+		last = children[last][0].ID
+	}
+	return last == s.pid && len(children[last]) == 0
+}
+
+func listChildren() map[int][]Entry {
+	children := map[int][]Entry{}
+	for _, e := range listEntries() {
+		children[e.Parent] = append(children[e.Parent], e)
+	}
+	return children
+}
+
 // findShell returns the shell that is nearest below a process, or 0.
 func findShell(ancestor int) int {
 	if ancestor == 0 {
 		return 0
 	}
-	children := map[int][]Entry{}
-	for _, e := range listEntries() {
-		children[e.Parent] = append(children[e.Parent], e)
-	}
+	children := listChildren()
 	for queue := children[ancestor]; len(queue) > 0; queue = queue[1:] {
 		if slices.Contains(shellNames, queue[0].Name) {
 			return queue[0].ID

@@ -6,3 +6,6 @@ import "errors"
 
 // ReadState fails, since only Linux tells what a process waits for.
 func (s *Shell) ReadState() (ShellState, error) { return ShellState{}, errors.ErrUnsupported }
+
+// IsAlone cannot tell.
+func (s *Shell) IsAlone() bool { return false }

@@ -36,7 +36,17 @@ type gitView struct {
 	files   []tree.File // which say where the repositories are
 	read    readFunc
 	rules   map[string]*tree.IgnoreRules // by directory
-	tracked []string                // sorted; nil until it is needed
+	tracked []string                     // sorted; nil until it is needed
+
+	isHeld   map[string]bool // see State.Held; may be nil
+	heldBack []string        // the files of which belongs has said no for that reason alone
+}
+
+// openView returns a view of the recorded directory.
+func (r *Record) openView(read readFunc) *gitView {
+	v := newGitView(r.files, read)
+	v.isHeld = r.isHeld
+	return v
 }
 
 func newGitView(files []tree.File, read readFunc) *gitView {
@@ -53,7 +63,29 @@ func (v *gitView) belongs(name string, t tree.Type) bool {
 		return t != tree.Regular || !strings.HasSuffix("/"+name, "/.git/index") // which the worker writes
 	}
 	isDir := t == tree.Directory
-	return !v.findRules(path.Dir(name)).IsIgnored(name, isDir) || v.isTracked(name, isDir)
+	isIgnored := v.isIgnored(name, t)
+	isHeld := v.isHeld[name] && !isDir // a new file in such a directory follows the new rules
+	if (!isIgnored && !isHeld) || v.isTracked(name, isDir) {
+		return true
+	}
+	if !isIgnored {
+		v.heldBack = append(v.heldBack, name)
+	}
+	return false
+}
+
+func (v *gitView) isIgnored(name string, t tree.Type) bool {
+	return v.findRules(path.Dir(name)).IsIgnored(name, t == tree.Directory)
+}
+
+// freezeRules reads all rules among some files. From then on, isIgnored answers by the rules that the view has read.
+func (v *gitView) freezeRules(files []tree.File) *gitView {
+	for i := range files {
+		if base := path.Base(files[i].Name); base == ".gitignore" || base == ".git" {
+			v.findRules(path.Dir(files[i].Name))
+		}
+	}
+	return &gitView{rules: v.rules, read: func(string) ([]byte, error) { return nil, os.ErrNotExist }}
 }
 
 func (v *gitView) findRules(dir string) *tree.IgnoreRules {

@@ -2,8 +2,8 @@ package workspace
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -38,6 +38,7 @@ type Changes struct {
 	details pb.WorkspaceChanges // all but Removed
 	files   []tree.File         // the record with the changes
 
+	hasOtherHead      bool     // HasMovedHead, and not only for the stash
 	shortened         []string // the files that are gone or shorter
 	lackedObjectMarks []string
 }
@@ -55,12 +56,13 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	u.doubtOffered()
 	disk := tree.NewCursor(root)
 	defer disk.Close()
-	read := preferTexts(u.gitSettings, readFromDisk(root))
-	current, former := newGitView(u.files, read), newGitView(u.files, preferTexts(u.formerRules, read))
+	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
 	var unsentGitDirs []string
 	files, err := scanFiles(root, u.files, func(name string, t tree.Type) bool {
-		// The rules for the outputs in a directory may have gone with it. That does not make them sources.
-		belongs := current.belongs(name, t) && (!u.isInDeletedDir(name) || former.belongs(name, t))
+		if u.lastRules != nil && !tree.IsInGit(name) && u.lastRules.isIgnored(name, t) && !view.isIgnored(name, t) {
+			u.isHeld[name] = true
+		}
+		belongs := view.belongs(name, t)
 		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
 			unsentGitDirs = append(unsentGitDirs, name)
 		}
@@ -69,7 +71,15 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	if err != nil {
 		return nil, err
 	}
-	changes := &Changes{}
+	hasOtherHead := u.isGitBehind || len(u.listMovedHeads(root)) > 0
+	changes := &Changes{HasMovedHead: hasOtherHead, hasOtherHead: hasOtherHead}
+	if u.lastRules != nil {
+		u.lastRules = view.freezeRules(files)
+	}
+	if held := view.heldBack; len(held) > 0 {
+		const note = "git no longer ignores %s in the workspace; such files stay there until git tracks them, and --artifact fetches them"
+		changes.Notes = append(changes.Notes, fmt.Sprintf(note, describeNames(held[0], len(held))))
+	}
 	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 has no report, and takes only files
 	if takesDetails {
 		changes.details.MadeDirs = u.markMadeDirs(disk, files)
@@ -80,7 +90,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true
-			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
+			changes.HasMovedHead = changes.HasMovedHead || u.isStash(name)
 			if old == nil && isMarkOfLackedObject(name) {
 				changes.lackedObjectMarks = append(changes.lackedObjectMarks, name)
 			}
@@ -157,13 +167,17 @@ func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {
 // Refresh records what has happened to the directory since the last job, such as the work of a program that cleans
 // disks, so that the next update undoes it. Otherwise the next job would run with it, and pass it to the user's tree as its own.
 func (r *Record) Refresh(root *os.Root) error {
-	files, err := scanFiles(root, r.files, newGitView(r.files, readFromDisk(root)).belongs)
+	files, err := scanFiles(root, r.files, r.openView(readFromDisk(root)).belongs)
 	if err != nil {
 		return err
 	}
 	files = dropOutputDirs(files)
 	disk := tree.NewCursor(root)
 	defer disk.Close()
+	maps.DeleteFunc(r.isHeld, func(name string, _ bool) bool {
+		_, err := disk.Stat(name)
+		return err != nil || r.Has(name)
+	})
 	r.IsIndexStale = r.IsIndexStale || hasTouchedIndex(disk, r.files, r.Ended+1)
 	for old, f := range tree.Pair(r.files, files) {
 		name := cmp.Or(old, f).Name
@@ -207,7 +221,7 @@ func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]b
 	for i := range files {
 		f := &files[i]
 		hasNoOutputs := f.Stamp != 0
-		if hasNoOutputs && isMadeDir(f) && len(tree.Below(files, f.Name)) == 0 && u.isJobsWork(disk, f.Name) {
+		if hasNoOutputs && isMadeDir(f) && !u.isHeld[f.Name] && len(tree.Below(files, f.Name)) == 0 && u.isJobsWork(disk, f.Name) {
 			f.Flags |= byLastCommand
 			names = append(names, []byte(f.Name))
 		}
@@ -249,36 +263,4 @@ func hasTouchedIndex(disk *tree.Cursor, files []tree.File, since int64) bool {
 		stat, err := disk.Stat(prefix + ".git/index")
 		return err != nil || !stat.Mode.IsRegular() || stat.Changed >= since
 	})
-}
-
-// isMoveOfHead reports whether the change of a name in a .git is one of HEAD, of the branch that it names, or of the stash.
-func isMoveOfHead(root *os.Root, sent []tree.File, name string) bool {
-	top, inGit, _ := strings.Cut("/"+name, "/.git/")
-	gitDir := strings.TrimPrefix(top+"/.git/", "/")
-	if tree.Find(sent, gitDir+"HEAD") == nil {
-		return false
-	}
-	if inGit == "HEAD" || inGit == "refs/stash" || inGit == "logs/refs/stash" {
-		return true
-	}
-	if !strings.HasPrefix(inGit, "refs/") {
-		return false
-	}
-	head, _ := readFromDisk(root)(gitDir + "HEAD") // without it, HEAD counts as changed anyway
-	return string(head) == "ref: "+inGit+"\n" && !isPackedUnchanged(root, sent, gitDir, inGit)
-}
-
-// isPackedUnchanged reports whether git gc has moved a branch from its own file into packed-refs.
-func isPackedUnchanged(root *os.Root, sent []tree.File, gitDir, branch string) bool {
-	ref := tree.Find(sent, gitDir+branch)
-	if _, err := root.Lstat(gitDir + branch); err == nil || ref == nil {
-		return false
-	}
-	packed, _ := readFromDisk(root)(gitDir + "packed-refs") // without it, the branch is gone
-	for line := range strings.Lines(string(packed)) {
-		if commit, isBranch := strings.CutSuffix(line, " "+branch+"\n"); isBranch {
-			return sha256.Sum256([]byte(commit+"\n")) == ref.Digest
-		}
-	}
-	return false
 }

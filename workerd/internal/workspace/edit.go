@@ -3,7 +3,9 @@ package workspace
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -24,7 +26,10 @@ import (
 // editLayer is the layer of a file that has come with an edit. No later upload has that layer.
 const editLayer = noLayer - 1
 
-// Why an edit is refused.
+// maxOfferedBytes limits the versions of the job's in one receipt.
+const maxOfferedBytes = 64 << 20
+
+// Why an edit is refused. The first three are for clients of 0.6.0, whose saves do not win.
 var (
 	errChangedByJob = errors.New("the command has changed it too; to get yours, delete it there; to get its version, undo yours")
 	errDeletedByJob = errors.New("the command has moved or deleted it; restore it there, or delete yours")
@@ -42,6 +47,8 @@ type editor struct {
 	disk    *tree.Cursor
 	changed map[string]tree.File // for the record
 	refused []*pb.RefusedEdit
+
+	offeredBytes int64
 }
 
 // ApplyEdit changes the directory between BeginJob and EndJob, and returns the names that it has left alone.
@@ -55,8 +62,10 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	if err := e.stageFiles(ctx, edit); err != nil {
 		return nil, err
 	}
-	if edit.IsGit && e.hasMovedHead() {
-		return nil, errMovedHead
+	if edit.IsGit {
+		if err := e.followHeads(); err != nil {
+			return nil, err
+		}
 	}
 	times, now, err := e.chooseTimes(ctx)
 	if err != nil {
@@ -75,10 +84,16 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	e.patchRecord(e.changed)
 	if edit.IsGit {
 		e.refreshRepositories()
-		return e.refused, nil
 	}
+	hasNewRules := false
 	for name := range e.changed {
-		e.editedAt[name] = editTime{saved: edit.SavedAt, arrived: now}
+		hasNewRules = hasNewRules || isIgnoreFile(name)
+		if !edit.IsGit {
+			e.editedAt[name] = editTime{saved: edit.SavedAt, arrived: now}
+		}
+	}
+	if hasNewRules { // what the job writes from now on follows them
+		_, _ = u.FindChanges(root, scratchDir) // otherwise the next scan holds the outputs
 	}
 	return e.refused, nil
 }
@@ -101,7 +116,38 @@ func (e *editor) noteRefusal(name string, why error) {
 	if pathErr, ok := errors.AsType[*fs.PathError](why); ok {
 		why = pathErr.Err
 	}
-	e.refused = append(e.refused, &pb.RefusedEdit{Name: []byte(name), Reason: strings.ToValidUTF8(why.Error(), "?")})
+	refusal := &pb.RefusedEdit{Name: []byte(name), Reason: strings.ToValidUTF8(why.Error(), "?")}
+	if why == errChangedByJob && e.edit.SaveWins {
+		e.conflicts[name] = true
+		refusal.IsConflict, refusal.Version = true, e.readVersion(name, maxOfferedBytes-e.offeredBytes)
+		refusal.Reason = "the command has made a directory of that name, or a file too large to copy; move that away there"
+		e.offeredBytes += int64(len(refusal.Version.GetContent()))
+	}
+	e.refused = append(e.refused, refusal)
+}
+
+// readVersion returns what the job has left under a name, or nil if the client can get no copy of that.
+func (e *editor) readVersion(name string, maxBytes int64) *pb.FileVersion {
+	stat, err := e.disk.Stat(name)
+	v := &pb.FileVersion{Type: uint32(tree.TypeOf(stat.Mode)), IsExecutable: stat.Mode&0o100 != 0}
+	switch {
+	case tree.IsGone(err):
+		v, err = &pb.FileVersion{}, nil
+	case err == nil && stat.Mode.Type() == fs.ModeSymlink:
+		var target string
+		target, err = e.disk.Readlink(name)
+		v.Content = []byte(target)
+	case err == nil && stat.Mode.IsRegular() && stat.Size <= maxBytes:
+		v.Content, err = tree.ReadFile(e.root, name, maxBytes)
+	default:
+		return nil
+	}
+	if err != nil {
+		return nil
+	}
+	id := sha256.Sum256(fmt.Append(nil, name, v.Type, v.IsExecutable, sha256.Sum256(v.Content)))
+	v.Id = id[:]
+	return v
 }
 
 // isOnDisk reports whether a name has the content of a file. For nil, it must not exist.
@@ -123,9 +169,12 @@ func (e *editor) isOnDisk(name string, f *tree.File) bool {
 	return err == nil && now.HasSameContent(f) && after == described
 }
 
-// mayReplace reports whether a name has nothing of the job's work. What the job does in .git never comes back.
+// mayReplace reports whether a name has nothing of the job's work, or the client has a copy of that. What the job does in .git never comes back.
 func (e *editor) mayReplace(name string) bool {
-	return e.edit.IsGit || e.isOnDisk(name, tree.Find(e.files, name)) || e.hasWithheldVersion(name)
+	if e.edit.IsGit || e.isOnDisk(name, tree.Find(e.files, name)) || e.hasWithheldVersion(name) {
+		return true
+	}
+	return len(e.edit.IsCopied) > 0 && e.edit.IsCopied[string(e.readVersion(name, maxOfferedBytes).GetId())]
 }
 
 // hasOnlyNewMode reports whether the job has changed just the executable bit of a recorded file, which may be nil.
@@ -154,27 +203,7 @@ func (e *editor) removeName(name string) error {
 	return nil
 }
 
-// rememberRules is called before a name is removed or replaced.
-func (e *editor) rememberRules(name string) {
-	if !isIgnoreFile(name) || e.formerRules[name] != nil {
-		return
-	}
-	if text, err := readFromDisk(e.root)(name); err == nil {
-		e.formerRules[name] = text
-	}
-}
-
-func (u *Update) isInDeletedDir(name string) bool {
-	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-		if u.deletedDirs[dir] {
-			return true
-		}
-	}
-	return false
-}
-
 func (e *editor) removeEntry(name string) error {
-	e.rememberRules(name)
 	if e.edit.IsGit {
 		e.disk.Close()
 		return e.root.RemoveAll(name)
@@ -183,9 +212,9 @@ func (e *editor) removeEntry(name string) error {
 	if err != nil {
 		return err
 	}
-	err = dir.Remove(base, tree.Find(e.files, name).Type == tree.Directory)
+	stat, _ := dir.Stat(base) // Remove reports the error
+	err = dir.Remove(base, stat.Mode.IsDir())
 	if errors.Is(err, fs.ErrExist) {
-		e.deletedDirs[name] = true
 		return errHasOutputs
 	}
 	return err
@@ -195,41 +224,37 @@ func (e *editor) removeEntry(name string) error {
 func (e *editor) writeName(f *tree.File, t int64) error {
 	old := tree.Find(e.files, f.Name)
 	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory { // it is in the layer for its files
-		delete(e.deletedDirs, f.Name)
-		if e.hasDeclinedRemoval(f.Name) && e.isOnDisk(f.Name, nil) { // the user's directory has stayed, as for ignored files
-			return e.replaceEntry(nil, f, t)
-		}
-		if !e.edit.IsGit || e.isOnDisk(f.Name, old) { // git gc removes directories of refs
+		mayRestore := e.edit.SaveWins || e.edit.IsGit || e.hasDeclinedRemoval(f.Name) // git gc removes directories of refs
+		if !mayRestore || e.isOnDisk(f.Name, old) {
 			return nil
 		}
 	}
 	if _, _, err := e.disk.EnterParent(f.Name); tree.IsGone(err) || !e.hasParent(f.Name) {
 		return errLostParent
 	}
+	var err error
+	isGone := e.isOnDisk(f.Name, nil)
 	switch {
 	case e.isOnDisk(f.Name, f): // the job has made the same change
-	case e.mayReplace(f.Name):
-		if err := e.replaceEntry(old, f, t); err != nil {
-			return err
-		}
-	case old != nil && old.HasSameContent(f): // the user has undone an edit, so the job's change can come back
+	case e.mayReplace(f.Name), isGone && (e.edit.SaveWins || f.Type == tree.Directory):
+		err = e.replaceEntry(f, t)
+	case !e.edit.SaveWins && old != nil && old.HasSameContent(f): // the user has undone an edit, so the job's change can come back
 		return e.touchFile(*f, t)
 	case f.Type == tree.Regular && e.hasOnlyNewMode(old): // which stays, and comes back at the end
 		if err := os.Chmod(e.paths[f.Name], chooseMode(!old.IsExecutable)); err != nil {
 			return err
 		}
-		if err := e.replaceEntry(old, f, t); err != nil {
-			return err
-		}
-	case !e.isOnDisk(f.Name, nil):
+		err = e.replaceEntry(f, t)
+	case !isGone:
 		e.conflicts[f.Name] = true
 		return errChangedByJob
 	case !e.conflicts[f.Name]:
 		return errDeletedByJob
 	default: // the user has followed the advice
-		if err := e.replaceEntry(nil, f, t); err != nil {
-			return err
-		}
+		err = e.replaceEntry(f, t)
+	}
+	if err != nil {
+		return err
 	}
 	f.Layer = editLayer
 	e.recordArrival(*f)
@@ -246,8 +271,8 @@ func (e *editor) hasParent(name string) bool {
 	return dir == "." || (f != nil && f.Type == tree.Directory)
 }
 
-func (e *editor) replaceEntry(old, f *tree.File, t int64) error {
-	if old != nil && (old.Type == tree.Directory || f.Type == tree.Directory) {
+func (e *editor) replaceEntry(f *tree.File, t int64) error {
+	if stat, err := e.disk.Stat(f.Name); err == nil && (stat.Mode.IsDir() || f.Type == tree.Directory) {
 		if err := e.removeEntry(f.Name); err != nil {
 			return err
 		}
@@ -256,7 +281,6 @@ func (e *editor) replaceEntry(old, f *tree.File, t int64) error {
 	if err != nil {
 		return err
 	}
-	e.rememberRules(f.Name)
 	return e.moveInto(dir, base, f, t)
 }
 
@@ -269,6 +293,9 @@ func (e *editor) touchFile(touched tree.File, t int64) error {
 	f := *old
 	f.Time = touched.Time
 	if !e.isOnDisk(f.Name, old) {
+		if e.edit.SaveWins && !e.hasOnlyNewMode(old) {
+			return errChangedByJob // the client then sends the content
+		}
 		e.changed[f.Name] = f
 		return nil
 	}
@@ -313,30 +340,35 @@ func (u *Update) patchRecord(changed map[string]tree.File) {
 	u.hasEdits = true
 }
 
-// hasMovedHead reports whether the job has made a commit or checked one out, which the edit would undo.
-func (e *editor) hasMovedHead() bool {
-	for old, f := range tree.Pair(e.files, e.edit.Written) {
-		file := cmp.Or(old, f)
-		if isHeadOrBranch(file) && !e.isOnDisk(file.Name, old) && isMoveOfHead(e.root, e.files, file.Name) {
-			return true
+// followHeads refuses an edit of .git that would undo a commit or checkout of the job's, unless the user has just
+// checked out the same commit.
+func (e *editor) followHeads() error {
+	for _, prefix := range e.listMovedHeads(e.root) {
+		jobs, users := readHead(readFromDisk(e.root), prefix), readHead(preferTexts(e.settings, e.readAsSent), prefix)
+		if jobs.commit != users.commit || users == readHead(e.readAsSent, prefix) {
+			e.isGitBehind = e.edit.SaveWins // an older client does not try again
+			return errMovedHead
 		}
 	}
-	return false
-}
-
-func isHeadOrBranch(f *tree.File) bool {
-	return f.Type == tree.Regular && (path.Base(f.Name) == "HEAD" || strings.Contains(f.Name, ".git/refs/heads/"))
-}
-
-// MovesHead reports whether an edit brings another commit or branch of the user's.
-func MovesHead(edit *layers.Edit) bool {
-	return edit.IsGit && slices.ContainsFunc(edit.Written, func(f tree.File) bool {
-		return isHeadOrBranch(&f) && !strings.Contains(f.Name, ".git/refs/remotes/")
-	})
+	if moved := e.listMovedHeads(e.root); len(moved) > 0 || e.isGitBehind {
+		if _, err := e.FindChanges(e.root, e.dir); err != nil { // which marks what git has done so far
+			return err
+		}
+		e.hadOtherHead = false
+		for _, prefix := range moved { // the user's HEAD may be unchanged, and only its branch have moved
+			text, _ := preferTexts(e.settings, e.readAsSent)(prefix + ".git/HEAD")
+			e.noteRefusal(prefix+".git/HEAD", e.replaceInGit(prefix, "HEAD", text))
+		}
+	}
+	e.isGitBehind = false
+	return nil
 }
 
 // refreshRepositories writes git's indexes again, and notes the user's new settings for EndJob.
 func (e *editor) refreshRepositories() {
+	for _, name := range e.edit.Removed {
+		delete(e.gitSettings, name)
+	}
 	maps.Copy(e.gitSettings, e.settings)
 	for _, prefix := range listRepositories(e.files) {
 		e.noteRefusal(prefix+".git/index", e.replaceIndex(prefix))
@@ -351,7 +383,11 @@ func (e *editor) replaceIndex(prefix string) error {
 	}
 	w := &indexWriter{Index: index, disk: e.disk, prefix: prefix, converter: newConverter(e.files, prefix, read)}
 	w.isAsRecorded = func(f *tree.File) bool { return e.isOnDisk(f.Name, f) }
-	staged, err := e.stageContent(w.encodeIndex(e.files))
+	return e.replaceInGit(prefix, "index", w.encodeIndex(e.files))
+}
+
+func (e *editor) replaceInGit(prefix, base string, content []byte) error {
+	staged, err := e.stageContent(content)
 	if err != nil {
 		return err
 	}
@@ -359,5 +395,5 @@ func (e *editor) replaceIndex(prefix string) error {
 	if err != nil {
 		return err
 	}
-	return dir.MoveIn(staged, "index")
+	return dir.MoveIn(staged, base)
 }

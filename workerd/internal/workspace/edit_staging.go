@@ -30,7 +30,7 @@ type staging struct {
 	count int
 
 	paths    map[string]string // by the files' names in the edit
-	settings map[string][]byte // the content of those that isGitSetting accepts
+	settings map[string][]byte // the content of those that isKeptAsSent accepts
 }
 
 func (s *staging) newPath() string {
@@ -58,7 +58,7 @@ func (s *staging) stageFiles(ctx context.Context, edit *layers.Edit) error {
 		f := tree.Find(edit.Written, e.Name)
 		s.paths[e.Name] = s.newPath()
 		f.Digest, err = s.writeFile(s.paths[e.Name], content, f.IsExecutable)
-		if err == nil && isGitSetting(e.Name) && e.Size <= maxSmallFileBytes {
+		if err == nil && isKeptAsSent(e.Name) && e.Size <= maxSmallFileBytes {
 			s.settings[e.Name], err = os.ReadFile(s.paths[e.Name])
 		}
 		return err

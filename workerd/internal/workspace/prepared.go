@@ -47,7 +47,7 @@ func (u *Update) EndPrepare(root *os.Root, text string) {
 
 // hasChangedSources reports whether the job has changed a file that would come back. In doubt, it has.
 func (u *Update) hasChangedSources(root *os.Root) bool {
-	view := newGitView(u.files, preferTexts(u.gitSettings, readFromDisk(root)))
+	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
 	files, err := tree.Scan(root, u.files, view.belongs)
 	if err != nil {
 		return true

@@ -35,6 +35,7 @@ func (u *Update) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
 	if err != nil {
 		return nil, err
 	}
+	u.lastRules = trial.lastRules
 	u.keepStamps(root, changes.files, scannedAt)
 	u.claimChanges(root, changes)
 	return changes, nil
@@ -143,7 +144,7 @@ func (u *Update) doubtOffered() {
 		if file.Type != tree.Directory {
 			file.Digest = tree.Digest{}
 		}
-		if !tree.IsInGit(file.Name) && !u.claims[file.Name].isWithheld {
+		if !tree.IsInGit(file.Name) && !u.claims[file.Name].staysHere() {
 			doubtful[file.Name] = file
 		}
 	}

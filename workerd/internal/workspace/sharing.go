@@ -1,7 +1,6 @@
 package workspace
 
 import (
-	"maps"
 	"os"
 	"slices"
 
@@ -27,7 +26,10 @@ type claim struct {
 	version    version
 	commands   []*Command // the likeliest first; none: whichever asks first
 	isWithheld bool       // its command was stopped, so it must not reach the user's tree
+	mayBeGits  bool       // it was there while HEAD or the stash had moved, so it may undo the user's work
 }
+
+func (claim claim) staysHere() bool { return claim.isWithheld || claim.mayBeGits }
 
 // AddCommand is called for each command, after a scan unless it is the first.
 func (u *Update) AddCommand(c *Command, number uint64) {
@@ -36,25 +38,11 @@ func (u *Update) AddCommand(c *Command, number uint64) {
 	u.MarkBusy(c)
 }
 
-// BeginSharing makes all later scans find out whose the changes are.
-func (u *Update) BeginSharing() {
-	if u.claims == nil {
-		u.claims = map[string]claim{}
-	}
-}
-
 // MarkBusy notes that a command begins, or a shell runs a line.
 func (u *Update) MarkBusy(c *Command) {
 	u.turns++
 	c.turn = u.turns
 	c.IsIdle = false
-}
-
-// NeedsScanBeforeLine reports whether there may be changes that are not the work of a shell.
-func (u *Update) NeedsScanBeforeLine() bool { return len(u.commands) > 1 || u.hasWithheldChanges() }
-
-func (u *Update) hasWithheldChanges() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(u.claims)), func(c claim) bool { return c.isWithheld })
 }
 
 // listSuspects returns the commands that may have made the latest changes, the likeliest first.
@@ -84,14 +72,14 @@ func (u *Update) claimChanges(root *os.Root, all *Changes) {
 		if now.fileType == tree.Regular || now.fileType == tree.Symlink { // another command may write the same content
 			now.modified = tree.Find(all.files, name).OnDisk.Modified
 		}
-		earlier, isKnown := u.claims[name]
-		if isKnown && earlier.version == now {
-			claims[name] = earlier
-		} else {
-			claims[name] = claim{version: now, commands: suspects}
+		next, isKnown := u.claims[name]
+		if !isKnown || next.version != now {
+			next = claim{version: now, commands: suspects}
 		}
+		next.mayBeGits = next.mayBeGits || all.HasMovedHead || u.hadOtherHead // the way back undoes work too
+		claims[name] = next
 	}
-	u.claims = claims
+	u.claims, u.hadOtherHead = claims, all.hasOtherHead
 	for _, mark := range all.lackedObjectMarks {
 		_ = root.Remove(mark) // if it stays, later commands are warned too
 		for _, c := range suspects {
@@ -100,15 +88,12 @@ func (u *Update) claimChanges(root *os.Root, all *Changes) {
 	}
 }
 
-// SelectOwn returns the part of a scan that is one command's.
+// SelectOwn returns the part of a scan that is one command's. It has git's work only with HasMovedHead.
 func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
-	if u.claims == nil {
-		return all
-	}
 	own := all.selectNames(func(name string) bool {
 		claim := u.claims[name]
 		isClaimed := len(claim.commands) == 0 || slices.Contains(claim.commands, c)
-		return isClaimed && !claim.isWithheld && !claim.hasLikelierThan(c)
+		return isClaimed && !claim.isWithheld && (!claim.mayBeGits || all.HasMovedHead) && !claim.hasLikelierThan(c)
 	})
 	own.HasLackedObject = c.hasLackedObject
 	own.HasMissedHistory = own.HasLackedObject && (len(own.shortened) > 0 || own.HasMovedHead)
@@ -121,17 +106,13 @@ func (claim claim) hasLikelierThan(c *Command) bool {
 	return slices.ContainsFunc(likelier, func(other *Command) bool { return !other.IsIdle })
 }
 
-// SelectWithheld returns the part of a scan that stopped commands have left.
-func (u *Update) SelectWithheld(all *Changes) *Changes {
-	return all.selectNames(func(name string) bool { return u.claims[name].isWithheld })
-}
-
 // SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out: those that wait for
-// another command, and those that were withheld with another's.
-func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld *Changes) {
+// another command, those that were withheld with another's, and those that may be git's.
+func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, gits *Changes) {
 	claimed := all.selectNames(func(name string) bool { return slices.Contains(u.claims[name].commands, c) })
-	waiting = claimed.selectNames(func(name string) bool { return !u.claims[name].isWithheld && u.claims[name].hasLikelierThan(c) })
-	return waiting, u.SelectWithheld(claimed)
+	waiting = claimed.selectNames(func(name string) bool { return !u.claims[name].staysHere() && u.claims[name].hasLikelierThan(c) })
+	withheld = claimed.selectNames(func(name string) bool { return u.claims[name].isWithheld })
+	return waiting, withheld, claimed.selectNames(func(name string) bool { return u.claims[name].mayBeGits && !u.claims[name].isWithheld })
 }
 
 // WithholdChanges keeps all that a command may have changed from coming back with the work of others, and returns it.
@@ -166,15 +147,15 @@ func (u *Update) EndLastCommand(root *os.Root, clockDir string) (all *Changes, e
 		return nil, err
 	}
 	u.claimChanges(root, all)
-	u.HasWithheldChanges = u.SelectWithheld(all).HasFiles()
+	u.HasWithheldChanges = all.selectNames(func(name string) bool { return u.claims[name].staysHere() }).HasFiles()
 	return all, nil
 }
 
-// hasWithheldVersion reports whether a name is still as a stopped command has left it. The user's edit then replaces it.
+// hasWithheldVersion reports whether a name is still as a stopped command has left it. An edit of a client of 0.6.0 then replaces it.
 func (e *editor) hasWithheldVersion(name string) bool {
 	claim := e.claims[name]
 	switch {
-	case !claim.isWithheld || claim.version.fileType == tree.Directory:
+	case e.edit.SaveWins || !claim.isWithheld || claim.version.fileType == tree.Directory:
 		return false
 	case claim.version.fileType == tree.Absent:
 		return e.isOnDisk(name, nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"runtime"
@@ -40,19 +41,20 @@ type Update struct {
 	overwritten int64
 
 	// From then on:
-	startedAt   int64
-	gitSettings map[string][]byte   // as they were sent, since the job's own never reach the user
-	hasEdits    bool                // see ApplyEdit
-	editedAt    map[string]editTime // by the names that edits have changed; the last of each
-	conflicts   map[string]bool     // the job's version of these names has kept the user's out
-	deletedDirs map[string]bool     // the user's edits have removed them, but the job has files there
-	formerRules map[string][]byte   // each file with ignore rules, as it was before an edit first changed it
-	offered     *Changes            // the client has fetched them at a prompt, and has not answered yet
-	declined    map[string]version  // the changes that the user's tree has not taken at the last prompt
+	startedAt    int64
+	gitSettings  map[string][]byte   // see isKeptAsSent; the job's own versions never reach the user
+	hasEdits     bool                // see ApplyEdit
+	editedAt     map[string]editTime // by the names that edits have changed; the last of each
+	conflicts    map[string]bool     // the job's version of these names has kept the user's out
+	lastRules    *gitView            // as the last scan has found them; nil: the job follows no edits
+	hadOtherHead bool                // at the last scan
+	isGitBehind  bool                // the user's last change of .git was refused
+	offered      *Changes            // the client has fetched them at a prompt, and has not answered yet
+	declined     map[string]version  // the changes that the user's tree has not taken at the last prompt
 
 	commands []*Command       // those that follow edits
 	turns    int              // see Command.turn
-	claims   map[string]claim // by the changed names; nil: the directory has not been shared
+	claims   map[string]claim // by the changed names; nil: the job follows no edits
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
@@ -69,6 +71,8 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 		return nil, err
 	}
 	u := &Update{Record: &Record{State: last.State, files: upload.Files}, request: request, isCold: last.Ended == 0, hasLostChanges: p.hasLostChanges}
+	u.isHeld = map[string]bool{}
+	maps.Copy(u.isHeld, last.isHeld)
 	u.Layers = upload.Layers
 	u.Overrides = p.overrides
 	u.Hidden = p.hidden
@@ -237,17 +241,20 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 	u.gitSettings = map[string][]byte{}
 	u.editedAt = map[string]editTime{}
 	u.conflicts = map[string]bool{}
-	u.deletedDirs = map[string]bool{}
-	u.formerRules = map[string][]byte{}
 	disk := tree.NewCursor(root)
 	defer disk.Close()
-	for _, prefix := range listRepositories(u.files) {
-		for _, name := range []string{prefix + ".git/config", prefix + ".git/info/exclude"} {
-			u.gitSettings[name], _ = readFromDisk(root)(name) // both are optional
-		}
+	if u.request.FollowsEdits {
+		u.claims = map[string]claim{}
+		u.lastRules = u.openView(readFromDisk(root)).freezeRules(u.files)
+	}
+	for _, prefix := range listRepositories(u.files) { // the job may make these
+		u.gitSettings[prefix+".git/config"], u.gitSettings[prefix+".git/info/exclude"] = nil, nil
 	}
 	for i := range u.files {
 		f := &u.files[i]
+		if isKeptAsSent(f.Name) {
+			u.gitSettings[f.Name], _ = readFromDisk(root)(f.Name) // it may be a directory
+		}
 		isKnown := f.OnDisk != tree.Attributes{} && (f.Stamp != 0 || f.Type == tree.Directory)
 		if isKnown && !isReowned {
 			continue

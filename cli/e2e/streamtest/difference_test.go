@@ -1,0 +1,112 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+const asSomebody = "git -c user.name=a -c user.email=a@example.org "
+
+func TestDifferences(t *testing.T) {
+	t.Parallel()
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"stash":       stashIsNamedAtEachLine,
+		"checkout":    sameCommitLetsChangesComeBack,
+		"way back":    wayBackUndoesNothing,
+		"late return": returnToOldCommitUndoesNothing,
+		"watcher":     joiningCommandIsToldOfWatchersFiles,
+		"background":  backgroundChangeIsNamed,
+		"spare":       spareWorkspaceIsPreparedAgain,
+		"origin":      fetchAsksForNoLogin,
+	})
+}
+
+func stashIsNamedAtEachLine(w *world) {
+	w = w.inNewTree("echo good >code" + commitAll + "; echo broken >code")
+	s := w.startPipedShell("shell")
+	s.expectLine(asSomebody+"stash -q", "")
+	for range 3 {
+		s.expectDifference(`"code": the stash has moved there`)
+	}
+	s.expectLine("git stash drop -q", "")
+	s.expectDifference(`"code": git or a stopped command`)
+	s.expectEnd(`changes to "code" do not come back; weir job download`)
+	w.expect("cat code; weir exec -- cat code", result{Out: "broken\nbroken\n", Err: "are undone"})
+}
+
+func sameCommitLetsChangesComeBack(w *world) {
+	w = w.inNewTree("git checkout -qb main; echo 1 | tee a >b" + commitAll + "; git checkout -qb Topic; echo 2 >a" + commitAll + "; echo mine >b")
+	s := w.startPipedShell("shell")
+	s.expectLine("git checkout -qf main", "")
+	s.expectDifference(`"a", "b": HEAD`)
+	w.editTree("git checkout -q --detach main")
+	s.expectLine("echo 1 >new; git branch --show-current", "")
+	w.awaitFile("new", "1\n")
+	s.expectDifference(`"b": git or a stopped command`)
+	w.expect("cat b; touch b", result{Out: "mine\n"})
+	s.expectLine("cat b", "mine\n")
+	s.expectEndWith("made new", "your save replaces")
+}
+
+func wayBackUndoesNothing(w *world) {
+	w = w.inNewTree("git checkout -qb main; echo 1 >a" + commitAll + "; git checkout -qb topic; echo 2 >a" + commitAll + "; echo mine >a")
+	s := w.startPipedShell("shell")
+	s.expectLine("git checkout -qf main", "")
+	s.expectDifference(`"a": HEAD`)
+	s.expectLine("git checkout -q topic", "")
+	s.expectDifference(`"a": git or a stopped command`)
+	s.expectEndWith()
+	w.expect("cat a", result{Out: "mine\n"})
+}
+
+// The worker's branch is behind the user's when the shell returns to it.
+func returnToOldCommitUndoesNothing(w *world) {
+	w = w.inNewTree("git checkout -qb main; echo 1 >a" + commitAll)
+	s := w.startPipedShell("shell")
+	s.expectLine("git checkout -qb other", "")
+	w.editTree("echo 2 >a" + commitAll)
+	s.expectLine("git checkout -qf main", "")
+	s.expectDifference(`"a": git or a stopped command`)
+	s.expectEndWith("git does not follow yours")
+	w.expect("cat a", result{Out: "2\n"})
+}
+
+func joiningCommandIsToldOfWatchersFiles(w *world) {
+	w = w.inNewTree("echo 1 >generated")
+	w.startSleeper("echo 2 >generated", "--live")
+	w.expect("weir exec -- true", result{Err: differenceNotice + `"generated": a command's changes have not come back yet`})
+}
+
+func backgroundChangeIsNamed(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	s := w.startPipedShell("shell")
+	s.expectLine("(until [ -e "+w.shared+"/go ]; do sleep 0.05; done; echo 2 >a; rm "+w.shared+"/go; sleep 600) >/dev/null & touch settled", "")
+	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("made settled") })
+	w.editTree("touch $SHARED/go; while [ -e $SHARED/go ]; do sleep 0.05; done")
+	s.expectDifference(`"a"`)
+	w.awaitFile("a", "2\n")
+}
+
+func spareWorkspaceIsPreparedAgain(w *world) {
+	w = w.inNewTree("echo 1 >lock; echo deps >.gitignore; echo 'prepare: cp lock deps' >.weir.yaml")
+	w.startPipedShell("shell")
+	for _, version := range []string{"2\n", "3\n"} {
+		w.saveFile("lock", version)
+		w.expect("weir exec --no-write-back -- cat deps", result{Out: version, Err: "running prepare"})
+	}
+}
+
+func fetchAsksForNoLogin(w *world) {
+	origin := httptest.NewServer(http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
+		to.Header().Set("WWW-Authenticate", "Basic realm=git")
+		to.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer origin.Close()
+	w = w.inNewTree("echo 1 >a; git remote add origin " + origin.URL + "/app.git" + commitAll)
+	t := w.startOnTerminal(w.Binary, "exec", "--", "sh", "-c", "git fetch || echo went on")
+	t.typeAndAwait("", "went on")
+	t.expectExit(0)
+}

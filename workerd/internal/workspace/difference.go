@@ -1,0 +1,67 @@
+package workspace
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/tree"
+)
+
+// The record is the user's tree as the client has delivered it. So one scan tells whether the worker has the user's files.
+
+// DescribeDifference returns the line that names the sources which differ from the user's, or "". all is a scan.
+// returning are the changes that are on their way back just now; it may be nil.
+func (u *Update) DescribeDifference(all, returning *Changes) string {
+	names := slices.Clone(all.Deleted)
+	for _, e := range all.Written {
+		names = append(names, e.Name)
+	}
+	if returning != nil {
+		isReturning := returning.listVersions()
+		names = slices.DeleteFunc(names, func(name string) bool {
+			now, isListed := isReturning[name]
+			declined, isDeclined := u.declined[name]
+			return isListed && (!isDeclined || declined != now)
+		})
+	}
+	for i := range all.files {
+		if all.files[i].Flags&onlyHere != 0 { // by rule 4
+			names = append(names, all.files[i].Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.SortFunc(names, tree.CompareNames)
+	const mostNames = 3
+	shown := fmt.Sprintf("%q", names[0])
+	for _, name := range names[1:min(len(names), mostNames)] {
+		shown += fmt.Sprintf(", %q", name)
+	}
+	if len(names) > mostNames {
+		shown += fmt.Sprintf(" and %d more", len(names)-mostNames)
+	}
+	return fmt.Sprintf("warning: the worker differs from your tree in %s: %s", shown, u.adviseOnDifference(all, names[0]))
+}
+
+// adviseOnDifference says why a name differs, and how to end that.
+func (u *Update) adviseOnDifference(all *Changes, name string) string {
+	const saveYours = "save yours to replace it"
+	_, isDeclined := u.declined[name]
+	claim, isChange := u.claims[name]
+	switch {
+	case all.hasOtherHead:
+		return "HEAD has moved there, so nothing comes back; undo that there, or check out the same commit here"
+	case all.HasMovedHead:
+		return "the stash has moved there, so nothing comes back; pop or drop it there"
+	case claim.staysHere():
+		return "git or a stopped command has made that change; " + saveYours + ", or touch it there to bring it back"
+	case !u.request.WriteBack:
+		return "nothing comes back with --no-write-back; " + saveYours
+	case len(all.shortened) > 0 && slices.ContainsFunc(claim.commands, func(c *Command) bool { return c.hasLackedObject }):
+		return "git has lacked history or a filter there, so nothing comes back; " + saveYours
+	case isDeclined || !isChange || u.conflicts[name]:
+		return "weir has had to leave both sides as they are; undo the change there, or " + saveYours
+	}
+	return "a command's changes have not come back yet; they do when it ends, or at its shell's next prompt"
+}

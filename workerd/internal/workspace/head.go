@@ -1,0 +1,51 @@
+package workspace
+
+import (
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+)
+
+// head is what a repository has checked out.
+type head struct{ branch, commit string }
+
+// readHead takes what it cannot read for empty, as the commit of a new branch is.
+func readHead(read readFunc, prefix string) head {
+	text, _ := read(prefix + ".git/HEAD")
+	branch, isBranch := strings.CutPrefix(strings.TrimSpace(string(text)), "ref: ")
+	if !isBranch {
+		return head{commit: branch}
+	}
+	if commit, err := read(prefix + ".git/" + branch); err == nil {
+		return head{branch, strings.TrimSpace(string(commit))}
+	}
+	packed, _ := read(prefix + ".git/packed-refs") // after git gc
+	for line := range strings.Lines(string(packed)) {
+		if commit, isListed := strings.CutSuffix(line, " "+branch+"\n"); isListed {
+			return head{branch, commit}
+		}
+	}
+	return head{branch: branch}
+}
+
+// isKeptAsSent reports whether a name is that of a small file in .git whose sent content Update.gitSettings has.
+func isKeptAsSent(name string) bool {
+	return tree.IsInGit(name) && (strings.HasSuffix(name, ".git/HEAD") || strings.Contains(name, ".git/refs/heads/") || isGitSetting(name))
+}
+
+func (u *Update) readAsSent(name string) ([]byte, error) { return u.gitSettings[name], nil }
+
+// listMovedHeads returns the prefixes of the repositories in which the job has made a commit or checked one out.
+func (u *Update) listMovedHeads(root *os.Root) []string {
+	return slices.DeleteFunc(listRepositories(u.files), func(prefix string) bool {
+		return readHead(readFromDisk(root), prefix) == readHead(u.readAsSent, prefix)
+	})
+}
+
+// isStash reports whether a name belongs to the stash of an uploaded repository.
+func (u *Update) isStash(name string) bool {
+	gitDir, isRef := strings.CutSuffix(name, "refs/stash")
+	return isRef && u.Has(strings.TrimSuffix(gitDir, "logs/")+"HEAD")
+}
