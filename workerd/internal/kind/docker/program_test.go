@@ -84,7 +84,8 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 }
 
 // The jobs of TestDocker for which CI has no time with containerd's image store too.
-func TestDockerWithContainerdsImagesInFull(t *testing.T) {
+// A longer name would make the paths of containerd's sockets too long.
+func TestContainerdStoreInFull(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	if !runInSubprocess(t) {
 		return
