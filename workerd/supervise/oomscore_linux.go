@@ -15,8 +15,8 @@ const (
 	maxOOMScore  = 1000
 
 	// How far the score of a job lies above the worker's, with and without a reservation of its memory.
-	reservedOOMStep   = 20
-	unreservedOOMStep = 200
+	reservedOOMStep   = 10
+	unreservedOOMStep = 350
 )
 
 // readOwnOOMScore returns the oom_score_adj that this process has started with.
@@ -29,9 +29,10 @@ var readOwnOOMScore = sync.OnceValue(func() int {
 // JobOOMScore returns the oom_score_adj of a job. Scores only rise, which needs no privilege.
 //
 // When the machine runs out of memory, the kernel adds each process's part of it, in thousandths, and kills the
-// process with the highest sum. The steps are small, so that size still decides: a process outside the jobs, such as
-// a Dockerfile's step, goes before a tiny job once it has a fifth of the memory. If the operator has lowered the
-// worker's score, only jobs with a reservation follow it below 0, since their cgroups keep them from taking more.
+// process with the highest sum. So the steps are a compromise. A process outside the jobs, such as a Dockerfile's
+// step, goes before a tiny job once it has about a third of the memory. A job with a reservation outlives one that
+// takes all the rest while it has less than two thirds. If the operator has lowered the worker's score, only jobs
+// with a reservation follow it below 0, since their cgroups keep them from taking more.
 func JobOOMScore(isReserved bool) int {
 	if isReserved {
 		return min(readOwnOOMScore()+reservedOOMStep, maxOOMScore)
