@@ -1,5 +1,6 @@
-// Package repeat says why a job has started again. The state stores only an attempt's outcome, so workers name the
-// cause in its message, and nodes and clients read it from there. These texts are stored: they must never change.
+// Package repeat says whether a failed build may start again, and why one has. The state stores only an attempt's
+// outcome, so workers name the cause in its message, and nodes and clients read it from there. These texts are
+// stored: they must never change.
 package repeat
 
 import (
@@ -39,6 +40,14 @@ func CauseOf(o *pb.Outcome) Cause {
 		return HealthCheck
 	}
 	return ""
+}
+
+// IsAllowed reports whether a build that has failed may run again without anybody asking for that. One that a
+// person may have typed into, or that works in a kept directory, may not. Nor may one with a concurrency key, such
+// as a deployment.
+func IsAllowed(spec *pb.JobSpec) bool {
+	isPersonal := spec.GetStreams() || spec.GetWorkspace() != nil || spec.GetAllowShell() || spec.GetReopens() != 0
+	return !isPersonal && spec.GetConcurrency().GetKey() == ""
 }
 
 // DescribeEarlierFailure names the latest attempt that has a Cause, for the last line of a job that has succeeded

@@ -80,10 +80,5 @@ func (t Task) checkHealth(ctx context.Context) error {
 // isCommand reports whether the job is a command of weir exec or weir shell.
 func (t Task) isCommand() bool { return t.Spec.GetStreams() || t.Spec.GetWorkspace() != nil }
 
-// IsRepeatable reports whether a build that has failed may run again without anybody asking for that. One that a
-// person may have typed into, or that works in a kept directory, may not. Nor may one with a concurrency key, such
-// as a deployment.
-func (t Task) IsRepeatable() bool {
-	isPersonal := t.isCommand() || t.Spec.GetAllowShell() || t.Spec.GetReopens() != 0
-	return t.MayRepeat && !isPersonal && t.Spec.GetConcurrency().GetKey() == ""
-}
+// IsRepeatable reports whether the job and its pool allow a failed build to run again.
+func (t Task) IsRepeatable() bool { return t.MayRepeat && repeat.IsAllowed(t.Spec) }

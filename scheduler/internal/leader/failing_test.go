@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
@@ -76,5 +77,24 @@ func TestFailingWorkerIsNamedAndHeldBack(t *testing.T) {
 	c.leader.ClearFailures("p", []string{"broken"})
 	if g := broken.awaitGrant(); g.Job != uint64(waits) || c.leader.Worker("p", "broken").Blame != nil {
 		t.Errorf("after its failures were cleared, the worker got job %d and is shown as %v", g.Job, c.leader.Worker("p", "broken"))
+	}
+}
+
+func TestOlderWorkerRepeatsOnlyRepeatableJobs(t *testing.T) {
+	t.Parallel()
+	c, _ := newClusterWithMetrics(t, noExpiry)
+	hello := workerHello("old", 2)
+	hello.Features = jobkind.AllFeatures.Names()
+	w := c.connect(hello)
+	for _, spec := range []*pb.JobSpec{{Reopens: 1}, {}} {
+		id := c.submit(spec)
+		reported := &pb.Outcome{
+			Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: "the build failed (the program exited with code 7), and the health command fails: no",
+		}
+		w.sendToLeader(&pb.WorkerMessage{Finished: []*pb.FinishedAttempt{{Lease: w.awaitGrant().Lease, Outcome: reported}}})
+		c.eventually("the attempt to end", func() bool { return c.job(id).Attempts[0].Outcome != nil })
+		if hasFailed := c.job(id).Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED; hasFailed != (spec.Reopens != 0) {
+			t.Errorf("the job %v has the outcome %v", spec, c.job(id).Outcome)
+		}
 	}
 }

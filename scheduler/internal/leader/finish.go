@@ -4,8 +4,11 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/repeat"
 )
 
 // proposeFinish proposes the end of an attempt as the worker reports it, and acknowledges what the
@@ -21,6 +24,7 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 		return
 	}
 	outcome := sanitizeOutcome(f.Outcome)
+	s.preventRepeat(fsm.LeaseID(f.Lease), outcome)
 	s.mentionBlame(fsm.LeaseID(f.Lease), outcome)
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 		Lease:   f.Lease,
@@ -29,6 +33,20 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	}}}
 	lease := f.Lease
 	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.ackFinish(lease, r, err) })
+}
+
+// preventRepeat turns a worker error back into the build's failure if the job must not run again. A worker of
+// release 0.6.0 asks for a repeat of a deployment too.
+func (s *session) preventRepeat(lease fsm.LeaseID, o *pb.Outcome) {
+	if cause := repeat.CauseOf(o); cause != repeat.HealthCheck && cause != repeat.LackOfMemory {
+		return
+	}
+	s.term.store.View(func(st *fsm.State) {
+		spec := new(pb.JobSpec)
+		if j, _, ok := st.Attempt(lease); ok && proto.Unmarshal(j.Spec, spec) == nil && !repeat.IsAllowed(spec) {
+			o.Kind = pb.OutcomeKind_OUTCOME_FAILED
+		}
+	})
 }
 
 func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
