@@ -89,7 +89,7 @@ func (h *sessionHistory) playStep() {
 		var said string
 		h.WaitUntil("the write-back, or a warning", func() (isRight bool) {
 			said, isRight = h.checkLine()
-			return isRight
+			return isRight && !strings.Contains(said, "have not come back yet")
 		})
 		if movesHead && strings.Contains(said, "has moved") {
 			h.expect(showSources, result{Out: before})

@@ -74,7 +74,8 @@ func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter
 		Describe: describeMissingEdits,
 		Held:     func(names []string) { f.printLine(DescribeUnignored(names)) },
 		Replaced: func(names []string, dir string) {
-			f.printLine(fmt.Sprintf("your save replaces the command's change to %s; its version stays for a day in %s", ui.ListNames(names), ui.CommandLine([]string{dir})))
+			const line = "your save replaces the command's change to %s; its version stays for a day in %s"
+			f.printLine(fmt.Sprintf(line, ui.ListNames(names), ui.CommandLine([]string{dir})))
 		},
 
 		WarnsAtEachLine: f.job.IsShell || hasKeys,

@@ -63,9 +63,12 @@ func (r *Result) listIgnored(ctx context.Context, holds bool) (ignored map[strin
 	return ignored, nil
 }
 
+// nameTest gets a name in a repository. That of a directory ends with a slash.
+type nameTest func(r *repository, name string) bool
+
 // updateHeld holds and returns the files that git would add, if they were ignored or held. With holdsIgnored, it also
 // holds in advance what git ignores now.
-func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored func(*repository, string) bool, isJobs map[string]bool) (all []string, _ error) {
+func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored nameTest, isJobs map[string]bool) (all []string, _ error) {
 	for i := range r.repositories {
 		repo := &r.repositories[i]
 		held, err := tree.ReadHeld(repo.dir)

@@ -36,6 +36,9 @@ func (j *Job) serveEdits(t *executor.Task) {
 		prompts = newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
 		prompts.beginLine = files.BeginLine
 	}
+	if t.Spec.Workspace.HasPrompts && t.Spec.Terminal == nil { // a script's line may be there before the shell reads again
+		prompts.beginLine = func(bool) { files.BeginLine(true) }
+	}
 	if t.Spec.Workspace.HasPrompts {
 		j.command.noteResize = func() { prompts.noteInput(false) } // the shell draws its line again, as after a key
 		hooks.IsStillAtPrompt = prompts.isStillAtPrompt

@@ -29,7 +29,7 @@ const editLayer = noLayer - 1
 // maxOfferedBytes limits the versions of the job's in one receipt.
 const maxOfferedBytes = 64 << 20
 
-// Why an edit is refused. The first three are for clients of 0.6.0, whose saves do not win.
+// Why an edit is refused. The advice of the first two is for clients of 0.6.0, whose saves do not win.
 var (
 	errChangedByJob = errors.New("the command has changed it too; to get yours, delete it there; to get its version, undo yours")
 	errDeletedByJob = errors.New("the command has moved or deleted it; restore it there, or delete yours")
