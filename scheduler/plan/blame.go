@@ -13,6 +13,7 @@ import (
 // A worker is blamed if five jobs have failed there whose work then succeeded elsewhere, and such work fails
 // there again. A bad commit and its fix would explain the five, but not the next one. And work that often
 // fails on other workers too, such as a developer's, must fail so often that chance does not explain it.
+// In that chance, each success elsewhere lets one failure count.
 
 // maxChance is how unlikely a worker's failures must be, at the other workers' rates.
 const maxChance = 1e-5
@@ -47,18 +48,24 @@ func (p *Pool) provesFault(latest failure, worker string) bool {
 	if !failsAgain || len(confirmed) < FailingAfter {
 		return false
 	}
-	chance := p.failureRateElsewhere(latest.work, worker)
+	chance := p.tallyElsewhere(latest.work, worker).estimateFailureRate()
+	counted := map[*workResults]int{}
 	for _, f := range confirmed {
-		chance *= p.failureRateElsewhere(f.work, worker)
+		elsewhere := p.tallyElsewhere(f.work, worker)
+		counted[f.work]++
+		if counted[f.work] <= elsewhere.runs-elsewhere.failures { // a developer's many tries end with one fix
+			chance *= elsewhere.estimateFailureRate()
+		}
 	}
 	return chance < maxChance
 }
 
-// failureRateElsewhere estimates how often some work fails on other workers. Suspects are left out, or two
-// broken workers would excuse each other. One more failure and one more success keep a few runs from
-// proving much.
-func (p *Pool) failureRateElsewhere(results *workResults, worker string) float64 {
-	all := tally{runs: 2, failures: 1}
+// estimateFailureRate adds one failure and one success, which keep a few runs from proving much.
+func (t tally) estimateFailureRate() float64 { return float64(t.failures+1) / float64(t.runs+2) }
+
+// tallyElsewhere adds up the runs of some work on other workers. Suspects are left out, or two broken workers
+// would excuse each other.
+func (p *Pool) tallyElsewhere(results *workResults, worker string) (all tally) {
 	for name, t := range results.tallies {
 		r, ok := p.records[name]
 		isBroken := ok && t.failures == t.runs && (r.blame != nil || r.isSuspect(results.client))
@@ -67,7 +74,7 @@ func (p *Pool) failureRateElsewhere(results *workResults, worker string) float64
 			all.failures += t.failures
 		}
 	}
-	return float64(all.failures) / float64(all.runs)
+	return all
 }
 
 func (p *Pool) beginBlame(r *workerRecord, a *fsm.Attempt) {
