@@ -11,7 +11,9 @@ import (
 // A broken worker fails each job at once, so it would use up the queue before any other worker has shown that
 // the jobs are sound. With Policy.HoldBack, a client's jobs therefore go to other workers for a pause, once
 // five more of them have failed on a worker than succeeded. Then the worker gets them one by one, until one
-// succeeds. That blames nobody, and concerns no other client.
+// succeeds. That blames nobody, and concerns no other client. A developer whose tests fail must not wait
+// beside a free worker, so jobs wait out a pause only while a comparison is under way, or while a long queue is
+// at stake.
 
 // trialInterval is how long a suspect waits for a further job while its trial runs, in ms.
 const trialInterval = 15_000
@@ -56,37 +58,59 @@ func (p *Pool) dropSuspicions(client string) {
 }
 
 // avoidSuspect keeps a client's jobs from the worker of a failed attempt. A worker that is held back has
-// pauses of its own. The pauses grow only while the jobs fare better elsewhere, or still may. Otherwise a
-// developer whose tests fail would wait ever longer beside the only free worker.
+// pauses of its own. The pauses grow only while the jobs fare better elsewhere, or still may.
 func (p *Pool) avoidSuspect(client string, d *doubt, a *fsm.Attempt) {
 	w, ok := p.workers[a.Worker]
 	if !ok || w.isHeldBack || !p.policy.HoldBack {
 		return
 	}
 	if a.Started >= d.pause.end {
-		if !d.hasSuccessElsewhere && !p.runsElsewhere(client, w) {
+		if !d.hasSuccessElsewhere && !p.runsElsewhere(client, 0) {
 			d.pause.length = 0
 		}
 		d.hasSuccessElsewhere = false
 	}
 	d.pause.extend(a)
 	d.nextTrial = max(d.nextTrial, d.pause.end)
-	p.setSuspects(client, mergeNames(p.suspects[client].all, []string{a.Worker}))
+	all := mergeNames(p.suspects[client].all, []string{a.Worker})
+	p.endNeedlessPauses(client, all)
+	p.setSuspects(client, all)
 }
 
-// runsElsewhere reports whether a client holds slots of a worker other than w.
-func (p *Pool) runsElsewhere(client string, w *worker) bool {
+// endNeedlessPauses lets a client's jobs return to the suspects if they would otherwise wait without a good reason.
+func (p *Pool) endNeedlessPauses(client string, all []string) {
 	u, ok := p.usages[client]
-	if !ok {
-		return false
+	if !ok || firstMatching(u.jobs, func(j *job) bool { return j.place == waiting }) == nil {
+		return
 	}
-	elsewhere := u.held
-	for _, l := range w.held {
-		if l.client == client {
-			elsewhere -= l.slots
+	hasLongQueue := u.jobs.Len() >= FailingAfter
+	if hasLongQueue && (len(all) == 1 || p.runsElsewhere(client, 0)) { // in a full pool, a broken worker is the only free one
+		return
+	}
+	for _, name := range all {
+		d := p.records[name].doubts[client]
+		if d.pause.length == 0 || (hasLongQueue && d.hasSuccessElsewhere) {
+			continue
+		}
+		failedAt := d.pause.end - d.pause.length
+		if !p.runsElsewhere(client, failedAt-firstPause) { // an older job says nothing about this commit
+			d.pause, d.nextTrial = pause{}, 0
 		}
 	}
-	return elsewhere > 0
+}
+
+// runsElsewhere reports whether a comparison is under way: a job of the client that began after some time runs on
+// a worker where its jobs have not been failing.
+func (p *Pool) runsElsewhere(client string, since int64) bool {
+	isComparable := func(l *lease) bool { return l.client == client && !l.interactive && l.started >= since }
+	for name, w := range p.workers { // the order does not matter
+		r, ok := p.records[name]
+		hasFailed := ok && r.doubts[client] != nil
+		if !hasFailed && slices.ContainsFunc(w.held, isComparable) {
+			return true
+		}
+	}
+	return false
 }
 
 func (p *Pool) stopAvoiding(client, worker string) {
@@ -114,7 +138,11 @@ func (p *Pool) reviewSuspects() {
 	}
 	isCleared := func(name string) bool { return p.records[name] == nil || !p.policy.HoldBack }
 	for _, client := range slices.Sorted(maps.Keys(p.suspects)) {
-		p.setSuspects(client, slices.DeleteFunc(slices.Clone(p.suspects[client].all), isCleared))
+		all := slices.DeleteFunc(slices.Clone(p.suspects[client].all), isCleared)
+		if len(p.suspects[client].avoided) > 0 {
+			p.endNeedlessPauses(client, all)
+		}
+		p.setSuspects(client, all)
 	}
 }
 
@@ -130,8 +158,11 @@ func (p *Pool) avoidsSuspects() bool {
 
 // noteSuspectsTrial is called when a worker gets a job of a class. If that is a trial, the next has to wait.
 func (p *Pool) noteSuspectsTrial(w *worker, c *class) {
-	if all := p.suspects[c.client].all; slices.Contains(all, w.name) {
-		d := p.records[w.name].doubts[c.client]
+	all := p.suspects[c.client].all
+	if !slices.Contains(all, w.name) {
+		return
+	}
+	if d := p.records[w.name].doubts[c.client]; d.pause.length > 0 {
 		d.nextTrial = max(d.nextTrial, p.now+trialInterval)
 		p.storeSuspects(c.client, p.listSuspects(c.client, all))
 	}

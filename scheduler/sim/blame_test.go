@@ -119,6 +119,33 @@ func TestBlameSparesWorkersOfAFailingDeveloper(t *testing.T) {
 	}
 }
 
+// All tries run on the only free worker, the fix on the other, and the next mistakes on the first again.
+func TestBlameSparesTheWorkerOfADevelopersManyTries(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t, unlimitedQueueConfig(), 2, 1)
+	test, mistake := Submission{Client: "ada", Name: "test"}, build{takes: time.Second, fails: true}
+	f.submit(1, Submission{Client: "nightly"}, build{takes: time.Hour})
+	f.must(f.Advance(time.Second))
+	for range 15 {
+		f.submit(1, test, mistake)
+		f.must(f.Advance(2 * time.Minute))
+	}
+	first := f.finished[0].Worker()
+	f.finishAll()
+	f.must(f.SetPaused(first, true))
+	f.run(test, soundBuild)
+	f.submit(1, Submission{Client: "nightly"}, build{takes: time.Hour})
+	f.must(f.SetPaused(first, false))
+	for range 3 {
+		f.submit(1, test, mistake)
+		f.must(f.Advance(3 * time.Second))
+	}
+	if left := len(f.builds) - len(f.finished) - 1; left > 0 {
+		t.Errorf("%d builds wait beside the free worker", left)
+	}
+	f.expectEverBlamed()
+}
+
 // The broken worker could fail the whole queue before any other has a result.
 func TestBlameSavesABurstOfJobs(t *testing.T) {
 	t.Parallel()
@@ -200,18 +227,63 @@ func TestSuspectGetsLongBuildsOneByOne(t *testing.T) {
 	}
 }
 
-func TestSuspectKeepsAFailingDeveloperWaitingAMinuteAtMost(t *testing.T) {
+// The other worker is busy with an older job: another client's, or the developer's own.
+func TestSuspectKeepsNoFailingDeveloperWaiting(t *testing.T) {
+	t.Parallel()
+	for _, older := range []Submission{{Client: "nightly"}, {Client: "ada", Name: "benchmark"}, {Client: "ada", Name: "shell", Interactive: true}} {
+		f := newFarm(t, unlimitedQueueConfig(), 2, 1)
+		f.submit(1, older, build{takes: time.Hour})
+		f.must(f.Advance(5 * time.Minute))
+		for round := range 12 {
+			f.submit(3, Submission{Client: "ada", Name: "test"}, build{takes: time.Second, fails: true})
+			f.must(f.Advance(5 * time.Second))
+			if len(f.finished) != 3*(round+1) {
+				t.Errorf("beside job %q of %s, a build of round %d waits", older.Name, older.Client, round+1)
+				break
+			}
+		}
+		f.expectEverBlamed()
+	}
+}
+
+// The bad commit cannot fail on most workers, since most are busy.
+func TestSuspectsDoNotDelayABadCommitInABusyPool(t *testing.T) {
+	t.Parallel()
+	for _, free := range []int{2, 5} {
+		f := newFarm(t, unlimitedQueueConfig(), 10, 1)
+		f.submit(10-free, Submission{Client: "nightly"}, build{takes: 5 * time.Hour})
+		f.submit(500, Submission{Client: "ci"}, build{takes: 2 * time.Second, fails: true})
+		f.must(f.Advance(time.Duration(1000/free+10) * time.Second))
+		if len(f.finished) != 500 {
+			t.Errorf("%d free workers have finished only %d jobs", free, len(f.finished))
+		}
+		f.expectEverBlamed()
+	}
+}
+
+// In a full pool, the broken worker is the only free one.
+func TestSuspectDoesNotUseUpTheQueueOfAFullPool(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t, unlimitedQueueConfig(), 3, 1)
+	f.must(f.SetPaused("w3", true))
+	f.submit(2, Submission{Client: "nightly"}, build{takes: 5 * time.Minute})
+	f.broken["w3"] = true
+	f.must(f.SetPaused("w3", false))
+	f.submit(60, Submission{Client: "ci"}, build{takes: 5 * time.Second})
+	f.finishAll()
+	f.expectSoundFailures(5 + 5 + 4) // before the first pause, in each minute of the full pool, and later trials
+}
+
+// A script submits more slowly than the broken worker fails, so no queue forms.
+func TestSuspectIsAvoidedWhileTheSameBatchRunsElsewhere(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t, unlimitedQueueConfig(), 2, 1)
-	f.submit(1, Submission{Client: "nightly"}, build{takes: 50 * time.Minute})
-	for n := range 12 {
-		f.submit(1, Submission{Client: "ada"}, build{takes: time.Second, fails: true})
-		f.must(f.Advance(time.Minute + 3*time.Second))
-		if len(f.finished) != n+1 {
-			t.Fatalf("build %d still waits", n+1)
-		}
+	f.broken["w2"] = true
+	for range 30 {
+		f.submit(1, Submission{Client: "ci"}, build{takes: 2 * time.Minute})
+		f.must(f.Advance(3 * time.Second))
 	}
-	f.expectEverBlamed()
+	f.expectSoundFailures(6)
 }
 
 // With a commit in each command, no work ever runs twice.
