@@ -75,7 +75,7 @@ download-deps: basic-deps
 	@.ci/docker
 	@.ci/browser
 	@.ci/promtool
-	@.ci/base-image >/dev/null
+	@for tool in buf actionlint buildx; do .ci/tool $$tool >/dev/null || exit 1; done
 
 engine-deps:
 	@.ci/s3
@@ -85,7 +85,8 @@ release-deps: basic-deps
 	@for version in 0.4.0 0.5.0 0.6.0; do \
 	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
 
-early-release-deps: ## builds releases 0.1.0 to 0.3.0, which make test-release and make chaos need
+early-release-deps: ## builds releases 0.1.0 to 0.3.0 and a base image, which make test-release and make chaos need
+	@.ci/base-image >/dev/null
 	@for version in 0.1.0 0.2.0 0.3.0; do .ci/released $$version >/dev/null || exit 1; done
 
 RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/...
@@ -121,9 +122,8 @@ lint: ## gofmt, vet, staticcheck, errcheck
 fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
 
-BUF := ../.ci/compile-quickly all $(GO) run -modfile=tools.mod github.com/bufbuild/buf/cmd/buf
 proto: ## generate Go from the .proto files, with pinned tools
-	cd proto && $(BUF) lint && $(BUF) generate && ./unmarshalvt.sh
+	buf=$$(.ci/tool buf) && cd proto && "$$buf" lint && "$$buf" generate && ./unmarshalvt.sh
 
 proto-check: ## fail when the generated code is stale
 	@tmp=$$(mktemp -d) && trap 'rm -rf '$$tmp EXIT && cp -r proto/pb $$tmp/was && $(MAKE) -s proto && \

@@ -6,7 +6,7 @@ check: lint
 
 lint:
 	@command -v shellcheck >/dev/null || { echo "ci: without shellcheck, actionlint does not check the scripts"; test -z "$$WEIR_NO_SKIP"; }
-	@$(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 github*.yml
+	@actionlint=$$(../../.ci/tool actionlint) && "$$actionlint" github*.yml
 
 # make gitea: run the workflows for GitHub, and edits of them, on a real Gitea and its runner. It needs
 # the program gitea, 1.25 or later, and builds the runner.

@@ -55,12 +55,7 @@ func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 // BuildKitDir returns the directory of buildkitd and buildctl.
 func BuildKitDir(t testing.TB) string {
 	t.Helper()
-	return builtProgramsDir(t, "github.com/moby/buildkit")
-}
-
-// builtProgramsDir returns the directory of the programs that .ci/buildkit has built from a module.
-func builtProgramsDir(t testing.TB, module string) string {
-	t.Helper()
+	const module = "github.com/moby/buildkit"
 	project, err := os.Getwd() // a test begins in its package's directory
 	for err == nil && project != "/" {
 		if _, missing := os.Stat(filepath.Join(project, ".ci/buildkit")); missing == nil {

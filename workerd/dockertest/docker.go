@@ -61,7 +61,7 @@ func (r Release) installDir(t testing.TB) string {
 // Buildx returns a DOCKER_CONFIG in which docker finds buildx.
 func Buildx(t testing.TB) (config string) {
 	t.Helper()
-	return configWithPlugin(t, filepath.Join(builtProgramsDir(t, "github.com/docker/buildx"), "buildx"))
+	return configWithPlugin(t, filepath.Join(cachedEngineDir(t, "buildx-v0.34.1"), "buildx")) // as in .ci/tool
 }
 
 // OldBuildx is the same with buildx 0.13, which cannot remove records of builds.
