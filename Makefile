@@ -46,16 +46,14 @@ demo: build ## three nodes, two workers, a build, and the leader's death
 
 # The report prints what go test would, and then what was skipped and why.
 REPORT := $(GO) run ./internal/testenv/report
-test race: SHELL := bash
-# The tests that make test has skipped or shrunk.
-REST := bin/rest-of-tests
+test test-slow race: SHELL := bash
 
 test: ## the quick tests: they need only Go and git, and change nothing on this machine
-	set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(LONGEST) ./... | $(REPORT) -save-rest $(REST)
+	set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(LONGEST) ./... | $(REPORT) -quick
 	@echo "To run the skipped tests too: make test-deps test-slow, as root on a machine that you can spare."
 
-test-slow: test ## make test, then the tests that it skips or shrinks; many need root and what make test-deps installs
-	$(REPORT) -run-rest $(REST) -first '$(LONGEST)' $(GO) test -json $(TESTFLAGS)
+test-slow: ## all tests, in their full form; many need root and what make test-deps installs
+	set -o pipefail; $(GO) test -json $(TESTFLAGS) $(LONGEST) ./... | $(REPORT)
 
 test-release: bin/vet ## as root, before a release: weir builds and installs itself, every benchmark runs, rarer systems are vetted
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64'

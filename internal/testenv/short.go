@@ -1,23 +1,12 @@
 package testenv
 
 import (
-	"fmt"
 	"os"
 	"testing"
 )
 
-// ShrunkMark is in the output of each test and package that does less under -short. make test-slow runs these again,
-// with those that were skipped. So tests ask IsShrunk, and never testing.Short.
-const ShrunkMark = "-short shrinks this test"
-
 // IsShrunk reports whether a test should do less than its full form, as under -short.
-func IsShrunk(t testing.TB) bool {
-	t.Helper()
-	if testing.Short() {
-		t.Log(ShrunkMark)
-	}
-	return testing.Short()
-}
+func IsShrunk(testing.TB) bool { return testing.Short() }
 
 // Shrink returns how many seeds or steps a test should play: full, but at most quick under -short.
 func Shrink[N int | uint64](t testing.TB, full, quick N) N {
@@ -29,12 +18,7 @@ func Shrink[N int | uint64](t testing.TB, full, quick N) N {
 }
 
 // IsPackageShrunk is IsShrunk for a TestMain, after flag.Parse. It counts for all tests of the package.
-func IsPackageShrunk() bool {
-	if testing.Short() {
-		fmt.Println(ShrunkMark)
-	}
-	return testing.Short()
-}
+func IsPackageShrunk() bool { return testing.Short() }
 
 // ReleaseOnly skips a long test of something that changes rarely break. make test-release finds the tests that call it,
 // so only a function named Test may.

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// make test-slow cannot tell that a test has done less if the test reads -short by itself.
+// A search for this package's functions must find every test that does less under -short.
 func TestOnlyThisPackageReadsShort(t *testing.T) {
 	project := os.DirFS("../..")
 	err := fs.WalkDir(project, ".", func(name string, _ fs.DirEntry, err error) error {

@@ -3,9 +3,8 @@
 // It ends with the number of skipped tests for each reason, and each
 // failed test's last messages. It exits with 1 if anything failed, or if no package was tested.
 //
-// With -save-rest FILE, it lists there the tests that a run with -short has skipped or shrunk. With -run-rest FILE and a
-// go test -json command as arguments, it runs that command for these tests, and fails if one of them does not run.
-// -run-release does the same for the tests that call testenv.ReleaseOnly.
+// With -quick, it also names the tests that have taken too long for a run with -short. With -run-release and a
+// go test -json command as arguments, it runs the tests that call testenv.ReleaseOnly, and fails if one of them does not run.
 package main
 
 import (
@@ -24,22 +23,18 @@ import (
 )
 
 func main() {
-	saveTo := flag.String("save-rest", "", "list the tests that were skipped or shrunk in this `file`")
-	runFrom := flag.String("run-rest", "", "run the tests in this `file` with the command in the arguments")
-	first := flag.String("first", "", "with -run-rest, start these `packages` first, such as './a ./b'")
+	isQuick := flag.Bool("quick", false, "name the tests that take too long for make test")
 	release := flag.Bool("run-release", false, "run the tests that are marked for releases with the command in the arguments")
 	flag.Parse()
 	r := newReport(os.Stdout)
 	var err error
-	switch {
-	case *runFrom != "":
-		err = r.runRest(*runFrom, strings.Fields(*first), flag.Args())
-	case *release:
+	if *release {
 		err = r.runReleaseTests(flag.Args())
-	case *saveTo != "":
-		err = r.readAndSaveRest(os.Stdin, *saveTo)
-	default:
+	} else {
 		err = r.readEvents(os.Stdin)
+	}
+	if *isQuick {
+		r.printLongTests()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
+	"os/exec"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -23,7 +27,26 @@ func (r *report) runReleaseTests(goTest []string) error {
 	if len(goTest) == 0 || len(tests) == 0 {
 		return errors.New("-run-release needs a command, and tests that call testenv.ReleaseOnly")
 	}
-	return r.runTests(tests, nil, goTest)
+	return r.runTests(tests, goTest)
+}
+
+// runTests runs and reports tests, by package, and fails if one of them does not run. go test takes one
+// pattern for all packages, so a test also runs if a chosen test in another package has its name.
+func (r *report) runTests(tests map[string][]string, goTest []string) error {
+	names := slices.Concat(slices.Collect(maps.Values(tests))...)
+	selection := []string{"-run", "^(" + strings.Join(names, "|") + ")$"}
+	cmd := exec.Command(goTest[0], slices.Concat(goTest[1:], selection, slices.Sorted(maps.Keys(tests)))...)
+	cmd.Stderr = os.Stderr
+	events, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	err = r.readEvents(events)
+	_ = events.Close() // in case it was not read to its end
+	return cmp.Or(err, cmd.Wait(), r.ran.checkHasRun(tests))
 }
 
 // findReleaseTests returns the tests that call testenv.ReleaseOnly, by package.
