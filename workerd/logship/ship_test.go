@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -117,14 +118,31 @@ func TestBackoffWhenLeaderStoresNothing(t *testing.T) {
 	testenv.Must(t, s.WaitEmpty(t.Context()))
 }
 
-// A leader change ends the backoff.
+// A shipper that has backed off to its longest pause tries a new leader at once.
 func TestBackoffEndsWhenLeaderMoves(t *testing.T) {
-	moved := make(chan struct{})
-	close(moved)
-	sleepUnlessMoved(t.Context(), time.Hour, moved) // or this test never ends
-	over, cancel := context.WithCancel(t.Context())
-	cancel()
-	sleepUnlessMoved(over, time.Hour, nil)
+	synctest.Test(t, func(t *testing.T) {
+		s, dialed, moved := newSpool(t), make(chan time.Time, 100), make(chan struct{}, 1)
+		finish(t, write(t, s, 1, []byte("kept")))
+		startShipping(t, Config{
+			Spool: s,
+			Moved: func() <-chan struct{} { return moved },
+			Dial: func(context.Context) (Stream, *pb.LogHello, error) {
+				dialed <- time.Now()
+				return nil, nil, errors.New("no leader")
+			},
+		})
+		for range 10 {
+			<-dialed
+		}
+		before, last := <-dialed, <-dialed
+		if pause := last.Sub(before); pause < maxBackoff/2 {
+			t.Fatalf("without a new leader, it pauses for only %v", pause)
+		}
+		moved <- struct{}{}
+		if pause := (<-dialed).Sub(last); pause > minBackoff {
+			t.Errorf("it has tried the new leader only after %v", pause)
+		}
+	})
 }
 
 // A new leader has another prefix of the log: longer than what was acknowledged,
