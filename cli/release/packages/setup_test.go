@@ -5,6 +5,7 @@ package packages
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,9 +36,21 @@ func readInstallSteps(t *testing.T) (steps []step) {
 	return steps
 }
 
-func TestInstallPageHasTenCommands(t *testing.T) {
-	if steps := readInstallSteps(t); len(steps) != 10 {
-		t.Errorf("the page has %d commands: %v", len(steps), steps)
+// checkSetup runs whatever readInstallSteps finds, so a page that it misreads must not pass as an empty set-up.
+func TestInstallPageSetsUpEveryMachine(t *testing.T) {
+	steps := readInstallSteps(t)
+	find := func(machine, command string) int {
+		i := slices.IndexFunc(steps, func(s step) bool { return s.machine == machine && strings.HasPrefix(s.command, command) })
+		if i < 0 {
+			t.Fatalf("the page does not run %q on %s: %v", command, machine, steps)
+		}
+		return i
+	}
+	for machine, file := range map[string]string{"n1": "n1.setup", "n2": "n2.setup", "n3": "n3.setup", "w1": "worker.cap"} {
+		installed, applied := find(machine, "apt install"), find(machine, "weir setup apply "+file)
+		if !slices.IsSorted([]int{find("own", "weir setup plan"), installed, applied, find("own", "weir setup finish")}) {
+			t.Errorf("the page has the steps for %s in the wrong order: %v", machine, steps)
+		}
 	}
 }
 
