@@ -47,6 +47,7 @@ func TestMakeIsReproducible(t *testing.T) {
 
 // The packages work on Debian with systemd.
 func TestOnDebian(t *testing.T) {
+	t.Parallel()
 	testenv.NeedRoot(t)
 	testenv.Need(t, "dpkg", "dpkg")
 	testenv.Need(t, "systemd-analyze", "systemd")

@@ -15,6 +15,34 @@ const (
 	reclaimSteps = `^weir: (node n[12] (trusts .|uses)|wrote [^ ]*|worker linux/n3 trusts .|revoked|the nodes use a new gossip key)`
 )
 
+// A cluster is set up over ssh, loses all its nodes' data and is restored from an agent's snapshot. Then its directory is stolen.
+func TestSetupRestoreAndReclaim(t *testing.T) {
+	t.Parallel()
+	c := bootPlainMachines(t, buildReleases(t, false), "n1", "w1")
+	own, n1 := c.own, c.named["n1"]
+	own.expect("echo ' User admin' >>/root/.ssh/config; "+sshCommand+"n1 --worker w1 --profile local", 0, "hourly snapshots")
+	own.run("weir client add saved --file saved.cap" + asAdmin)
+	n1.run("systemctl stop weir-backup; rm -f /var/lib/weir-backups/*; systemctl start weir-backup")
+	n1.await("cp /var/lib/weir-backups/*.snap backup.snap")
+	n1.copyTo(own, "backup.snap")
+	own.run("weir client add unsaved --file unsaved.cap" + asAdmin)
+
+	n1.run("systemctl stop weir-server weir-backup; find /var/lib/weir -mindepth 1 -delete; systemctl start weir-server")
+	own.await("weir snapshot restore backup.snap --other-cluster --tls-dir weir-cluster/tls/n1 --node n1.example.org:7000 --yes")
+	n1.run("systemctl start weir-backup")
+	own.expect("weir submit --connect saved.cap --pool linux -- echo restored", 0, "\nrestored\n")
+	own.expect("weir jobs --connect unsaved.cap", 4, "")
+
+	own.expect("weir setup reclaim n1 --stolen --yes --dir second", 0, "No key or capability of the old directory works any more")
+	own.expect("echo hidden >secret; weir submit --connect second/ci.cap --pool linux --secret s:secret -- sh -c 'wc -c <$WEIR_SECRETS/s'", 0, "\n7\n")
+	own.run(`sed -i "s|ca=[^&]*|$(grep -o 'ca=[^&]*' second/admin.cap)|" weir-cluster/*.cap`) // a thief would not check the nodes' CA
+	for _, file := range []string{"admin.cap", "ci.cap", "worker.cap", "backup-agent.cap"} {
+		own.expect("weir cap refresh weir-cluster/"+file+" || echo refused", 0, "revoked")
+	}
+	n1.run("systemctl stop weir-backup; rm -f /var/lib/weir-backups/*; systemctl start weir-backup")
+	n1.await("ls /var/lib/weir-backups/*.snap")
+}
+
 // The directory of an old cluster is lost under load, and the next one is stolen. Each command is killed at every step.
 func TestSetupReclaim(t *testing.T) {
 	testenv.ReleaseOnly(t)

@@ -25,6 +25,7 @@ const (
 // The manual's commands upgrade the packages of release 0.4.0 and renew the certificates, under load and although
 // they are interrupted. The tests that run before a release interrupt them at every step, and add machines and faults.
 func TestSetupUpgrade(t *testing.T) {
+	t.Parallel()
 	c := setUpOldCluster(t, buildReleases(t, true), threeNodes+" --worker admin@n3 --package "+oldPackage)
 	writeDropIn(c.named["n3"], "weir-worker", "Environment=WEIR_SLOTS=0")
 	c.own.expect(upgradePackage, 2, "weir-worker would not start with the new weir: --slots 0")
