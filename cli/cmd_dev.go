@@ -21,8 +21,8 @@ func newDev(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "dev", Short: "Run a cluster and a build on this machine, and kill the leader",
 		Long: "Run a cluster of three nodes and two workers on this machine, start a build, kill the leader in the middle of " +
-			"it, and report what happened. The build is weir itself if you are in a clone of its repository, otherwise a " +
-			"small sample.\n\n" +
+			"it, and report what happened. The build compiles and tests a small C program, and needs no network. Without make " +
+			"and a C compiler, it only reads the program's files.\n\n" +
 			"weir dev does not need root and leaves nothing running. Builds run as your user, or as nobody if you are root: do not build code that you do " +
 			"not trust.",
 		Args: cobra.NoArgs,

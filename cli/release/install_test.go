@@ -135,7 +135,7 @@ func (u *user) installAndRunDev() {
 	}
 	alone := *u
 	alone.env = append(slices.Clip(u.env), "PATH="+programs)
-	if said := alone.run(u.dir, weir, "dev"); !strings.Contains(said, "  hello.go\n") || !strings.HasSuffix(said, "Job succeeded") {
+	if said := alone.run(u.dir, weir, "dev"); !strings.Contains(said, "  lexer.c\n") || !strings.HasSuffix(said, "Job succeeded") {
 		u.t.Errorf("weir dev says:\n%s", said)
 	}
 }

@@ -15,29 +15,31 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// TestDemo: weir dev needs no root, no history and no Go. It leaves no process or file behind, even if it
-// is stopped in the middle of its build.
+// TestDemo: weir dev needs no root, no network and no compiler, and its output fits on one screen. It leaves
+// no process or file behind, even if it is stopped in the middle of its build.
 func TestDemo(t *testing.T) {
 	testenv.NeedRoot(t)
 	t.Parallel()
+	checks := []string{"job 2 succeeded after 1 attempt(s)", "identical to the worker's own", "downloaded intact"}
 	for name, c := range map[string]struct {
 		before string // commands of the user's
 		stop   bool
-		says   []string
+		says   []string // in this order
 	}{
-		"where there is no history": {says: []string{" hello.go\n", "job 1 succeeded after 1 attempt(s)", "identical to the worker's own", "downloaded intact"}},
-		"in a shallow clone": {before: `
+		"with a compiler": {
+			before: "bin=$bin:/usr/bin",
+			says:   append([]string{"-o check\n", "ok  division\n", "killing the leader", "Job succeeded"}, checks...),
+		},
+		"without a compiler, in a shallow clone": {before: `
 			git init --quiet all
 			cd all
 			echo module github.com/weirbuild/weir >go.mod
 			git add .
 			git commit --quiet -m one
-			echo more >more
-			git add .
-			git commit --quiet -m two
+			git commit --quiet -m two --allow-empty
 			git clone --quiet --depth 1 "file://$PWD" ../clone
 			cd ../clone`,
-			says: []string{" more\n", "job 1 succeeded after 1 attempt(s)"}},
+			says: append([]string{" calc.h\n", "killing the leader", "Job succeeded"}, checks...)},
 		"stopped": {before: `
 			rm $bin/sha256sum
 			printf '#!/bin/sh\nexec sleep 1000\n' >$bin/sha256sum
@@ -47,12 +49,32 @@ func TestDemo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			said := runDemo(t, c.before, c.stop)
-			for _, want := range append(c.says, "\nthat is all\n") {
-				if !strings.Contains(said, want) {
-					t.Errorf("it does not say %q:\n%s", want, said)
+			rest := said
+			for _, want := range append(c.says, "that is all\n") {
+				_, after, isFound := strings.Cut(rest, want)
+				if !isFound {
+					t.Fatalf("it does not say %q, or not in this order:\n%s", want, said)
 				}
+				rest = after
 			}
+			if strings.Contains(said, " is left: ") {
+				t.Errorf("it has not cleaned up:\n%s", said)
+			}
+			checkFitsScreen(t, said[:strings.LastIndex(said, "\ncode ")])
 		})
+	}
+}
+
+func checkFitsScreen(t *testing.T, said string) {
+	t.Helper()
+	lines := strings.Split(said, "\n")
+	if len(lines) > 38 { // two more are the user's command and the next prompt
+		t.Errorf("it prints %d lines:\n%s", len(lines), said)
+	}
+	for _, line := range lines {
+		if len(line) > 80 {
+			t.Errorf("this line has more than 80 columns: %s", line)
+		}
 	}
 }
 
@@ -89,7 +111,11 @@ func runDemo(t *testing.T, before string, stop bool) string {
 		testenv.Must(t, err)
 	}
 	user := fmt.Sprint(daemon)
-	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", testenv.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
+	testenv.Need(t, "cc", "gcc")
+	testenv.Need(t, "ip", "iproute2")
+	cmd := exec.Command("unshare", "--mount", "--pid", "--net", "--fork", "--kill-child", "--mount-proc",
+		"sh", "-ec", `ip link set lo up; exec "$@"`, "sh",
+		testenv.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
 		"/bin/sh", "-c", "set -e; exec 2>&1\n"+before+demoScript)
 	cmd.Dir = filepath.Join(dir, "home")
 	cmd.Env = []string{"weir=" + weirtest.Program(t), "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
@@ -111,7 +137,7 @@ func runUntilExit(t *testing.T, cmd *exec.Cmd, stop bool) string {
 	var said strings.Builder
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		fmt.Fprintln(&said, lines.Text())
-		if stop && strings.Contains(lines.Text(), "job 1 is running on ") {
+		if stop && strings.Contains(lines.Text(), "job 2 is running on ") {
 			fmt.Fprintln(input)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 const artifactName = "hello.txt"
 
 // storeArtifact runs a small job that keeps a file, and returns when the file is stored.
-func (d *demo) storeArtifact(ctx context.Context, cl *client.Client, view *viewer) (uint64, error) {
+func (d *demo) storeArtifact(ctx context.Context, cl *client.Client) (uint64, error) {
 	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
 		Kind:      &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", `echo "made by job $WEIR_JOB_ID" >` + artifactName}}},
 		Artifacts: []string{artifactName},
@@ -31,14 +31,13 @@ func (d *demo) storeArtifact(ctx context.Context, cl *client.Client, view *viewe
 	if job.Artifacts == nil {
 		return 0, fmt.Errorf("job %d has stored no artifact: %s", job.Id, ui.Outcome(job.Outcome))
 	}
-	view.printStep("job %d has stored a file, as with: weir submit --artifact %s", job.Id, artifactName)
+	d.printStep("job %d has stored the artifact %s", job.Id, artifactName)
 	return job.Id, nil
 }
 
 // checkArtifact downloads the file of storeArtifact, and checks its content.
 func (d *demo) checkArtifact(ctx context.Context, cl *client.Client, job uint64) error {
 	dir := filepath.Join(d.Dir, "out")
-	d.printStep("downloading from the nodes that are left, as with: weir job download %d out", job)
 	if _, err := cl.DownloadArtifacts(ctx, job, dir); err != nil {
 		return fmt.Errorf("download the artifact of job %d: %w", job, err)
 	}

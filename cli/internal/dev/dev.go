@@ -40,7 +40,7 @@ type demo struct {
 	workerCap string
 	submitCap capability.Capability
 	repoURL   string
-	repo      *repository
+	commit    string
 	started   time.Time
 }
 
@@ -59,7 +59,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	} else if err := makePublicDir(d.Dir); err != nil {
 		return fmt.Errorf("make the demo's directory: %w", err)
 	}
-	if d.repo, err = prepareRepository(ctx, d.Dir); err != nil {
+	if d.commit, err = makeSampleRepository(ctx, d.Dir); err != nil {
 		return err
 	}
 	url, stopGit, err := serveGit(ctx, d.Dir)
@@ -67,7 +67,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, stopGit()) }()
-	d.repoURL = url + "/weir.git"
+	d.repoURL = url + "/" + sampleRepository
 	if err := d.startCluster(ctx); err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (d *demo) printStep(format string, args ...any) {
 
 // startCluster brings up three nodes, a pool, two workers and a client.
 func (d *demo) startCluster(ctx context.Context) (err error) {
-	d.printStep("starting three nodes in %s, each with its own data directory and certificate", d.Dir)
+	d.printStep("starting three nodes in %s", d.Dir)
 	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary}); err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (d *demo) serve(ctx context.Context) error {
 		return err
 	}
 	lines := fmt.Sprintf("export WEIR_ADMIN=%s\nexport WEIR_CAPABILITY=%s\nexport WEIR_POOL=%s\nexport WEIR_REPO=%s\nexport WEIR_COMMIT=%s\n",
-		filepath.Join(d.Dir, "admin.cap"), submit, poolName, d.repoURL, d.repo.commit)
+		filepath.Join(d.Dir, "admin.cap"), submit, poolName, d.repoURL, d.commit)
 	file := filepath.Join(d.Dir, "env")
 	if err := fsutil.ReplaceFile(file, []byte(lines)); err != nil {
 		return fmt.Errorf("write the environment: %w", err)

@@ -6,7 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
+	"os"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,40 +16,6 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
-
-// killDelay is the time from the build's start until the leader is killed. It is short, because a
-// fast machine compiles the standard library in a few seconds.
-const killDelay = 2 * time.Second
-
-// buildScript compiles and tests a package with an empty cache, so that it takes a while. It
-// prints a dot every quarter of a second to show pauses in the log.
-const buildScript = `
-( while :; do printf .; sleep 0.25; done ) & dots=$!
-export GOCACHE="$TMPDIR/go-cache" GOFLAGS=-buildvcs=false GOTOOLCHAIN=local
-go version && go build -v %[1]s && go test -v %[1]s
-status=$?
-kill $dots
-echo
-exit $status
-`
-
-// plainScript is for machines without Go. It reads every file.
-const plainScript = `
-for round in 1 2 3 4 5 6 7 8 9 10 11 12; do
-	for f in $(git ls-files); do sha256sum "$f" || exit 1; done
-	sleep 1
-done
-`
-
-func (d *demo) buildCommand() (argv []string, what string) {
-	if _, err := exec.LookPath("go"); err != nil {
-		return []string{"sh", "-c", plainScript}, "checksums of all files, twelve times (install Go to see a real build)"
-	}
-	if d.repo.sample {
-		return []string{"sh", "-c", fmt.Sprintf(buildScript, ".")}, "go build and go test of the sample module, with an empty cache"
-	}
-	return []string{"sh", "-c", fmt.Sprintf(buildScript, "./workerd/spool")}, "go build and go test of workerd/spool, with an empty cache"
-}
 
 // measurements are the figures that the demo reports.
 type measurements struct {
@@ -67,40 +34,30 @@ func (d *demo) runFailover(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	argv, what := d.buildCommand()
-	d.printStep("submitting a build of %s at %.12s: %s", d.repoURL, d.repo.commit, what)
-	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
-		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}},
-		Git:  &pb.GitContext{Url: d.repoURL, Commits: []string{d.repo.commit}},
-		// The workers are connected, so a minute of waiting means that none can run the build.
-		WaitLimitMs: time.Minute.Milliseconds(),
-	}})
-	if err != nil {
-		return fmt.Errorf("submit the build: %w", err)
+	var measured measurements
+	if measured.artifactJob, err = d.storeArtifact(ctx, cl); err != nil {
+		return err
 	}
-	d.printStep("job %d is acknowledged: a majority of nodes has it on disk", reply.Job)
-	view := newViewer(d)
-	var told measurements
+	build := chooseSampleBuild(ctx)
+	id, err := d.submitBuild(ctx, cl, build)
+	if err != nil {
+		return err
+	}
+	view := newViewer(d, id, build.halfway)
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		select {
-		case <-view.logging: // until then, no other job may have a spool file
+		case <-view.halfway:
+			return d.killLeader(groupCtx, view, &measured)
 		case <-view.finished:
-			return errors.New("no worker ran the build: the messages above say why")
+			return errors.New("the build ended before the leader could be killed: the lines above say why")
 		case <-groupCtx.Done():
 			return nil
 		}
-		artifactJob, err := d.storeArtifact(groupCtx, cl, view)
-		if err != nil {
-			return err
-		}
-		told, err = d.killLeader(groupCtx, view)
-		told.artifactJob = artifactJob
-		return err
 	})
 	var job *pb.Job
 	group.Go(func() (err error) {
-		job, err = cl.Follow(groupCtx, &pb.WatchRequest{Id: reply.Job}, view)
+		job, err = cl.Follow(groupCtx, &pb.WatchRequest{Id: id}, view)
 		return err
 	})
 	if err := group.Wait(); err != nil {
@@ -109,45 +66,63 @@ func (d *demo) runFailover(ctx context.Context) error {
 		}
 		return err
 	}
-	told.logPause = view.longestPauseAround(told.killed)
-	return d.reportResults(ctx, cl, job, view, told)
+	measured.logPause = view.longestPauseAround(measured.killed)
+	return d.reportResults(ctx, cl, job, view, measured)
 }
 
-// killLeader waits a moment, kills the leader with SIGKILL and measures how long the cluster
-// accepts no jobs.
-func (d *demo) killLeader(ctx context.Context, view *viewer) (measurements, error) {
-	var a measurements
-	select {
-	case <-time.After(killDelay):
-	case <-view.finished:
-		return a, errors.New("the build ended before the leader could be killed")
-	case <-ctx.Done():
-		return a, context.Cause(ctx)
+// killedMark is a file in the demo's directory that exists once the leader is dead.
+const killedMark = "leader-killed"
+
+// submitBuild submits the build of the sample. The job does not end before the leader is dead:
+// on a busy machine, the build could otherwise be faster than the kill.
+func (d *demo) submitBuild(ctx context.Context, cl *client.Client, build sampleBuild) (id uint64, err error) {
+	mark, err := filepath.Abs(filepath.Join(d.Dir, killedMark))
+	if err != nil {
+		return 0, err
 	}
+	script := build.script + ` && until [ -e "$1" ]; do sleep 1; done`
+	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
+		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", script, "sh", mark}}},
+		Git:  &pb.GitContext{Url: d.repoURL, Commits: []string{d.commit}},
+		// The workers are connected, so a minute of waiting means that none can run the build.
+		WaitLimitMs: time.Minute.Milliseconds(),
+	}})
+	if err != nil {
+		return 0, fmt.Errorf("submit the build: %w", err)
+	}
+	d.printStep("submitted job %d: %s", reply.Job, build.title)
+	return reply.Job, nil
+}
+
+// killLeader kills the leader with SIGKILL, and measures how long the cluster accepts no jobs.
+func (d *demo) killLeader(ctx context.Context, view *viewer, measured *measurements) error {
 	admin, err := d.cluster.Client(d.cluster.Admin, client.Options{})
 	if err != nil {
-		return a, err
+		return err
 	}
 	defer admin.Close()
 	leader, err := d.cluster.Leader(ctx, admin)
 	if err != nil {
-		return a, err
+		return err
 	}
-	a.oldLeader = leader.Name
-	view.printStep("kill -9 %d: %s, the leader", leader.Process.Pid(), leader.Name)
-	a.killed = time.Now()
+	measured.oldLeader = leader.Name
+	view.printStep("*** killing the leader, %s, with kill -9 %d ***", leader.Name, leader.Process.Pid())
+	measured.killed = time.Now()
 	leader.Process.Kill()
 	leader.Process = nil
-	if err := d.measureOutage(ctx, &a); err != nil {
-		return a, err
+	if err := os.WriteFile(filepath.Join(d.Dir, killedMark), nil, 0o644); err != nil {
+		return err
 	}
-	view.printStep("the cluster accepts jobs again, %v after the kill", a.outage.Round(time.Millisecond))
+	if err := d.measureOutage(ctx, measured); err != nil {
+		return err
+	}
 	next, err := d.cluster.Leader(ctx, admin)
 	if err != nil {
-		return a, err
+		return err
 	}
-	a.newLeader = next.Name
-	return a, nil
+	measured.newLeader = next.Name
+	view.printStep("*** %s is the new leader ***", next.Name)
+	return nil
 }
 
 // measureOutage submits another small job until it is acknowledged.
@@ -187,13 +162,11 @@ func (d *demo) reportResults(ctx context.Context, cl *client.Client, job *pb.Job
 	fmt.Fprintln(d.Err)
 	table := func(name, text string) { fmt.Fprintf(d.Err, "  %-16s %s\n", name, text) }
 	table("build", fmt.Sprintf("job %d %s after %d attempt(s)", job.Id, ui.Outcome(job.Outcome), len(job.Attempts)))
-	table("leader before", a.oldLeader+" (killed with SIGKILL)")
-	table("leader after", a.newLeader)
+	table("leader", fmt.Sprintf("was %s, and is now %s", a.oldLeader, a.newLeader))
 	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s", a.outage.Round(time.Millisecond), a.nextJob, ui.Outcome(extra.Outcome)))
 	table("log paused", fmt.Sprintf("for at most %v, around the kill", a.logPause.Round(time.Millisecond)))
 	table("log", fmt.Sprintf("%d bytes, %s", bytes, verdict))
-	table("artifact", fmt.Sprintf("%s of job %d, stored before the kill and downloaded intact", artifactName, a.artifactJob))
-	fmt.Fprintln(d.Err)
+	table("artifact", fmt.Sprintf("%s, stored before the kill and downloaded intact", artifactName))
 	switch {
 	case job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		return fmt.Errorf("the build did not succeed: %s", ui.Outcome(job.Outcome))

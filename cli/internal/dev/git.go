@@ -12,44 +12,9 @@ import (
 	"net/http/cgi"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
 )
-
-// repository is a bare git repository and the commit to build.
-type repository struct {
-	dir    string // the bare repository
-	commit string
-	sample bool // weir's own repository was not found, so this is a sample
-}
-
-// prepareRepository clones the repository of the working directory if that is weir's, and
-// otherwise makes a small sample.
-func prepareRepository(ctx context.Context, dir string) (*repository, error) {
-	r := &repository{dir: filepath.Join(dir, "weir.git")}
-	top, err := runGit(ctx, "", "rev-parse", "--show-toplevel")
-	if err == nil && isWeir(top) {
-		if _, err = runGit(ctx, "", "clone", "--quiet", "--bare", "--no-local", "--", top, r.dir); err != nil {
-			return nil, err
-		}
-	} else {
-		r.sample = true
-		if top, err = makeSample(ctx, filepath.Join(dir, "sample")); err != nil {
-			return nil, err
-		}
-		if _, err = runGit(ctx, "", "clone", "--quiet", "--bare", "--no-local", "--", top, r.dir); err != nil {
-			return nil, err
-		}
-	}
-	r.commit, err = runGit(ctx, r.dir, "rev-parse", "HEAD")
-	return r, err
-}
-
-func isWeir(top string) bool {
-	mod, err := os.ReadFile(filepath.Join(top, "go.mod"))
-	return err == nil && strings.HasPrefix(string(mod), "module github.com/weirbuild/weir\n")
-}
 
 // runGit runs a git command without the user's configuration.
 func runGit(ctx context.Context, dir string, args ...string) (string, error) {

@@ -4,56 +4,71 @@ package dev
 
 import (
 	"context"
+	"embed"
 	"fmt"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 )
 
-// sampleFiles are a small Go module. Its test compiles much of the standard library.
-var sampleFiles = map[string]string{
-	"go.mod": "module sample\n\ngo 1.24\n",
-	"hello.go": `// Package sample greets over HTTP.
-package sample
+// sampleFiles are a small C program, whose tests run for four seconds.
+//
+//go:embed all:sample
+var sampleFiles embed.FS
 
-import (
-	"fmt"
-	"net/http"
-)
+// sampleRepository is the name of the bare repository in the demo's directory.
+const sampleRepository = "sample.git"
 
-// Hello greets whoever asks.
-func Hello(w http.ResponseWriter, r *http.Request) { fmt.Fprintf(w, "hello, %s\n", r.URL.Query().Get("name")) }
-`,
-	"hello_test.go": `package sample
-
-import (
-	"net/http/httptest"
-	"testing"
-)
-
-func TestHello(t *testing.T) {
-	w := httptest.NewRecorder()
-	Hello(w, httptest.NewRequest("GET", "/?name=weir", nil))
-	if got := w.Body.String(); got != "hello, weir\n" {
-		t.Errorf("got %q", got)
+// makeSampleRepository commits the sample to a new repository in dir, and returns the commit.
+func makeSampleRepository(ctx context.Context, dir string) (commit string, err error) {
+	source := filepath.Join(dir, "sample")
+	files, err := fs.Sub(sampleFiles, "sample")
+	if err == nil {
+		err = os.CopyFS(source, files)
 	}
-}
-`,
-}
-
-// makeSample makes a repository with one commit.
-func makeSample(ctx context.Context, dir string) (string, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err != nil {
 		return "", fmt.Errorf("make the sample repository: %w", err)
 	}
-	for name, text := range sampleFiles {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
-			return "", fmt.Errorf("make the sample repository: %w", err)
-		}
-	}
-	for _, args := range [][]string{{"init", "--quiet"}, {"add", "."}, {"commit", "--quiet", "-m", "greet"}} {
-		if _, err := runGit(ctx, dir, args...); err != nil {
+	for _, args := range [][]string{
+		{"init", "--quiet"},
+		{"add", "."},
+		{"commit", "--quiet", "-m", "Add a calculator"},
+		{"clone", "--quiet", "--bare", ".", filepath.Join("..", sampleRepository)},
+	} {
+		if _, err := runGit(ctx, source, args...); err != nil {
 			return "", err
 		}
 	}
-	return dir, nil
+	return runGit(ctx, source, "rev-parse", "HEAD")
+}
+
+// sampleBuild is a way to build the sample.
+type sampleBuild struct {
+	title   string
+	script  string
+	halfway string // the leader is killed when the build has printed this
+}
+
+// chooseSampleBuild returns the best build that this machine has the tools for.
+func chooseSampleBuild(ctx context.Context) sampleBuild {
+	if canCompileC(ctx) {
+		return sampleBuild{title: "make test, for a small calculator", script: "make test", halfway: "ok  division\n"}
+	}
+	return sampleBuild{
+		title:   "checksums (install make and cc for a real build)",
+		script:  `for file in *; do sha256sum "$file" || exit; sleep 1; done`,
+		halfway: "  calc.h\n",
+	}
+}
+
+// canCompileC reports whether this machine has make, a C compiler and the C library's headers.
+func canCompileC(ctx context.Context) bool {
+	if _, err := exec.LookPath("make"); err != nil {
+		return false
+	}
+	preprocess := exec.CommandContext(ctx, "cc", "-E", "-")
+	preprocess.Stdin = strings.NewReader("#include <stdio.h>\n")
+	return preprocess.Run() == nil
 }

@@ -5,42 +5,43 @@ package dev
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // viewer prints the build's log, records when its parts arrive, and keeps the worker's copy.
 type viewer struct {
-	demo     *demo
-	logging  chan struct{} // closed when the first part of the build's log has arrived
-	finished chan struct{} // closed when the build is finished
+	demo        *demo
+	job         uint64
+	halfwayText string
+	halfway     chan struct{} // closed when the log has halfwayText
+	finished    chan struct{} // closed when the build is finished
 
 	mu           sync.Mutex
 	log          bytes.Buffer
 	arrived      []time.Time
-	midLine      bool
+	printed      int // bytes of log
+	halfwayOnce  sync.Once
 	runningOnce  sync.Once
 	finishedOnce sync.Once
 	spoolLink    string // a hard link to the worker's spool file
 	linkErr      error
 }
 
-func newViewer(d *demo) *viewer {
-	return &viewer{demo: d, logging: make(chan struct{}), finished: make(chan struct{})}
+func newViewer(d *demo, job uint64, halfwayText string) *viewer {
+	return &viewer{demo: d, job: job, halfwayText: halfwayText, halfway: make(chan struct{}), finished: make(chan struct{})}
 }
 
 // printStep prints a message between the lines of the log.
 func (v *viewer) printStep(format string, args ...any) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.midLine {
-		v.midLine = false
-		fmt.Fprintln(v.demo.Err)
-	}
 	v.demo.printStep(format, args...)
 }
 
@@ -64,15 +65,27 @@ func (v *viewer) Log(d *pb.LogData) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.spoolLink == "" && v.linkErr == nil && len(d.Data) > 0 {
-		v.spoolLink, v.linkErr = v.demo.linkSpoolFile()
-		close(v.logging)
+		v.spoolLink, v.linkErr = v.demo.linkSpoolFile(v.job)
 	}
 	if len(d.Data) > 0 {
 		v.arrived = append(v.arrived, time.Now())
-		v.midLine = d.Data[len(d.Data)-1] != '\n'
 	}
 	v.log.Write(d.Data)
-	_, err := v.demo.Out.Write(d.Data)
+	if bytes.Contains(v.log.Bytes(), []byte(v.halfwayText)) {
+		v.halfwayOnce.Do(func() { close(v.halfway) })
+	}
+	return v.printWholeLines()
+}
+
+// screenColumns is the width that the demo's output fits.
+const screenColumns = 80
+
+// printWholeLines prints the new lines of the log. An unfinished line waits, so that no message can split it.
+func (v *viewer) printWholeLines() error {
+	end := bytes.LastIndexByte(v.log.Bytes(), '\n') + 1
+	lines := string(v.log.Bytes()[v.printed:end])
+	v.printed = end
+	_, err := io.WriteString(v.demo.Out, ui.WrapMessage(lines, screenColumns))
 	return err
 }
 
@@ -91,8 +104,8 @@ func (v *viewer) longestPauseAround(moment time.Time) time.Duration {
 
 // linkSpoolFile makes a hard link to the worker's log, which the worker deletes once the cluster
 // has the log.
-func (d *demo) linkSpoolFile() (string, error) {
-	found, err := filepath.Glob(filepath.Join(d.Dir, "w[12]", "state", "spool", "*.open"))
+func (d *demo) linkSpoolFile(job uint64) (string, error) {
+	found, err := filepath.Glob(filepath.Join(d.Dir, "w[12]", "state", "spool", fmt.Sprintf("*-%d-*.open", job)))
 	if err != nil || len(found) != 1 {
 		return "", fmt.Errorf("find the worker's own log: %d files, %v", len(found), err)
 	}
