@@ -24,7 +24,7 @@ var ErrOtherFiles = errors.New("its layers do not add up to the client's files: 
 // Update is a directory on its way from one record to the next.
 type Update struct {
 	*Record              // the next
-	Written, Bytes int64 // files and links
+	Written, Bytes int64 // files and links outside .git, as the client counts its upload
 	// Notes tell the user, after DateChanges, what makes this command differ from one in their own directory.
 	Notes []string
 
@@ -180,7 +180,7 @@ func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.T
 		if len(wanted) == 0 {
 			continue
 		}
-		unpacked, err := upload.Readers[layer].Unpack(ctx, root, bundle.UnpackOptions{
+		_, err := upload.Readers[layer].Unpack(ctx, root, bundle.UnpackOptions{
 			KeepOutsideLinks: true,
 			Owner:            owner,
 			Only:             func(name string) bool { return wanted[name] != nil },
@@ -189,8 +189,12 @@ func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.T
 		if err != nil {
 			return err
 		}
-		u.Written += unpacked.Files
-		u.Bytes += unpacked.Bytes
+	}
+	for _, f := range files {
+		if f.Type != tree.Directory && !tree.IsInGit(f.Name) {
+			u.Written++
+			u.Bytes += f.Size
+		}
 	}
 	return nil
 }
