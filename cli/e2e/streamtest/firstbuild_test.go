@@ -76,12 +76,13 @@ func TestFirstBuildPage(t *testing.T) {
 	for i, c := range commands[1:] {
 		from, opensShell := user.seen, !c.isInJob && i+2 < len(commands) && commands[i+2].isInJob
 		if opensShell {
-			user.typeAndAwait(c.text+"\n", "checkout")
+			user.typeAndAwait(c.text+"\n", "-work/") // the worker's directory, in the shell's first prompt
 			user.typeAndAwait(setPrompt, prompt)
 		} else {
 			user.typeAndAwait(moveData.Replace(c.text)+"\n", prompt)
 		}
 		_, output, _ := strings.Cut(user.shown.String()[from:], "\n")
+		checkUploadIsCountedAlike(t, output)
 		c.expectOutput(t, output)
 	}
 	user.typeAndAwait("exit 0\n", "exit")
@@ -94,5 +95,16 @@ func (c shownCommand) expectOutput(t *testing.T, got string) {
 		if !strings.Contains(normalizeOutput(got), normalizeOutput(line)) {
 			t.Errorf("%s does not print %q:\n%s", c.text, line, got)
 		}
+	}
+}
+
+var uploadCount = regexp.MustCompile(`(?:weir: uploading \S+|Unpacked the uploaded directory): (.*)`)
+
+// checkUploadIsCountedAlike compares what the client says that it sends with what the worker says that it has got.
+func checkUploadIsCountedAlike(t *testing.T, output string) {
+	t.Helper()
+	counts := uploadCount.FindAllStringSubmatch(output, -1)
+	if len(counts) == 2 && counts[0][1] != counts[1][1] {
+		t.Errorf("one upload has two sizes:\n%s", output)
 	}
 }
