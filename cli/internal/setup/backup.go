@@ -53,7 +53,7 @@ elif ! grep -qs '^# From weir setup' ` + backupUnit + `; then
 fi
 install -d -m 755 ` + backupConfigDir + `
 [ -e ` + backupConfig + ` ] || put "$settings" root 644 ` + backupConfig + `
-if ! printf %s "$capability" | cmp -s - ` + backupCap + `; then
+if [ ! -e ` + backupCap + ` ] || ! printf %s "$capability" | cmp -s - ` + backupCap + `; then
 	put "$capability" weir 600 ` + backupCap + `
 	[ ! -e ` + backupUnit + ` ] || systemctl try-restart weir-backup
 fi
