@@ -84,7 +84,7 @@ func (d *demo) printStep(format string, args ...any) {
 
 // startCluster brings up three nodes, a pool, two workers and a client.
 func (d *demo) startCluster(ctx context.Context) (err error) {
-	d.printStep("starting three nodes in %s", d.Dir)
+	d.printStep("starting three nodes, each with its own data and certificate")
 	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary}); err != nil {
 		return err
 	}
