@@ -67,6 +67,7 @@ func displaceOnFullDisk(t *testing.T) (c *cluster, key store.Key, undo []byte) {
 const onlyCopy = "the only copy\n"
 
 func TestRestoreKeepsALogThatItCannotSetAside(t *testing.T) {
+	t.Parallel()
 	c, key, undo := displaceOnFullDisk(t)
 	n := c.node("n1")
 	testenv.Must(t, n.dropCopy(key))
@@ -84,6 +85,7 @@ func TestRestoreKeepsALogThatItCannotSetAside(t *testing.T) {
 }
 
 func TestRestoreSetsALogAsideOnceThereIsRoom(t *testing.T) {
+	t.Parallel()
 	for _, restart := range []bool{false, true} {
 		c, key, undo := displaceOnFullDisk(t)
 		n := c.node("n1")

@@ -20,6 +20,7 @@ func serviceWithHistory(t *testing.T, history func(*cluster)) *Service {
 
 // What a holder that lags says about the job does not reach the reader of a complete log.
 func TestReadPassesALaggingHolderOver(t *testing.T) {
+	t.Parallel()
 	for name, history := range map[string]func(*cluster){
 		"before the submit": func(*cluster) {},
 		"before the lease":  func(c *cluster) { c.submitWaitingJob() },
@@ -47,6 +48,7 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 // A new leader may apply a job or its lease later than its follower does, above all after a restart.
 // It must not say that the job waits, or that there is none.
 func TestLaggingLeaderDoesNotDenyAnAttempt(t *testing.T) {
+	t.Parallel()
 	testenv.Slow(t, "takes seconds")
 	for name, history := range map[string]func(*cluster){
 		"before the job":   func(*cluster) {},

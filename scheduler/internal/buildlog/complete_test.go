@@ -33,6 +33,7 @@ func (c *cluster) startLeaderAndWorker(leader raftnode.NodeID) (*cluster, *worke
 }
 
 func TestLogIsCompletedOnAMajority(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	want := map[spool.ID]string{}
 	for i := range 100 {
@@ -61,6 +62,7 @@ func TestLogIsCompletedOnAMajority(t *testing.T) {
 // Of three nodes one is not needed for a majority: it gets a log that grows a little
 // later, and none of one that is over by then.
 func TestThirdCopyTrails(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	have := func(id spool.ID, text string) (n int) {
 		for _, node := range c.runningNodes() {
@@ -96,6 +98,7 @@ func TestThirdCopyTrails(t *testing.T) {
 }
 
 func TestOneNode(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1")
 	l, id := w.beginLog()
 	writeLog(t, l, "alone\n")
@@ -107,6 +110,7 @@ func TestOneNode(t *testing.T) {
 }
 
 func TestEmptyLog(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	endLog(t, l)
@@ -117,6 +121,7 @@ func TestEmptyLog(t *testing.T) {
 }
 
 func TestDeadPeer(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n3"))
 	l, id := w.beginLog()
@@ -128,6 +133,7 @@ func TestDeadPeer(t *testing.T) {
 }
 
 func TestSlowPeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(nil)
 	c.node("n2").hang = make(chan struct{})
@@ -147,6 +153,7 @@ func TestSlowPeer(t *testing.T) {
 }
 
 func TestCompletionNeedsAMajority(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n2"))
 	n3 := c.node("n3")

@@ -26,6 +26,7 @@ func (n *node) dependentLogs(member raftnode.NodeID) *pb.LogCounts {
 }
 
 func TestDependentLogsAreOnlyCopies(t *testing.T) {
+	t.Parallel()
 	c, w := startWithoutRecopy(t)
 	c.shipToTwoNodes(w)
 	leader, second, third := c.node("n1"), c.node("n2"), c.node("n3")
@@ -45,6 +46,7 @@ func TestDependentLogsAreOnlyCopies(t *testing.T) {
 }
 
 func TestDependentLogsAreSafeOnAConnectedWorker(t *testing.T) {
+	t.Parallel()
 	c, _ := startWithoutRecopy(t)
 	key, leader := keyFor(c.startJob()), c.node("n1")
 	if _, err := leader.disk.Append(key, 0, []byte("so far")); err != nil {

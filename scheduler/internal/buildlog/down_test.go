@@ -45,6 +45,7 @@ func startWithHoldersDown(t *testing.T) (c *cluster, id spool.ID, away []raftnod
 // The only nodes that have a complete log are down: its readers hear which, soon, and
 // those who follow it are not kept waiting; it reads when one is back.
 func TestHoldersThatAreDown(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, id, away, dirs := startWithHoldersDown(t)
 		want := []string{string(away[0]), string(away[1]), "had it but do not answer", "weir status"}
@@ -74,6 +75,7 @@ func TestHoldersThatAreDown(t *testing.T) {
 // Two nodes of three are down, or the third is cut off: another node may know
 // better, so the answer is one that makes a client ask it.
 func TestHoldersThatAreOutOfReach(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, id, away, _ := startWithHoldersDown(t)
 		c.kill(c.node("n5"))
@@ -86,6 +88,7 @@ func TestHoldersThatAreOutOfReach(t *testing.T) {
 }
 
 func TestDownNodesAreNamed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	r := &reader{Service: c.node("n1").Service, job: 7, attempt: 1}
 	for want, log := range map[string]*pb.LogInfo{

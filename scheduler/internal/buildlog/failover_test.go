@@ -96,6 +96,7 @@ func (t *tail) ended() bool {
 }
 
 func TestFollowAcrossCompletion(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	var tails []*tail
@@ -120,6 +121,7 @@ func TestFollowAcrossCompletion(t *testing.T) {
 // The leader dies in the middle of a log. Readers on every node that is left see
 // it continue, with no byte lost or repeated.
 func TestFailoverWithAHalfShippedLog(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
@@ -151,6 +153,7 @@ func TestFailoverWithAHalfShippedLog(t *testing.T) {
 // A new leader that missed the log takes it from the node that has it, not from
 // the worker.
 func TestNewLeaderFetchesFromAPeer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(nil)
 	n2, n3 := c.node("n2"), c.node("n3")
@@ -184,6 +187,7 @@ func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 
 // The worker is gone permanently; what its last leader's peers have can be read.
 func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	writeLog(t, l, numberedLines(1000))
@@ -200,6 +204,7 @@ func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
 }
 
 func TestLeadershipGoesRound(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n3"), c.node("n1")} })

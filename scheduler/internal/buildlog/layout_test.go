@@ -24,6 +24,7 @@ func layoutOfSites(voters, silent string) layout {
 }
 
 func TestReplicaTargetsFollowZones(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ voters, silent, failed, want string }{
 		{"a1 b1 c1", "", "", "[b1 c1]"},
 		{"a1 a2 b1 b2 c1", "", "", "[a2 b1]"},
@@ -44,6 +45,7 @@ func TestReplicaTargetsFollowZones(t *testing.T) {
 }
 
 func TestOneZoneCompletesALogOnlyIfTheOthersAreAway(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		silent, holders string
 		want            bool

@@ -21,6 +21,7 @@ import (
 // its bytes; one of noise goes plain; and readers who take no packed data get
 // the same bytes.
 func TestPackedOnce(t *testing.T) {
+	t.Parallel()
 	noise := make([]byte, 1<<20)
 	rand.NewChaCha8([32]byte{1}).Read(noise)
 	for name, c := range map[string]struct {
@@ -59,6 +60,7 @@ func TestPackedOnce(t *testing.T) {
 // A worker whose packed pieces are damaged, or claim too much, is refused that
 // log and keeps its stream.
 func TestBadPackedPieces(t *testing.T) {
+	t.Parallel()
 	for name, packed := range map[string][]byte{
 		"damaged": []byte("\x80\x20damaged"), "too long": s2.Encode(nil, make([]byte, logpack.MaxBytes+1)),
 	} {
@@ -85,6 +87,7 @@ func TestBadPackedPieces(t *testing.T) {
 
 // What is kept of the latest pieces is bounded, and found by offset alone.
 func TestRecentPieces(t *testing.T) {
+	t.Parallel()
 	term, f := new(term), new(flow)
 	piece := func(from, length int) delivery {
 		return delivery{LogChunk: &pb.LogChunk{Offset: int64(from), Packed: make([]byte, length/4)}, size: int64(length)}

@@ -37,6 +37,7 @@ func refusalKind(err error) string {
 
 // An incomplete log never ends as if it were complete, on any node.
 func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	writeLog(t, l, "so far\n")
@@ -57,6 +58,7 @@ func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 // A follower hears of a pause, and continues waiting; the log continues when the
 // worker comes back.
 func TestFollowNotesAPause(t *testing.T) {
+	t.Parallel()
 	testenv.Slow(t, "takes seconds")
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
@@ -81,6 +83,7 @@ func TestFollowNotesAPause(t *testing.T) {
 // The attempt was lost with its worker, permanently: the log stays readable, and
 // followers are told that it is not complete.
 func TestLogOfALostWorker(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	writeLog(t, l, "last words\n")
@@ -100,6 +103,7 @@ func TestLogOfALostWorker(t *testing.T) {
 // Once a worker is forgotten, or its name is another machine's, its incomplete logs
 // are final: readers need not wait for it, whoever is connected under its name.
 func TestLogOfAForgottenWorker(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	writeLog(t, l, "last words\n")
@@ -128,6 +132,7 @@ func TestLogOfAForgottenWorker(t *testing.T) {
 // A worker is connected, and has nothing of the log of an attempt that is over:
 // its disk had no room to begin one.
 func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
+	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")
 	id := c.startJob()
 	c.finishAttempt(id, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
@@ -142,6 +147,7 @@ func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 
 // A worker that comes back delivers the log of an attempt that is over.
 func TestLateLogIsCompleted(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	writeLog(t, l, "before\n")
@@ -156,6 +162,7 @@ func TestLateLogIsCompleted(t *testing.T) {
 }
 
 func TestOffsets(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	writeLog(t, l, "0123456789")
@@ -182,6 +189,7 @@ func TestOffsets(t *testing.T) {
 }
 
 func TestJobsWithoutALog(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	_, id := w.beginLog()
 	n := c.node("n1")
@@ -203,6 +211,7 @@ func TestJobsWithoutALog(t *testing.T) {
 }
 
 func TestFollowBeforeTheStart(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	waiting := c.submitWaitingJob()
 	x := followLog(t.Context(), spool.ID{Job: waiting}, func() []*node { return []*node{c.node("n2")} })
@@ -217,6 +226,7 @@ func TestFollowBeforeTheStart(t *testing.T) {
 }
 
 func TestNoLeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, w := startMemoryCluster(t, "n1", "n2", "n3")
 		_, id := w.beginLog()
@@ -230,6 +240,7 @@ func TestNoLeader(t *testing.T) {
 }
 
 func TestPassedOnReadGoesNoFurther(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	_, id := w.beginLog()
 	req := readRequest(id)
@@ -241,6 +252,7 @@ func TestPassedOnReadGoesNoFurther(t *testing.T) {
 
 // A holder goes away in the middle of a read: another continues at the next byte.
 func TestReadFromTheHolderThatIsLeft(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	want := numberedLines(200_000)
@@ -265,6 +277,7 @@ func TestReadFromTheHolderThatIsLeft(t *testing.T) {
 
 // A holder that hangs, with its connection alive, is passed over.
 func TestReadPassesASilentHolderOver(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	want := numberedLines(1000)
@@ -282,6 +295,7 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 // A node whose term has just ended does not say that a worker was not heard: it
 // does not hear workers any more.
 func TestTermEndIsNotWorkerSilence(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	_, id := w.beginLog()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})

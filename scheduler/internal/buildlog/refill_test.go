@@ -47,6 +47,7 @@ func (c *cluster) awaitRefill(id raftnode.NodeID) {
 // Three disks are replaced one after the other, each as soon as the last node says
 // that it has its logs: none is lost, nor what a lost worker had sent of one.
 func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
+	t.Parallel()
 	c, w := startWithoutRecopy(t)
 	all := c.shipCompleteLogs(w, 60, 3000)
 	l, lost := w.beginLog()
@@ -77,6 +78,7 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 // The other nodes miss a new node's first questions. It is not ready until it has asked again and
 // has their logs, complete or not.
 func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
+	t.Parallel()
 	for _, complete := range []bool{true, false} {
 		c, w := startWithoutRecopy(t)
 		const text = "only copy\n"
@@ -107,6 +109,7 @@ func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
 
 // A node that kept its disk has its logs at once, and copies none that two others have.
 func TestRestartedNodeIsComplete(t *testing.T) {
+	t.Parallel()
 	c, w := startWithoutRecopy(t)
 	c.shipCompleteLogs(w, 20, 1000)
 	n3 := c.node("n3")
@@ -122,6 +125,7 @@ func TestRestartedNodeIsComplete(t *testing.T) {
 // A log that no node has any more keeps none from being complete; one that a node
 // which is down has does not either, is told of, and copied when that one is back.
 func TestLogsThatCannotBeHad(t *testing.T) {
+	t.Parallel()
 	c, w := startWithoutRecopy(t)
 	gone, away := anyLogID(c.shipCompleteLogs(w, 1, 1000)), anyLogID(c.shipCompleteLogs(w, 1, 1000))
 	for _, n := range c.runningNodes() {
@@ -151,6 +155,7 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 }
 
 func TestOnlyOn(t *testing.T) {
+	t.Parallel()
 	c, w := startWithoutRecopy(t)
 	c.shipToTwoNodes(w)
 	keeps, goes := c.node("n1"), c.node("n2")

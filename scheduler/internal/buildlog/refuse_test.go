@@ -35,6 +35,7 @@ func offerLog(t *testing.T, s logship.Stream, o *pb.LogOffer) *pb.LogAck {
 }
 
 func TestOnlyTheHolderShips(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	_, id := w.beginLog()
 	offer := &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}
@@ -64,6 +65,7 @@ func TestOnlyTheHolderShips(t *testing.T) {
 }
 
 func TestCompleteLogIsNeverOverwritten(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	l, id := w.beginLog()
 	writeLog(t, l, "the truth\n")
@@ -81,6 +83,7 @@ func TestCompleteLogIsNeverOverwritten(t *testing.T) {
 }
 
 func TestLogOverItsLimitIsRefused(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(&pb.PoolConfig{LogLimitBytes: 1 << 20})
 	c.makeLeader("n1")
@@ -101,6 +104,7 @@ func TestLogOverItsLimitIsRefused(t *testing.T) {
 // A store that has other bytes than the worker starts over: the leader's own, a
 // peer's, or all.
 func TestDifferingCopies(t *testing.T) {
+	t.Parallel()
 	for _, wrong := range [][]string{{"n1"}, {"n2"}, {"n2", "n3"}, {"n1", "n2", "n3"}} {
 		t.Run(strings.Join(wrong, "+"), func(t *testing.T) {
 			c := newCluster(t, "n1", "n2", "n3")
@@ -133,6 +137,7 @@ func TestDifferingCopies(t *testing.T) {
 // A leader whose disk takes bytes back may get others instead. Its peers, which complete it on
 // its word, must not keep the first ones.
 func TestBytesThatWereTakenBack(t *testing.T) {
+	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")
 	id := c.startJob()
 	s := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
@@ -166,6 +171,7 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 // A worker comes back while the leader's disk still has to do with what its old stream
 // brought, which does not fit. That must not touch what the new stream has brought since.
 func TestOldStreamDoesNotCorruptLog(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(nil)
 	hang, n := make(chan struct{}), c.node("n1")
@@ -202,6 +208,7 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 
 // A worker whose end marker never fits is refused, and the log is not complete.
 func TestWrongDigest(t *testing.T) {
+	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")
 	id := c.startJob()
 	s := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
@@ -226,6 +233,7 @@ func TestWrongDigest(t *testing.T) {
 }
 
 func TestShipNeedsTheLeader(t *testing.T) {
+	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -68,6 +68,7 @@ func (c *cluster) replaceNode(old, replacement raftnode.NodeID) {
 
 // When all holders of a log stop being voters at once, the new voters copy the log from the old holders.
 func TestRepairCopiesLogsToNewVoters(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1")
 	logs := c.shipCompleteLogs(w, 3, 2_000)
 	c.node("n1").resign()
@@ -84,6 +85,7 @@ func TestRepairCopiesLogsToNewVoters(t *testing.T) {
 
 // After all three nodes are replaced, one at a time, every log can be read from the new nodes.
 func TestRepairSurvivesReplacingEveryNode(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	logs := c.shipCompleteLogs(w, 30, 20_000)
 	l, id := w.beginLog()
@@ -112,6 +114,7 @@ func TestRepairSurvivesReplacingEveryNode(t *testing.T) {
 
 // When a holder loses its copy and only one other copy is left, the log gets a second copy again.
 func TestRepairReplacesLostCopy(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	logs := c.shipCompleteLogs(w, 3, 1000)
 	for id := range logs {
@@ -138,6 +141,7 @@ func TestRepairReplacesLostCopy(t *testing.T) {
 
 // Full disks evict the oldest logs, and reading an evicted log is refused as expired.
 func TestEvictedLogsExpire(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	c.opts = disk.Options{SegmentBytes: 64 << 10, BudgetBytes: 512 << 10}
 	for _, id := range []raftnode.NodeID{"n1", "n2", "n3"} {
@@ -168,6 +172,7 @@ func TestEvictedLogsExpire(t *testing.T) {
 
 // When jobs are trimmed from the state, every node deletes the logs of those jobs.
 func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(&pb.PoolConfig{KeepJobs: 1})
 	c.makeLeader("n1")
@@ -204,6 +209,7 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 // A node drops its partial copy of a log that has enough holders. It keeps the log of a job that it does not know,
 // since its state may only be behind.
 func TestSweep(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n3"))
 	logs := c.shipCompleteLogs(w, 2, 1000)
@@ -234,6 +240,7 @@ func anyLogID(logs map[spool.ID]string) (id spool.ID) {
 // The commit goroutine may close a flow whose copying was cancelled already. That second closeFlow must not block on
 // the full result channel, and must not replace the first result.
 func TestCloseFlowTwiceKeepsFirstResult(t *testing.T) {
+	t.Parallel()
 	tm, f := &term{}, &flow{recopyResult: make(chan error, 1)}
 	tm.closeFlow(f, context.Canceled)
 	tm.closeFlow(f, nil)
@@ -244,6 +251,7 @@ func TestCloseFlowTwiceKeepsFirstResult(t *testing.T) {
 
 // If a log starts over while the disk syncs, that sync does not make the new bytes durable.
 func TestSyncCoversOnlyEarlierBytes(t *testing.T) {
+	t.Parallel()
 	tm, f := &term{wakeSync: make(chan struct{}, 1), quorum: 2}, &flow{}
 	tm.markWhole(f, &endMarker{bytes: 3})
 	batch := tm.unsynced

@@ -15,6 +15,7 @@ import (
 
 // Two of the four followers are sent the log, and two have to fetch it.
 func TestStaleReadersDoNotReachTheLeader(t *testing.T) {
+	t.Parallel()
 	testenv.Slow(t, "takes seconds")
 	const each = 10
 	followers := []raftnode.NodeID{"n2", "n3", "n4", "n5"}

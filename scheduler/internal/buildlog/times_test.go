@@ -26,6 +26,7 @@ func (n *node) readMarks(t *testing.T, id spool.ID, wanted bool) (all logtime.Ma
 }
 
 func TestTimesComeFromAnyNodeAndSurviveAFailover(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(nil)
 	first := c.makeLeader("n1")

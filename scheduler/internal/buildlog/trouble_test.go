@@ -18,6 +18,7 @@ import (
 // A leader whose disk is full wants to transfer its leadership, once. The next one
 // completes the logs. When there is room again, its warning goes.
 func TestFullLeaderYields(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	n1 := c.node("n1")
 	n1.full.Store(true)
@@ -63,6 +64,7 @@ func TestFullLeaderYields(t *testing.T) {
 // Leadership does not go round where all disks are full, and a failure of long
 // ago is none.
 func TestTroubleYieldsOnceInAWhile(t *testing.T) {
+	t.Parallel()
 	var tr trouble
 	now := time.Now()
 	full := errors.New("full")

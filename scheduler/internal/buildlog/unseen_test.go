@@ -20,6 +20,7 @@ func (c *cluster) endedJob(kind pb.OutcomeKind) spool.ID {
 }
 
 func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
+	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")
 	seen := c.endedJob(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	ran, running, disowned := c.endedJob(pb.OutcomeKind_OUTCOME_SUCCEEDED), c.startJob(), c.startJob()
@@ -46,6 +47,7 @@ func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
 
 // The leader to which the worker came back is gone. The next one learns it from the worker's offers.
 func TestOffersEndTheLogOfAnUnseenLease(t *testing.T) {
+	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
 	w.stop()
 	spooled, kept := w.beginLog()

@@ -10,6 +10,7 @@ import (
 
 // The lease of a silent worker expires exactly when the explanation said it would.
 func TestExplainPredictsLeaseExpiry(t *testing.T) {
+	t.Parallel()
 	t.Run("one of many", func(t *testing.T) {
 		w := newRosterFixture()
 		a, b := w.addWorker("a", 2, true), w.addWorker("b", 8, true)
@@ -59,6 +60,7 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 
 // Callers that poll for why jobs wait share one scan of the workers, which is as recent as they ask.
 func TestWhySharesOneWorkerScan(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, Config{LeaseTTL: time.Hour})
 	id := c.submit(&pb.JobSpec{})
 	c.awaitLoopRound()

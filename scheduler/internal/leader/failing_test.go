@@ -12,6 +12,7 @@ import (
 )
 
 func TestFailingWorkerIsNamedAndHeldBack(t *testing.T) {
+	t.Parallel()
 	c, reg := newClusterWithMetrics(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 	sound := c.connect(workerHello("sound", 1))

@@ -8,6 +8,7 @@ import (
 )
 
 func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	old := c.connect(workerHello("old", 4))
 	pulling := &pb.JobSpec{Pull: true}
@@ -36,6 +37,7 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 }
 
 func TestMissingFeaturesAreExplainedInTheWorkersWords(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	h := workerHello("mac", 4)
 	h.Features = jobkind.Caches.Names()
@@ -49,6 +51,7 @@ func TestMissingFeaturesAreExplainedInTheWorkersWords(t *testing.T) {
 }
 
 func TestMaxJobsLimitsAWorkerBelowItsSlots(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	h := workerHello("w", 4)
 	h.Status.MaxJobs = new(uint32(1))
@@ -66,6 +69,7 @@ func TestMaxJobsLimitsAWorkerBelowItsSlots(t *testing.T) {
 }
 
 func TestReturnedJobLosesNoAttempt(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})

@@ -9,6 +9,7 @@ import (
 
 // The log service ends the logs of leases that a worker lacks, so it must be told exactly those.
 func TestArrivalListsMissingLeases(t *testing.T) {
+	t.Parallel()
 	arrivals, config := make(chan Arrival, 3), noExpiry
 	config.Arrived = func(a Arrival) { arrivals <- a }
 	c := newCluster(t, config)
@@ -35,6 +36,7 @@ func TestArrivalListsMissingLeases(t *testing.T) {
 
 // A worker's record may vanish between its registration and the start of its session.
 func TestRefusedReconnectLeavesThePlan(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	old := c.connect(workerHello("w", 1))
 	next := c.newWorker(workerHello("w", 1), Caller{})

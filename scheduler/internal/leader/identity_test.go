@@ -14,6 +14,7 @@ import (
 
 // The same process comes back before its old stream is known to be dead.
 func TestReconnectSupersedes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	old := c.connect(workerHello("w", 1))
 	old.freeze(true) // would not answer a probe, and is not asked
@@ -35,6 +36,7 @@ func TestReconnectSupersedes(t *testing.T) {
 // A different process with the same state directory is a restart if the old process is gone, and a
 // copy if the old one answers.
 func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	old := c.connect(workerHello("w", 1))
 	answering := make(chan struct{})
@@ -68,6 +70,7 @@ func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 
 // A name belongs to one instance key until that worker has been silent for one TTL and has no leases.
 func TestInstanceKeyChangeWaitsForTTL(t *testing.T) {
+	t.Parallel()
 	testenv.Slow(t, "takes seconds")
 	c := newCluster(t, mediumTTL)
 	old := c.connect(workerHello("w", 1))
@@ -102,6 +105,7 @@ func TestInstanceKeyChangeWaitsForTTL(t *testing.T) {
 }
 
 func TestInstanceKeyChangeWaitsForLeases(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, Config{LeaseTTL: time.Hour, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	old := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
@@ -116,6 +120,7 @@ func TestInstanceKeyChangeWaitsForLeases(t *testing.T) {
 
 // Invalid hellos are refused with a reason.
 func TestHelloRefusals(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	tests := []struct {
 		name   string
@@ -145,6 +150,7 @@ func TestHelloRefusals(t *testing.T) {
 
 // A worker's slots and labels may change from one session to the next.
 func TestHelloChangesSlotsAndLabels(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	first := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
@@ -160,6 +166,7 @@ func TestHelloChangesSlotsAndLabels(t *testing.T) {
 }
 
 func TestForgetWorker(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	c.mustPropose(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: "p", Name: "w"}}})
@@ -172,6 +179,7 @@ func TestForgetWorker(t *testing.T) {
 }
 
 func TestPoolDeleted(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	c.mustPropose(&pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: "p"}}})
@@ -181,6 +189,7 @@ func TestPoolDeleted(t *testing.T) {
 }
 
 func TestWorkersList(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, mediumTTL)
 	c.connectBy(workerHello("relayed", 2), Caller{RelayedBy: "n2"})
 	draining := workerHello("draining", 1)
@@ -208,6 +217,7 @@ func TestWorkersList(t *testing.T) {
 // A worker whose name passed to another machine while it was silent is refused. It must still kill its
 // builds, because their jobs were given to other workers.
 func TestDisplacedWorkerIsFenced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, shortTTL)
 	old := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
@@ -239,6 +249,7 @@ func TestDisplacedWorkerIsFenced(t *testing.T) {
 // A worker whose state directory was restored to before a build does not get the same lease again,
 // because the build's log and side effects already exist.
 func TestLeaseIsNotRegrantedAfterStateDirRestore(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	old := c.dial(workerHello("w", 1), Caller{})
 	id := c.submit(&pb.JobSpec{})

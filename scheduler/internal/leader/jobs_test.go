@@ -11,6 +11,7 @@ import (
 
 // A job waits, is granted and finishes. Its result is acknowledged each time it is reported.
 func TestLifecycle(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	spec := &pb.JobSpec{
 		Kind:        &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}},
@@ -43,6 +44,7 @@ func TestLifecycle(t *testing.T) {
 
 // An outcome that workers may not report does not leave the job running forever.
 func TestFinishWithInvalidOutcome(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
@@ -57,6 +59,7 @@ func TestFinishWithInvalidOutcome(t *testing.T) {
 // A suggestion holds the slot until its submit is decided, and then the lease does, so the slot is
 // never given out twice.
 func TestSuggestion(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 2))
 	suggest := func() (string, func(bool)) {
@@ -92,6 +95,7 @@ func TestSuggestion(t *testing.T) {
 
 // A worker gets jobs only while it reports being ready, and gets them as soon as it does.
 func TestStatus(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	h := workerHello("w", 1)
 	h.Status = nil
@@ -116,6 +120,7 @@ func TestStatus(t *testing.T) {
 }
 
 func TestCancel(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	running, queued := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
@@ -136,6 +141,7 @@ func TestCancel(t *testing.T) {
 
 // Jobs that need several slots or labels go to workers that have them.
 func TestNeeds(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	small := c.connect(workerHello("small", 1))
 	h := workerHello("large", 4)
@@ -162,6 +168,7 @@ func TestNeeds(t *testing.T) {
 }
 
 func TestExplain(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	id := c.submit(&pb.JobSpec{})
 	next := c.submit(&pb.JobSpec{})
@@ -195,6 +202,7 @@ func TestExplain(t *testing.T) {
 
 // A back-off ends on time even if no other command is applied.
 func TestBackoffEnds(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 300}}}})
 	w := c.connect(workerHello("w", 1))
@@ -214,6 +222,7 @@ func TestBackoffEnds(t *testing.T) {
 // A pool that is made during a term knows the clients' own limits at once: nothing is
 // granted that the state would refuse.
 func TestNewPoolLoadsClientLimits(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: "ci", MaxRunning: 1}}})
 	c.mustPropose(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "new"}}})
@@ -234,6 +243,7 @@ func TestNewPoolLoadsClientLimits(t *testing.T) {
 // A job gets the limits that its pool has when it starts, even if they were higher or absent when it
 // was submitted.
 func TestLimitsAreLoweredForWaitingJobs(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	limit := func(config *pb.PoolConfig) {
 		c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: config}}})

@@ -12,6 +12,7 @@ import (
 // A worker gets only jobs of the kinds in its hello. A job that no worker accepts waits, with an
 // explanation.
 func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	command := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}
 	boxed := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "(from a)"}}}
@@ -42,6 +43,7 @@ func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
 
 // A worker that announces too many kinds or keys is refused.
 func TestHelloLimitsKindsAndKeys(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	for what, c2 := range map[string]struct {
 		change func(*pb.WorkerHello)

@@ -9,6 +9,7 @@ import (
 
 // A worker is forgotten only once it has handed its job back, and the job loses nothing by that.
 func TestLeavingWorkerIsForgotten(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	isListed := func() (ok bool) {

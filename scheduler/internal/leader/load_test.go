@@ -163,6 +163,7 @@ func (c *cluster) submitMany(jobs, inFlight int) {
 // Under load, with workers that keep losing their sessions, every job finishes in exactly one attempt
 // and no slot leaks.
 func TestLoad(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, Config{LeaseTTL: time.Minute, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	ctx, cancel := context.WithCancel(t.Context())
 	robots, ended := c.startInstantWorkers(ctx, 6, 4, true)

@@ -15,6 +15,7 @@ import (
 
 // The metrics show one finished job and one waiting job.
 func TestMetrics(t *testing.T) {
+	t.Parallel()
 	c, reg := newClusterWithMetrics(t, noExpiry)
 	w := c.connect(workerHello("w", 2))
 	c.submit(&pb.JobSpec{})
@@ -55,6 +56,7 @@ func newClusterWithMetrics(t *testing.T, cfg Config) (*cluster, *prometheus.Regi
 // A worker that disappears counts as lost, and so do its leases. A paused worker that leaves does not,
 // and neither does an evicted job.
 func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
+	t.Parallel()
 	c, reg := newClusterWithMetrics(t, shortTTL)
 	w := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
@@ -85,6 +87,7 @@ func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
 }
 
 func TestMetricsReportShares(t *testing.T) {
+	t.Parallel()
 	c, reg := newClusterWithMetrics(t, shortTTL)
 	w := c.connect(workerHello("w", 4))
 	c.submit(&pb.JobSpec{})
@@ -97,6 +100,7 @@ func TestMetricsReportShares(t *testing.T) {
 
 // Only the leader reports pools, so sums over all nodes are correct.
 func TestMetricsReportPoolsOnLeaderOnly(t *testing.T) {
+	t.Parallel()
 	reg := prometheus.NewRegistry()
 	c := &cluster{t: t, store: statetest.Start(t, nil)}
 	c.leader = New(shortTTL, c.store, hclog.NewNullLogger(), reg)
@@ -108,6 +112,7 @@ func TestMetricsReportPoolsOnLeaderOnly(t *testing.T) {
 }
 
 func TestMetricsLimitNamedClients(t *testing.T) {
+	t.Parallel()
 	var all []clientJobs
 	for n := range 50 {
 		all = append(all, clientJobs{fmt.Sprint("c", n), n + 1})

@@ -14,6 +14,7 @@ import (
 )
 
 func TestOutboxSharesMessages(t *testing.T) {
+	t.Parallel()
 	o := new(outbox)
 	put := func(err error) {
 		t.Helper()
@@ -49,6 +50,7 @@ func TestOutboxSharesMessages(t *testing.T) {
 
 // A large backlog for a worker is split into messages that it can receive, in order.
 func TestOutboxBoundsMessages(t *testing.T) {
+	t.Parallel()
 	const n = 800
 	spec, sealed := make([]byte, fsm.MaxSpecBytes), make([]byte, fsm.MaxSealedBytes)
 	long := strings.Repeat("x", fsm.MaxReasonLen)
@@ -86,6 +88,7 @@ func appendLeases[T interface{ GetLease() uint64 }](all []uint64, items []T) []u
 }
 
 func TestOutboxOverflows(t *testing.T) {
+	t.Parallel()
 	o := new(outbox)
 	var err error
 	for i := 0; err == nil && i < 2*maxOutboxItems; i++ {
@@ -97,6 +100,7 @@ func TestOutboxOverflows(t *testing.T) {
 }
 
 func TestSpecLimits(t *testing.T) {
+	t.Parallel()
 	for _, spec := range []*pb.JobSpec{
 		{},
 		{TimeLimitMs: 5000, LogLimitBytes: 1 << 30},
@@ -119,6 +123,7 @@ func TestSpecLimits(t *testing.T) {
 
 // The redirect to the new leader is the last message that a worker gets.
 func TestOutboxRedirectsLast(t *testing.T) {
+	t.Parallel()
 	o := new(outbox)
 	for _, put := range []error{o.queueRedirect(&pb.Redirect{Leader: "n2:7000"}), o.queueGrant(&pb.Grant{Lease: 1}), o.queueFinishAck(&pb.FinishAck{Lease: 2})} {
 		if put != nil {

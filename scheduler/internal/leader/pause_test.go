@@ -26,6 +26,7 @@ func (c *cluster) pausePool(resume bool) {
 // A paused worker keeps running its builds but gets no new ones, even after a reconnect or a change of
 // leader.
 func TestPausedWorkerStaysPaused(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 2))
 	runs := c.submit(&pb.JobSpec{})
@@ -70,6 +71,7 @@ func TestPausedWorkerStaysPaused(t *testing.T) {
 
 // A paused pool accepts jobs but starts none, on any worker.
 func TestPausedPoolStartsNothing(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	c.pausePool(false)
 	w := c.connect(workerHello("w", 2))
@@ -94,6 +96,7 @@ func TestPausedPoolStartsNothing(t *testing.T) {
 // A job that is taken off its worker starts elsewhere, and the worker is told to
 // kill it.
 func TestEvictedJobStartsElsewhere(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})

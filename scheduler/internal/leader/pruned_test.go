@@ -11,6 +11,7 @@ import (
 // Pruned hints are forgotten once every member supports the command. Until then they are not
 // acknowledged, and the worker repeats them.
 func TestPrunedHintsAreForgotten(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{CacheHint: "h"})

@@ -7,6 +7,7 @@ import (
 )
 
 func TestLeasesHoldWhileManyWorkersReconnect(t *testing.T) {
+	t.Parallel()
 	const ttl, coming = 15 * time.Second, time.Minute
 	for workers, want := range map[int]struct{ window, expiry time.Duration }{
 		10:   {0, ttl},

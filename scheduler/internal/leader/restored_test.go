@@ -16,6 +16,7 @@ func (c *cluster) setLevel(level uint32) {
 // have higher numbers, and builds with unknown leases must be stopped. This also holds while members
 // run an older release.
 func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
+	t.Parallel()
 	for _, level := range []uint32{fsm.FeatureLevel, fsm.BegunLevel - 1} {
 		c := newCluster(t, noExpiry)
 		c.setLevel(level)
@@ -44,6 +45,7 @@ func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 // A worker that reports an impossibly high lease number does not exhaust the numbers, and is told what
 // to do.
 func TestHelloRejectsImplausibleLease(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)
 	for _, highest := range []uint64{1 << 63, 1<<64 - 1} {
@@ -63,6 +65,7 @@ func TestHelloRejectsImplausibleLease(t *testing.T) {
 // A lease that a worker reported as begun is not sent again after its state directory is restored from
 // an older copy, even by a new leader. A lease that never arrived is sent again.
 func TestBegunLeasesSurviveFailover(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)
 	w := c.connect(workerHello("w", 3))

@@ -38,6 +38,7 @@ func (c *cluster) awaitRequeued(id fsm.JobID) {
 // A revoked capability ends its sessions and leases at once; no attempt counts as
 // failed, and the builds are stopped.
 func TestRevocation(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")
 	revoked := c.connectBy(workerHello("revoked", 1), Caller{CapabilityID: id})
@@ -65,6 +66,7 @@ func TestRevocation(t *testing.T) {
 
 // A leader revokes a worker's leases with its capability, even if the worker never connected to it.
 func TestRevocationOfDisconnectedWorker(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")
 	w := c.connectBy(workerHello("w", 1), Caller{CapabilityID: id})
@@ -83,6 +85,7 @@ func TestRevocationOfDisconnectedWorker(t *testing.T) {
 // If a capability is revoked while there is no leader, the next leader revokes the leases and refuses
 // the worker.
 func TestRevocationBeforeElection(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")
 	w := c.connectBy(workerHello("w", 1), Caller{CapabilityID: id})

@@ -74,6 +74,7 @@ func workerNames(members []*workerState) (all []string) {
 }
 
 func TestSilentWorkerLosesItsLeases(t *testing.T) {
+	t.Parallel()
 	w := newRosterFixture()
 	a, b := w.addWorker("a", 2, true), w.addWorker("b", 8, true)
 	w.runUntil(4*time.Second, a, b)
@@ -91,6 +92,7 @@ func TestSilentWorkerLosesItsLeases(t *testing.T) {
 }
 
 func TestHeartbeatsKeepLeases(t *testing.T) {
+	t.Parallel()
 	w := newRosterFixture()
 	a, b := w.addWorker("a", 5, true), w.addWorker("b", 5, true)
 	if told, _ := w.runUntil(5*time.Minute, a, b); len(told) != 0 {
@@ -101,6 +103,7 @@ func TestHeartbeatsKeepLeases(t *testing.T) {
 // After an election, leases last for the TTL plus an election, even if their workers have not
 // reconnected.
 func TestGraceAfterElection(t *testing.T) {
+	t.Parallel()
 	w := newRosterFixture()
 	w.addWorker("a", 1, false)
 	back := w.addWorker("b", 9, false)
@@ -112,6 +115,7 @@ func TestGraceAfterElection(t *testing.T) {
 
 // If at least three leases, and more than a third of all, would expire, they are extended once.
 func TestSuspicion(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		name         string
 		silent, live int // leases of workers that fall silent, and of one that stays alive
@@ -152,6 +156,7 @@ func TestSuspicion(t *testing.T) {
 
 // Workers that are heard from again keep their leases, and a later silence is treated as a new one.
 func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
+	t.Parallel()
 	w := newRosterFixture()
 	a, b, c := w.addWorker("a", 1, true), w.addWorker("b", 1, true), w.addWorker("c", 1, true)
 	told, _ := w.runUntil(ttl)
@@ -169,6 +174,7 @@ func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
 
 // A new leader reports that it never heard from the silent workers: another leader would not either.
 func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
+	t.Parallel()
 	w := newRosterFixture()
 	for _, name := range []string{"a", "b", "c"} {
 		w.addWorker(name, 1, false)
@@ -181,6 +187,7 @@ func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
 
 // Time during which the leader itself was stalled does not count as the workers' silence.
 func TestLeaderStallExtendsLeases(t *testing.T) {
+	t.Parallel()
 	w := newRosterFixture()
 	a := w.addWorker("a", 1, true)
 	w.runUntil(4*time.Second, a)
@@ -196,6 +203,7 @@ func TestLeaderStallExtendsLeases(t *testing.T) {
 
 // A lease that is missing from heartbeats expires only if it stays missing.
 func TestOrphans(t *testing.T) {
+	t.Parallel()
 	w := newRosterFixture()
 	a := w.addWorker("a", 2, true)
 	var ids []fsm.LeaseID
@@ -233,6 +241,7 @@ func TestOrphans(t *testing.T) {
 
 // The TTL of a profile or a pool is never so short that an election and a reconnect would use it up.
 func TestTimeToLive(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		profile raftnode.Profile
 		pool    time.Duration
@@ -252,6 +261,7 @@ func TestTimeToLive(t *testing.T) {
 }
 
 func TestJitterFor(t *testing.T) {
+	t.Parallel()
 	seen := map[time.Duration]bool{}
 	for _, name := range []string{"a", "b", "c", "d", "worker-1", "worker-2"} {
 		d := jitterFor(name, time.Second)
@@ -267,6 +277,7 @@ func TestJitterFor(t *testing.T) {
 
 // The time before a pool was created must not count as a stall, which would extend its leases.
 func TestLeasesOfANewPoolExpireInTime(t *testing.T) {
+	t.Parallel()
 	const made, ttl, interval = 24 * time.Hour, 4 * time.Second, 100 * time.Millisecond
 	r := newRoster(made)
 	r.setTTL(ttl)

@@ -9,6 +9,7 @@ import (
 // A job with sealed secrets goes, with the secrets, to a worker that holds the key. Until there is
 // one, it waits with an explanation.
 func TestSealedJobNeedsWorkerWithKey(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	sealed := &pb.JobSpec{
 		Kind:   &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}},

@@ -10,6 +10,7 @@ import (
 
 // Jobs in back-off are listed behind the backlog, with the reason and the time.
 func TestBackoffIsListed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 1))
 	slow := &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}

@@ -13,6 +13,7 @@ import (
 
 // A new leader recognises running attempts, and the job finishes normally.
 func TestFailoverKeepsLeases(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 2))
 	id := c.submit(&pb.JobSpec{})
@@ -48,6 +49,7 @@ func TestFailoverKeepsLeases(t *testing.T) {
 
 // A new leader distinguishes a worker that may still be reconnecting from one that is gone.
 func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
+	t.Parallel()
 	testenv.Slow(t, "takes seconds")
 	c := newCluster(t, mediumTTL)
 	c.connect(workerHello("w", 1)).hangUp()
@@ -64,6 +66,7 @@ func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 
 // The leader's reply about a lease depends on what the reconnecting worker reports.
 func TestReconcile(t *testing.T) {
+	t.Parallel()
 	t.Run("it never got the grant", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
 		w := c.connect(workerHello("w", 1))
@@ -92,6 +95,7 @@ func TestReconcile(t *testing.T) {
 }
 
 func TestReconcileStops(t *testing.T) {
+	t.Parallel()
 	t.Run("it runs what was cancelled", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
 		c.mustPropose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: 1, Reason: "no"}}})
@@ -133,6 +137,7 @@ func newClusterWithLease(t *testing.T) (c *cluster, lease uint64) {
 // A worker that falls silent with its stream open gets no more jobs, and then loses its leases. Its
 // later reports are refused.
 func TestSilentWorker(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, shortTTL)
 	frozen := c.connect(workerHello("frozen", 2))
 	id := c.submit(&pb.JobSpec{})
@@ -166,6 +171,7 @@ func TestSilentWorker(t *testing.T) {
 
 // A live worker that has forgotten a lease does not keep the job forever.
 func TestOrphanedLease(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, shortTTL)
 	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
@@ -181,6 +187,7 @@ func TestOrphanedLease(t *testing.T) {
 
 // A worker that sends but does not read is disconnected.
 func TestSlowWorker(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, shortTTL)
 	w := c.newWorker(workerHello("w", 1), Caller{})
 	w.down = make(chan *pb.NodeMessage) // nobody reads
@@ -193,6 +200,7 @@ func TestSlowWorker(t *testing.T) {
 
 // A short silence costs nothing.
 func TestSilenceEnds(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, Config{LeaseTTL: 3 * time.Second, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	w := c.connect(workerHello("w", 1))
 	w.freeze(true)
@@ -208,6 +216,7 @@ func TestSilenceEnds(t *testing.T) {
 // The reserved jobs and leases of a dead worker go to other workers. A job with a pending cancellation
 // finishes as cancelled.
 func TestDeadWorker(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, shortTTL)
 	w := c.connect(workerHello("w", 2))
 	kept, cancelled := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
@@ -225,6 +234,7 @@ func TestDeadWorker(t *testing.T) {
 // When many leases would expire at once, the leader first suspects a partition. There is no other node
 // here, so it waits for one more TTL and then expires them.
 func TestAllWorkersDead(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, shortTTL)
 	w := c.connect(workerHello("w", 3))
 	for range 3 {
@@ -243,6 +253,7 @@ func TestAllWorkersDead(t *testing.T) {
 
 // A leader that lost events makes every worker reconnect, which restores what it missed.
 func TestReload(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 2))
 	c.submit(&pb.JobSpec{})
@@ -267,6 +278,7 @@ func TestReload(t *testing.T) {
 
 // Finished jobs are removed once they are past their pool's retention.
 func TestRetention(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 2}}}})
 	w := c.connect(workerHello("w", 8))

@@ -11,6 +11,7 @@ import (
 // A job that no worker takes within its wait limit finishes automatically, even under the next leader.
 // A running job does not.
 func TestWaitLimitSurvivesFailover(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, noExpiry)
 	limited := func(ms int64) fsm.JobID {
 		cmd := submit(&pb.JobSpec{}, "")
