@@ -32,7 +32,7 @@ import (
 func TestReleasedData(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Nodes: 1})
+	w, node := start(t, local.Config{Nodes: 1}), shiftedNodeProgram(t)
 	for _, r := range []releasedData{
 		{"42e8b8d", "af54defae25c4a738ca827f87b7da5df", []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly"},
 			[]string{"ci 20", "nightly 1"}, "attempts=5 keep-jobs=500", false},
@@ -53,7 +53,7 @@ func TestReleasedData(t *testing.T) {
 			if store == "bolt" && *weirtest.Arch == "riscv64" {
 				continue // it has no such log store
 			}
-			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.forSubtest(t), store, address, filepath.Join(dir, store)) })
+			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.forSubtest(t), node, store, address, filepath.Join(dir, store)) })
 		}
 	}
 }
@@ -68,12 +68,12 @@ type releasedData struct {
 	hasFiles  bool     // there is a pool "files" with uploads, artifacts and a cache
 }
 
-func (r releasedData) start(w *world, store, address, dir string) {
+func (r releasedData) start(w *world, nodeProgram, store, address, dir string) {
 	at := func(name string) string { return filepath.Join(dir, name) }
 	recorded := w.renewCA(at("tls"))
 	w.Must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
 	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
-	node := w.withProgram(shiftedNodeProgram(w.t)).startWeir("", "--clock-shift", time.Until(recorded.Add(time.Hour)).String(),
+	node := w.withProgram(nodeProgram).startWeir("", "--clock-shift", time.Until(recorded.Add(time.Hour)).String(),
 		"--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address, "--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
 	defer func() {
 		node.signal(syscall.SIGTERM)
