@@ -8,11 +8,13 @@ PREFIX  ?= /usr/local
 # Programs need no C library. Tests are built as releases are, so that all share what is compiled.
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
-# Tests wait more than they compute: two packages at once for each processor, and one more.
+PROCESSOR_COUNT = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+# Tests wait more than they compute: two packages at once for each processor, and one more; in each, two tests for each processor.
 # They are vetted by make check. The compiler and the linker are faster if they collect garbage less often.
-TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'env GOGC=400' -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
+TESTFLAGS ?= -timeout 40m -vet=off -toolexec 'env GOGC=400' -p $(shell echo $$((2 * $(PROCESSOR_COUNT) + 1)))
+PARALLEL  ?= -parallel $(shell echo $$((2 * $(PROCESSOR_COUNT))))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
-LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./cli/release/packages ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
+LONGEST := ./cli/e2e/processtest ./cli/release/packages ./workerd/internal/kind/docker ./cli/e2e/streamtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/e2e/treetest ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
 .PHONY: help build install tag release platforms demo test test-slow test-deps race compile-race chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
@@ -49,11 +51,11 @@ REPORT := $(GO) run ./internal/testenv/report
 test test-slow race: SHELL := bash
 
 test: ## the quick tests: they need only Go and git, and change nothing on this machine
-	set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(LONGEST) ./... | $(REPORT) -quick
+	set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT) -quick
 	@echo "To run the skipped tests too: make test-deps test-slow, as root on a machine that you can spare."
 
 test-slow: ## all tests, in their full form; many need root and what make test-deps installs
-	set -o pipefail; $(GO) test -json $(TESTFLAGS) $(LONGEST) ./... | $(REPORT)
+	set -o pipefail; $(GO) test -json $(TESTFLAGS) $(PARALLEL) $(LONGEST) ./... | $(REPORT)
 
 test-release: bin/vet ## as root, before a release: weir builds and installs itself, every benchmark runs, rarer systems are vetted
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64'
