@@ -9,9 +9,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // markAttributes are the names of the extended attribute that marks a context's files, by preference. Before
@@ -43,20 +46,29 @@ func markContext(r *Request, log io.Writer) error {
 }
 
 func markFilesBelow(dir, attribute string) error {
-	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrPermission) { // the engine's program cannot read this directory either
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	files, err := listContext(root, false)
+	if err != nil {
+		return err
+	}
+	return forEachFile(root, files, func(_ *tree.Cursor, f *contextFile) error {
+		if !f.mode.IsRegular() {
 			return nil
 		}
-		if err != nil || !entry.Type().IsRegular() {
-			return err
-		}
-		return markFile(path, attribute)
+		return markFile(filepath.Join(dir, f.name), attribute, cacheGeneration)
 	})
 }
 
-func markFile(path, attribute string) error {
+// changingMode lets markFile make one file at a time writable, since two names may be links to one file.
+var changingMode sync.Mutex
+
+func markFile(path, attribute, value string) error {
 	mark := func() error {
-		if err := unix.Lsetxattr(path, attribute, []byte(cacheGeneration), 0); err != nil {
+		if err := unix.Lsetxattr(path, attribute, []byte(value), 0); err != nil {
 			return &fs.PathError{Op: "set an attribute of", Path: path, Err: err}
 		}
 		return nil
@@ -65,6 +77,8 @@ func markFile(path, attribute string) error {
 		return err
 	}
 	// Only root may mark a read-only file.
+	changingMode.Lock()
+	defer changingMode.Unlock()
 	info, err := os.Lstat(path)
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ package docker
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -28,7 +29,7 @@ func TestMarkOfReadOnlyFileKeepsItsMode(t *testing.T) {
 	}
 	file := filepath.Join(dir, "file")
 	testenv.Must(t, os.WriteFile(file, nil, 0o444))
-	if err := markFile(file, markAttributes[0]); errors.Is(err, unix.ENOTSUP) {
+	if err := markFile(file, markAttributes[0], cacheGeneration); errors.Is(err, unix.ENOTSUP) {
 		t.Skip(err)
 	}
 	info, err := os.Stat(file)
@@ -50,8 +51,13 @@ func TestContextWithoutAttributesGetsNoCache(t *testing.T) {
 	defer func() { testenv.Must(t, unix.Unmount(dir, 0)) }()
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
 	var log strings.Builder
-	r := Request{Context: dir, Job: &pb.DockerJob{}}
+	r := Request{Context: pathForAllThreads(dir), Job: &pb.DockerJob{}}
 	if err := markContext(&r, &log); err != nil || !r.Job.NoCache || !strings.Contains(log.String(), "--work-dir") {
 		t.Errorf("%v, %v\n%s", r.Job, err, &log)
 	}
+}
+
+// pathForAllThreads returns a path through which other threads see the mounts of this one.
+func pathForAllThreads(path string) string {
+	return fmt.Sprintf("/proc/self/task/%d/root%s", unix.Gettid(), path)
 }

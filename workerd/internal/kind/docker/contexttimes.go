@@ -26,15 +26,6 @@ const (
 	twinStep = time.Nanosecond
 )
 
-// contextFile is a file, link or directory of a build context.
-type contextFile struct {
-	name  string
-	kind  tree.Type
-	size  int64
-	order int64         // its time on disk if the context keeps its order; otherwise 0
-	age   time.Duration // how much older than the context's newest file it will be
-}
-
 // renewFileTimes gives the context's files times that are later than those of all earlier builds and their outputs.
 func (r Request) renewFileTimes() error {
 	var err error
@@ -60,66 +51,60 @@ func renewTimesBelow(dir string, keepsOrder bool) error {
 	if err != nil {
 		return err
 	}
-	disk := tree.NewCursor(root)
-	defer disk.Close()
-	if err := separateTwins(disk, files); err != nil {
+	if !keepsOrder { // the directories of a new checkout need no new time
+		files = slices.DeleteFunc(files, func(f *contextFile) bool { return f.mode.IsDir() })
+	}
+	if err := separateTwins(root, files); err != nil {
 		return err
 	}
 	newest := reserveTimes(separateByOrder(files))
-	for _, f := range files {
-		if err := disk.SetTime(f.name, newest.Add(-f.age).UnixNano()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return forEachFile(root, files, func(disk *tree.Cursor, f *contextFile) error {
+		return disk.SetTime(f.name, newest.Add(-f.age).UnixNano())
+	})
 }
 
-// listContext lists what needs a new time, in the order of names. The directories of a new checkout need none.
-func listContext(root *os.Root, keepsOrder bool) (files []*contextFile, err error) {
-	err = tree.Walk(root, func(_ tree.Dir, name string, stat tree.Stat) error {
-		if name == "." || (stat.Mode.IsDir() && !keepsOrder) {
-			return nil
-		}
-		f := &contextFile{name: name, kind: tree.TypeOf(stat.Mode), size: stat.Size}
-		if keepsOrder {
-			f.order = stat.Modified
-		}
-		files = append(files, f)
-		return nil
-	})
-	return files, err
+// appearance is what twins have in common.
+type appearance struct {
+	kind        fs.FileMode
+	size, order int64
 }
+
+func (f *contextFile) appearance() appearance { return appearance{f.mode.Type(), f.size, f.order} }
 
 // separateTwins makes each twin older than those before it, so that a layer has the twin that replaces another.
 // Older is safer than newer: make then acts only if the twin is a generated file, and far more twins are sources.
-func separateTwins(disk *tree.Cursor, files []*contextFile) error {
-	type appearance struct {
-		kind        tree.Type
-		size, order int64
-	}
+func separateTwins(root *os.Root, files []*contextFile) error {
 	counts := map[appearance]int{}
 	for _, f := range files {
-		counts[appearance{f.kind, f.size, f.order}]++
+		counts[f.appearance()]++
+	}
+	candidates := slices.DeleteFunc(slices.Clone(files), func(f *contextFile) bool {
+		return f.mode.IsDir() || f.size == 0 || counts[f.appearance()] == 1
+	})
+	if err := forEachFile(root, candidates, readDigest); err != nil {
+		return err
 	}
 	ages := map[appearance]map[tree.Digest]time.Duration{}
-	for _, f := range files {
-		looks := appearance{f.kind, f.size, f.order}
-		if f.kind == tree.Directory || counts[looks] == 1 {
-			continue
-		}
-		content, _, err := disk.Describe(f.name)
-		if err != nil && !errors.Is(err, fs.ErrPermission) { // the engine's program cannot read such a file either
-			return err
-		}
+	for _, f := range candidates {
+		looks := f.appearance()
 		if ages[looks] == nil {
 			ages[looks] = map[tree.Digest]time.Duration{}
 		}
-		if _, ok := ages[looks][content.Digest]; !ok {
-			ages[looks][content.Digest] = time.Duration(len(ages[looks])) * twinStep
+		if _, ok := ages[looks][f.digest]; !ok {
+			ages[looks][f.digest] = time.Duration(len(ages[looks])) * twinStep
 		}
-		f.age = ages[looks][content.Digest]
+		f.age = ages[looks][f.digest]
 	}
 	return nil
+}
+
+func readDigest(disk *tree.Cursor, f *contextFile) error {
+	content, _, err := disk.Describe(f.name)
+	if errors.Is(err, fs.ErrPermission) { // the engine's program cannot read such a file either
+		return nil
+	}
+	f.digest = content.Digest
+	return err
 }
 
 // separateByOrder makes each file older than all that have a later order. It returns the greatest age.
