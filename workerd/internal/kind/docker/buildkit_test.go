@@ -63,7 +63,8 @@ func TestBuildKit(t *testing.T) {
 	b.runAlone(subtests{
 		"killed": testKilledClient, "secrets": testSecrets, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
 		"subdirectory": testContextSubdirectory, "phases": testPhases, "logins": testWorkerLogins,
-		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, // these need the context of their last build
+		// These need the context of their last build.
+		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, "directory modes": testDirectoryModes,
 	})
 	t.Run("history", func(t *testing.T) { testBuildKitHistory(b.forSubtest(t), daemon) })
 	t.Run("restarted", func(t *testing.T) { testBuildKitRestart(b.forSubtest(t), daemon) })

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -55,12 +56,29 @@ func markFilesBelow(dir, attribute string) error {
 	if err != nil {
 		return err
 	}
+	mark := chooseMark(files)
 	return forEachFile(root, files, func(_ *tree.Cursor, f *contextFile) error {
 		if !f.mode.IsRegular() {
 			return nil
 		}
-		return markFile(filepath.Join(dir, f.name), attribute, cacheGeneration)
+		return markFile(filepath.Join(dir, f.name), attribute, mark)
 	})
+}
+
+// chooseMark returns the attribute's value. It also stands for the directories that have another mode than in a
+// checkout: BuildKit does not update its checksum of a directory that it has received before, and would reuse a COPY
+// with the old mode.
+func chooseMark(files []*contextFile) string {
+	var unusual strings.Builder
+	for _, f := range files {
+		if f.mode.IsDir() && f.mode.Perm() != 0o755 {
+			fmt.Fprintf(&unusual, "%q %s\n", f.name, f.mode)
+		}
+	}
+	if unusual.Len() == 0 {
+		return cacheGeneration
+	}
+	return cacheGeneration + "-" + digestOf(unusual.String())[:16]
 }
 
 // changingMode lets markFile make one file at a time writable, since two names may be links to one file.
