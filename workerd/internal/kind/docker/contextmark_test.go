@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -39,25 +40,28 @@ func TestMarkOfReadOnlyFileKeepsItsMode(t *testing.T) {
 	}
 }
 
-func TestContextWithoutAttributesGetsNoCache(t *testing.T) {
-	testenv.Slow(t, "makes namespaces or mounts")
-	testenv.NeedRoot(t)
-	t.Parallel()
+// mountPrivately mounts a file system until the test ends, and returns a path to it that all threads can use.
+func mountPrivately(t *testing.T, arguments ...string) string {
 	dir := t.TempDir()
 	runtime.LockOSThread() // never unlocked, so the thread ends with the test, and its mounts with it
 	testenv.Must(t, unix.Unshare(unix.CLONE_NEWNS))
 	testenv.Must(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
-	testenv.Must(t, unix.Mount("none", dir, "ramfs", 0, ""))
-	defer func() { testenv.Must(t, unix.Unmount(dir, 0)) }()
+	if said, err := exec.Command("mount", append(arguments, dir)...).CombinedOutput(); err != nil {
+		t.Skipf("mount %q: %v: %s", arguments, err, said)
+	}
+	t.Cleanup(func() { testenv.Must(t, unix.Unmount(dir, 0)) })
+	return fmt.Sprintf("/proc/self/task/%d/root%s", unix.Gettid(), dir)
+}
+
+func TestContextWithoutAttributesGetsNoCache(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
+	testenv.NeedRoot(t)
+	t.Parallel()
+	dir := mountPrivately(t, "-t", "ramfs", "none")
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o644))
 	var log strings.Builder
-	r := Request{Context: pathForAllThreads(dir), Job: &pb.DockerJob{}}
+	r := Request{Context: dir, Job: &pb.DockerJob{}}
 	if err := markContext(&r, &log); err != nil || !r.Job.NoCache || !strings.Contains(log.String(), "--work-dir") {
 		t.Errorf("%v, %v\n%s", r.Job, err, &log)
 	}
-}
-
-// pathForAllThreads returns a path through which other threads see the mounts of this one.
-func pathForAllThreads(path string) string {
-	return fmt.Sprintf("/proc/self/task/%d/root%s", unix.Gettid(), path)
 }

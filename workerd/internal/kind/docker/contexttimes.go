@@ -47,6 +47,9 @@ func renewTimesBelow(dir string, keepsOrder bool) error {
 		return err
 	}
 	defer root.Close()
+	if err := checkNanoseconds(root); err != nil {
+		return err
+	}
 	files, err := listContext(root, keepsOrder)
 	if err != nil {
 		return err
@@ -61,6 +64,20 @@ func renewTimesBelow(dir string, keepsOrder bool) error {
 	return forEachFile(root, files, func(disk *tree.Cursor, f *contextFile) error {
 		return disk.SetTime(f.name, newest.Add(-f.age).UnixNano())
 	})
+}
+
+// checkNanoseconds refuses a file system that rounds times: it would give twins, or two builds, the same time.
+func checkNanoseconds(root *os.Root) error {
+	odd := time.Unix(0, time.Now().UnixNano()|1)
+	if err := root.Chtimes(".", time.Time{}, odd); err != nil {
+		return err
+	}
+	info, err := root.Stat(".")
+	if err == nil && !info.ModTime().Equal(odd) {
+		return errors.New("the worker's --work-dir rounds file times, so the image could get wrong files: " +
+			"move it to a file system that keeps nanoseconds, such as XFS, or ext4 with inodes of 256 bytes")
+	}
+	return err
 }
 
 // appearance is what twins have in common.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -78,6 +79,38 @@ func TestFileTimesOfRandomContexts(t *testing.T) {
 				t.Errorf("seed %d: make would generate %v again", seed, a)
 			}
 		}
+	}
+}
+
+func TestFileTimesNeedNanoseconds(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
+	testenv.NeedRoot(t)
+	t.Parallel()
+	disk := filepath.Join(t.TempDir(), "disk")
+	testenv.Must(t, exec.Command(testenv.Need(t, "mkfs.ext4", "e2fsprogs"), "-I", "128", disk, "1M").Run())
+	dir := mountPrivately(t, "-o", "loop", disk)
+	err := Request{Context: dir, Dockerfile: filepath.Join(dir, "Dockerfile")}.renewFileTimes()
+	if err == nil || !strings.Contains(err.Error(), "rounds file times") {
+		t.Errorf("with whole seconds: %v", err)
+	}
+}
+
+func TestFileTimesOfManyTwins(t *testing.T) {
+	t.Parallel()
+	const count = 600 // for several goroutines
+	dir := t.TempDir()
+	for i := range count {
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), fmt.Appendf(nil, "%03d", i), 0o644))
+	}
+	testenv.Must(t, renewTimesBelow(dir, false))
+	times := map[int64]bool{}
+	for i := range count {
+		info, err := os.Stat(filepath.Join(dir, fmt.Sprint(i)))
+		testenv.Must(t, err)
+		times[info.ModTime().UnixNano()] = true
+	}
+	if len(times) != count {
+		t.Errorf("%d twins have %d times", count, len(times))
 	}
 }
 
