@@ -56,7 +56,13 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	case j.passedOverAt != 0:
 		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.class.slots))
 	}
-	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
+	why := fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
+	for _, name := range p.suspects[j.class.client].avoided {
+		if w, ok := p.workers[name]; ok && w.isActive() && j.class.couldRun(w) && j.class.avoidsByName(w) {
+			return why + fmt.Sprintf("; it avoids worker %q, where its client's jobs keep failing", name)
+		}
+	}
+	return why
 }
 
 // InvalidateCapacity makes the next calls of Why scan the workers again.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -284,6 +285,9 @@ func TestSuspectIsAvoidedWhileTheSameBatchRunsElsewhere(t *testing.T) {
 		f.must(f.Advance(3 * time.Second))
 	}
 	f.expectSoundFailures(6)
+	if why := f.plan.Explain(f.state.LastJob(), 0).Why; !strings.Contains(why, `avoids worker "w2"`) {
+		t.Errorf("a job that waits beside the free worker is explained with %q", why)
+	}
 }
 
 // With a commit in each command, no work ever runs twice.
