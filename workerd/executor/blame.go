@@ -26,6 +26,8 @@ type blameWorker struct{ next Executor }
 // ErrReservationBroken is the error of a job that the machine's lack of memory has killed within its request.
 var ErrReservationBroken = errors.New("the worker ran out of memory, and the kernel killed the job although it was within its --memory")
 
+const notRepeatedLine = "The worker may be at fault, but a job with a concurrency key is not repeated."
+
 func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	o, err := e.next.Run(ctx, t, out)
 	if err != nil && t.Disks.HasCausedFailure() {
@@ -37,6 +39,9 @@ func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcom
 	fault, note := t.findWorkersFault(ctx, o)
 	if fault != nil && t.IsRepeatable() {
 		return nil, fault
+	}
+	if fault != nil && t.Spec.GetConcurrency().GetKey() != "" {
+		_, _ = fmt.Fprintln(out, "\n"+notRepeatedLine) // the last line reports a broken log
 	}
 	if note != "" {
 		o = proto.CloneOf(o)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -62,7 +63,11 @@ func TestNoCauseRepeatsAJobThatIsNotRepeatable(t *testing.T) {
 		if o, err := BlameWorker(Refuse(byMachine)).Run(t.Context(), task, io.Discard); err != nil || o != byMachine {
 			t.Errorf("%s, killed for memory: %v, %v", name, o, err)
 		}
-		o, err := BlameWorker(Refuse(failed)).Run(t.Context(), task, io.Discard)
+		var log strings.Builder
+		o, err := BlameWorker(Refuse(failed)).Run(t.Context(), task, &log)
+		if strings.Contains(log.String(), notRepeatedLine) != (name == "a concurrency key") {
+			t.Errorf("%s: the log is %q", name, &log)
+		}
 		if err != nil || o.Kind != failed.Kind || o.Message != "the program exited with code 1; the health command fails" {
 			t.Errorf("%s, on a broken worker: %v, %v", name, o, err)
 		}
