@@ -78,7 +78,7 @@ func (r Report) DescribeLoad() string {
 			count(waits.Jobs, "job", "jobs"), formatDuration(waits.MedianMs), formatDuration(waits.P95Ms))
 	}
 	if waits.GetNotStarted() > 0 {
-		text += fmt.Sprintf(" That includes %d without a start so far.", waits.NotStarted)
+		text += fmt.Sprintf(" That includes %d that did not start.", waits.NotStarted)
 	}
 	return text
 }
