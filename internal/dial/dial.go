@@ -48,43 +48,20 @@ func (d Dialer) dialDirectly(ctx context.Context, address string) (net.Conn, err
 	return d.dialAny(ctx, ips, port)
 }
 
-// dialAny returns the first connection that comes up, or the first error.
-func (d Dialer) dialAny(ctx context.Context, ips []string, port string) (won net.Conn, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type result struct {
-		conn net.Conn
-		err  error
+// dialAny returns the first connection that comes up, or the error of the first address.
+func (d Dialer) dialAny(ctx context.Context, ips []string, port string) (net.Conn, error) {
+	conns, errs := make([]net.Conn, len(ips)), make([]error, len(ips))
+	winner := Race(ctx, len(ips), addressDelay, func(ctx context.Context, i int) bool {
+		conns[i], errs[i] = d.Socket.DialContext(ctx, "tcp", net.JoinHostPort(ips[i], port))
+		return errs[i] == nil
+	})
+	if winner < 0 {
+		return nil, cmp.Or(errs...)
 	}
-	results := make(chan result)
-	for running := 0; running > 0 || len(ips) > 0; {
-		var next <-chan time.Time
-		if len(ips) > 0 {
-			address := net.JoinHostPort(ips[0], port)
-			ips, next = ips[1:], time.After(addressDelay)
-			running++
-			go func() {
-				conn, err := d.Socket.DialContext(ctx, "tcp", address)
-				results <- result{conn, err}
-			}()
-		}
-		select {
-		case <-next:
-		case r := <-results:
-			running--
-			switch {
-			case r.err != nil:
-				err = cmp.Or(err, r.err)
-			case won != nil:
-				_ = r.conn.Close() // nothing was sent
-			default:
-				won, ips = r.conn, nil
-				cancel()
-			}
+	for i, conn := range conns {
+		if i != winner && conn != nil {
+			_ = conn.Close() // nothing was sent
 		}
 	}
-	if won != nil {
-		return won, nil
-	}
-	return nil, err
+	return conns[winner], nil
 }
