@@ -19,7 +19,7 @@ const (
 )
 
 // members are the nodes that the capability does not list. A client discovers them in the background,
-// and connects to them only when none of the capability's addresses is reachable.
+// and connects to them only when the capability's addresses are slow to answer.
 type members struct {
 	pool     *pool
 	every    time.Duration
@@ -58,20 +58,19 @@ func (m *members) unlistedAddresses(addrs []string) []string {
 // readyNode returns a connected node, preferring those in the capability. An error names only those.
 func (m *members) readyNode(ctx context.Context) (*node, error) {
 	m.mu.Lock()
-	known, inUse := len(m.addrs) > 0, m.inUse
+	inUse := m.inUse
 	m.mu.Unlock()
 	if inUse && firstConnected(m.pool.nodes) == nil { // do not wait for dead addresses in every call
 		if n := firstConnected(m.memberNodes()); n != nil {
 			return m.selectNode(n, true), nil
 		}
 	}
-	n, err := m.pool.readyListedNode(ctx, known)
-	if err == nil {
-		return m.selectNode(n, false), nil
-	}
-	n = connectAny(ctx, m.memberNodes())
-	if n == nil {
+	n, err := m.pool.chooseNode(ctx, m.memberNodes())
+	if err != nil {
 		return nil, err
+	}
+	if slices.Contains(m.pool.nodes, n) {
+		return m.selectNode(n, false), nil
 	}
 	m.notices.reportRetry("no address in the capability answers; using another node of the cluster (`weir cap refresh` updates a capability)")
 	return m.selectNode(n, true), nil
@@ -179,6 +178,7 @@ func (m *members) deprioritizeNode(n *node) {
 	defer m.mu.Unlock()
 	if i := slices.Index(m.addrs, n.addr); i >= 0 {
 		m.addrs = append(slices.Delete(m.addrs, i, i+1), n.addr)
+		m.inUse = false // the other members must show that they answer
 	}
 }
 
@@ -228,20 +228,4 @@ func firstConnected(nodes []*node) (first *node) {
 		}
 	}
 	return first
-}
-
-// connectAny dials all nodes at the same time, and returns one that connects, or nil.
-func connectAny(ctx context.Context, nodes []*node) *node {
-	ctx, found := context.WithCancel(ctx)
-	defer found()
-	var wg sync.WaitGroup
-	for _, n := range nodes {
-		wg.Go(func() {
-			if n.awaitConnection(ctx) == nil {
-				found()
-			}
-		})
-	}
-	wg.Wait()
-	return firstConnected(nodes)
 }

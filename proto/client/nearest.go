@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -24,9 +23,9 @@ const (
 	reviewInterval = 30 * time.Second
 )
 
-// connectNearest returns the first of some nodes that connects, or nil. It records why the others have failed.
+// connectNearest returns the first of some nodes that answers, or nil. It records why the others have failed.
 // The first node has a head start, so that clients spread over nodes that are about as near.
-func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures map[*node]error) *node {
+func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync.Map) *node {
 	type result struct {
 		node *node
 		err  error
@@ -38,7 +37,7 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures map[*
 	results, started := make(chan result, len(nodes)), 0
 	startUpTo := func(count int) {
 		for _, n := range nodes[started:count] {
-			dialing.Go(func() { results <- result{n, n.awaitConnection(ctx)} })
+			dialing.Go(func() { results <- result{n, n.awaitAnswer(ctx)} })
 		}
 		started = count
 	}
@@ -59,7 +58,7 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures map[*
 			pending = slices.DeleteFunc(pending, func(n *node) bool { return n == r.node })
 			switch {
 			case r.err != nil:
-				failures[r.node] = fmt.Errorf("%s: %w", r.node.addr, r.err)
+				failures.Store(r.node, r.err)
 			case best == nil:
 				best = r.node
 				defer time.AfterFunc(nearerTimeout, cancel).Stop()
@@ -187,9 +186,10 @@ func (n *node) fetchTimedReport(ctx context.Context, p *pool) timedReport {
 	return timedReport{report, n, time.Since(begun)}
 }
 
-// recentFailuresLocked returns the addresses of the nodes that calls avoid.
+// recentFailuresLocked returns the addresses of the nodes that calls avoid, with the latest failure last.
 func (p *pool) recentFailuresLocked() (addrs []string) {
-	for _, n := range p.nodes {
+	byFailure := func(a, b *node) int { return p.failedAt[a].Compare(p.failedAt[b]) }
+	for _, n := range slices.SortedStableFunc(slices.Values(p.nodes), byFailure) {
 		if time.Since(p.failedAt[n]) < reviewInterval {
 			addrs = append(addrs, n.addr)
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,10 @@ import (
 
 // dialTimeout is how long an address may take to connect.
 const dialTimeout = time.Second
+
+// fallbackDelay is how long the capability's nodes have to answer before the client also tries a node that has just
+// failed, or an unlisted member. It is enough for a connection to another continent.
+const fallbackDelay = 600 * time.Millisecond
 
 // maxMessage is the largest answer in bytes. The largest one lists the workers of all pools.
 const maxMessage = 64 << 20
@@ -64,6 +69,7 @@ type pool struct {
 
 	mu         sync.Mutex
 	current    int
+	hasFailed  bool // a call has failed since current was chosen, so any open connection may be dead
 	failedAt   map[*node]time.Time
 	nextReview time.Time
 }
@@ -157,7 +163,7 @@ func (p *pool) deprioritizeNode(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.nodes[p.current] == n {
-		p.current = (p.current + 1) % len(p.nodes)
+		p.current, p.hasFailed = (p.current+1)%len(p.nodes), true
 		p.failedAt[n], p.nextReview = time.Now(), time.Time{}
 	}
 }
@@ -167,55 +173,70 @@ func (p *pool) readyNode(ctx context.Context) (*node, error) {
 	if p.members != nil {
 		return p.members.readyNode(ctx)
 	}
-	return p.readyListedNode(ctx, false)
+	return p.chooseNode(ctx, nil)
 }
 
-// readyListedNode returns a connected node from the capability: the current one, or else the nearest. Nodes whose
-// calls have just failed come last. If hurry is set, it leaves time for unlisted members.
-func (p *pool) readyListedNode(ctx context.Context, hurry bool) (*node, error) {
+// chooseNode returns the current node, or else the first that answers. It tries the nearest of the capability's nodes, then
+// those whose calls have failed, the latest failure last, and then the unlisted members. An error names only the capability's nodes.
+func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) {
 	if n := p.connectedCurrentNode(); n != nil {
 		return n, nil
 	}
-	if hurry {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, 2*dialTimeout)
-		defer cancel()
+	p.mu.Lock()
+	listed, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.recentFailuresLocked()
+	p.mu.Unlock()
+	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n.addr) })
+	var avoided []*node
+	for _, addr := range failed {
+		avoided = append(avoided, p.nodes[slices.Index(p.addrs, addr)])
+	}
+	groups, found, failures := [][]*node{fresh, avoided, unlisted}, make([]*node, 3), new(sync.Map)
+	winner := dial.Race(ctx, len(groups), fallbackDelay+p.line.recentDelay(), func(ctx context.Context, i int) bool {
+		if i == 0 {
+			found[i] = p.connectNearest(ctx, groups[i], failures)
+		} else {
+			found[i] = p.connectInOrder(ctx, groups[i], failures)
+		}
+		return found[i] != nil
+	})
+	if winner < 0 {
+		var unreached unreachedError
+		for _, n := range listed {
+			if cause, ok := failures.Load(n); ok {
+				unreached.causes = append(unreached.causes, fmt.Errorf("%s: %w", n.addr, cause.(error)))
+			}
+		}
+		return nil, &unreached
 	}
 	p.mu.Lock()
-	nodes, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.recentFailuresLocked()
-	p.mu.Unlock()
-	var fresh, avoided []*node
-	for _, n := range nodes {
-		if slices.Contains(failed, n.addr) {
-			avoided = append(avoided, n)
-		} else {
-			fresh = append(fresh, n)
-		}
+	defer p.mu.Unlock()
+	if i := slices.Index(p.nodes, found[winner]); i >= 0 {
+		p.current, p.hasFailed = i, false
 	}
-	failures := map[*node]error{}
-	for _, group := range [][]*node{fresh, avoided} {
-		if n := p.connectNearest(ctx, group, failures); n != nil {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.current = slices.Index(p.nodes, n)
-			if p.nextReview.IsZero() && len(failed) == 0 { // after a failure, a far node may have won by being connected already
-				p.nextReview = time.Now().Add(reviewInterval)
-			}
-			return n, nil
-		}
+	if p.nextReview.IsZero() && len(failed) == 0 { // after a failure, a far node may have won by being connected already
+		p.nextReview = time.Now().Add(reviewInterval)
 	}
-	var unreached unreachedError
-	for _, n := range nodes {
-		unreached.causes = append(unreached.causes, failures[n])
+	return found[winner], nil
+}
+
+// connectInOrder is like connectNearest, but the order of the nodes counts more than their distance.
+func (p *pool) connectInOrder(ctx context.Context, nodes []*node, failures *sync.Map) *node {
+	winner := dial.Race(ctx, len(nodes), usualRoundTrip+p.line.recentDelay(), func(ctx context.Context, i int) bool {
+		err := nodes[i].awaitAnswer(ctx)
+		failures.Store(nodes[i], err)
+		return err == nil
+	})
+	if winner < 0 {
+		return nil
 	}
-	return nil, &unreached
+	return nodes[winner]
 }
 
 // connectedCurrentNode returns the node that gets the calls, or nil if it is not connected.
 func (p *pool) connectedCurrentNode() *node {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.nodes) == 0 || !p.nodes[p.current].isConnected() {
+	if len(p.nodes) == 0 || p.hasFailed || !p.nodes[p.current].isConnected() {
 		return nil
 	}
 	p.reviewChoiceLocked()
@@ -223,6 +244,30 @@ func (p *pool) connectedCurrentNode() *node {
 }
 
 func (n *node) isConnected() bool { return n.conn.GetState() == connectivity.Ready }
+
+// awaitAnswer waits until the node has answered. An open connection, which a firewall may have forgotten, races with a new one.
+func (n *node) awaitAnswer(ctx context.Context) (err error) {
+	if !n.isConnected() {
+		return n.awaitConnection(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	winner := dial.Race(ctx, 2, usualRoundTrip+n.line.recentDelay(), func(ctx context.Context, i int) bool {
+		if i == 0 {
+			return dial.Probe(ctx, n.conn) == nil
+		}
+		if ctx.Err() == nil { // a probe that was cancelled says nothing against its connection
+			n.conn.Redial()
+		}
+		err = cmp.Or(ctx.Err(), n.awaitConnection(ctx))
+		cancel() // the probe has no timeout of its own
+		return err == nil
+	})
+	if winner >= 0 {
+		return nil
+	}
+	return err
+}
 
 // awaitConnection waits until the connection is up, for up to dialTimeout unless the line is slow.
 func (n *node) awaitConnection(ctx context.Context) error {
