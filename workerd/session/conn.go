@@ -13,11 +13,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/client"
@@ -25,6 +22,8 @@ import (
 )
 
 const (
+	// dialTimeout is how long a connection may take to come up. No other address waits for that.
+	dialTimeout = 5 * time.Second
 	// ackTimeout is how long the other side may leave sent data unacknowledged
 	// (TCP_USER_TIMEOUT) before the kernel closes the connection.
 	ackTimeout = 20 * time.Second
@@ -44,9 +43,8 @@ type conn struct {
 
 // dialError means that a node could not be reached.
 type dialError struct {
-	addr     string
-	timedOut bool
-	err      error
+	addr string
+	err  error
 }
 
 func (e *dialError) Error() string { return fmt.Sprintf("connect to %s: %v", e.addr, e.err) }
@@ -64,7 +62,7 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 	timeout += d.ExtraTime()
 	raw, err := dialTLS(ctx, d, addr, pins, timeout)
 	if _, lookup := errors.AsType[*net.DNSError](err); isTimeout(err) && !lookup {
-		return nil, &dialError{addr: addr, timedOut: true, err: fmt.Errorf("no connection within %v", timeout)}
+		return nil, &dialError{addr: addr, err: fmt.Errorf("no connection within %v", timeout)}
 	}
 	if err != nil {
 		return nil, &dialError{addr: addr, err: mtls.Classify(err)}
@@ -87,6 +85,7 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 	if err != nil {
 		return nil, &dialError{addr: addr, err: errors.Join(err, raw.Close())}
 	}
+	channel.Connect()
 	first := slices.MinFunc(raw.ConnectionState().PeerCertificates, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 	return &conn{ClientConn: channel, raw: raw, pins: pins, expires: first.NotAfter}, nil
 }
@@ -96,13 +95,6 @@ func (c *conn) isUsable(pins []mtls.Pin) bool {
 	state := c.GetState()
 	isOpen := state == connectivity.Ready || state == connectivity.Connecting
 	return isOpen && slices.Equal(c.pins, pins) && time.Now().Before(c.expires)
-}
-
-// isAnswering reports whether the node answers before ctx ends. gRPC lets no caller send a ping, so this
-// calls a method that does not exist, which costs a node of any release next to nothing.
-func (c *conn) isAnswering(ctx context.Context) bool {
-	err := c.Invoke(ctx, "/weir.NoSuchService/Ping", &emptypb.Empty{}, &emptypb.Empty{})
-	return status.Code(err) == codes.Unimplemented
 }
 
 func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, timeout time.Duration) (*tls.Conn, error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
@@ -16,18 +17,26 @@ func addressWithHost(n *sessiontest.Node, host string) string {
 	return strings.Replace(n.Addr, "127.0.0.1", host, 1)
 }
 
+// useAddresses gives a session that has not started a capability with other addresses.
+func useAddresses(t *testing.T, s *Session, addrs ...string) {
+	c, err := capability.New(capability.NewToken(), addrs, s.Capability().Pins())
+	testenv.Must(t, err)
+	s.Renew(c, nil)
+	s.route = newRoute(addrs, nil)
+}
+
 // The worker knows one node by name and learns of the other. It has never dialed the second when the
 // first dies together with the name server.
 func TestWorkerSurvivesItsNameServer(t *testing.T) {
 	server := dialtest.UseNameServer(t)
-	server.Set(dialtest.Answer{IPs: dialtest.Loopback.IPs, Delay: dialTimeout + 200*time.Millisecond})
+	server.Set(dialtest.Answer{IPs: dialtest.Loopback.IPs, Delay: minSilenceLimit + 200*time.Millisecond})
 	hosts := []string{dialtest.NewName(), dialtest.NewName()}
 	c := sessiontest.Start(t, 2, hosts...)
 	first, second := addressWithHost(c.Nodes[0], hosts[0]), addressWithHost(c.Nodes[1], hosts[1])
 	l := sessiontest.NewLeader(first, second)
 	c.Nodes[0].OnSession(l.Serve)
 	c.Nodes[1].OnSession(l.Serve)
-	w := startSession(t, c, func(s *Session) { s.route = newRoute([]string{first}, nil) })
+	w := startSession(t, c, func(s *Session) { useAddresses(t, s, first) })
 	testenv.WaitUntil(t, "a session", func() bool { return w.Link() != nil })
 	testenv.WaitUntil(t, "a question about the other node", func() bool { return server.WasAsked(hosts[1]) })
 	dial.Dialer{}.AwaitNames(t.Context(), second)
@@ -47,7 +56,8 @@ func TestWorkerConnectsThroughAProxy(t *testing.T) {
 	l := sessiontest.NewLeader(address)
 	c.Nodes[0].OnSession(l.Serve)
 	startSession(t, c, func(s *Session) {
-		s.route, s.dialer = newRoute([]string{address}, nil), newDialer(&url.URL{Host: proxy.Address})
+		useAddresses(t, s, address)
+		s.dialer = newDialer(&url.URL{Host: proxy.Address})
 	})
 	receiveWithin(t, l.Hellos, "a session")
 }

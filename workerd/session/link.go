@@ -85,7 +85,7 @@ func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, err
 	ctx, cancel := context.WithCancelCause(withCallMetadata(ctx, l.session.identity.currentCapability(), l.cluster))
 	stop := context.AfterFunc(l.ctx, func() { cancel(errEnded) })
 	context.AfterFunc(ctx, func() { stop() })
-	c, err := l.session.dial(ctx, l.Addr, dialTimeout+maxExtraTimeout) // the session proves that the node is up
+	c, err := l.session.dial(ctx, l.Addr, dialTimeout)
 	if err != nil {
 		cancel(err)
 		return nil, nil, err

@@ -6,56 +6,41 @@ import (
 	"time"
 )
 
-const (
-	// dialTimeout is how long a connection may take to come up.
-	dialTimeout = time.Second
-	// shortDialTimeout replaces it for an address that has recently timed out.
-	shortDialTimeout = 300 * time.Millisecond
-	// failureRetention is how long a failure to reach an address is remembered.
-	failureRetention = 30 * time.Second
-	// directRetryDelay is how long after such a failure the worker uses a relay without retrying the
-	// leader's address.
-	directRetryDelay = 5 * time.Second
-	// maxHops is how many redirects are followed without a pause.
-	maxHops = 3
-	// maxAddresses limits how many addresses a worker remembers.
-	maxAddresses = 64
-)
+// maxAddresses limits how many addresses a worker learns.
+const maxAddresses = 64
 
-// dialTarget is the next connection to try.
+// dialTarget is the node that gets the next hello.
 type dialTarget struct {
-	addr      string
-	relay     bool   // ask the node to relay the session
-	leader    string // with relay: the leader's address
-	timeout   time.Duration
-	immediate bool // follow at once, without a pause
+	addr   string
+	relay  bool   // ask the node to relay the session
+	leader string // with relay: the leader's address
 }
 
-// route decides which node to try next. It reads no clock: callers pass the time.
+// route decides which address is the most promising: the leader's if a node has named it, and otherwise each in turn.
 type route struct {
-	given    []string // from the capability; never removed
-	addrs    []string // all known addresses
-	at       int
-	leader   string // the leader's address, from a redirect
-	via      string // the node that sent the redirect
-	relay    bool   // ask via to relay the session
-	hops     int
-	failures map[string]dialFailures
-}
-
-// dialFailures records failures to reach an address.
-type dialFailures struct {
-	first, last time.Time
-	timedOut    bool
-	count       int
+	given       []string // from the current capability; never removed
+	addrs       []string // all known addresses
+	at          int      // the place in addrs whose turn is next
+	preferred   string   // comes once before that, such as the node that has named the leader
+	leader      string   // the leader's address, from a redirect
+	unreachable string   // the leader's address, if the worker has given up on it since the last hello
 }
 
 func newRoute(given, known []string) *route {
-	r := &route{given: given, failures: map[string]dialFailures{}}
-	r.addrs = slices.Clone(given)
-	rand.Shuffle(len(r.addrs), func(i, j int) { r.addrs[i], r.addrs[j] = r.addrs[j], r.addrs[i] })
+	r := &route{}
+	r.setGiven(given)
 	r.addAddresses(known)
 	return r
+}
+
+// setGiven takes the addresses of the capability. New ones come next, in a random order.
+func (r *route) setGiven(given []string) {
+	r.given = given
+	for _, i := range rand.Perm(len(given)) {
+		if !slices.Contains(r.addrs, given[i]) {
+			r.addrs, r.at = slices.Insert(r.addrs, 0, given[i]), 0
+		}
+	}
 }
 
 // addAddresses adds addresses.
@@ -78,107 +63,29 @@ func (r *route) setMembers(addrs []string) {
 	r.addAddresses(addrs)
 }
 
-// nextTarget returns what to try now.
-func (r *route) nextTarget(now time.Time) dialTarget {
-	s := r.chooseTarget()
-	if m := r.failures[s.addr]; !m.last.IsZero() && now.Sub(m.last) < failureRetention && m.timedOut && m.count%4 != 0 { // a distant node needs the full time
-		s.timeout = shortDialTimeout
+// nextAddress returns the address whose turn it is.
+func (r *route) nextAddress() string {
+	addr := r.preferred
+	if addr == "" {
+		addr = r.addrs[r.at%len(r.addrs)]
+		r.at = (r.at + 1) % len(r.addrs)
 	}
-	s.immediate = s.immediate && r.hops < maxHops
-	if s.immediate {
-		r.hops++
-	} else {
-		r.hops = 0
-	}
-	return s
+	r.preferred = ""
+	return addr
 }
 
-func (r *route) chooseTarget() dialTarget {
-	switch {
-	case r.relay:
-		return dialTarget{addr: r.via, relay: true, leader: r.leader, timeout: dialTimeout, immediate: true}
-	case r.leader != "":
-		return dialTarget{addr: r.leader, timeout: dialTimeout, immediate: true}
-	default:
-		return dialTarget{addr: r.addrs[r.at%len(r.addrs)], timeout: dialTimeout}
+// giveUpLeader makes the worker ask the node again that has named the leader, which may know a newer one by now.
+func (r *route) giveUpLeader(isUnreachable bool) {
+	if isUnreachable {
+		r.unreachable = r.leader
 	}
+	r.leader = ""
 }
 
-// advanceAddress discards the last redirect and moves on to the next address.
-func (r *route) advanceAddress() {
-	r.leader, r.via, r.relay = "", "", false
-	r.at = (r.at + 1) % len(r.addrs)
-}
-
-// recordFailure records that the target could not be reached.
-func (r *route) recordFailure(s dialTarget, timedOut bool, now time.Time) {
-	if s.relay { // perhaps the node could not reach the leader
-		r.advanceAddress()
-		return
-	}
-	m := r.failures[s.addr]
-	if now.Sub(m.last) > failureRetention {
-		m = dialFailures{first: now}
-	}
-	m.last, m.timedOut = now, timedOut
-	m.count++
-	r.failures[s.addr] = m
-	if s.addr == r.leader && r.via != s.addr && m.isUnreachable(now) {
-		r.relay = true
-		return
-	}
-	r.advanceAddress()
-}
-
-// recordBusy records that the target is busy. Only the leader is worth waiting for.
-func (r *route) recordBusy(s dialTarget) {
-	delete(r.failures, s.addr)
-	if s.addr != r.leader {
-		r.advanceAddress()
-	}
-}
-
-// isUnreachable reports whether the leader seems alive but unreachable from this worker. A leader that
-// has just died refuses connections, and other nodes soon stop redirecting to it.
-func (m dialFailures) isUnreachable(now time.Time) bool {
-	return m.timedOut || (m.count > 1 && now.Sub(m.first) > 4*shortDialTimeout)
-}
-
-// recordRedirect records a node's answer. leader is empty if the node knows none.
-func (r *route) recordRedirect(s dialTarget, leader string, now time.Time) {
-	if leader == "" || leader == s.addr || (s.relay && leader == s.leader) {
-		r.advanceAddress()
-		return
-	}
-	r.leader, r.via, r.relay = leader, s.addr, false
-	if m, ok := r.failures[leader]; ok && now.Sub(m.last) < directRetryDelay && m.isUnreachable(now) {
-		r.relay = true
-	}
-}
-
-// recordConnected records that a session began.
-func (r *route) recordConnected(s dialTarget) {
-	if !s.relay {
-		delete(r.failures, s.addr)
-	}
-	r.leader, r.via, r.relay, r.hops = "", "", false, 0
-}
-
-// recordLost records that a session ended. The next target is another node.
-func (r *route) recordLost(s dialTarget, silent bool, now time.Time) {
-	r.leader, r.via, r.relay = "", "", false
-	if silent {
-		r.failures[s.addr] = dialFailures{first: now, last: now, timedOut: true, count: 1}
-	}
-	if i := slices.Index(r.addrs, s.addr); i >= 0 {
-		r.at = (i + 1) % len(r.addrs)
-	}
-}
-
-// preferDirect makes the leader's own address the next target.
-func (r *route) preferDirect(leader string) {
-	delete(r.failures, leader)
-	r.leader, r.via, r.relay = leader, leader, false
+// recordLost records that the session with a node has ended. That node's turn comes last.
+func (r *route) recordLost(addr string) {
+	r.leader, r.preferred = "", ""
+	r.at = slices.Index(r.addrs, addr) + 1
 }
 
 // backoff decides how long to wait between connection attempts.
@@ -196,8 +103,8 @@ const (
 )
 
 // nextDelay returns the time to wait before the next attempt: up to 100 ms during a possible
-// election, then growing up to a second. Jitter keeps workers apart.
-func (p *backoff) nextDelay(now time.Time) time.Duration {
+// election, then growing until a round of all addresses takes a second. Jitter keeps workers apart.
+func (p *backoff) nextDelay(now time.Time, addresses int) time.Duration {
 	limit := maxBackoff
 	if p.limit > 0 {
 		limit = min(limit, p.limit)
@@ -205,7 +112,7 @@ func (p *backoff) nextDelay(now time.Time) time.Duration {
 	if now.Sub(p.started) < minBackoffPeriod {
 		p.next = minBackoff
 	} else {
-		p.next = min(max(2*p.next, minBackoff), limit)
+		p.next = max(min(2*p.next, limit/time.Duration(addresses)), minBackoff)
 	}
 	return jitter(p.next)
 }

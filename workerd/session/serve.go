@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
@@ -88,15 +87,8 @@ func reasonOf(err error) string {
 
 type stream = grpc.BidiStreamingClient[pb.WorkerMessage, pb.NodeMessage]
 
-// connectAndServe connects to one node and holds a session with it until that ends.
-func (s *Session) connectAndServe(ctx context.Context, st dialTarget) error {
-	c, err := s.getOrDial(ctx, st)
-	if err != nil {
-		return err
-	}
-	if own := s.identity.currentCapability(); own.NamesBalancer() && slices.Contains(own.Addrs(), st.addr) {
-		defer s.closeConn(st.addr) // the next connection may reach another node
-	}
+// askAndServe says hello on the open connection to one node, and holds a session with it until that ends.
+func (s *Session) askAndServe(ctx context.Context, st dialTarget) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(s.timing.welcomeTimeout+s.extraTimeout(), func() { cancel(errNoAnswer) })
@@ -104,7 +96,7 @@ func (s *Session) connectAndServe(ctx context.Context, st dialTarget) error {
 
 	current, keys, renewed := s.identity.get()
 	asked := Boottime()
-	up, err := pb.NewWorkerServiceClient(c).Session(withCallMetadata(ctx, current, s.cluster))
+	up, err := pb.NewWorkerServiceClient(s.conns[st.addr]).Session(withCallMetadata(ctx, current, s.cluster))
 	if err != nil {
 		return streamError(ctx, err)
 	}
@@ -145,9 +137,6 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	silence := 2*beat + min(beat, time.Second)
 	watchdog := time.AfterFunc(silence+beat, func() { cancel(errSilent) })
 	defer watchdog.Stop()
-	overdueAfter := beat + beat/2
-	overdue := time.NewTimer(overdueAfter)
-	defer overdue.Stop()
 
 	s.out.resetAndOpen()
 	s.Finished(s.host.Results()...)
@@ -160,7 +149,6 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	acks := make(chan *pb.HeartbeatAck, 1)
 	handleAck := func(ack *pb.HeartbeatAck) {
 		watchdog.Reset(silence)
-		overdue.Reset(overdueAfter)
 		select {
 		case acks <- ack:
 		default: // a spare connection is being opened
@@ -169,7 +157,7 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	pager := newPageServer(s)
 	others.Go(func() { pager.run(ctx) })
 	others.Go(func() { received <- s.receiveLoop(up, first, pager, handleAck) })
-	others.Go(func() { s.keepSpareConns(ctx, st.addr, acks, overdue.C) })
+	others.Go(func() { s.keepSpareConns(ctx, st.addr, acks) })
 	others.Go(func() { s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
 		select {
@@ -203,8 +191,8 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	s.logLimiter = logLimiter{}
 	s.backoff.limit = time.Duration(w.ReconnectMaxMs) * time.Millisecond
 	s.learnMembers(w.Addresses)
-	s.route.recordConnected(st)
-	s.spread.turn = time.Time{}
+	s.race.stop()
+	s.spread.turn, s.spread.busyDelay = time.Time{}, 0
 	s.metrics.sessions.Inc()
 	s.log.Info("connected", "leader", w.Leader, "node", st.addr, "relayed", st.relay, "term", w.Term,
 		"session", w.Session, "cluster", w.ClusterId)
@@ -337,7 +325,7 @@ func (s *Session) probeDirectRoute(ctx context.Context, cancel context.CancelCau
 		return
 	}
 	for retry.Sleep(ctx, s.timing.directProbeInterval+jitter(s.timing.directProbeInterval/2)) == nil {
-		if c, err := s.dial(ctx, st.leader, dialTimeout); err == nil {
+		if c, err := s.dial(ctx, st.leader, minSilenceLimit); err == nil {
 			c.Close()
 			cancel(errDirect)
 			return

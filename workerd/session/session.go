@@ -6,20 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/retry"
-	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -48,7 +46,7 @@ type Config struct {
 
 	// Dials limits how many sessions of one process connect at a time, so that they do not starve each
 	// other until all time out; nil: no limit.
-	Dials *semaphore.Weighted
+	Dials DialLimit
 
 	// Disk returns the disk space to report with a heartbeat. It must not block; nil: none is reported.
 	Disk func() *pb.Disk
@@ -86,6 +84,7 @@ type Session struct {
 	// Only Run's goroutine uses these. While it waits for a session to end, keepSpareConns has conns,
 	// and the receiver the others.
 	route      *route
+	race       *race
 	backoff    backoff
 	spread     reconnectSpread
 	fatal      fatalRefusals
@@ -146,25 +145,14 @@ func (s *Session) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
 	defer s.closeAll()
 	s.backoff = backoff{started: time.Now()}
-	first := true
+	s.race = newRace(ctx)
+	defer func() { s.race.stop() }()
 	for {
-		s.dialer.LearnNames(s.route.addrs...)
-		st := s.route.nextTarget(time.Now())
-		if !first && !st.immediate {
-			if retry.Sleep(ctx, s.nextBackoff()) != nil {
-				return nil
-			}
+		addr, err := s.findNode(ctx)
+		if err != nil {
+			return nil
 		}
-		first = false
-		s.closeUnusableConns()
-		if !s.awaitTurn(ctx, st) {
-			if ctx.Err() != nil {
-				return nil
-			}
-			s.route.advanceAddress()
-			continue
-		}
-		err := s.connectAndServe(ctx, st)
+		st, err := s.askNode(ctx, addr)
 		if s.isForgotten {
 			close(s.forgotten)
 			return nil
@@ -172,110 +160,133 @@ func (s *Session) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := s.handleDisconnect(ctx, st, err); err != nil {
+		pause, err := s.handleDisconnect(st, err)
+		if err != nil {
 			return err
+		}
+		if s.isBalancer(addr) && s.route.leader == "" { // the next connection may reach another node
+			s.closeConn(addr)
+			s.drawTurn(s.spread.window / earlyTurnShare)
+		}
+		if retry.Sleep(ctx, pause) != nil {
+			return nil
 		}
 	}
 }
 
-func (s *Session) nextBackoff() time.Duration { return s.backoff.nextDelay(time.Now()) }
+// askNode asks one node for a session, and returns when that has ended. If the node names a leader that the
+// worker cannot reach, askNode asks the node to relay.
+func (s *Session) askNode(ctx context.Context, addr string) (dialTarget, error) {
+	st, unreachable := dialTarget{addr: addr}, s.route.unreachable
+	s.route.unreachable = ""
+	err := s.askAndServe(ctx, st)
+	if to, ok := err.(*redirectError); ok && unreachable != "" && to.leader == unreachable { // not the redirect that ends a session
+		st.relay, st.leader = true, unreachable
+		err = s.askAndServe(ctx, st)
+	}
+	return st, err
+}
 
-// handleDisconnect chooses the next target after a session or a connection attempt has ended. It
-// returns an error if the worker should give up.
-func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error) error {
-	now := time.Now()
+func (s *Session) isBalancer(addr string) bool {
+	own := s.identity.currentCapability()
+	return own.NamesBalancer() && slices.Contains(own.Addrs(), addr)
+}
+
+func (s *Session) nextBackoff() time.Duration {
+	return s.backoff.nextDelay(time.Now(), len(s.route.addrs))
+}
+
+// handleDisconnect updates the route after a session has ended or a hello has failed. It returns the pause
+// before the next attempt, or an error if the worker should give up.
+func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, error) {
+	now, wasNamedLeader := time.Now(), st.addr == s.route.leader
+	if wasNamedLeader && client.Reason(err) != reason.Busy { // a busy leader is worth waiting for
+		s.route.leader, s.route.preferred = "", ""
+	}
 	var elsewhere *redirectError
-	var unreached *dialError
 	var ended *endedError
 	var refused *RefusedError
 	switch {
 	case errors.As(err, &refused):
-		return refused
+		return 0, refused
 	case errors.As(err, &ended) && client.Reason(ended.err) == reason.Unauthenticated:
 		// The node had accepted the worker, so the capability must have been revoked since. That also
 		// ended the leases, and no other node's answer can change it.
-		return &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(errorText(ended.err))}
+		return 0, &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(errorText(ended.err))}
 	case errors.As(err, &ended):
-		s.handleSessionEnd(st, ended, now)
-		if !errors.Is(ended, errRenewed) && !errors.Is(ended, errDirect) { // all workers may be reconnecting now
-			s.delayFirstReconnect(ctx, st.addr)
-		}
-	case mtls.Busy(err) || client.Reason(err) == reason.Busy:
+		return s.handleSessionEnd(st, ended, now), nil
+	case client.Reason(err) == reason.Busy:
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
-		s.spread.recordBusy()
-		s.route.recordBusy(st)
-		s.delayReconnect(ctx)
+		return s.drawTurn(s.spread.recordBusy(false, now)), nil
 	case errors.As(err, &elsewhere):
-		if elsewhere.leader == "" { // without a leader, no refusal is final
-			s.fatal.reset()
-			s.delayNextHello(ctx)
+		if s.followRedirect(st, elsewhere, now) && !wasNamedLeader { // nodes that name each other get a pause
+			return 0, nil
 		}
-		s.followRedirect(st, elsewhere, now)
-	case errors.As(err, &unreached):
-		s.warnLimited(now, "could not reach node", "node", st.addr, "error", errorText(err))
-		s.closeConn(st.addr)
-		wasLeader := st.addr == s.route.leader
-		s.route.recordFailure(st, unreached.timedOut, now)
-		if unreached.timedOut {
-			s.spread.recordTimeout()
-		}
-		switch {
-		case !syserr.IsConnectionRefused(err): // refused connections put no load on a node
-			s.delayReconnect(ctx)
-		case wasLeader && len(s.conns) > 0: // the nodes have not noticed yet that it is gone
-			s.delayNextHello(ctx)
-		}
+		return s.helloPause(), nil
 	case s.isAwaitingSetup(err):
 		s.warnLimited(now, "the cluster does not accept this worker yet: waiting for weir setup finish", "node", st.addr, "error", errorText(err))
-		s.route.advanceAddress()
-		_ = retry.Sleep(ctx, jitter(fatalBackoff))
-	default:
-		return s.handleRefusal(ctx, st, err, now)
+		return jitter(fatalBackoff), nil
 	}
-	return nil
+	return s.handleRefusal(st, err, now)
 }
 
-// handleSessionEnd records the end of a session and chooses the next target.
-func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) {
+// handleSessionEnd records the end of a session, and returns the pause before the first attempt.
+func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) time.Duration {
 	s.fatal.reset()
 	s.backoff = backoff{started: now, limit: s.backoff.limit}
 	s.logLimiter = logLimiter{}
 	s.metrics.lost.WithLabelValues(e.metricLabel()).Inc()
+	s.route.recordLost(st.addr)
 	var elsewhere *redirectError
 	switch {
 	case errors.As(e, &elsewhere):
-		s.route.recordLost(st, false, now)
-		s.followRedirect(st, elsewhere, now)
+		s.followRedirect(dialTarget{addr: st.addr}, elsewhere, now)
 	case errors.Is(e, errRenewed):
 		s.log.Info("reconnecting with the reloaded capability")
-		s.route.addAddresses(s.identity.currentCapability().Addrs())
 		s.closeConn(st.addr) // other authorities may be trusted now
-		if !st.relay {
-			s.route.preferDirect(st.addr)
-		}
+		s.route.preferred = st.addr
+		return 0
 	case errors.Is(e, errDirect):
 		s.log.Info("leader is reachable directly again: reconnecting", "leader", st.leader)
-		s.route.preferDirect(st.leader)
+		s.route.leader = st.leader
+		return 0
 	default:
 		s.log.Warn("lost session: looking for the leader while running jobs continue", "node", st.addr, "error", errorText(e.err))
 		s.closeConn(st.addr)
-		s.route.recordLost(st, errors.Is(e, errSilent), now)
 	}
+	if s.isBalancer(st.addr) {
+		s.route.preferred = st.addr
+	}
+	// All workers may be reconnecting now. Each asks on its spare connections before its turn for a handshake.
+	s.spread.end, s.spread.lost = now.Add(s.spread.window), st.addr
+	pause := s.drawTurn(s.spread.window/earlyTurnShare) / 2
+	if s.route.leader == "" {
+		return max(pause, s.nextBackoff())
+	}
+	return pause
 }
 
-// followRedirect makes the leader named in a redirect the next target.
-func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time) {
+// followRedirect makes the leader that a redirect names the next address, and reports whether that is promising.
+func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time) bool {
 	s.metrics.redirects.Inc()
-	s.spread.timeouts = 0
 	if s.logLimiter.allowMessage("redirect "+st.addr+to.leader+to.why, now) {
 		s.log.Info("redirected", "by", st.addr, "leader", to.leader, "why", to.why)
 	}
 	s.route.addAddresses(to.addresses)
-	s.route.recordRedirect(st, to.leader, now)
+	if to.leader == "" { // without a leader, no refusal is final
+		s.fatal.reset()
+		return false
+	}
+	mayBeGone := to.leader == s.spread.lost && now.Before(s.spread.turn) // to ask again is better than to wait for the turn
+	if st.relay || to.leader == st.addr || mayBeGone {
+		return false
+	}
+	s.route.leader, s.route.preferred = to.leader, st.addr
+	return true
 }
 
-// handleRefusal handles an answer that is neither a welcome nor a redirect.
-func (s *Session) handleRefusal(ctx context.Context, st dialTarget, err error, now time.Time) error {
+// handleRefusal handles an answer that is neither a welcome nor a redirect. Its results are those of handleDisconnect.
+func (s *Session) handleRefusal(st dialTarget, err error, now time.Time) (time.Duration, error) {
 	v := classifyError(err)
 	if v != classFatal {
 		s.fatal.reset()
@@ -284,32 +295,19 @@ func (s *Session) handleRefusal(ctx context.Context, st dialTarget, err error, n
 	case classFatal:
 		s.warnLimited(now, "node refused this worker", "node", st.addr, "error", errorText(err))
 		if s.fatal.recordAndCheckLimit(now) {
-			return &RefusedError{Reason: reasonOf(err), Err: errors.New(errorText(err))}
+			return 0, &RefusedError{Reason: reasonOf(err), Err: errors.New(errorText(err))}
 		}
-		s.route.advanceAddress()
-		_ = retry.Sleep(ctx, jitter(fatalBackoff))
+		return jitter(fatalBackoff), nil
 	case classPersistent:
 		s.refusals++
 		s.warnLimited(now, "cluster does not admit this worker: retrying", "node", st.addr, "error", errorText(err))
 		if client.Reason(err) == reason.Fenced {
 			s.stopAll(errorText(err))
 		}
-		s.route.advanceAddress()
-		_ = retry.Sleep(ctx, refusalBackoff(s.refusals))
-	default:
-		s.warnLimited(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", errorText(err))
-		if client.Reason(err) != "" { // the node responds, but knows no leader
-			s.delayNextHello(ctx)
-			s.route.advanceAddress()
-			break
-		}
-		if !now.Before(s.spread.turn) { // otherwise this was a spare connection, and the turn is delay enough
-			s.delayReconnect(ctx)
-		}
-		s.closeConn(st.addr)
-		s.route.recordFailure(st, errors.Is(err, errNoAnswer), now)
+		return refusalBackoff(s.refusals), nil
 	}
-	return nil
+	s.warnLimited(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", errorText(err))
+	return s.helloPause(), nil
 }
 
 // stopAll fences all running attempts: the cluster has said that their leases are over.
@@ -330,25 +328,7 @@ func (s *Session) warnLimited(now time.Time, what string, args ...any) {
 	}
 }
 
-// getOrDial returns a connection to the target, reusing an open one.
-func (s *Session) getOrDial(ctx context.Context, st dialTarget) (*conn, error) {
-	if c, ok := s.conns[st.addr]; ok {
-		return c, nil
-	}
-	c, err := s.dial(ctx, st.addr, st.timeout+s.extraTimeout())
-	if err == nil {
-		s.conns[st.addr] = c
-	}
-	return c, err
-}
-
 func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration) (*conn, error) {
-	if s.cfg.Dials != nil {
-		if err := s.cfg.Dials.Acquire(ctx, 1); err != nil {
-			return nil, err
-		}
-		defer s.cfg.Dials.Release(1)
-	}
 	return dialNode(ctx, s.dialer, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout)
 }
 

@@ -2,10 +2,8 @@ package session
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/syserr"
@@ -24,23 +22,14 @@ const fillingGrowth = 500 * time.Millisecond
 
 // keepSpareConns keeps a connection open to each node besides the session's own, until ctx ends. After
 // an election the worker then needs no handshake, which is most of what a returning worker costs.
-//
-// It follows the leader's answers to heartbeats, and checks the connections when an answer is overdue.
-func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck, overdue <-chan time.Time) {
+func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck) {
 	plan := sparePlan{notBefore: s.spread.end, dialAt: map[string]time.Time{}}
 	for ctx.Err() == nil {
 		select {
 		case ack := <-acks:
 			s.updateSpareConns(ctx, sessionAddr, ack, &plan)
-		case <-overdue:
-			s.closeSilentSpares(ctx, sessionAddr)
 		case <-ctx.Done():
 		}
-	}
-	select {
-	case <-overdue: // a slow dial has left no time for the check, so this closes all
-		s.closeSilentSpares(ctx, sessionAddr)
-	default:
 	}
 }
 
@@ -63,46 +52,20 @@ func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack 
 		return
 	}
 	for _, addr := range wanted {
-		if s.conns[addr] == nil && plan.isDue(addr, time.Now()) {
+		if s.conns[addr] == nil && plan.isDue(addr, time.Now()) && s.cfg.Dials.tryAcquire() {
 			s.dialSpare(ctx, addr, plan)
+			s.cfg.Dials.release()
 		}
 	}
 }
 
-// closeSilentSpares closes the spare connections that do not answer before the session ends. Whatever has
-// silenced the leader, such as a NAT gateway that has restarted, may have silenced them too. To wait for a
-// welcome on each in turn would take longer than a lease lasts.
-func (s *Session) closeSilentSpares(ctx context.Context, sessionAddr string) {
-	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout+maxExtraTimeout, errSilent)
-	defer cancel()
-	silent := make(chan string, len(s.conns))
-	var checks sync.WaitGroup
-	for addr, c := range s.conns {
-		checks.Go(func() {
-			if addr != sessionAddr && !c.isAnswering(ctx) {
-				silent <- addr
-			}
-		})
-	}
-	checks.Wait()
-	close(silent)
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, errSilent) { // the leader's connection was not silent after all
-		return
-	}
-	for addr := range silent {
-		s.log.Debug("closing a spare connection that does not answer", "node", addr)
-		s.closeConn(addr)
-	}
-}
-
 func (s *Session) dialSpare(ctx context.Context, addr string, plan *sparePlan) {
-	c, err := s.dial(ctx, addr, dialTimeout+maxExtraTimeout)
+	c, err := s.dial(ctx, addr, dialTimeout)
 	if err != nil {
 		s.log.Debug("no spare connection", "node", addr, "error", errorText(err))
 		plan.scheduleDial(addr, time.Now().Add(spareDelayAfter(err)))
 		return
 	}
-	c.Connect()
 	s.conns[addr] = c
 	delete(plan.dialAt, addr)
 }
@@ -112,7 +75,7 @@ func (s *Session) dialSpare(ctx context.Context, addr string, plan *sparePlan) {
 type sparePlan struct {
 	window    time.Duration
 	isFilling bool      // new workers are still arriving, and need the nodes' handshakes more
-	notBefore time.Time // likewise those that return after an election
+	notBefore time.Time // no spare is dialled before this time, so that returning workers get the handshakes
 	dialAt    map[string]time.Time
 }
 

@@ -1,128 +1,124 @@
 package session
 
 import (
-	"context"
 	"math/rand/v2"
 	"time"
-
-	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
-	// maxBusyWindow limits the delay of a worker that nodes reject because too many connect at once.
-	maxBusyWindow = 30 * time.Second
+	// minAttemptDelay is how long an address has to answer before the worker tries the next one too.
+	minAttemptDelay = 150 * time.Millisecond
+	// minSilenceLimit is how long a dial may stay unanswered before the worker dials again, or asks for a relay.
+	minSilenceLimit = time.Second
+	// maxBusyDelay limits the delay of a worker that nodes reject because too many connect at once.
+	maxBusyDelay = 30 * time.Second
 	// maxExtraTimeout is roughly the nodes' handshake timeout.
 	maxExtraTimeout = 4 * time.Second
-	// spareSpeedup is how much sooner a worker asks on a spare connection than it would open a new one.
+	// spareSpeedup is how much sooner than in the whole window all workers can ask on open connections.
 	spareSpeedup = 8
+	// earlyTurnShare is the part of the window in which a worker first tries a handshake. Usually few need one.
+	earlyTurnShare = 4
 )
 
 // reconnectSpread spreads the connection attempts of many workers over a window of time.
 type reconnectSpread struct {
-	window   time.Duration // the leader's latest value, widened if nodes have been busy since
-	ttl      time.Duration // lease TTL of the last session; 0: there was none
-	timeouts int           // since a node last answered
+	window    time.Duration // the time that all workers need for a handshake each: the leader's value, or busyDelay
+	ttl       time.Duration // lease TTL of the last session; 0: there was none
+	busyDelay time.Duration // doubles whenever a node is busy; 0: none has been since the last session
 
-	// Until its turn for a handshake, a worker only asks on its spare connections.
-	turn time.Time
+	turn time.Time // before this time, the worker only asks on its open connections
 	end  time.Time // of the window since the last session
 	lost string    // the node of that session
 }
 
-// recordBusy records that a busy node has rejected this worker.
-// The first time, it only waits as long as a worker without spare connections: nodes of release 0.5.0
-// admit no more than that, and the early workers may have taken the place of one whose turn it was.
-func (c *reconnectSpread) recordBusy() {
-	if c.window > 0 && !c.turn.IsZero() {
-		c.turn = time.Time{}
-		return
+// recordBusy records that a busy node has refused a handshake or a hello, and returns the longest delay before the next.
+// A second refusal shows that many workers need a handshake, so they share the rest of the window.
+func (c *reconnectSpread) recordBusy(isHandshake bool, now time.Time) time.Duration {
+	isRepeated := c.busyDelay > 0
+	c.busyDelay = min(max(2*c.busyDelay, time.Second), maxBusyDelay)
+	c.window = max(c.window, c.busyDelay)
+	if isHandshake && isRepeated {
+		return max(c.busyDelay, c.window/earlyTurnShare, c.end.Sub(now))
 	}
-	c.widenWindow(maxBusyWindow)
+	return max(c.busyDelay, c.window/earlyTurnShare)
 }
 
-// recordTimeout records that a node did not answer in time, perhaps because many workers are
-// connecting. A worker that has just started can only infer that from several timeouts in a row.
-func (c *reconnectSpread) recordTimeout() {
-	c.timeouts++
-	if c.window > 0 || (c.ttl == 0 && c.timeouts >= 3) {
-		c.widenWindow(maxExtraTimeout)
-	}
-}
-
-func (c *reconnectSpread) widenWindow(most time.Duration) {
-	c.window = max(c.window, min(2*c.window, most), time.Second)
-}
-
-// maxDelay returns the longest delay before a connection attempt. It is shorter for a worker with
-// leases, and shortest while a renewal can still save its builds.
-func (c *reconnectSpread) maxDelay(leases bool, unrenewed time.Duration) time.Duration {
+// limitDelay shortens a delay for a worker with leases, and most while a renewal can still save its builds.
+func (c *reconnectSpread) limitDelay(delay time.Duration, leases bool, unrenewed time.Duration) time.Duration {
 	switch {
 	case !leases:
-		return c.window
+		return delay
 	case unrenewed < c.ttl:
-		return min(c.window, c.ttl/15, maxExtraTimeout)
+		return min(delay, c.ttl/15, maxExtraTimeout)
 	}
-	return min(c.window, maxExtraTimeout)
-}
-
-// spareDelay is like maxDelay, for an attempt on a spare connection.
-func (c *reconnectSpread) spareDelay(leases bool, unrenewed time.Duration) time.Duration {
-	delay := c.window / spareSpeedup
-	if leases {
-		delay /= 2
-	}
-	return min(delay, c.maxDelay(leases, unrenewed))
+	return min(delay, maxExtraTimeout)
 }
 
 func (s *Session) hasLeases() bool { return len(s.host.Running()) > 0 || len(s.host.Results()) > 0 }
 
-func (s *Session) maxReconnectDelay() time.Duration {
-	return s.spread.maxDelay(s.hasLeases(), Boottime()-s.Renewed())
+func (s *Session) limitDelay(delay time.Duration) time.Duration {
+	return s.spread.limitDelay(delay, s.hasLeases(), Boottime()-s.Renewed())
 }
 
-func (s *Session) maxSpareDelay() time.Duration {
-	return s.spread.spareDelay(s.hasLeases(), Boottime()-s.Renewed())
+// drawTurn chooses a random time for the worker's next handshake, and returns how far away it is.
+func (s *Session) drawTurn(longest time.Duration) time.Duration {
+	delay := rand.N(s.limitDelay(longest) + 1)
+	s.spread.turn = time.Now().Add(delay)
+	return delay
 }
 
-// delayFirstReconnect draws the worker's turn after a session with the node at lost has ended. It sleeps
-// for a part of that time.
-func (s *Session) delayFirstReconnect(ctx context.Context, lost string) {
-	now, delay := time.Now(), rand.N(s.maxReconnectDelay()+1)
-	s.spread.turn, s.spread.end, s.spread.lost = now.Add(delay), now.Add(s.spread.window), lost
-	_ = retry.Sleep(ctx, min(delay, rand.N(s.maxSpareDelay()+1)))
-}
-
-// delayReconnect sleeps for a random time, so that workers do not all connect at once.
-func (s *Session) delayReconnect(ctx context.Context) {
-	_ = retry.Sleep(ctx, rand.N(s.maxReconnectDelay()+1))
-}
-
-// delayNextHello sleeps while the nodes elect a leader. Asking a node again needs no handshake.
-func (s *Session) delayNextHello(ctx context.Context) {
-	if len(s.conns) == 0 { // the node is behind a load balancer
-		s.delayReconnect(ctx)
-		return
+// claimHandshake reports whether the worker may dial now. If so, the caller must release its place in Config.Dials.
+func (s *Session) claimHandshake() bool {
+	if time.Now().Before(s.spread.turn) {
+		return false
 	}
-	_ = retry.Sleep(ctx, jitter(s.maxSpareDelay()))
+	if !s.cfg.Dials.tryAcquire() {
+		s.drawTurn(time.Second)
+		return false
+	}
+	return true
 }
 
-// awaitTurn waits until the worker may open a connection to the target, if it has none. It returns
-// false if the worker should rather ask another node, or if ctx ends.
-func (s *Session) awaitTurn(ctx context.Context, st dialTarget) bool {
-	wait := time.Until(s.spread.turn)
-	if wait <= 0 || s.conns[st.addr] != nil {
+// spareDelay returns the time over which the workers spread their hellos on open connections.
+func (s *Session) spareDelay() time.Duration {
+	if s.hasLeases() {
+		return s.limitDelay(s.spread.window / spareSpeedup / 2)
+	}
+	return s.spread.window / spareSpeedup
+}
+
+// helloPause returns the pause after a node has not led the worker to a leader.
+func (s *Session) helloPause() time.Duration { return max(s.nextBackoff(), jitter(s.spareDelay())) }
+
+// attemptDelay returns the time between two attempts. It is longer in a large pool, whose nodes are slow after an election.
+func (s *Session) attemptDelay() time.Duration {
+	if s.hasLeases() {
+		return max(minAttemptDelay, s.spareDelay()/2)
+	}
+	return max(minAttemptDelay, s.spareDelay())
+}
+
+func (s *Session) silenceLimit() time.Duration { return max(minSilenceLimit, 2*s.attemptDelay()) }
+
+// extraTimeout returns how much longer a welcome may take under load. Giving up early would waste the node's work.
+func (s *Session) extraTimeout() time.Duration {
+	return min(s.limitDelay(s.spread.window), maxExtraTimeout)
+}
+
+// DialLimit limits how many sessions of one process dial at a time to find a node. nil is no limit.
+type DialLimit chan struct{}
+
+func (l DialLimit) tryAcquire() bool {
+	select {
+	case l <- struct{}{}:
 		return true
+	default:
+		return l == nil
 	}
-	isNewLeader := st.addr == s.route.leader && st.addr != s.spread.lost
-	if isNewLeader || len(s.conns) == 0 {
-		return retry.Sleep(ctx, wait) == nil
-	}
-	if st.addr == s.route.leader { // the nodes have not noticed yet that it is gone, or it is not
-		_ = retry.Sleep(ctx, min(wait, jitter(s.maxSpareDelay())))
-	}
-	return false
 }
 
-// extraTimeout returns how much to extend timeouts under load. Giving up early would waste the node's
-// work.
-func (s *Session) extraTimeout() time.Duration { return min(s.maxReconnectDelay(), maxExtraTimeout) }
+func (l DialLimit) release() {
+	if l != nil {
+		<-l
+	}
+}

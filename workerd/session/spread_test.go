@@ -13,37 +13,22 @@ import (
 
 func TestReconnectDelayIsShorterWithLeases(t *testing.T) {
 	const s = time.Second
-	few, many := reconnectSpread{ttl: 15 * s}, reconnectSpread{ttl: 15 * s, window: 25 * s}
-	refused, fresh := few, reconnectSpread{}
-	for range 100 {
-		refused.recordBusy()
-		few.recordTimeout()
-		fresh.recordTimeout()
-	}
+	spread := reconnectSpread{ttl: 15 * s}
 	for _, c := range []struct {
-		crowd           reconnectSpread
 		leases          bool
 		unrenewed, want time.Duration
-	}{
-		{few, false, 0, 0}, {many, false, 0, 25 * s}, {many, true, 7 * s, s}, {many, true, 20 * s, 4 * s},
-		{refused, false, 0, 30 * s}, {refused, true, 0, s}, {fresh, false, 0, 4 * s},
-	} {
-		if got := c.crowd.maxDelay(c.leases, c.unrenewed); got != c.want {
-			t.Errorf("%+v: it spares %v", c, got)
+	}{{false, 0, 25 * s}, {true, 7 * s, s}, {true, 20 * s, 4 * s}} {
+		if got := spread.limitDelay(25*s, c.leases, c.unrenewed); got != c.want {
+			t.Errorf("%+v: the delay is %v", c, got)
 		}
 	}
 }
 
-// A node of an earlier release refuses hellos that come early. The worker then waits as long as that
-// release's workers do, and no longer.
-func TestEarlyRefusalDoesNotWidenTheWindow(t *testing.T) {
-	for _, untilTurn := range []time.Duration{time.Hour, -time.Millisecond} {
-		spread := reconnectSpread{window: 5 * time.Second, turn: time.Now().Add(untilTurn)}
-		for _, want := range []time.Duration{5 * time.Second, 10 * time.Second} {
-			spread.recordBusy()
-			if spread.window != want {
-				t.Errorf("with the turn in %v, the window is %v, want %v", untilTurn, spread.window, want)
-			}
+func TestBusyDelayGrowsWithoutAWindow(t *testing.T) {
+	var spread reconnectSpread
+	for _, want := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
+		if got := spread.recordBusy(true, epoch); got != want*time.Second {
+			t.Errorf("the delay is %v, want %v", got, want*time.Second)
 		}
 	}
 }

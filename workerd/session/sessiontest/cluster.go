@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -37,13 +38,24 @@ type Cluster struct {
 // Start runs n nodes until the test ends. Their certificate also has these host names.
 func Start(t testing.TB, n int, hosts ...string) *Cluster {
 	t.Helper()
+	return startOn(t, nil, n, hosts)
+}
+
+// StartInMemory is Start for a test on a fake clock. Its nodes cannot start again at the same address.
+func StartInMemory(t testing.TB, network *dialtest.Memory, n int) *Cluster {
+	t.Helper()
+	return startOn(t, network, n, nil)
+}
+
+func startOn(t testing.TB, memory *dialtest.Memory, n int, hosts []string) *Cluster {
+	t.Helper()
 	ca, err := mtls.NewAuthority("test cluster", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &Cluster{hosts: hosts, ca: ca, token: capability.NewToken()}
 	for range n {
-		node := &Node{tls: c.tlsConfig(t)}
+		node := &Node{tls: c.tlsConfig(t), memory: memory}
 		node.Start(t)
 		t.Cleanup(node.Kill)
 		c.Nodes = append(c.Nodes, node)
@@ -103,6 +115,7 @@ type Node struct {
 	Addr     string
 	tls      *tls.Config
 	firewall firewall
+	memory   *dialtest.Memory // nil: the node listens on loopback
 
 	mu      sync.Mutex
 	session func(Stream) error
@@ -151,8 +164,7 @@ func (n *Node) ShipLogs(s LogStream) error {
 // Start runs the node, at the same address as before.
 func (n *Node) Start(t testing.TB) {
 	t.Helper()
-	addr := cmp.Or(n.Addr, "127.0.0.1:0")
-	lis, err := net.Listen("tcp", addr)
+	lis, err := n.listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,6 +179,13 @@ func (n *Node) Start(t testing.TB) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.server, n.lis, n.done = server, behind, done
+}
+
+func (n *Node) listen() (net.Listener, error) {
+	if n.memory != nil {
+		return n.memory.Listen(), nil
+	}
+	return net.Listen("tcp", cmp.Or(n.Addr, "127.0.0.1:0"))
 }
 
 // Kill ends the node at once: its connections break and new ones are refused.
