@@ -186,15 +186,11 @@ func (n *node) fetchTimedReport(ctx context.Context, p *pool) timedReport {
 	return timedReport{report, n, time.Since(begun)}
 }
 
-// recentFailuresLocked returns the addresses of the nodes that calls avoid, with the latest failure last.
-func (p *pool) recentFailuresLocked() (addrs []string) {
-	byFailure := func(a, b *node) int { return p.failedAt[a].Compare(p.failedAt[b]) }
-	for _, n := range slices.SortedStableFunc(slices.Values(p.nodes), byFailure) {
-		if time.Since(p.failedAt[n]) < reviewInterval {
-			addrs = append(addrs, n.addr)
-		}
-	}
-	return addrs
+// failedNodesLocked returns the nodes that calls avoid, with the latest failure last.
+func (p *pool) failedNodesLocked() []*node {
+	failed := slices.DeleteFunc(slices.Clone(p.nodes), func(n *node) bool { return time.Since(p.failedAt[n]) >= reviewInterval })
+	slices.SortStableFunc(failed, func(a, b *node) int { return p.failedAt[a].Compare(p.failedAt[b]) })
+	return failed
 }
 
 // reviewChoiceLocked looks for a nearer node in the background, if calls go to a far one and it is time. So a client
@@ -205,7 +201,10 @@ func (p *pool) reviewChoiceLocked() {
 		return
 	}
 	p.nextReview = time.Now().Add(reviewInterval)
-	failed := p.recentFailuresLocked()
+	var failed []string
+	for _, n := range p.failedNodesLocked() {
+		failed = append(failed, n.addr)
+	}
 	p.reviewing.Go(func() {
 		best, works := p.findNearest(p.lifetime, failed, func(r timedReport) bool { return r.node == current })
 		p.mu.Lock()

@@ -183,14 +183,10 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 		return n, nil
 	}
 	p.mu.Lock()
-	listed, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.recentFailuresLocked()
+	listed, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.failedNodesLocked()
 	p.mu.Unlock()
-	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n.addr) })
-	var avoided []*node
-	for _, addr := range failed {
-		avoided = append(avoided, p.nodes[slices.Index(p.addrs, addr)])
-	}
-	groups, found, failures := [][]*node{fresh, avoided, unlisted}, make([]*node, 3), new(sync.Map)
+	fresh := slices.DeleteFunc(slices.Clone(listed), func(n *node) bool { return slices.Contains(failed, n) })
+	groups, found, failures := [][]*node{fresh, failed, unlisted}, make([]*node, 3), new(sync.Map)
 	winner := dial.Race(ctx, len(groups), fallbackDelay+p.line.recentDelay(), func(ctx context.Context, i int) bool {
 		if i == 0 {
 			found[i] = p.connectNearest(ctx, groups[i], failures)

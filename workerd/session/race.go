@@ -121,7 +121,7 @@ func (s *Session) startAttempt(addr string) *attempt {
 			a.err = dial.Probe(r.ctx, a.conn)
 		} else {
 			a.conn, a.err = s.dial(r.ctx, addr, dialTimeout)
-			s.cfg.Dials.release()
+			s.cfg.Dials.Release(1)
 		}
 		select {
 		case r.results <- a:

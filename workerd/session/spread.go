@@ -72,7 +72,7 @@ func (s *Session) claimHandshake() bool {
 	if time.Now().Before(s.spread.turn) {
 		return false
 	}
-	if !s.cfg.Dials.tryAcquire() {
+	if !s.cfg.Dials.TryAcquire(1) {
 		s.drawTurn(time.Second)
 		return false
 	}
@@ -103,22 +103,4 @@ func (s *Session) silenceLimit() time.Duration { return max(minSilenceLimit, 2*s
 // extraTimeout returns how much longer a welcome may take under load. Giving up early would waste the node's work.
 func (s *Session) extraTimeout() time.Duration {
 	return min(s.limitDelay(s.spread.window), maxExtraTimeout)
-}
-
-// DialLimit limits how many sessions of one process dial at a time to find a node. nil is no limit.
-type DialLimit chan struct{}
-
-func (l DialLimit) tryAcquire() bool {
-	select {
-	case l <- struct{}{}:
-		return true
-	default:
-		return l == nil
-	}
-}
-
-func (l DialLimit) release() {
-	if l != nil {
-		<-l
-	}
 }
