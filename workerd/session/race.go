@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -152,8 +153,8 @@ func (s *Session) finishAttempt(a *attempt) bool {
 		s.closeConn(a.addr)
 		s.conns[a.addr] = a.conn
 	}
-	s.closeUnusableConns() // the capability may have been reloaded meanwhile
-	if a.err != nil || s.conns[a.addr] != a.conn {
+	isTrusted := a.err == nil && slices.Equal(a.conn.pins, s.Capability().Pins()) // the capability may have been reloaded meanwhile
+	if !isTrusted || s.conns[a.addr] != a.conn {
 		return false
 	}
 	delete(s.race.silentSince, a.addr)

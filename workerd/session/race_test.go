@@ -81,7 +81,7 @@ func playHistory(t *testing.T, random *rand.Rand) {
 		if took, promised := time.Since(begun), max(3*time.Second, window); took > promised {
 			t.Errorf("the worker is back after %v, but was promised %v", took, promised)
 		}
-		if link.Relay && conditions[leader] == works {
+		if link.Relay && conditions[leader] == works && election == 0 { // an election may end just before a hello for a relay
 			t.Errorf("%s relays the session, although the leader can be reached", link.Addr)
 		}
 	}
