@@ -33,6 +33,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.StateHashes = stateHashes(s.store)
 	ends, _ := s.expiry.warningAt(time.Now())
 	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), s.logs.Trouble(), s.clocks.skewWarning(), s.clocks.clusterTimeWarning(), s.same.currentWarning(), s.logs.Away(), s.logs.Unmoved()}
+	all = append(all, s.mux.DescriptorWarning())
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
 	if st.State == "leader" { // one node is enough to say it

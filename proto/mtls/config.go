@@ -16,9 +16,12 @@ const (
 	// ProtoWorker is never chosen. Workers offer it besides gRPC, so that a node can tell them from
 	// clients before it spends time on a handshake.
 	ProtoWorker = "weir-worker"
+	// ProtoSpare is never chosen either. Workers also offer it on a spare connection, which a node
+	// refuses first when it is short of file descriptors.
+	ProtoSpare = "weir-spare"
 )
 
-// Busy reports whether a node has refused a handshake because too many callers connect at once.
+// Busy reports whether a node has refused a handshake because too many callers connect, at once or in all.
 // TLS has no alert for that, so it arrives as an internal error alert.
 func Busy(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "remote error: tls: internal error")

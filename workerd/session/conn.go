@@ -57,10 +57,10 @@ func newDialer(proxy *url.URL) dial.Dialer {
 	}}
 }
 
-// dialNode connects to addr and checks that it is a node of the pinned cluster.
-func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, agent string, timeout time.Duration) (*conn, error) {
+// dialNode connects to addr and checks that it is a node of the pinned cluster. It offers protocols besides the usual ones.
+func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, agent string, timeout time.Duration, protocols ...string) (*conn, error) {
 	timeout += d.ExtraTime()
-	raw, err := dialTLS(ctx, d, addr, pins, timeout)
+	raw, err := dialTLS(ctx, d, addr, pins, timeout, protocols)
 	if _, lookup := errors.AsType[*net.DNSError](err); isTimeout(err) && !lookup {
 		return nil, &dialError{addr: addr, err: fmt.Errorf("no connection within %v", timeout)}
 	}
@@ -97,7 +97,7 @@ func (c *conn) isUsable(pins []mtls.Pin) bool {
 	return isOpen && slices.Equal(c.pins, pins) && time.Now().Before(c.expires)
 }
 
-func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, timeout time.Duration) (*tls.Conn, error) {
+func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, timeout time.Duration, protocols []string) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	tcp, err := d.Dial(ctx, addr)
@@ -105,7 +105,7 @@ func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, t
 		return nil, err
 	}
 	config := mtls.PinnedConfig(pins, addr, mtls.ProtoGRPC)
-	config.NextProtos = append(config.NextProtos, mtls.ProtoWorker)
+	config.NextProtos = slices.Concat(config.NextProtos, []string{mtls.ProtoWorker}, protocols)
 	conn := tls.Client(tcp, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = tcp.Close() // the handshake error is the one to report

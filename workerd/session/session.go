@@ -332,8 +332,8 @@ func (s *Session) warnLimited(now time.Time, what string, args ...any) {
 	}
 }
 
-func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration) (*conn, error) {
-	return dialNode(ctx, s.dialer, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout)
+func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration, protocols ...string) (*conn, error) {
+	return dialNode(ctx, s.dialer, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout, protocols...)
 }
 
 // learnMembers records the members' addresses and resolves them now, in case DNS fails later.

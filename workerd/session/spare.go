@@ -60,7 +60,7 @@ func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack 
 }
 
 func (s *Session) dialSpare(ctx context.Context, addr string, plan *sparePlan) {
-	c, err := s.dial(ctx, addr, dialTimeout)
+	c, err := s.dial(ctx, addr, dialTimeout, mtls.ProtoSpare)
 	if err != nil {
 		s.log.Debug("no spare connection", "node", addr, "error", errorText(err))
 		plan.scheduleDial(addr, time.Now().Add(spareDelayAfter(err)))

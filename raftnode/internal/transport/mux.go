@@ -31,9 +31,10 @@ type Mux struct {
 	log    hclog.Logger
 	audit  func(remote, what string)
 
-	grpc, raft muxListener
-	stop       sync.Once
-	certified  sync.Map // open connections whose callers have certificates: *untrackingConn to *tls.Conn
+	descriptors descriptorGuard
+	grpc, raft  muxListener
+	stop        sync.Once
+	certified   sync.Map // open connections whose callers have certificates: *untrackingConn to *tls.Conn
 }
 
 // NewMux takes over a TCP listener. The configuration must offer both protocols and verify a
@@ -42,7 +43,8 @@ func NewMux(tcp net.Listener, config *tls.Config, log hclog.Logger, audit func(r
 	if audit == nil {
 		audit = func(string, string) {}
 	}
-	m := &Mux{tcp: tcp, config: paceHandshakes(demandNodeForRaft(config), NewAdmission), log: log, audit: audit}
+	m := &Mux{tcp: tcp, log: log, audit: audit, descriptors: descriptorGuard{measure: measureDescriptors}}
+	m.config = m.descriptors.refuseWorkers(paceHandshakes(demandNodeForRaft(config), NewAdmission))
 	for _, l := range []*muxListener{&m.grpc, &m.raft} {
 		l.conns, l.done, l.addr = make(chan net.Conn), make(chan struct{}), tcp.Addr()
 	}
@@ -110,6 +112,8 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, raw net.Conn) (net.Conn, *m
 	protocol := conn.ConnectionState().NegotiatedProtocol
 	if err == nil && len(conn.ConnectionState().VerifiedChains) > 0 {
 		m.certified.Store(noted, conn)
+	} else if err == nil {
+		err = m.descriptors.checkClient(raw)
 	}
 	switch {
 	case err == nil && protocol == mtls.ProtoGRPC:
