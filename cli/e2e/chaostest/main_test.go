@@ -25,7 +25,7 @@ var (
 	duration   = flag.Duration("for", 0, "inject faults for this `time`, whatever -faults says")
 	buildTo    = flag.String("build", "", "only build the programs, into this `directory`")
 	seed       = flag.Uint64("seed", 1, "decides the faults, their order and their length")
-	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1")
+	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1; or crowd")
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
 )
 
@@ -38,7 +38,7 @@ func isShortRun() bool {
 }
 
 // hasMoreFaults reports whether the run needs what moreFaults do: disks, clocks, a bucket and the released binary.
-func hasMoreFaults() bool { return !isShortRun() && !isAcrossSites() }
+func hasMoreFaults() bool { return !isShortRun() && !isAcrossSites() && !isCrowded() }
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -113,6 +113,8 @@ func TestChaos(t *testing.T) {
 	kinds, order := slices.Clone(faults), rand.New(rand.NewPCG(*seed, 0))
 	if isAcrossSites() {
 		kinds = slices.Clone(siteFaults)
+	} else if isCrowded() {
+		kinds = crowdFaults()
 	} else if hasMoreFaults() {
 		first, kinds = upgradeSteps(order), append(kinds, moreFaults...)
 	}

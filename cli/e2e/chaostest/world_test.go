@@ -44,8 +44,9 @@ type world struct {
 	nameServers   []*dialtest.NameServer
 	abandonedLogs []string // logs that a follower abandoned during an outage
 
-	wan           *wan // nil on one site
-	hasLargeState bool // see padState
+	wan           *wan      // nil on one site
+	balancer      *balancer // nil unless isCrowded
+	hasLargeState bool      // see padState
 
 	// Only for moreFaults.
 	disks     map[string]*disk // by host
@@ -95,6 +96,9 @@ func startWorld(t *testing.T) *world {
 	if isAcrossSites() {
 		w.prepareSites(&c)
 	}
+	if isCrowded() {
+		c.AlsoHosts = []string{balancerHost}
+	}
 	if !hasMoreFaults() {
 		for _, n := range nodes {
 			w.mountTmpfs(filepath.Join(dir, n, "data"))
@@ -117,6 +121,9 @@ func startWorld(t *testing.T) *world {
 		w.runWeirUntilDone(fmt.Sprint("raft autopilot set --stable-after ", stableAfter))
 	}
 	w.Binary = os.Getenv(programEnv)
+	if isCrowded() {
+		w.startCrowd()
+	}
 	for _, name := range workers {
 		w.startWorker(name)
 	}
@@ -211,6 +218,9 @@ func (w *world) checkHealth() error {
 			return fmt.Errorf("the node at %s is not ready: %s, %v", r.Address, r.Status.GetWhy(), r.Err)
 		}
 	}
+	if isCrowded() {
+		return errors.Join(w.checkWorkers(), w.checkCrowd())
+	}
 	return w.checkWorkers()
 }
 
@@ -257,6 +267,10 @@ func (w *world) exitCode(p *local.Process) int {
 func (w *world) startNode(n *local.Node) { w.Must(w.StartNode(slices.Index(w.Nodes, n))) }
 
 func (w *world) startWorker(name string) {
-	w.workers[name] = w.StartHostWorker(w.bootCommand(name), name, w.Path("worker.cap"), "--pool", "p", "--slots", "4",
+	capFile := "worker.cap"
+	if isCrowded() && name == hiddenWorker {
+		capFile = "balanced.cap"
+	}
+	w.workers[name] = w.StartHostWorker(w.bootCommand(name), name, w.Path(capFile), "--pool", "p", "--slots", "4",
 		"--state-dir", filepath.Join(w.WorkerDir(name), "disk", "state"), "--label", "host="+name, "--min-free", "0", "--log-level", "debug")
 }

@@ -30,6 +30,7 @@ type Config struct {
 	LogStore  string              // "" means bolt
 	Host      string              // IP address of all nodes; "" means 127.0.0.1
 	Hosts     []string            // instead of Host: the IP address of each node
+	AlsoHosts []string            // more hosts in the certificate of every node, such as a load balancer
 	Flags     []string            // more flags for every node
 	NodeFlags map[string][]string // more flags for a node, by its name
 	NodesBy   map[string][]string // a program that starts a node, by the node's name; see StartWorkerBy
@@ -107,7 +108,7 @@ func (c *Cluster) prepareNodes() error {
 			}
 		}
 		n.Dir = filepath.Join(c.Dir, n.Name)
-		if err := writeTLS(ca, n, host); err != nil {
+		if err := writeTLS(ca, n, append([]string{host}, c.AlsoHosts...)); err != nil {
 			return fmt.Errorf("prepare node %s: %w", n.Name, err)
 		}
 		c.Nodes = append(c.Nodes, n)
@@ -115,12 +116,12 @@ func (c *Cluster) prepareNodes() error {
 	return nil
 }
 
-func writeTLS(ca *mtls.Authority, n *Node, host string) error {
+func writeTLS(ca *mtls.Authority, n *Node, hosts []string) error {
 	dir := n.TLSDir()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{host}, Valid: 7 * 24 * time.Hour})
+	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: hosts, Valid: 7 * 24 * time.Hour})
 	if err != nil {
 		return err
 	}
