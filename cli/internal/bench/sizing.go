@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
@@ -57,13 +58,13 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 		}
 		defer workers.stop()
 	}
-	if err := b.measureConnectTime(ctx, r, n, name+" start at once", began); err != nil {
+	if err := b.measureConnectTime(ctx, r, n, name+" start at once", name+" start, 99 %", began); err != nil {
 		return err
 	}
 	if err := b.awaitSpareConns(ctx, r, n, began); err != nil {
 		return err
 	}
-	if err := b.measureLeaderUsage(ctx, r, name+", idle"); err != nil {
+	if err := b.measureNodeUsage(ctx, r, name+", idle", "a follower, idle"); err != nil {
 		return err
 	}
 	jobs := b.fullOrQuick(100_000, 500)
@@ -74,14 +75,14 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	if err := errors.Join(r.enqueueJobs(ctx, queuePool, jobs), r.enqueueJobs(ctx, poolName, n/10)); err != nil {
 		return err
 	}
-	if err := b.measureLeaderUsage(ctx, r, fmt.Sprintf("and %d jobs", jobs)); err != nil {
+	if err := b.measureNodeUsage(ctx, r, fmt.Sprintf("and %d jobs", jobs), "a follower with jobs"); err != nil {
 		return err
 	}
 	if err := b.measureListings(ctx, r, uint64(jobs)); err != nil {
 		return err
 	}
 	elections := r.highestTerm(ctx) - term
-	later, err := b.measureReconnect(ctx, r, n)
+	later, err := b.measureFailovers(ctx, r, n)
 	if err != nil {
 		return err
 	}
@@ -89,34 +90,77 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	return b.countLostLeases(ctx, r, n/10)
 }
 
-// measureReconnect kills the leader, waits for the workers, and counts elections after the first.
-func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers int) (elections int, err error) {
-	leader, err := r.Leader(ctx, r.admin)
+// measureFailovers kills the leader, starts that node again, and then freezes the new leader. It counts the needless elections.
+func (b *bench) measureFailovers(ctx context.Context, r *benchCluster, workers int) (elections int, err error) {
+	killed, term, err := b.measureReconnect(ctx, r, workers, "killed", syscall.SIGKILL)
 	if err != nil {
 		return 0, err
 	}
 	began := time.Now()
-	leader.Process.Kill()
-	if _, err := r.Leader(ctx, r.admin); err != nil {
+	if err := r.StartNode(slices.Index(r.Nodes, killed)); err != nil {
 		return 0, err
 	}
-	b.printNote("a new leader after %s", formatDuration(time.Since(began)))
-	term := r.highestTerm(ctx)
-	err = b.measureConnectTime(ctx, r, workers, "leader killed to all back", began)
-	return r.highestTerm(ctx) - term, err
+	err = pollUntil(ctx, "the killed node to be ready again", func() (bool, error) {
+		return !slices.ContainsFunc(r.admin.Survey(ctx), func(n client.NodeReport) bool { return !n.Status.GetReady() }), nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	if err := b.awaitSpareConns(ctx, r, workers, began); err != nil {
+		return 0, err
+	}
+	elections = r.highestTerm(ctx) - term
+	_, term, err = b.measureReconnect(ctx, r, workers, "frozen", syscall.SIGSTOP)
+	return elections + r.highestTerm(ctx) - term, err
 }
 
-// measureConnectTime waits for the workers, and shows how long they took.
-func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, name string, began time.Time) error {
-	for {
+// measureReconnect sends the leader a signal and waits for the workers. It returns the old leader, whose process
+// has then ended, and the term of the new one.
+func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers int, how string, signal syscall.Signal) (*local.Node, int, error) {
+	old, err := r.Leader(ctx, r.admin)
+	if err != nil {
+		return nil, 0, err
+	}
+	survivors := *r // asks only the other nodes, since a frozen one would delay each look at the pool
+	others := slices.DeleteFunc(r.Addresses(), func(addr string) bool { return addr == old.Address })
+	admin, err := r.Admin.At(others, r.Admin.Pins())
+	if err != nil {
+		return nil, 0, err
+	}
+	if survivors.admin, err = r.Client(admin, client.Options{RetryFor: 30 * time.Second, FixedAddresses: true}); err != nil {
+		return nil, 0, err
+	}
+	defer survivors.admin.Close()
+	survivors.highestTerm(ctx) // connects before the workers make the nodes busy
+
+	began := time.Now()
+	if err := old.Process.Signal(signal); err != nil {
+		return nil, 0, err
+	}
+	defer old.Process.Kill()
+	if _, err := r.Leader(ctx, survivors.admin); err != nil {
+		return nil, 0, err
+	}
+	b.printNote("a new leader after %s", formatDuration(time.Since(began)))
+	term := survivors.highestTerm(ctx)
+	return old, term, b.measureConnectTime(ctx, &survivors, workers, "leader "+how+" to all back", "leader "+how+" to 99 % back", began)
+}
+
+// measureConnectTime waits for the workers, and shows how long 99 % of them took, and how long all.
+func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, nameOfAll, nameOfMost string, began time.Time) error {
+	for hasMost := false; ; {
 		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
-		took := time.Since(began)
-		if int(p.GetWorkersConnected()) == n {
-			b.printFigure(plainFigure(name, took.Seconds(), "s", formatDuration(took), ""))
+		connected, took := int(p.GetWorkersConnected()), time.Since(began)
+		if !hasMost && 100*connected >= 99*n {
+			hasMost = true
+			b.printFigure(plainFigure(nameOfMost, took.Seconds(), "s", formatDuration(took), ""))
+		}
+		if connected == n {
+			b.printFigure(plainFigure(nameOfAll, took.Seconds(), "s", formatDuration(took), ""))
 			return nil
 		}
 		if took > 3*time.Minute {
-			return errors.Join(fmt.Errorf("only %d are connected after %s, in term %d", p.GetWorkersConnected(), formatDuration(took), r.highestTerm(ctx)), err)
+			return errors.Join(fmt.Errorf("only %d are connected after %s, in term %d", connected, formatDuration(took), r.highestTerm(ctx)), err)
 		}
 		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
@@ -130,8 +174,9 @@ func (b *bench) awaitSpareConns(ctx context.Context, r *benchCluster, workers in
 	if workers <= smallPool {
 		return nil
 	}
+	var fewest int
 	for until := time.Now().Add(time.Minute); time.Now().Before(until); {
-		fewest := workers
+		fewest = workers
 		for _, n := range r.Nodes {
 			files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Process.Pid()))
 			if err != nil {
@@ -147,21 +192,36 @@ func (b *bench) awaitSpareConns(ctx context.Context, r *benchCluster, workers in
 			return err
 		}
 	}
-	b.printNote("some workers are not connected to every node yet")
+	b.printNote("at least %d workers are not connected to every node yet", workers-fewest)
 	return nil
 }
 
-// measureLeaderUsage shows the leader's processor time and memory.
-func (b *bench) measureLeaderUsage(ctx context.Context, r *benchCluster, name string) error {
-	cpu, err := busiestNodeCPU(ctx, r, time.Duration(b.fullOrQuick(15, 3))*time.Second)
-	if err != nil {
-		return err
-	}
+// measureNodeUsage shows the processor time and memory of the leader, and of a follower, which holds the spare connections.
+func (b *bench) measureNodeUsage(ctx context.Context, r *benchCluster, name, followerName string) error {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
 		return err
 	}
-	mb, err := residentMB(leader.Process.Pid())
+	follower := r.Nodes[(slices.Index(r.Nodes, leader)+1)%len(r.Nodes)].Process.Pid()
+	before, err := cpuTime(follower)
+	if err != nil {
+		return err
+	}
+	watch := time.Duration(b.fullOrQuick(15, 3)) * time.Second
+	leaderCPU, err := busiestNodeCPU(ctx, r, watch)
+	if err != nil {
+		return err
+	}
+	after, err := cpuTime(follower)
+	if err != nil {
+		return err
+	}
+	followerCPU := 100 * (after - before).Seconds() / watch.Seconds()
+	return errors.Join(b.printUsage(name, leader.Process.Pid(), leaderCPU), b.printUsage(followerName, follower, followerCPU))
+}
+
+func (b *bench) printUsage(name string, pid int, cpu float64) error {
+	mb, err := residentMB(pid)
 	if err != nil {
 		return err
 	}
