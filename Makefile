@@ -101,7 +101,7 @@ compile-race:
 
 FAULTS ?= 100
 SEED   ?= 1
-SITES  ?= 3 2+2+1 1+1+1
+SITES  ?= 3 2+2+1 1+1+1 crowd
 chaos: ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1), for each layout in SITES
 	for sites in $(SITES); do \
 	  WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/e2e/chaostest -run Chaos -sites $$sites -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR)) || exit 1; done
