@@ -36,7 +36,7 @@ func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcom
 	if err != nil || o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED {
 		return o, err
 	}
-	fault, note := t.findWorkersFault(ctx, o)
+	note, fault := t.findWorkersFault(ctx, o)
 	if fault != nil && t.IsRepeatable() {
 		return nil, fault
 	}
@@ -52,19 +52,19 @@ func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcom
 
 // findWorkersFault returns the worker's fault that explains a failed build, or nil. If the build is not repeated,
 // note tells its owner what the outcome and the log do not say already.
-func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (fault error, note string) {
+func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string, fault error) {
 	switch {
 	case t.Disks.HasCausedFailure():
-		return errors.New(repeat.FullDiskPrefix + o.Message), ""
+		return "", errors.New(repeat.FullDiskPrefix + o.Message)
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
-		return nil, ""
+		return "", nil
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE && t.MemoryReserved:
-		return ErrReservationBroken, ""
+		return "", ErrReservationBroken
 	}
 	if broken := t.checkHealth(ctx); broken != nil {
-		return fmt.Errorf("%s%s), and %w", repeat.HealthCheckPrefix, o.Message, broken), broken.Error()
+		return broken.Error(), fmt.Errorf("%s%s), and %w", repeat.HealthCheckPrefix, o.Message, broken)
 	}
-	return nil, ""
+	return "", nil
 }
 
 // checkHealth has the health command run. A person does not wait for it, since it cannot change their result.
