@@ -164,9 +164,10 @@ func (s *Session) finishAttempt(a *attempt) bool {
 
 // handleFailedAttempt returns the pause after the latest attempt has failed.
 func (s *Session) handleFailedAttempt(a *attempt) time.Duration {
-	if a.addr != s.route.leader || a.isProbe || mtls.Busy(a.err) {
+	if a.addr != s.route.leader || a.isProbe {
 		return s.nextBackoff()
 	}
-	s.route.giveUpLeader(s.isSilent(a.addr)) // a leader that has just died is still named until the election
+	// A leader that has just died is still named until the election, and a busy one may have been replaced.
+	s.route.giveUpLeader(s.isSilent(a.addr))
 	return s.helloPause()
 }

@@ -182,6 +182,27 @@ func TestNodesThatNameEachOtherAreAskedWithPauses(t *testing.T) {
 	})
 }
 
+// A node that is short of file descriptors stays busy, also after another node has become the leader.
+func TestWorkerLeavesABusyNodeThatNoLongerLeads(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, time.Second)
+		w.admissions[1] = rate.NewLimiter(0, 0)
+		s := startSettled(w)
+		w.change(func() {
+			w.setConditionLocked(0, killed)
+			w.leads, w.named = 1, 1
+		})
+		time.Sleep(5 * time.Second)
+		w.change(func() { w.leads, w.named = 2, 2 })
+		begun := time.Now()
+		w.awaitLink(s, true)
+		if took := time.Since(begun); took > 3*time.Second {
+			t.Errorf("the worker needed %v", took)
+		}
+	})
+}
+
 func TestReloadedAddressIsKept(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
