@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/url"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
@@ -199,6 +201,29 @@ func TestWorkerLeavesABusyNodeThatNoLongerLeads(t *testing.T) {
 		w.awaitLink(s, true)
 		if took := time.Since(begun); took > 3*time.Second {
 			t.Errorf("the worker needed %v", took)
+		}
+	})
+}
+
+// Every new connection takes so long that the leader seems silent. The worker must not go from relay to relay.
+func TestWorkerBehindASlowProxySettlesAtTheLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 2, 0)
+		s := w.newWorker("w", w.cluster.Capability(t, w.cluster.Nodes[1]), true)
+		s.dialer.Proxy = &url.URL{}
+		s.dialer.Connect = func(ctx context.Context, addr string) (net.Conn, error) {
+			if err := retry.Sleep(ctx, 5*time.Second); err != nil {
+				return nil, err
+			}
+			return w.dial(ctx, addr)
+		}
+		w.runWorker(s)
+		time.Sleep(90 * time.Second)
+		settled := w.awaitLink(s, true)
+		time.Sleep(time.Minute)
+		if isSame := s.Link() == settled; settled.Relay || !isSame {
+			t.Errorf("the session is relayed: %v; it has lasted: %v", settled.Relay, isSame)
 		}
 	})
 }

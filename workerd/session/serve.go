@@ -158,7 +158,8 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	others.Go(func() { pager.run(ctx) })
 	others.Go(func() { received <- s.receiveLoop(up, first, pager, handleAck) })
 	others.Go(func() { s.keepSpareConns(ctx, st.addr, acks) })
-	others.Go(func() { s.probeDirectRoute(ctx, cancel, st) })
+	var direct *conn
+	others.Go(func() { direct = s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
 		select {
 		case <-renewed:
@@ -169,6 +170,10 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	err := s.sendLoop(ctx, up, beat, received)
 	cancel(err)
 	others.Wait()
+	if direct != nil { // another dial might be so slow that the worker asks for a relay again
+		s.closeConn(st.leader)
+		s.conns[st.leader] = direct
+	}
 	return &endedError{streamError(ctx, err)}
 }
 
@@ -320,15 +325,16 @@ func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServe
 }
 
 // probeDirectRoute ends a relayed session once the worker can reach the leader itself.
-func (s *Session) probeDirectRoute(ctx context.Context, cancel context.CancelCauseFunc, st dialTarget) {
-	if !st.relay || st.leader == "" {
-		return
+// It returns the connection to the leader, or nil.
+func (s *Session) probeDirectRoute(ctx context.Context, cancel context.CancelCauseFunc, st dialTarget) *conn {
+	if !st.relay {
+		return nil
 	}
 	for retry.Sleep(ctx, s.timing.directProbeInterval+jitter(s.timing.directProbeInterval/2)) == nil {
 		if c, err := s.dial(ctx, st.leader, minSilenceLimit); err == nil {
-			c.Close()
 			cancel(errDirect)
-			return
+			return c
 		}
 	}
+	return nil
 }
