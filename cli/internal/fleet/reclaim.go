@@ -323,14 +323,18 @@ with --stolen. Otherwise, in this order:
   1. Run weir cap refresh on every other capability file, such as those of CI
      and of workers' images, until it says "trusts %d CAs". If Prometheus reads
      the nodes' metrics, give it tls/ca.pem from this directory as its ca_file.
+     Then restart the programs that keep running with such a file: weir web
+     (/etc/weir/web.cap, service weir-web), and snapshot agents and workers
+     that set-up has not installed. Otherwise they fail when the nodes restart.
   2. Run weir setup renew. A capability that missed step 1 then stops working.
   3. Run this command again. It ends the trust in the old CA.
 `
 
 const endAfterLoss = `The nodes trust only the CA in %s.
 
-Run weir cap refresh once more on every other capability file. The old
-directory's capabilities are not revoked: see weir cap list and weir cap revoke.
+Run weir cap refresh once more on every other capability file, and restart the
+programs that keep running with one, such as weir web. The old directory's
+capabilities are not revoked: see weir cap list and weir cap revoke.
 `
 
 // retireOldCA is called when all nodes have certificates of the new CA.

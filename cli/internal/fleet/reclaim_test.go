@@ -68,3 +68,12 @@ func TestReclaimAfterTheftDropsAStrangersWorker(t *testing.T) {
 		t.Errorf("a repeat would find %+v", saved)
 	}
 }
+
+// A running program keeps its connection and the old CA, so it fails only when the nodes next restart.
+func TestReclaimSaysToRestartPrograms(t *testing.T) {
+	for _, text := range []string{stepsAfterLoss, endAfterLoss} {
+		if !strings.Contains(text, "restart the") || !strings.Contains(text, "weir web") {
+			t.Errorf("this advice does not say to restart weir web:\n%s", text)
+		}
+	}
+}
