@@ -94,11 +94,13 @@ func (o *RestoreOptions) undoCommand(e *cmdenv.Env, file string) string {
 	return strings.Join(args, " ")
 }
 
-// describeLoss describes the jobs, logs and files that restoring the snapshot would lose.
+// describeLoss describes the jobs, logs, files and keys that restoring the snapshot would lose.
 func describeLoss(now, snapshot *fsm.State) string {
 	lost := backup.Compare(now, snapshot)
 	text := fmt.Sprintf("The snapshot lacks %d of the cluster's jobs and %d of its build logs (%s).", lost.Jobs, lost.Logs, ui.Size(lost.LogBytes))
 	switch {
+	case lost.Jobs == 0 && lost.Logs == 0:
+		text = "The snapshot lacks none of the cluster's jobs."
 	case lost.Logs == 0:
 	case now.FeatureLevel() < fsm.UndoLevel:
 		text += " These logs are deleted at once, since not all nodes run this release of weir."
@@ -111,7 +113,26 @@ func describeLoss(now, snapshot *fsm.State) string {
 	if n := countBundlesOnlyIn(snapshot, now); n > 0 {
 		text += fmt.Sprintf(" It names artifacts and uploaded directories that the cluster no longer lists (%d). Those that a restore has removed in the last day come back; for others, see docs/operate/files.md.", n)
 	}
-	return text
+	if n := backup.Compare(snapshot, now).Logs; n > 0 {
+		text += fmt.Sprintf(" A snapshot does not contain build logs: those that the cluster no longer lists (%d) "+
+			"come back only if they are still on the nodes' disks.", n)
+	}
+	return text + describeKeyChanges(now, snapshot)
+}
+
+// describeKeyChanges names the pools that the restore gives another key for secrets, or returns "".
+func describeKeyChanges(now, snapshot *fsm.State) string {
+	var pools []string
+	for p := range now.Pools() {
+		if restored, ok := snapshot.Pool(p.Name); ok && restored.Config.GetRecipient() != p.Config.GetRecipient() {
+			pools = append(pools, ui.Clean(p.Name))
+		}
+	}
+	if len(pools) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" The restore changes the key for secrets to the snapshot's in these pools: %s. "+
+		"If that undoes a rotation, run weir pool rotate-key again.", strings.Join(pools, ", "))
 }
 
 // countBundlesOnlyIn counts the artifacts and uploaded sources that one state has and the other lacks.
