@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/zones"
 )
@@ -65,6 +66,34 @@ func (r copyRule) hasEnoughCopies(holders []raftnode.NodeID) bool {
 		}
 	}
 	return copies >= r.needed
+}
+
+// judgeFailures returns the reason for refusing an upload that too few members have served, and what to do.
+// The reason tells a worker how long to wait: not at all for Full, five minutes for StoreBroken, and for as long as
+// its lease lasts for Busy. So Busy is wrong if enough members answer and only their disks fail: the cluster then
+// renews the lease for ever.
+func (r copyRule) judgeFailures(failures map[raftnode.NodeID]error) (why, advice string) {
+	var full, broken, away int
+	for _, id := range r.counted {
+		switch err := failures[id]; {
+		case err == nil:
+		case hasReason(err, reason.Full):
+			full++
+		case hasReason(err, reason.StoreBroken):
+			broken++
+		default:
+			away++
+		}
+	}
+	switch spare := len(r.counted) - r.needed; {
+	case full > spare:
+		return reason.Full, "ask an operator to make room"
+	case full+broken > spare:
+		return reason.StoreBroken, "ask an operator to repair the disks"
+	case full+broken > 0 && away <= spare:
+		return reason.StoreBroken, "ask an operator to start the missing nodes, or to make room on the others or repair their disks"
+	}
+	return reason.Busy, "try again"
 }
 
 // lacksZone reports whether the loss of one zone could take all copies, in a cluster that should survive it.

@@ -51,7 +51,7 @@ func (s *Service) runSpread(queueing context.Context, sp *spool, plan *spread, v
 	}
 	results := make(chan result, len(plan.members))
 	check := time.Tick(hedgeCheckInterval)
-	var failures []error
+	failures := map[raftnode.NodeID]error{}
 	for isDurable := false; ; {
 		for queueing.Err() == nil {
 			t, ok := plan.beginNext(time.Now())
@@ -66,7 +66,7 @@ func (s *Service) runSpread(queueing context.Context, sp *spool, plan *spread, v
 		}
 		if len(plan.running) == 0 {
 			if !isDurable {
-				verdict <- tooFewCopies(sp.piece, plan.rule.needed, len(plan.members), failures)
+				verdict <- tooFewCopies(sp.piece, plan.rule, failures)
 			}
 			return
 		}
@@ -75,7 +75,7 @@ func (s *Service) runSpread(queueing context.Context, sp *spool, plan *spread, v
 		case r := <-results:
 			plan.endTransfer(r.node, r.err == nil, time.Now())
 			if r.err != nil {
-				failures = append(failures, r.err)
+				failures[r.node] = r.err
 			}
 		}
 	}
@@ -90,29 +90,17 @@ func (s *Service) checkNotCutOff(ctx context.Context, plan *spread) error {
 	return s.catchUp(ctx)
 }
 
-// tooFewCopies explains why a piece is not durable. Trying again does not help if too many disks are full,
-// and not soon if they are broken.
-func tooFewCopies(p pieceID, needed, members int, failures []error) error {
+// tooFewCopies explains why a piece is not durable.
+func tooFewCopies(p pieceID, rule copyRule, failures map[raftnode.NodeID]error) error {
 	var texts []string
-	withRoom, working := members, members
-	for _, err := range failures {
-		texts = append(texts, err.Error())
-		if hasReason(err, reason.Full) {
-			withRoom--
-			working--
-		} else if hasReason(err, reason.StoreBroken) {
-			working--
+	for _, id := range rule.counted {
+		if err := failures[id]; err != nil {
+			texts = append(texts, err.Error())
 		}
 	}
 	slices.Sort(texts)
-	text := fmt.Sprintf("store %v: it must be on %d of the nodes, but %s", p, needed, strings.Join(texts, "; "))
-	if withRoom < needed {
-		return refusal(reason.Full, "%s: ask an operator to make room", text)
-	}
-	if working < needed {
-		return refusal(reason.StoreBroken, "%s: ask an operator to repair the disks", text)
-	}
-	return refusal(reason.Busy, "%s", text)
+	why, advice := rule.judgeFailures(failures)
+	return refusal(why, "store %v: it must be on %d of the nodes, but %s: %s", p, rule.needed, strings.Join(texts, "; "), advice)
 }
 
 // copySpool stores a piece on one member, which may be this node.

@@ -129,14 +129,12 @@ func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle, rule copyRul
 	holders, answered, needed := make([][]raftnode.NodeID, len(b.Manifest.Pieces)), 0, rule.needed
 	isUndurable := func(ids []raftnode.NodeID) bool { return !rule.hasEnoughCopies(ids) || rule.lacksZone(ids) }
 	var silent []string
-	broken := 0
+	failures := map[raftnode.NodeID]error{}
 	members := slices.DeleteFunc(s.node.Members(), func(m raftnode.Member) bool { return !rule.counts(m.ID) })
 	for a := range s.askMembers(ctx, members, &pb.MissingPiecesRequest{Bundle: b.Id}) {
 		if a.err != nil {
 			silent = append(silent, a.member.Name+": "+status.Convert(a.err).Message())
-			if hasReason(a.err, reason.StoreBroken) {
-				broken++
-			}
+			failures[a.member.ID] = a.err
 			continue
 		}
 		answered++
@@ -148,11 +146,8 @@ func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle, rule copyRul
 		}
 	}
 	if answered < needed {
-		why := reason.Busy
-		if len(members)-broken < needed {
-			why = reason.StoreBroken
-		}
-		return nil, refusal(why, "store %v: too few nodes say which pieces they have (%s): try again", b, strings.Join(silent, "; "))
+		why, advice := rule.judgeFailures(failures)
+		return nil, refusal(why, "store %v: too few nodes say which pieces they have (%s): %s", b, strings.Join(silent, "; "), advice)
 	}
 	return selectPieces(b, func(p pieceID) bool { return isUndurable(holders[p.number]) }), nil
 }
