@@ -4,6 +4,9 @@ package packages
 
 import (
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -29,6 +32,34 @@ func readWayBack(t *testing.T) (steps []manualStep) {
 	return steps
 }
 
+// The data directory, logs and files may each be a mount point, which cannot be moved.
+func TestWayBackMovesOnlyTheState(t *testing.T) {
+	t.Parallel()
+	data := filepath.Join(t.TempDir(), "weir")
+	staying := map[string]os.FileInfo{}
+	for _, name := range []string{".", "logs", "files"} {
+		dir := filepath.Join(data, name)
+		testenv.Must(t, os.Mkdir(dir, 0o700))
+		info, err := os.Stat(dir)
+		testenv.Must(t, err)
+		staying[dir] = info
+	}
+	testenv.Must(t, os.WriteFile(filepath.Join(data, "node-id"), nil, 0o600))
+
+	script := strings.NewReplacer("systemctl", "true", "/var/lib/weir", data).Replace(readWayBack(t)[0].commands)
+	if said, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, said)
+	}
+	for dir, before := range staying {
+		if after, err := os.Stat(dir); err != nil || !os.SameFile(before, after) {
+			t.Errorf("%s was moved: %v", dir, err)
+		}
+	}
+	if _, err := os.Stat(data + ".upgraded/node-id"); err != nil {
+		t.Errorf("the state was not moved away: %v", err)
+	}
+}
+
 // goBackByManual takes the manual's steps from upgraded nodes back to the old release, in their order.
 // It leaves the backups to the caller.
 func (c *oldCluster) goBackByManual(nodes []string, installOld func(node *machine)) {
@@ -50,8 +81,6 @@ func (c *oldCluster) goBackByManual(nodes []string, installOld func(node *machin
 			onAllNodes("sed -i '/# for the way back/d' /etc/weir/node.yaml")
 		case says("In `weir-cluster`"):
 			c.repeatRestore("cd weir-cluster; echo yes | " + strings.Replace(step.commands, "weir.snap", "$(ls snapshots/before-* | head -n 1)", 1))
-		case says("On one node") && step.commands != "":
-			c.named[nodes[0]].run("[ -e /var/lib/weir.upgraded/files ] || exit 0\n" + step.commands)
 		case says("all nodes") && step.commands != "":
 			onAllNodes(step.commands)
 		case says("added [backups]"):
