@@ -21,9 +21,11 @@ const refuseLocalFetch = "echo 'weir: origin is a directory on the machine that 
 // settings give way to what the job has set up for itself.
 const (
 	// refuseLogin is the last credential helper for origin.
-	refuseLogin = "!env | grep -Eq '^GIT_(ASKPASS=|CONFIG.*credential)' || git config core.askPass >/dev/null || echo quit=1 #"
+	refuseLogin = "!refuse() { test $1 != get || env | grep -Eq '^GIT_(ASKPASS=|CONFIG.*credential)' || git config core.askPass >/dev/null || " +
+		"{ echo 'weir: origin wants a login, and a job has none of yours' >&2; echo quit=1; }; }; refuse"
 	// sshWithoutQuestions is for the whole repository, since git has no such setting for one remote.
-	sshWithoutQuestions = "$(git config --global core.sshCommand || echo ${GIT_SSH:-ssh -o BatchMode=yes})"
+	sshWithoutQuestions = `run() { own=$(git config --includes --global core.sshCommand || git config --includes --system core.sshCommand); ` +
+		`[ -z "$GIT_SSH" ] || : "${own:=\"\$GIT_SSH\"}"; eval "${own:-ssh -o BatchMode=yes}" '"$@"'; }; run`
 )
 
 // formatOrigin returns the last lines of the section [remote "origin"], and the sections that belong to it. The
@@ -42,7 +44,7 @@ func formatOrigin(addresses []string) (lines string) {
 	case strings.HasPrefix(first, "http://"), strings.HasPrefix(first, "https://"):
 		return lines + fmt.Sprintf("[credential \"%s\"]\n\thelper = \"%s\"\n", escapeConfigValue(first), refuseLogin)
 	}
-	return lines + "[core]\n\tsshCommand = \"" + sshWithoutQuestions + "\"\n"
+	return lines + "[core]\n\tsshCommand = \"" + escapeConfigValue(sshWithoutQuestions) + "\"\n"
 }
 
 var escapeConfigValue = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`).Replace

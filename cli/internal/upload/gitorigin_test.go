@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -66,6 +67,25 @@ func TestExportHasOriginWithoutLogin(t *testing.T) {
 	export = exportRepository(t, store, dir)
 	if got := askGit(filepath.Join(export, "nested"), "", "remote", "get-url", "origin"); got != "https://example.invalid/nested\n" {
 		t.Errorf("the origin of a nested repository is %q", got)
+	}
+}
+
+func TestExportKeepsJobsOwnSSH(t *testing.T) {
+	store, dir, settings := newStore(t), newRepository(t), t.TempDir()
+	askGit(dir, "", "remote", "add", "origin", "git@example.invalid:a")
+	export, record := exportRepository(t, store, dir), filepath.Join(settings, "the arguments")
+	own := filepath.Join(settings, "config")
+	askGit(dir, "", "config", "--file", own, "core.sshCommand", `echo "a  b" >'`+record+`'`)
+	for _, scope := range []string{"GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM"} {
+		t.Run(scope, func(t *testing.T) {
+			t.Setenv("GIT_CONFIG_NOSYSTEM", "0")
+			t.Setenv(scope, own)
+			testenv.Must(t, os.RemoveAll(record))
+			askGit(export, "", "fetch")
+			if got, _ := os.ReadFile(record); !strings.HasPrefix(string(got), "a  b ") || !strings.Contains(string(got), "git-upload-pack") {
+				t.Errorf("the job's own command has got %q", got)
+			}
+		})
 	}
 }
 
