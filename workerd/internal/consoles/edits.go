@@ -34,10 +34,10 @@ func (j *Job) serveEdits(t *executor.Task) {
 	var prompts *promptWatcher
 	if w := t.Spec.Workspace; w.Shares == 0 || w.IsLive || w.HasPrompts { // the input of a plain command is mere data
 		prompts = newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
-		prompts.beginLine = files.BeginLine
+		prompts.beginLines = files.BeginLines
 	}
 	if t.Spec.Workspace.HasPrompts && t.Spec.Terminal == nil { // a script's line may be there before the shell reads again
-		prompts.beginLine = func(bool) { files.BeginLine(true) }
+		prompts.beginLines = func(count int, _ bool) { files.BeginLines(count, true) }
 	}
 	if t.Spec.Workspace.HasPrompts {
 		j.command.noteResize = func() { prompts.noteInput(false) } // the shell draws its line again, as after a key

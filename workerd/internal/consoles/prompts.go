@@ -31,9 +31,9 @@ const (
 
 // promptWatcher notices when a shell has returned to its prompt.
 type promptWatcher struct {
-	announce  func()
-	beginLine func(isAtPrompt bool) // is called before the shell gets a line
-	woken     chan struct{}         // buffer 1
+	announce   func()
+	beginLines func(count int, isAtPrompt bool) // is called before the shell gets them
+	woken      chan struct{}                    // buffer 1
 
 	mu             sync.Mutex
 	shell          proclist.Shell
@@ -47,7 +47,7 @@ type promptWatcher struct {
 
 // newPromptWatcher hooks into the console of a shell. announce is called at each prompt.
 func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
-	w := &promptWatcher{announce: announce, beginLine: func(bool) {}, woken: make(chan struct{}, 1)}
+	w := &promptWatcher{announce: announce, beginLines: func(int, bool) {}, woken: make(chan struct{}, 1)}
 	c.Running = func(ancestor int) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -167,9 +167,10 @@ func (in *watchedInput) Read(p []byte) (int, error) {
 		chans.Wake(w.woken)
 	}
 	n, err := in.from.Read(p)
-	in.hadLine = bytes.ContainsAny(p[:n], "\r\n")
+	lines := max(bytes.Count(p[:n], []byte("\r")), bytes.Count(p[:n], []byte("\n")))
+	in.hadLine = lines > 0
 	if in.hadLine {
-		w.beginLine(w.isAtPromptNow())
+		w.beginLines(lines, w.isAtPromptNow())
 	}
 	w.noteInput(in.hadLine)
 	return n, err

@@ -52,12 +52,18 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 		}
 	}
 	s.isSettled = s.command.IsIdle && !prompt.HasChanges
-	s.isUnchanged = err == nil && s.isSettled && isAlone && len(s.sessions) == 1 && !s.hasGuests && s.update.DescribeDifference(all, nil) == ""
+	isSoleWriter := isAlone && len(s.sessions) == 1 && !s.hasGuests
+	s.isUnchanged = err == nil && s.isSettled && isSoleWriter && s.update.DescribeDifference(all, nil) == ""
+	if s.hasTypedAhead && s.command.IsIdle {
+		s.hasTypedAhead = false
+		s.warnOfDifference()
+	}
 	return prompt
 }
 
-// BeginLine is called before a command gets a line of input. A shell at its prompt is told if it lacks the user's files.
-func (a *Attempt) BeginLine(isAtPrompt bool) {
+// BeginLines is called before a command gets some lines of input. A shell at its prompt is told if it lacks the user's files.
+// A shell does not rest before a line that was pasted or typed ahead, so that line is checked at the prompt after it.
+func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 	s := a.edits.Load()
 	if s == nil {
 		return
@@ -67,18 +73,28 @@ func (a *Attempt) BeginLine(isAtPrompt bool) {
 	if s.dir == "" {
 		return
 	}
-	if (isAtPrompt || s.command.IsIdle) && !s.isUnchanged {
-		var overtaken *workspace.Command // by this line, before its changes were fetched
-		if s.hasPrompts && !s.isSettled {
-			overtaken = s.command
-		}
-		if line := s.compareWithUsers(overtaken); line != "" {
-			s.notice(line)
-		}
+	isAtPrompt = isAtPrompt || s.command.IsIdle
+	if isAtPrompt {
+		s.warnOfDifference()
 	}
+	s.hasTypedAhead = s.hasTypedAhead || !isAtPrompt || count > 1
 	s.isSettled, s.isUnchanged = false, false
 	if s.command.IsIdle {
 		s.update.MarkBusy(s.command)
+	}
+}
+
+// warnOfDifference leaves out the shell's own changes until the client has had its turn to fetch them.
+func (s *editSession) warnOfDifference() {
+	if s.isUnchanged {
+		return
+	}
+	var returning *workspace.Command
+	if s.hasPrompts && !s.isSettled {
+		returning = s.command
+	}
+	if line := s.compareWithUsers(returning); line != "" {
+		s.notice(line)
 	}
 }
 
