@@ -46,7 +46,11 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 
 // adviseOnDifference says why a name differs, and how to end that.
 func (u *Update) adviseOnDifference(all *Changes, name string) string {
-	const saveYours = "save yours to replace it"
+	const undoThere = "undo the change there"
+	replace := "save yours to replace it"
+	if u.hasOlderClient {
+		replace = undoThere
+	}
 	_, isDeclined := u.declined[name]
 	claim, isChange := u.claims[name]
 	switch {
@@ -54,14 +58,16 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 		return "HEAD has moved there, so nothing comes back; undo that there, or check out the same commit here"
 	case all.HasMovedHead:
 		return "the stash has moved there, so nothing comes back; pop or drop it there"
+	case u.conflicts[name]: // another save would be refused too
+		return "your version has not replaced the command's; " + undoThere
 	case claim.staysHere():
-		return "git or a stopped command has made that change; " + saveYours + ", or touch it there to bring it back"
+		return "git or a stopped command may have made that change; " + replace + ", or touch it there to copy it here"
 	case !u.request.WriteBack:
-		return "nothing comes back with --no-write-back; " + saveYours
+		return "nothing comes back with --no-write-back; " + replace
 	case len(all.shortened) > 0 && slices.ContainsFunc(claim.commands, func(c *Command) bool { return c.hasLackedObject }):
-		return "git has lacked history or a filter there, so nothing comes back; " + saveYours
-	case isDeclined || !isChange || u.conflicts[name]:
-		return "weir has had to leave both sides as they are; undo the change there, or " + saveYours
+		return "git has lacked history or a filter there, so nothing comes back; " + replace
+	case isDeclined || !isChange:
+		return "your tree has refused that change; " + replace
 	}
-	return "a command's changes have not come back yet; they do when it ends, or at its shell's next prompt"
+	return "a command's changes have not come back yet; they do when that command ends, or returns to its own prompt"
 }

@@ -59,6 +59,7 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 		changed: map[string]tree.File{},
 	}
 	defer e.disk.Close()
+	u.hasOlderClient = !edit.SaveWins
 	if err := e.stageFiles(ctx, edit); err != nil {
 		return nil, err
 	}

@@ -41,16 +41,17 @@ type Update struct {
 	overwritten int64
 
 	// From then on:
-	startedAt    int64
-	gitSettings  map[string][]byte   // see isKeptAsSent; the job's own versions never reach the user
-	hasEdits     bool                // see ApplyEdit
-	editedAt     map[string]editTime // by the names that edits have changed; the last of each
-	conflicts    map[string]bool     // the job's version of these names has kept the user's out
-	lastRules    *gitView            // as the last scan has found them; nil: the job follows no edits
-	hadOtherHead bool                // at the last scan
-	isGitBehind  bool                // the user's last change of .git was refused
-	offered      *Changes            // the client has fetched them at a prompt, and has not answered yet
-	declined     map[string]version  // the changes that the user's tree has not taken at the last prompt
+	startedAt      int64
+	gitSettings    map[string][]byte   // see isKeptAsSent; the job's own versions never reach the user
+	hasEdits       bool                // see ApplyEdit
+	editedAt       map[string]editTime // by the names that edits have changed; the last of each
+	conflicts      map[string]bool     // the job's version of these names has kept the user's out
+	lastRules      *gitView            // as the last scan has found them; nil: the job follows no edits
+	hadOtherHead   bool                // at the last scan
+	isGitBehind    bool                // the user's last change of .git was refused
+	hasOlderClient bool                // the last edit is from release 0.6.0, whose saves do not win
+	offered        *Changes            // the client has fetched them at a prompt, and has not answered yet
+	declined       map[string]version  // the changes that the user's tree has not taken at the last prompt
 
 	commands []*Command       // those that follow edits
 	turns    int              // see Command.turn
