@@ -22,8 +22,7 @@ func DescribeWriteBack(a *upload.Applied) []string {
 		parts = append(parts, ui.DescribeBackups(a.BackupDir))
 	}
 	if names := a.ListBackdated(); len(names) > 0 {
-		parts = append(parts, "the command wrote "+ui.ListNames(names)+" without your latest edits, and weir has kept that order of times; "+
-			"if a local make misses the change, touch the file")
+		parts = append(parts, "the command wrote "+ui.ListNames(names)+" without your latest edits; touch it if a local make misses the change")
 	}
 	lines := cmdenv.DescribeSkipped(a.Skipped)
 	if len(parts) > 0 {
