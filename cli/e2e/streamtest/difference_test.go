@@ -5,6 +5,7 @@ package streamtest
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -13,14 +14,18 @@ const asSomebody = "git -c user.name=a -c user.email=a@example.org "
 func TestDifferences(t *testing.T) {
 	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
-		"stash":       stashIsNamedAtEachLine,
-		"checkout":    sameCommitLetsChangesComeBack,
-		"way back":    wayBackUndoesNothing,
-		"late return": returnToOldCommitUndoesNothing,
-		"watcher":     joiningCommandIsToldOfWatchersFiles,
-		"background":  backgroundChangeIsNamed,
-		"spare":       spareWorkspaceIsPreparedAgain,
-		"origin":      fetchAsksForNoLogin,
+		"stash":             stashIsNamedAtEachLine,
+		"checkout":          sameCommitLetsChangesComeBack,
+		"way back":          wayBackUndoesNothing,
+		"late return":       returnToOldCommitUndoesNothing,
+		"watcher":           joiningCommandIsToldOfWatchersFiles,
+		"background":        backgroundChangeIsNamed,
+		"spare":             spareWorkspaceIsPreparedAgain,
+		"typed ahead":       pastedLinesAreChecked,
+		"output":            outputInTheWayIsNamedAtEachLine,
+		"read-only":         sessionNeedsNoWritableGit,
+		"deleted directory": deletedDirectoryIsNamedAtEachLine,
+		"origin":            fetchAsksForNoLogin,
 	})
 }
 
@@ -35,6 +40,49 @@ func stashIsNamedAtEachLine(w *world) {
 	s.expectDifference(`"code": git or a stopped command`)
 	s.expectEnd(`changes to "code" do not come back; weir job download`)
 	w.expect("cat code; weir exec -- cat code", result{Out: "broken\nbroken\n", Err: "are undone"})
+}
+
+func pastedLinesAreChecked(w *world) {
+	w = w.inNewTree("echo good >code" + commitAll + "; echo broken >code")
+	t := w.startOnTerminal(w.Binary, "shell")
+	t.typeAndAwait("PS1=rea''dy'> '\r", prompt)
+	t.typeAndAwait(asSomebody+"stash -q\rcat code\r", differenceNotice+`"code"`)
+	t.typeAndAwait("exit\r", "")
+	t.expectExit(0)
+}
+
+func outputInTheWayIsNamedAtEachLine(w *world) {
+	w = w.inNewTree("echo build/ >.gitignore")
+	s := w.startPipedShell("shell")
+	s.expectLine("mkdir build; touch build/a.o", "")
+	w.saveFile("build", "script\n")
+	s.expectRepeated("left build alone on the worker")
+	s.expectLine("rm -r build", "")
+	s.expectLine("cat build", "script\n")
+}
+
+func deletedDirectoryIsNamedAtEachLine(w *world) {
+	w = w.inNewTree("mkdir old; echo 1 >old/a; echo '*.o' >.gitignore")
+	s := w.startPipedShell("shell")
+	s.expectLine("touch old/a.o", "")
+	w.editTree("rm -r old")
+	s.expectRepeated("left old alone on the worker")
+	s.expectLine("rm old/a.o", "")
+	s.expectLine("ls", "")
+}
+
+// expectRepeated enters lines until weir has printed a text three times.
+func (s *pipedShell) expectRepeated(text string) {
+	s.w.WaitUntil("repeats of "+text, func() bool {
+		s.expectLine("true", "")
+		return strings.Count(s.errs.String(), text) >= 3
+	})
+}
+
+// root can write anywhere, so a directory stands in the way of the lock.
+func sessionNeedsNoWritableGit(w *world) {
+	w = w.inNewTree("echo 1 >a; mkdir .git/weir-unignored.in-use")
+	w.expect("weir exec --live -- cat a", result{Out: "1\n"})
 }
 
 func sameCommitLetsChangesComeBack(w *world) {
@@ -107,6 +155,7 @@ func fetchAsksForNoLogin(w *world) {
 	defer origin.Close()
 	w = w.inNewTree("echo 1 >a; git remote add origin " + origin.URL + "/app.git" + commitAll)
 	t := w.startOnTerminal(w.Binary, "exec", "--", "sh", "-c", "git fetch || echo went on")
+	t.typeAndAwait("", "weir: origin wants a login")
 	t.typeAndAwait("", "went on")
 	t.expectExit(0)
 }

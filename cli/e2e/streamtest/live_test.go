@@ -238,7 +238,7 @@ func bothVersionsStayWithoutCopy(w *world) {
 	finish := s.beginLine("truncate -s 65M a; rm b; mkdir b; touch b/in")
 	w.editTree("for name in a b; do echo mine >../saved; mv ../saved $name; done")
 	finish()
-	s.expectDifference(`"a", "b", "b/in"`)
+	s.expectDifference(`"a", "b", "b/in": your version has not replaced`)
 	w.saveFile("a", "1\n") // which must not let the old change in
 	s.expectDifference(`"a", "b", "b/in"`)
 	s.expectLine("rm -r a b", "")
@@ -272,7 +272,7 @@ func ignoredFileIsDeleted(w *world) {
 	s.expectLine("ls", "a\n")
 	w.editTree("rm a")
 	s.expectLine("ls", "")
-	s.expectEnd()
+	s.expectEnd("left a alone on the worker: git now ignores it")
 }
 
 func outputsOfDeletedDirsStayAway(w *world) {

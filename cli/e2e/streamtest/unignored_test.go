@@ -37,10 +37,36 @@ func TestUnignoredFiles(t *testing.T) {
 			s.expectLine("mkdir -p deps/empty; echo lib >deps/lib", "")
 			w.editTree("echo secret >.env; mkdir -p deps/mine; echo mine >deps/mine/lib; git checkout -q old")
 			s.expectLine("echo 1 >deps/new; ls -A . deps", ".:\n.git\na\ndeps\n\ndeps:\nempty\nlib\nnew\n")
-			w.awaitFile("deps/new", "1\n")
-			s.expectEndWith("git no longer ignores .env deps/mine/lib;", `git no longer ignores "deps/lib" in the workspace`)
-			w.expect("weir exec -- sh -c 'ls -A . deps' 2>/dev/null; ls deps", result{Out: ".:\n.git\na\ndeps\n\ndeps:\nempty\nlib\nnew\nmine\nnew\n"})
+			s.expectEndWith("git no longer ignores .env deps/mine/lib;", `git no longer ignores "deps/lib" and 1 more in the workspace`)
+			w.expect("weir exec -- sh -c 'ls -A . deps' 2>/dev/null; ls deps", result{Out: ".:\n.git\na\ndeps\n\ndeps:\nempty\nlib\nnew\nmine\n"})
 			w.expect("git add -N .env; weir exec -- cat .env deps/lib 2>/dev/null", result{Out: "secret\nlib\n"})
+		},
+		"stay held in a stash": func(w *world) {
+			w = w.inNewTree("git checkout -qb main; echo 1 >a" + commitAll + "; git branch old; echo .env >.gitignore" + commitAll)
+			w.saveFile(".env", "secret\n")
+			s := w.startPipedShell("shell")
+			for _, step := range []string{"checkout -q old", "stash -uq", "checkout -q main", "checkout -q old", "stash pop -q"} {
+				w.editTree(asSomebody + step + " >/dev/null")
+				s.expectLine("grep -s secret .env", "")
+			}
+		},
+		"are named at each line if the worker has an older version": func(w *world) {
+			w = w.inNewTree("echo 1 >a")
+			s := w.startPipedShell("shell")
+			w.saveFile(".gitignore", "a\n")
+			s.expectLine("true", "")
+			w.editTree("echo 2 >a; rm .gitignore")
+			s.expectRepeated("weir holds your newer version")
+			w.editTree("git add -N a")
+			s.expectLine("cat a", "2\n")
+		},
+		"are safe from a shell that has got them through --include": func(w *world) {
+			w = w.inNewTree("echo .env >.gitignore; echo secret >.env")
+			s := w.startPipedShell("shell")
+			w.expect("weir exec --include .env -- true; rm .gitignore", result{})
+			s.expectLine("rm .env", "")
+			s.expectEndWith("or weir holds it")
+			w.expect("cat .env", result{Out: "secret\n"})
 		},
 		"are sent after a change of rules between sessions": func(w *world) {
 			w = w.inNewTree("echo a >.gitignore; echo 1 >a")

@@ -131,7 +131,9 @@ func (h *history) followEdits(sent *upload.Result, o upload.FollowOptions, noteW
 	o.Refused = func(refused []bundle.Skipped) {
 		for _, s := range refused {
 			h.noteStep("weir: left %s alone: %s", s.Name, s.Reason)
-			noteWarning(s.Name)
+			if !strings.HasPrefix(s.Reason, "git ") { // which ignores the file, or has done so
+				noteWarning(s.Name)
+			}
 		}
 	}
 	o.Held = func(names []string) { h.noteStep("weir: held %v", names) }

@@ -63,10 +63,10 @@ type Follower struct {
 	view      *view
 	monitor   *monitor
 	seenGit   []tree.File
-	isSkipped map[string]bool     // the names that cannot be sent, and that the user was told of
-	refusals  map[string]*refusal // of the names that the worker has left alone
-	copied    [][]byte            // the ids of the command's versions that the next edit may replace
-	failure   error               // of the last delivery
+	isSkipped map[bundle.Skipped]bool // the names that cannot be sent, and that the user was told of
+	refusals  map[string]*refusal     // of the names that the worker has left alone
+	copied    [][]byte                // the ids of the command's versions that the next edit may replace
+	failure   error                   // of the last delivery
 	warnedAt  time.Time
 
 	toldSkips        map[bundle.Skipped]bool // of the last write-back
@@ -82,8 +82,7 @@ type Follower struct {
 type refusal struct {
 	reason string
 	isTold bool
-	isFile bool // it is sent again before each line
-	// isRepeated means that the user is told at each line. Otherwise the worker does that, or the name is of no source.
+	// isRepeated means that the user is told at each line. Otherwise the worker does that, or the name is in .git.
 	isRepeated bool
 }
 
@@ -94,11 +93,11 @@ func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	r.isFollowed, r.isFromOthers = true, map[string]bool{}
 	f := &Follower{
 		result: r, options: o, stream: stream, receipts: make(chan *pb.EditReceipt),
-		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{}, refusals: map[string]*refusal{},
+		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{},
 	}
 	f.monitor = newMonitor(f.view, o)
 	for _, s := range r.skipped {
-		f.isSkipped[s.Name] = true
+		f.isSkipped[s] = true
 	}
 	if !o.Joins {
 		o.Journal.addEntry(journalEntry{IsComplete: true, Files: r.files, GitFiles: r.gitFiles})
@@ -212,7 +211,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	return nil
 }
 
-// listRetried returns the refused files and deletions to send again, since the command may have made way for them.
+// listRetried returns the refused sources and deletions to send again, since the command may have made way for them.
 func (f *Follower) listRetried() (names []string) {
 	var bytes int64
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
@@ -220,7 +219,7 @@ func (f *Follower) listRetried() (names []string) {
 		if file := tree.Find(f.view.files, name); file != nil {
 			cost += file.Size
 		}
-		if f.refusals[name].isFile && bytes+cost <= maxRetriedBytes {
+		if !tree.IsInGit(name) && !f.view.unlisted[name] && bytes+cost <= maxRetriedBytes {
 			bytes += cost
 			names = append(names, name)
 		}
@@ -234,7 +233,7 @@ func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.S
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
 		r := f.refusals[name]
 		reason := r.reason
-		if _, isRetried := slices.BinarySearch(retried, name); r.isFile && !isRetried {
+		if _, isRetried := slices.BinarySearch(retried, name); !isRetried && isFileOrLink(tree.Find(f.view.files, name)) {
 			reason += "; then save yours again"
 		}
 		if isWanted(r) {
@@ -263,9 +262,7 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 		if now.isComplete {
 			f.view.unlisted = now.unlisted
 			f.result.unlisted = now.unlisted
-			for name := range now.unlisted { // git now ignores it, and such files are never compared
-				delete(f.refusals, name)
-			}
+			f.reportUnlisted()
 			hasNewDirs = f.monitor.watchDirs()
 		}
 		hints.retried = nil
@@ -280,6 +277,24 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 	}
 }
 
+// reportUnlisted names the files that the job has got, and that no save reaches any more. Their conflicts are over.
+func (f *Follower) reportUnlisted() {
+	const heldReason = "git has ignored it for a while, so weir holds your newer version; git add it to send that"
+	var ignored []bundle.Skipped
+	for _, name := range slices.Sorted(maps.Keys(f.view.unlisted)) {
+		last := f.refusals[name]
+		delete(f.refusals, name)
+		switch {
+		case !isFileOrLink(f.result.findSent(name)) || f.result.isFromOthers[name]:
+		case f.view.wasIgnoredInTree(name):
+			ignored = append(ignored, bundle.Skipped{Name: name, Reason: "git now ignores it, so your later saves stay here"})
+		case f.isSkipped[bundle.Skipped{Name: name, Reason: tree.HeldReason}]:
+			f.refusals[name] = &refusal{reason: heldReason, isRepeated: true, isTold: last != nil && last.isTold}
+		}
+	}
+	f.reportSkipped(ignored)
+}
+
 func (f *Follower) listHinted(ctx context.Context, hints *changeHints) (*listing, error) {
 	if hints.needsListing {
 		return f.listHolding(ctx)
@@ -292,13 +307,13 @@ func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
 	var others []bundle.Skipped
 	for _, s := range skipped {
 		switch {
-		case f.isSkipped[s.Name]:
+		case f.isSkipped[s]:
 		case s.Reason == tree.HeldReason:
 			held = append(held, s.Name)
 		default:
 			others = append(others, s)
 		}
-		f.isSkipped[s.Name] = true
+		f.isSkipped[s] = true
 	}
 	if len(held) > 0 {
 		f.options.Held(held)

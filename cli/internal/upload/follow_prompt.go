@@ -96,7 +96,7 @@ func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tre
 		return told[s] || f.refusals[s.Name] != nil
 	})
 	for _, name := range w.Unignored {
-		f.isSkipped[name] = true
+		f.isSkipped[bundle.Skipped{Name: name, Reason: tree.HeldReason}] = true
 	}
 	f.options.WroteBack(w.Applied)
 	return taken, err

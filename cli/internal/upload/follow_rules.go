@@ -45,6 +45,12 @@ func (v *view) wasIgnored(r *repository, name string) bool {
 	return tree.Find(v.files, name) == nil && v.findRules(r, name).IsIgnored(name, isDir)
 }
 
+// wasIgnoredInTree is wasIgnored for a name from the top of the tree.
+func (v *view) wasIgnoredInTree(name string) bool {
+	r := findRepository(v.repositories, name)
+	return r != nil && v.wasIgnored(r, name[len(r.prefix):])
+}
+
 // findRules returns the rules of the directory that has a name.
 func (v *view) findRules(r *repository, name string) *tree.IgnoreRules {
 	prefix, _ := path.Split(name)
@@ -89,9 +95,8 @@ func (f *Follower) listHolding(ctx context.Context) (*listing, error) {
 		f.result.repositories = v.repositories
 		var suspects []string
 		for i := range now.files {
-			name := now.files[i].Name
-			if r := findRepository(v.repositories, name); r != nil && isFileOrLink(&now.files[i]) && v.wasIgnored(r, name[len(r.prefix):]) {
-				suspects = append(suspects, name)
+			if file := &now.files[i]; isFileOrLink(file) && v.wasIgnoredInTree(file.Name) {
+				suspects = append(suspects, file.Name)
 			}
 		}
 		rules := readRules(v.options.Dir, now.files, v.repositories)

@@ -114,8 +114,8 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 		if last := f.refusals[name]; isRetry && last != nil && last.reason == r.Reason {
 			continue
 		}
-		isFile := !tree.IsInGit(name) && ((isDeletion && isFileOrLink(sent)) || (!isDeletion && isFileOrLink(file)))
-		f.refusals[name] = &refusal{reason: r.Reason, isFile: isFile || r.IsConflict, isRepeated: isFile && !r.IsConflict}
+		isNamedByWorker := r.IsConflict && sent != nil // its scan passes over an output that is in the way of a new file
+		f.refusals[name] = &refusal{reason: r.Reason, isRepeated: !tree.IsInGit(name) && !isNamedByWorker}
 	}
 	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
 	for i := range arrived {

@@ -92,7 +92,7 @@ func (w *writeBack) planRemoval(name string) (*tree.Change, error) {
 		return nil, nil
 	case local.Type == tree.Directory:
 	case w.isIgnored[name]:
-		w.refuseName(name, "the command has deleted it, but git ignores it here")
+		w.refuseName(name, "the command has deleted it, but git ignores it here"+w.mentionHolding(name))
 		return nil, nil
 	case w.movedTo[name] != "":
 		w.skipName(name, w.describeIgnoredMove(name))
@@ -136,11 +136,19 @@ func (w *writeBack) findReasonToRefuse(name string, e *bundle.Entry) string {
 	case e.Type == bundle.Symlink && !leadsIntoTree(name, e.Link):
 		return fmt.Sprintf("it is a link to %q, which may lead out of your working tree", e.Link)
 	case w.isIgnored[name]:
-		return "git ignores it here" + w.adviseDownload()
+		return "git ignores it here" + w.mentionHolding(name) + w.adviseDownload()
 	case w.movedTo[name] != "": // and has left a link in its place
 		return w.describeIgnoredMove(name)
 	case !bundle.IsSafeName(name):
 		return w.findObstacle(name)
+	}
+	return ""
+}
+
+// mentionHolding ends a sentence about an ignored name, which may be a held one during a session.
+func (w *writeBack) mentionHolding(name string) string {
+	if w.unlisted[name] {
+		return ", or weir holds it"
 	}
 	return ""
 }

@@ -84,8 +84,9 @@ func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored n
 			return all, err
 		}
 		next := tree.NameSet{}
-		for name := range held { // a file that has been held stays so while git ignores it again
-			next[name] = name[0] != '/' && ignored.Covers(strings.TrimSuffix(name, "/"))
+		for name := range held { // a file that has been held stays so while git ignores it again, or has it in a stash
+			_, statErr := r.options.statName(repo.prefix + name)
+			next[name] = name[0] != '/' && (statErr != nil || ignored.Covers(strings.TrimSuffix(name, "/")))
 		}
 		if holdsIgnored {
 			maps.Copy(next, ignored)
@@ -123,8 +124,8 @@ func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error
 	isInUse, release := r.askAboutOthers(ctx)
 	release()
 	unlock, err := r.lockHolding(ctx)
-	if err != nil {
-		return nil, err
+	if err != nil { // .git may be read-only; a delivery that has to hold a name then fails
+		return func() {}, nil
 	}
 	if !isInUse { // otherwise they are held already
 		_, err = r.listIgnored(ctx, true)

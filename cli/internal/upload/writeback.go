@@ -246,15 +246,15 @@ func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 
 // findIgnored asks git which of some names it would not add: those of --include, unless the worker errs.
 func (w *writeBack) findIgnored(ctx context.Context, names []string) (map[string]bool, error) {
-	asked := map[*repository][]string{}
+	asked, isIgnored := map[*repository][]string{}, map[string]bool{}
 	for _, name := range names {
+		isIgnored[name] = w.unlisted[name] && !w.wasDir(name) // the job has got it earlier, and it is ignored or held by now
 		// git refuses to look behind a link. One that the job has replaced with a directory was not ignored.
 		r := findRepository(w.repositories, name)
 		if r != nil && w.findObstacle(name) == "" && !w.wasDir(name) {
 			asked[r] = append(asked[r], name[len(r.prefix):])
 		}
 	}
-	isIgnored := map[string]bool{}
 	for r, names := range asked {
 		found, err := tree.FindIgnored(ctx, r.dir, names)
 		if err != nil {

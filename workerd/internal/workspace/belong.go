@@ -64,7 +64,7 @@ func (v *gitView) belongs(name string, t tree.Type) bool {
 	}
 	isDir := t == tree.Directory
 	isIgnored := v.isIgnored(name, t)
-	isHeld := v.isHeld[name] && !isDir // a new file in such a directory follows the new rules
+	isHeld := v.isHeld[name] && !isDir // the user may add files to such a directory
 	if (!isIgnored && !isHeld) || v.isTracked(name, isDir) {
 		return true
 	}

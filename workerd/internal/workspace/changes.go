@@ -59,7 +59,9 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
 	var unsentGitDirs []string
 	files, err := scanFiles(root, u.files, func(name string, t tree.Type) bool {
-		if u.lastRules != nil && !tree.IsInGit(name) && u.lastRules.isIgnored(name, t) && !view.isIgnored(name, t) {
+		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
+		isInHeldDir := u.isHeld[path.Dir(name)] && !u.Has(path.Dir(name)) // or half of a node_modules would come back
+		if (wasIgnored || isInHeldDir) && !tree.IsInGit(name) && !view.isIgnored(name, t) {
 			u.isHeld[name] = true
 		}
 		belongs := view.belongs(name, t)
