@@ -52,13 +52,14 @@ func secondCommandOutlastsTheShell(w *world) {
 	first := w.startPipedShell("shell")
 	first.expectLine("echo lib >deps", "")
 	second := w.startPipedShell("shell")
-	second.expectLine("true", "") // or it may begin later than the next line, and get its change
+	second.expectLine("echo 1 >begun", "")
+	w.awaitFile("begun", "1\n") // or the worker may still take that shell for busy, and give it the next line's change
 	first.expectLine("echo 2 >a", "")
 	first.expectEnd("changed a;")
 	w.saveFile("b", "new\n")
 	second.expectLine("cat a b deps", "2\nnew\nlib\n")
 	w.expect("weir exec -- cat deps", result{Out: "lib\n"})
-	second.expectEnd()
+	second.expectEnd("made begun")
 	w.expect("weir exec -- cat a deps", result{Out: "2\nlib\n"})
 }
 
@@ -74,7 +75,7 @@ func cancelledChangesStayAway(w *world) {
 	}
 	s.expectLine("echo 1 >late", "")
 	w.awaitFile("late", "1\n")
-	const warning = "git or a stopped command has made that change"
+	const warning = "git or a stopped command may have made that change"
 	w.expect("cat edited kept undone; echo mine >edited; weir exec -- cat edited", result{Out: "1\n1\n1\nmine\n", Err: warning})
 	s.expectLine("touch kept", "")
 	w.awaitFile("kept", "half\n")

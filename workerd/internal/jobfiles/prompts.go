@@ -38,7 +38,7 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	prompt := &pb.Prompt{}
-	if s.hasEnded {
+	if s.hasEnded || hasNewLine() { // a scan in the middle of git stash pop would keep that change from coming back
 		return prompt
 	}
 	s.command.IsIdle = false // it has done something, even if it has got no line
