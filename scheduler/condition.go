@@ -66,7 +66,8 @@ func staleBackupWarning(last *pb.Backup, now int64) string {
 		return ""
 	}
 	words := func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }
-	warning := fmt.Sprintf("the last backup is %s old, but 'weir snapshot agent' was set to store one every %s: look at its log, or start it again", words(age), words(last.GetEveryMs()))
+	warning := fmt.Sprintf("the last backup is %s old, but 'weir snapshot agent' was set to store one every %s: "+
+		"look at its log, or start it again; set-up runs it as the service weir-backup", words(age), words(last.GetEveryMs()))
 	if last.To != "" && !backup.IsOnNode(last) { // anyone may read the status, so it does not name the place
 		warning += " (snapshots in " + backup.NodeDir + " do not count)"
 	}
