@@ -258,7 +258,8 @@ func (r *runbook) changeNodes() {
 	r.run("weir raft may-stop n2 --votes-only --wait 10m", "build logs were not counted")
 	r.run("weir raft autopilot health", "survives the loss of 2 voters")
 	r.run("weir raft autopilot set --leader-zone fra", "no node is in zone")
-	r.run("weir raft autopilot set --leader-zone fra,ams", "no node is in zone")
+	r.here["weir-cluster/admin.cap"] = r.AdminFile
+	r.run("weir raft autopilot set --leader-zone fra,ams --connect weir-cluster/admin.cap", "no node is in zone")
 	r.run("weir raft autopilot get", "fra,ams")
 	r.run("weir raft demote n2", "n2 has no vote")
 	r.run("weir raft promote n2", "n2 votes")
