@@ -292,13 +292,18 @@ func TestLargePoolReturnsSoon(t *testing.T) {
 				var times []time.Duration
 				for len(times) < workers && time.Since(begun) < 4*window {
 					time.Sleep(100 * time.Millisecond)
-					back := slices.DeleteFunc(slices.Clone(pool), func(s *Session) bool { return s.Link() == nil || s.Link().Addr != w.addrs[1] })
+					back := slices.DeleteFunc(slices.Clone(pool), func(s *Session) bool { return s.Link() == nil || s.Link().Addr == w.addrs[0] })
 					for len(times) < len(back) {
 						times = append(times, time.Since(begun))
 					}
 				}
 				if len(times) < workers {
 					t.Fatalf("only %d workers are back at the leader", len(times))
+				}
+				// The election may end just before a worker's hello for a relay, which then leads to the new leader.
+				relayed := slices.DeleteFunc(slices.Clone(pool), func(s *Session) bool { return s.Link() == nil || !s.Link().Relay })
+				if len(relayed) > workers/20 {
+					t.Errorf("%d workers are relayed, although they can reach the leader", len(relayed))
 				}
 				w.change(func() {
 					t.Logf("half are back after %v, 95 %% after %v, all after %v: %d hellos, %d handshakes, %d refused",
