@@ -50,7 +50,7 @@ func TestBuildKit(t *testing.T) {
 		return
 	}
 	b, daemon := buildkitFixture(t)
-	b.runTogether(subtests{
+	b.runWithOwnExecutors(subtests{
 		"context": testBuildContext, "choices": testBuildOptions, "push": testPush, "caches": testRegistryCache, "failures": testFailures,
 		"retries": testRetries, "pulls": testPulls, "cut off": testRegistryDisconnects, "moved": testMovedBaseTag,
 		"cancel": testCancel, "time limit": (*fixture).checkTimeLimit, "background": testBackgroundProcesses,
@@ -60,7 +60,7 @@ func TestBuildKit(t *testing.T) {
 		"replaced files": testReplacedFiles, "unmarked copy": testUnmarkedCopy,
 		"output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
 	})
-	b.runAlone(subtests{
+	b.runWithSharedExecutor(subtests{
 		"killed": testKilledClient, "secrets": testSecrets, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
 		"subdirectory": testContextSubdirectory, "phases": testPhases, "logins": testWorkerLogins,
 		// These need the context of their last build.

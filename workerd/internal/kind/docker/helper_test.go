@@ -145,26 +145,23 @@ func (b *fixture) openExecutor(work string) {
 // subtests are tests on one engine, by name.
 type subtests map[string]func(*fixture)
 
-// runAlone runs subtests one by one. That is for those that change the environment, the umask or the registry's
-// logins, that prune the engine or count what it holds, or that measure time or memory.
-func (b *fixture) runAlone(tests subtests) {
+// runWithSharedExecutor runs subtests in turn on the fixture's executor.
+func (b *fixture) runWithSharedExecutor(tests subtests) {
 	for name, test := range tests {
 		b.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
 }
 
-// runTogether runs subtests in parallel, each with an executor of its own, and waits for them.
-func (b *fixture) runTogether(tests subtests) {
-	b.Run("together", func(t *testing.T) {
-		for name, test := range tests {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				own := b.forSubtest(t)
-				own.openExecutor(filepath.Join(t.TempDir(), "work"))
-				test(own)
-			})
-		}
-	})
+// runWithOwnExecutors runs subtests in turn, each with an executor of its own. They do not run in parallel,
+// since Docker then sometimes misses its cache, which many of them check.
+func (b *fixture) runWithOwnExecutors(tests subtests) {
+	for name, test := range tests {
+		b.Run(name, func(t *testing.T) {
+			own := b.forSubtest(t)
+			own.openExecutor(filepath.Join(t.TempDir(), "work"))
+			test(own)
+		})
+	}
 }
 
 // forSubtest returns the same fixture for a subtest.

@@ -45,13 +45,13 @@ func TestDocker(t *testing.T) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.")
-	b.runTogether(subtests{
+	b.runWithOwnExecutors(subtests{
 		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel,
 		"background": testBackgroundProcesses, "retries": testDockerRetries, "files": testFiles, "moved": testMovedBaseTag,
 		"squashed": testSquash, "scopes": testCacheScopes, "arguments": testBuildArguments, "fresh": testNoCacheAndPull,
 		"pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused, "replaced files": testReplacedFiles,
 	})
-	b.runAlone(subtests{
+	b.runWithSharedExecutor(subtests{
 		"classic": testClassicBuilder, "killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages,
 		"bases": testDockerBaseImages, "subdirectory": testContextSubdirectory, "needs BuildKit": testNeedsBuildKit,
 		"classic options": testClassicOptions, "logins": testWorkerLogins,
@@ -73,11 +73,11 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
-	b.runTogether(subtests{
+	b.runWithOwnExecutors(subtests{
 		"files": testFiles, "squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms,
 		"discreet": testPushRevealsNothing, "replaced files": testReplacedFiles, "unmarked copy": testUnmarkedCopy,
 	})
-	b.runAlone(subtests{"logins": testWorkerLogins})
+	b.runWithSharedExecutor(subtests{"logins": testWorkerLogins})
 	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
 	job.Squash, job.Push = true, b.registry.host+"/app/layers:1"
 	b.mustBuild(nil, job, "the image keeps its layers\n", "\nPushed ")
@@ -91,13 +91,13 @@ func TestContainerdStoreInFull(t *testing.T) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", containerdStore)
-	b.runTogether(subtests{
+	b.runWithOwnExecutors(subtests{
 		"context": testDockerContext, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel,
 		"background": testBackgroundProcesses, "retries": testDockerRetries, "scopes": testCacheScopes, "arguments": testBuildArguments,
 		"fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "random histories": testLongHistory,
 		"directory modes": testDirectoryModes, "output in a cache mount": testOutputInCacheMount, "output in a base image": testOutputInBaseImage,
 	})
-	b.runAlone(subtests{
+	b.runWithSharedExecutor(subtests{
 		"killed": testDockerKilledClient, "secrets": testSecrets, "images": testDockerImages, "bases": testDockerBaseImages,
 		"subdirectory": testContextSubdirectory, "needs BuildKit": testNeedsBuildKit,
 	})
@@ -114,13 +114,13 @@ func TestOlderDocker(t *testing.T) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
-	b.runTogether(subtests{
+	b.runWithOwnExecutors(subtests{
 		"files": testFiles, "context": testDockerContext, "failures": testDockerFailures, "aside": testInterleavedSecret,
 		"cut off": testRegistryDisconnects, "squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache,
 		"arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused,
 		"platforms": testSeveralPlatformsRefused, "unmarked copy": testUnmarkedCopy,
 	})
-	b.runAlone(subtests{
+	b.runWithSharedExecutor(subtests{
 		"killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "size": testCacheSizeLimit,
 		"logins": testWorkerLogins, "subdirectory": testContextSubdirectory,
 	})
