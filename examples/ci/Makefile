@@ -9,7 +9,8 @@ lint:
 	@actionlint=$$(../../.ci/tool actionlint) && "$$actionlint" github*.yml
 
 # make gitea: run the workflows for GitHub, and edits of them, on a real Gitea and its runner. It needs
-# the program gitea, 1.25 or later, and builds the runner.
+# the program gitea, 1.25 or later, and builds the runner. It also restarts the runner during a run, and
+# compares the verdicts of the jobs in testdata/moves.yml before and after their move to weir.
 GITEA ?= gitea
 RUNNER_VERSION := v1.0.9-0.20260731160927-34bfa1915022
 gitea:

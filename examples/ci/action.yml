@@ -19,22 +19,34 @@ inputs:
   capability:
     description: The text of a client's capability.
     required: true
+  steps:
+    description: A list of steps, written as in a job. They run on one worker, each in a shell of its own.
+  shell:
+    description: The shell of the steps that name none, as in the workflow's defaults.
   run:
-    description: The commands. They run on the worker, and get only the variables that --env names.
-    required: true
+    description: In place of steps, one script for bash. It gets neither the run's variables nor its token.
+  env:
+    description: Names of the workflow's variables that the build gets. Everyone who sees weir's job can read them.
   flags:
     description: Flags of weir submit, quoted as in bash. They replace the defaults below.
   secrets:
-    description: Names of the step's variables that the build gets as files in $WEIR_SECRETS.
+    description: Names of the step's variables that the build gets as files in $WEIR_SECRETS. Steps also get them as variables.
+  cache-key:
+    description: The key that actions/cache had. A new key starts with empty caches.
+  worker-login:
+    description: If true, the workers fetch a private repository with their own login, and not with the run's token.
   deploy:
     description: If true, running the step again always runs the commands again, and a lost runner does not stop them.
   matrix:
-    description: The entry of a matrix, for the job's name. Gitea's runner knows it only here.
+    description: The entry of a matrix, for the job's name and caches. Gitea's runner knows it only here.
     default: ${{ toJSON(matrix) }}
 outputs:
   job:
     description: The id of weir's job.
     value: ${{ steps.submit.outputs.job }}
+  succeeded:
+    description: It is true if the build has run to its end and succeeded, and otherwise empty.
+    value: ${{ steps.proof.outputs.succeeded }}
 runs:
   using: composite
   steps:
@@ -51,6 +63,171 @@ runs:
         echo "$SHA256  $archive" | sha256sum -c
         tar -xzf "$archive" -C "$RUNNER_TEMP"
         echo "${archive%.tar.gz}" >>"$GITHUB_PATH"
+    - name: Write the script that runs the steps
+      shell: bash
+      env:
+        STEP_STEPS: ${{ inputs.steps }}
+        STEP_SHELL: ${{ inputs.shell }}
+        STEP_SECRETS: ${{ inputs.secrets }}
+      run: |
+        [ -n "$STEP_STEPS" ] || exit 0
+        script=$RUNNER_TEMP/weir-steps.sh
+
+        # This part runs on the worker. The variables of the steps stay in a list, so that they cannot change the script's own.
+        cat >"$script" <<'END'
+        set -eu
+        trap 'exit 143' TERM # lets a cancelled step clean up before the job ends
+        weir_variables=()
+        for weir_name in $(compgen -e); do
+          weir_variables+=("$weir_name=${!weir_name}")
+        done
+        files=$(mktemp -d)
+        mkdir "$files/temp"
+        weir_variables+=("GITHUB_WORKSPACE=$WEIR_CHECKOUT" "RUNNER_TEMP=$files/temp" "RUNNER_OS=$(uname -s)")
+        path=$PATH added_path='' number=0 failure='' failure_code=0
+
+        add_secret() {
+          IFS= read -rd '' value <"$WEIR_SECRETS/$1" || true
+          weir_variables+=("$1=$value")
+        }
+        read_github_env() {
+          while IFS= read -r line || [ -n "$line" ]; do
+            if [[ $line =~ ^([^=]+)'<<'(.+)$ ]]; then
+              name=${BASH_REMATCH[1]} delimiter=${BASH_REMATCH[2]} value=''
+              while IFS= read -r line || [ -n "$line" ]; do
+                [ "$line" != "$delimiter" ] || break
+                value+=$line$'\n'
+              done
+              [ "$line" = "$delimiter" ] || { echo "GITHUB_ENV lacks the line $delimiter that ends $name"; return 1; }
+              line=$name=${value%$'\n'}
+            fi
+            case $line in
+            '') ;;
+            PATH=*) path=${line#PATH=} ;;
+            [!=]*=*) weir_variables+=("$line") ;;
+            *) echo "GITHUB_ENV has a line that is neither NAME=VALUE nor NAME<<DELIMITER"; return 1 ;;
+            esac
+          done <"$1"
+        }
+        read_github_path() {
+          while IFS= read -r line || [ -n "$line" ]; do
+            [ -z "$line" ] || added_path=$line:$added_path
+          done <"$1"
+        }
+        start_shell() { # SHELL DIRECTORY
+          read -ra weir_command <<<"$1"
+          weir_command=("${weir_command[@]/'{0}'/$step/script}")
+          # The builtin export keeps secrets out of the arguments of a process.
+          export "${weir_variables[@]}" "PATH=$added_path$path" "GITHUB_ENV=$step/env" "GITHUB_PATH=$step/path" \
+            "GITHUB_OUTPUT=$step/output" "GITHUB_STEP_SUMMARY=$step/output" || exit
+          [ -z "$2" ] || { cd "$WEIR_CHECKOUT" && cd -- "$2"; } || exit
+          exec "${weir_command[@]}" </dev/null
+        }
+        run_step() { # NAME IF CONTINUE-ON-ERROR SHELL DIRECTORY SCRIPT
+          number=$((number + 1))
+          title="Step $number ($1)"
+          if [ "$2" = false ] || { [ -n "$failure" ] && [ "$2" != 'always()' ]; }; then
+            echo "==> $title is skipped"
+            return
+          fi
+          echo "==> $title"
+          step=$files/$number code=0
+          mkdir "$step"
+          touch "$step/env" "$step/path" "$step/output"
+          printf '%s\n' "$6" >"$step/script"
+          (start_shell "$4" "$5") || code=$?
+          read_github_env "$step/env" || code=1
+          read_github_path "$step/path"
+          [ ! -s "$step/output" ] || echo "warning: the outputs and the summary of this step do not reach the runner"
+          if [ "$code" != 0 ] && [ "$3" = true ]; then
+            echo "$title ended with exit code $code, which continue-on-error allows"
+          elif [ "$code" != 0 ] && [ -z "$failure" ]; then
+            failure="error: $title failed with exit code $code" failure_code=$code
+          fi
+        }
+        finish() {
+          [ -z "$failure" ] || echo "$failure"
+          exit "$failure_code"
+        }
+        END
+
+        # The rest reads the list. It knows only the usual forms of YAML, and refuses all others.
+        refuse() {
+          echo "nothing was built: line $line_number of the input steps: $1" >&2
+          exit 1
+        }
+        add_call() { echo "$(printf '%q ' "$@")" >>"$script"; }
+        add_step() {
+          local run=${step[run]:-} shell=${step[shell]:-$STEP_SHELL}
+          [[ $run == *[![:space:]]* ]] || refuse "the step that ends here has no commands: give it run"
+          case $shell in
+          '') if [ "${GITEA_ACTIONS:-}" = true ]; then shell='bash -e -o pipefail {0}'; else shell='bash -e {0}'; fi ;;
+          bash) shell='bash -e -o pipefail {0}' ;;
+          sh) shell='sh -e {0}' ;;
+          python) shell='python {0}' ;;
+          *[\"\']*) refuse "the shell of the step that ends here must have no quotes" ;;
+          *'{0}'*) ;;
+          *) refuse "the shell of the step that ends here must be bash, sh, python, or a command with {0}" ;;
+          esac
+          add_call run_step "${step[name]:-${run%%$'\n'*}}" "${step[if]:-true}" "${step[continue-on-error]:-false}" \
+            "$shell" "${step[working-directory]:-}" "$run"
+          step=()
+        }
+        set_key() { # KEY VALUE
+          local value=$2 single="^'(([^']|'')*)'( +#.*)?$" double='^"([^"\]*)"( +#.*)?$'
+          [ -z "${step[$1]+set}" ] || refuse "the step has $1 twice"
+          if [[ $1 == run && $value =~ ^\|[-+]?( +#.*)?$ ]]; then
+            value='' in_block=true block_indent=''
+          elif [[ $value =~ $single ]]; then
+            value=${BASH_REMATCH[1]//\'\'/\'}
+          elif [[ $value =~ $double ]]; then
+            value=${BASH_REMATCH[1]}
+          elif [[ $value == [\"\'\|\>\&\*\!\{\[\#]* ]]; then
+            refuse "cannot read the value of $1: write it as plain text, or write run: | and the commands below it"
+          elif [ "$1" != run ]; then # in run, the shell skips a comment
+            value=${value%% #*}
+            value=${value%"${value##*[! ]}"}
+          fi
+          case $1:$value in
+          name:* | run:* | shell:* | working-directory:* | continue-on-error:true | continue-on-error:false) ;;
+          if:true | if:false | 'if:always()') ;;
+          if:* | continue-on-error:*) refuse "$1 must be true or false: write the condition as an expression in double braces" ;;
+          env:*) refuse "move env to the action's step and name its variables in the input env or secrets, or export them in run" ;;
+          *) refuse "a step on weir cannot have $1: see Moving a workflow in weir's manual" ;;
+          esac
+          step[$1]=$value
+        }
+
+        for name in $STEP_SECRETS; do
+          add_call add_secret "$name"
+        done
+        declare -A step=()
+        line_number=0 key_indent='' in_block=false
+        while IFS= read -r line; do
+          line_number=$((line_number + 1))
+          indent=${line%%[! ]*}
+          if $in_block && [ "$line" = "$indent" ]; then
+            [ -z "$block_indent" ] || step[run]+=${line:${#block_indent}}$'\n'
+            continue
+          elif $in_block && [[ $indent == "${block_indent:-$key_indent }"* ]]; then
+            block_indent=${block_indent:-$indent}
+            step[run]+=${line#"$block_indent"}$'\n'
+            continue
+          fi
+          in_block=false
+          [[ ! $line =~ ^\ *(#|$) ]] || continue
+          [[ $line =~ ^(\ *(-\ +)?)([a-z-]+):(\ +(.*[^ ]))?\ *$ ]] || refuse "expected KEY: VALUE; several lines need run: |"
+          prefix=${BASH_REMATCH[1]} key=${BASH_REMATCH[3]} value=${BASH_REMATCH[5]}
+          if [[ $prefix == *-* && ${key_indent:-${prefix/-/ }} == "${prefix/-/ }" ]]; then
+            [ -z "$key_indent" ] || add_step
+            key_indent=${prefix/-/ }
+          elif [[ -z $key_indent || $prefix != "$key_indent" ]]; then
+            refuse "start each step with a dash, and indent all keys alike"
+          fi
+          set_key "$key" "$value"
+        done <<<"${STEP_STEPS%$'\n'}"
+        add_step
+        add_call finish
     - name: Build on weir
       id: submit
       shell: bash
@@ -58,6 +235,12 @@ runs:
         WEIR_CAPABILITY: ${{ inputs.capability }}
         STEP_POOL: ${{ inputs.pool }}
         STEP_RUN: ${{ inputs.run }}
+        STEP_STEPS: ${{ inputs.steps }}
+        STEP_ENV: ${{ inputs.env }}
+        STEP_CACHE_KEY: ${{ inputs.cache-key }}
+        STEP_WORKER_LOGIN: ${{ inputs.worker-login }}
+        STEP_PRIVATE: ${{ github.event.repository.private || github.event.repository.internal }}
+        STEP_TOKEN: ${{ github.token }}
         STEP_FLAGS: ${{ inputs.flags }}
         STEP_SECRETS: ${{ inputs.secrets }}
         STEP_DEPLOY: ${{ inputs.deploy }}
@@ -66,7 +249,8 @@ runs:
         STEP_HEAD: ${{ github.event.pull_request.head.sha }}
       run: |
         set -u
-        : "${STEP_RUN:?nothing was built: the step needs its commands as the input run}"
+        : "${STEP_STEPS:=}"
+        : "${STEP_STEPS:-${STEP_RUN:?nothing was built: the step needs its commands as the input steps}}"
         : "${WEIR_CAPABILITY:?nothing was built: the input capability is empty, as in every pull request from a fork}"
         flags=()
         eval "flags=($STEP_FLAGS
@@ -77,11 +261,43 @@ runs:
           done
           return 1
         }
+        has_variable() {
+          local previous=''
+          for word in "${flags[@]}"; do
+            [[ "$previous $word" != "--env $1="* && $word != "--env=$1="* ]] || return 0
+            previous=$word
+          done
+          return 1
+        }
         add_default() { has_flag "$1" || flags+=("$@"); }
         refuse() {
           echo "nothing was built: $1" >&2
           exit 1
         }
+        needs_token() {
+          [ "$STEP_PRIVATE" = true ] && [ "$STEP_WORKER_LOGIN" != true ] && [ "$GITHUB_EVENT_NAME" != pull_request_target ] &&
+            ! has_flag --repo && ! has_flag --git-credentials && ! has_flag --git-credentials-env
+        }
+
+        variable_names=${STEP_ENV:-}
+        if [ -n "$STEP_STEPS" ]; then
+          [ -z "$STEP_RUN" ] || refuse "give either the input steps or the input run"
+          command=(bash -c "$(cat "$RUNNER_TEMP/weir-steps.sh")" steps)
+          if needs_token; then
+            flags+=(--git-credentials-env STEP_TOKEN)
+          fi
+          # GITHUB_RUN_ATTEMPT is left out: with a new value, a retry would not find its build.
+          for variable_name in CI GITHUB_{SHA,REF,REF_NAME,REF_TYPE,HEAD_REF,BASE_REF,SERVER_URL,REPOSITORY,REPOSITORY_OWNER} \
+            GITHUB_{EVENT_NAME,WORKFLOW,JOB,RUN_ID,RUN_NUMBER}; do
+            [ -z "${!variable_name+set}" ] || variable_names+=" $variable_name"
+          done
+        else
+          command=(bash -euo pipefail -c "$STEP_RUN")
+        fi
+        for variable_name in $variable_names; do
+          [ -n "${!variable_name+set}" ] || refuse "the input env names $variable_name, but the step has no such variable"
+          has_variable "$variable_name" || flags+=(--env "$variable_name=${!variable_name}")
+        done
 
         if has_flag --commit; then
           : # the workflow has chosen
@@ -103,8 +319,12 @@ runs:
         add_default --ci auto
         add_default --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
         add_default --cache-hint "$GITHUB_REPOSITORY"
-        if has_flag --cache; then
-          add_default --cache-key "$GITHUB_JOB"
+        if [ -n "${STEP_CACHE_KEY:-}" ] && { has_flag --cache-key || ! has_flag --cache; }; then
+          refuse "the input cache-key needs --cache in flags, and no --cache-key there"
+        fi
+        if has_flag --cache; then # an entry of a matrix must never test what another entry has compiled
+          checksum=$(printf '%s\n' "$GITHUB_WORKFLOW" "$STEP_MATRIX" "${STEP_CACHE_KEY:-}" | sha256sum)
+          add_default --cache-key "$GITHUB_JOB ${checksum:0:16}"
         fi
         read -ra entry <<<"$(tr -d '{}"\n' <<<"$STEP_MATRIX")"
         if [ "${entry[*]:-null}" != null ]; then # gives each entry of a matrix a build of its own
@@ -129,5 +349,16 @@ runs:
         if sed '$d' <<<"${STEP_RUN%$'\n'}" | grep -vE '^\s*([#([]|(if|elif|while|until|test) )' | grep '&&' >/dev/null; then
           echo '::warning::The build goes on if a command before && fails. To end it there, put that line in parentheses.'
         fi
+        if has_flag --detach; then
+          echo detached=true >>"$GITHUB_OUTPUT"
+        fi
         # With exec, a cancellation reaches weir.
-        exec weir submit "${flags[@]}" -- bash -euo pipefail -c "$STEP_RUN"
+        exec weir submit "${flags[@]}" -- "${command[@]}"
+    # A runner that is stopped does not get here, although Gitea's then reports the job as a success.
+    - name: Record that the build has succeeded
+      id: proof
+      shell: bash
+      env:
+        STEP_DETACHED: ${{ steps.submit.outputs.detached }}
+      run: |
+        [ -n "$STEP_DETACHED" ] || echo succeeded=true >>"$GITHUB_OUTPUT"

@@ -25,9 +25,12 @@ steps:
       make test
       END
       )
+      # Add --env and --image to this line: its flags go into the cache key, so each entry of a matrix has its own cache.
+      set -- --cache '~/.cache'
+      key=$$(printf '%s\n' "$${BUILDKITE_LABEL:-}" "$$build" "$$@" | sha256sum | cut -c 1-16)
       "./weir_$${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --ci-step "$$BUILDKITE_STEP_ID" --pool "$$WEIR_POOL" \
         --repo "$$BUILDKITE_REPO" --commit "$$commit" --priority "$$priority" --cache-hint "$$BUILDKITE_PIPELINE_SLUG" \
-        --cache '~/.cache' --cache-key "$${BUILDKITE_LABEL:-}" --artifact reports --download artifacts \
+        "$$@" --cache-key "$$key" --artifact reports --download artifacts \
         -- bash -euo pipefail -c "$$build" &
       trap 'kill $$!; wait $$!' INT TERM # passes a cancellation on
       wait $$!

@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -50,8 +51,9 @@ LEVEL = Warn
 const runnerConfig = `log:
   level: error
 runner:
-  capacity: 2
+  capacity: 4
   fetch_interval: 1s
+  fetch_timeout: 60s
   labels: ["ubuntu-latest:host"]
 cache:
   enabled: false
@@ -63,6 +65,8 @@ host:
 type gitea struct {
 	dir, url, password string
 	action             string // the text of action.yml, with its settings
+	checkAction        string // the text of check.yml
+	runner             *exec.Cmd
 	user               string // who calls the API
 	env                []string
 	browser            *http.Client // has the user's session
@@ -104,7 +108,25 @@ func (g *gitea) startServerAndRunner() error {
 	if err := g.runProgram(*runnerProgram, "register", "--config", "runner.yml", "--no-interactive", "--instance", g.url, "--token", token); err != nil {
 		return err
 	}
-	return errors.Join(g.startProcess(*runnerProgram, "daemon", "--config", "runner.yml"), g.signIn())
+	return errors.Join(g.startRunner(), g.signIn())
+}
+
+func (g *gitea) startRunner() error {
+	if err := g.startProcess(*runnerProgram, "daemon", "--config", "runner.yml"); err != nil {
+		return err
+	}
+	g.runner = g.processes[len(g.processes)-1]
+	return nil
+}
+
+// restartRunner stops the runner as a service manager does, and starts it again.
+func (g *gitea) restartRunner() error {
+	if err := g.runner.Process.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	_ = g.runner.Wait() // its exit code does not matter
+	g.processes = slices.DeleteFunc(g.processes, func(cmd *exec.Cmd) bool { return cmd == g.runner })
+	return g.startRunner()
 }
 
 func (g *gitea) stopProcesses() {

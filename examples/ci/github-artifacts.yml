@@ -16,7 +16,8 @@ jobs:
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
           flags: --artifact bin --require-artifacts
-          run: make
+          steps: |
+            - run: make
   test:
     needs: compile
     runs-on: ubuntu-latest
@@ -26,4 +27,5 @@ jobs:
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
           flags: --input '${{ needs.compile.outputs.job }}'
-          run: bin/app --self-test
+          steps: |
+            - run: bin/app --self-test

@@ -11,18 +11,25 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
+    outputs:
+      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/weir
+        id: weir
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
           flags: --cache '~/.cache'
-          run: make test
+          steps: |
+            - run: make test
   deploy:
     needs: test
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/weir-check # fails unless the tests have run to their end
+        with:
+          needs: ${{ toJSON(needs) }}
       - uses: ./.github/actions/weir
         env:
           DEPLOY_TOKEN: ${{ secrets.DEPLOY_TOKEN }}
@@ -31,4 +38,5 @@ jobs:
           deploy: true
           secrets: DEPLOY_TOKEN
           flags: --concurrency "deploy/$GITHUB_REPOSITORY=1"
-          run: make deploy TOKEN_FILE="$WEIR_SECRETS/DEPLOY_TOKEN"
+          steps: |
+            - run: make deploy TOKEN_FILE="$WEIR_SECRETS/DEPLOY_TOKEN"

@@ -17,16 +17,19 @@ jobs:
       !contains(github.event.changes.removed_labels.*.name, 'build') &&
       github.event.sender.id != github.event.pull_request.user.id))
     runs-on: ubuntu-latest
+    outputs:
+      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4 # your own branch, for the action
       - uses: ./.github/actions/weir
+        id: weir
         env:
           FORK_POOL: ${{ vars.WEIR_FORK_POOL }}
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
           flags: --pool "${FORK_POOL:?set the variable WEIR_FORK_POOL}"
-          run: |
-            make test
+          steps: |
+            - run: make test
 
   # Sets the required check "weir" after a build, and to "pending" after a push. Other labels leave it alone.
   status:
@@ -35,20 +38,12 @@ jobs:
       !cancelled() && github.event.pull_request.head.repo.full_name != github.repository &&
       (needs.build.result != 'skipped' || !startsWith(github.event.action, 'label'))
     runs-on: ubuntu-latest
-    permissions:
-      statuses: write
+    permissions: {contents: read, statuses: write}
     steps:
-      - name: Set the check "weir"
-        shell: bash
-        env:
-          NEEDS: ${{ toJSON(needs) }}
-          COMMIT: ${{ github.event.pull_request.head.sha }}
-          TOKEN: ${{ secrets.WEIR_STATUS_TOKEN || github.token }} # on Gitea, a fork's run has a read-only token
-        run: |
-          case $(grep -o '"result": *"[a-z]*"' <<<"$NEEDS" | cut -d '"' -f 4 | sort -u) in
-          success) state=success text='The build succeeded' ;;
-          skipped) state=pending text='Not built: a maintainer must add the label build' ;;
-          *) state=failure text='The build did not succeed' ;;
-          esac
-          curl -fsS -H @- -H 'Content-Type: application/json' "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/statuses/$COMMIT" \
-            -d "{\"context\": \"weir\", \"state\": \"$state\", \"description\": \"$text\"}" <<<"Authorization: token $TOKEN"
+      - uses: actions/checkout@v4 # your own branch, for the action
+      - uses: ./.github/actions/weir-check
+        with:
+          needs: ${{ toJSON(needs) }}
+          status: weir
+          pending: 'Not built: a maintainer must add the label build'
+          token: ${{ secrets.WEIR_STATUS_TOKEN || github.token }} # on Gitea, a fork's run has a read-only token

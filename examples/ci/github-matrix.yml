@@ -10,11 +10,14 @@ jobs:
       fail-fast: false
       matrix:
         db: [sqlite, postgres]
+    env:
+      DB: ${{ matrix.db }}
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/weir
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
-          # Without --env, both entries would test the same.
-          flags: --cache '~/.cache' --env DB=${{ matrix.db }}
-          run: make test
+          flags: --cache '~/.cache'
+          env: DB # without this line, both entries would test the same
+          steps: |
+            - run: make test

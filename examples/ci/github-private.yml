@@ -10,9 +10,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/weir
-        env:
-          GIT_TOKEN: ${{ github.token }}
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
-          flags: --git-credentials-env GIT_TOKEN
-          run: make test
+          steps: |
+            - run: make test

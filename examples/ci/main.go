@@ -43,6 +43,9 @@ func check(dir string) error {
 	if *giteaProgram != "" {
 		return checkOnGitea(dir, env)
 	}
+	if err := errors.Join(checkMoves(dir, env), checkRefusedSteps(dir, env), checkProof(dir, env)); err != nil {
+		return err
+	}
 	repo, err := serveRepository(dir)
 	if err != nil {
 		return err

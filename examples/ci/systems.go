@@ -13,10 +13,24 @@ import (
 	"syscall"
 )
 
-// installOnGitHub runs the action's first step, and returns its second with the flags that a workflow gives it.
-func installOnGitHub(s step, r *repository, file string) (step, error) {
+// actionScripts returns the scripts of an action's steps.
+func actionScripts(file string) (scripts []string, err error) {
 	var action struct {
 		Runs struct{ Steps []struct{ Run string } }
+	}
+	err = read(file, &action)
+	for _, step := range action.Runs.Steps {
+		scripts = append(scripts, step.Run)
+	}
+	return scripts, err
+}
+
+// installOnGitHub runs the action's first step, and returns the step that builds, with the flags that a workflow
+// gives it. The build is the input run, unless STEP_STEPS is set.
+func installOnGitHub(s step, r *repository, file string) (step, error) {
+	scripts, err := actionScripts("action.yml")
+	if err != nil {
+		return s, err
 	}
 	var workflow struct {
 		Jobs map[string]struct {
@@ -24,19 +38,22 @@ func installOnGitHub(s step, r *repository, file string) (step, error) {
 		}
 	}
 	capability, err := os.ReadFile(os.Getenv("WEIR_CAPABILITY"))
-	if err := errors.Join(err, read("action.yml", &action), read(file, &workflow)); err != nil {
+	if err := errors.Join(err, read(file, &workflow)); err != nil {
 		return s, err
 	}
 	inputs := workflow.Jobs["build"].Steps[1].With
 	temp := filepath.Dir(s.dir)
 	s = s.with("GITHUB_ACTIONS=true", "RUNNER_TEMP="+filepath.Join(s.dir, "temp"), "GITHUB_PATH="+temp+"/path", "GITHUB_SERVER_URL="+r.server.URL,
 		"GITHUB_REPOSITORY=team/app", "GITHUB_RUN_ID=1658821493", "GITHUB_JOB=build", "GITHUB_EVENT_NAME=push", "GITHUB_SHA="+r.base,
-		"WEIR_CAPABILITY="+string(capability), "STEP_FLAGS="+inputs["flags"], "STEP_SECRETS=", "STEP_DEPLOY=", "STEP_MATRIX=null")
+		"WEIR_CAPABILITY="+string(capability), "STEP_FLAGS="+inputs["flags"], "STEP_SECRETS=", "STEP_DEPLOY=", "STEP_MATRIX=null",
+		"GITHUB_WORKFLOW=ci", "STEP_STEPS=", "STEP_SHELL=", "STEP_PRIVATE=", "STEP_WORKER_LOGIN=", "STEP_TOKEN=the-runs-token")
 	s.name, s.shell, s.downloads = file, "bash", filepath.Join("temp", "artifacts")
-	s.script = `mkdir -p "$RUNNER_TEMP"; VERSION=$WEIR_VERSION URL=$WEIR_URL SHA256=$WEIR_SHA256` + "\n" + action.Runs.Steps[0].Run
+	s.script = `mkdir -p "$RUNNER_TEMP"; VERSION=$WEIR_VERSION URL=$WEIR_URL SHA256=$WEIR_SHA256` + "\n" + scripts[0]
 	err = errors.Join(s.with("WEIR_SHA256="+strings.Repeat("0", 64)).check(try{code: 1}), s.check(try{words: []string{"OK"}}))
 	s.script = `PATH=$(tail -n 1 "$GITHUB_PATH"):$PATH STEP_POOL=$WEIR_POOL; unset WEIR_POOL` +
-		"\nSTEP_RUN=$(cat <<'END'\n" + inputs["run"] + "END\n)\n" + action.Runs.Steps[1].Run
+		"\nSTEP_RUN=$(cat <<'END'\nmake test\nEND\n)\n" +
+		`[ -z "$STEP_STEPS" ] || { STEP_RUN=; bash -eo pipefail -c "$WRITE_STEPS"; }` + "\n" + scripts[2]
+	s = s.with("WRITE_STEPS=" + scripts[1])
 	return s, err
 }
 
@@ -60,6 +77,8 @@ func github(s step, r *repository) error {
 		s.with("STEP_SECRETS=TOKEN", "TOKEN=").check(try{build: "true", code: 1, words: []string{"the secret TOKEN is empty"}}),
 		s.with("STEP_FLAGS=--name stray echo").check(try{build: "false", code: 2}),
 		s.with("STEP_FLAGS=--env 'A=a b' # a comment\n--env B=c # another").check(try{build: `echo "$A $B"`, words: []string{"\na b c\n"}}),
+		checkStepsOnWorker(s),
+		checkDefaults(s),
 		s.checkPriorities("GITHUB_EVENT_NAME=schedule"),
 		s.checkReports(),
 		s.checkCommands(),
@@ -120,6 +139,7 @@ func buildkite(s step, r *repository) error {
 		s.checkStaleReports(),
 		s.checkReports(),
 		s.checkEdits(),
+		checkCacheKeyCoversFlags(s),
 		s.checkPriorities("BUILDKITE_SOURCE=schedule"),
 		s.with("BUILDKITE_COMMIT=HEAD").check(try{build: "ls base"}),
 		s.with("BUILDKITE_COMMIT="+r.head).check(try{build: "ls head"}),
@@ -146,6 +166,7 @@ func jenkins(s step, r *repository) error {
 		s.checkReports(),
 		s.checkEdits(),
 		s.checkRetries(func(int) []string { return nil }),
+		checkCacheKeyCoversFlags(s),
 		s.checkPriorities("PRIORITY=0"),
 		s.with("CHANGE_FORK=stranger").check(try{build: "true", code: 1, words: []string{"nothing was built"}}),
 		s.with("GIT_COMMIT="+r.agentMerge).check(try{build: bothSides}),

@@ -13,7 +13,10 @@ import (
 	"strings"
 )
 
-const actionPath = ".github/actions/weir/action.yml"
+const (
+	actionPath      = ".github/actions/weir/action.yml"
+	checkActionPath = ".github/actions/weir-check/action.yml"
+)
 
 const projectMakefile = `all:
 	@mkdir bin; printf '#!/bin/sh\necho compiled app with $$1\n' >bin/app; chmod +x bin/app
@@ -45,36 +48,48 @@ type result struct {
 	neverSays   string
 }
 
+// warningInLog is a warning after its line's time. The runner also prints the action's script, which has the word too.
+const warningInLog = "Z ::warning"
+
 var workflows = []workflow{
 	{
 		repository: "plain", file: "github.yml",
-		first: result{"skipped success", []string{"tests default"}, "::warning"},
+		first: result{"skipped success", []string{"tests default"}, warningInLog},
 		again: &result{"skipped success", []string{"tests default", "Nothing runs again"}, "the same build"},
 	},
 	{
 		repository: "two-commands", file: "github.yml", edits: []string{"make test", "make lint && make fail"},
-		first: result{"failure skipped", []string{"lint passes", "tests fail"}, "::warning"},
+		first: result{"failure skipped", []string{"lint passes", "tests fail"}, warningInLog},
 		again: &result{"failure skipped", []string{"tests fail"}, "Nothing runs again"},
 	},
 	{
-		repository: "several-lines", file: "github.yml", edits: []string{"make test", "make 'lint'\n            make fail\n            make test"},
-		first: result{"failure skipped", []string{"lint passes", "tests fail"}, "tests default"},
+		repository: "several-steps", file: "github.yml", edits: []string{"make test", "make lint\n            - run: make fail\n            - run: make test"},
+		first: result{"failure skipped", []string{"lint passes", "Step 2 (make fail) failed"}, "tests default"},
 	},
 	{
 		repository: "cancelled", file: "github.yml", edits: []string{"make test", "make lint && sleep 1000"},
-		cancelAfter: "lint passes", first: result{"cancelled cancelled", nil, "::warning"},
+		cancelAfter: "lint passes", first: result{"cancelled cancelled", nil, warningInLog},
 	},
 	{
 		repository: "matrix", file: "github-matrix.yml", edits: []string{"postgres", "broken"},
-		first: result{"failure success", []string{"tests sqlite", "tests broken"}, "::warning"},
+		first: result{"failure success", []string{"tests sqlite", "tests broken"}, warningInLog},
 		again: &result{"failure success", []string{"tests sqlite", "tests broken", "Nothing runs again"}, "the same build"},
 	},
 	{
-		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{" --env DB=${{ matrix.db }}", ""},
+		// With a cache, each entry has its own key, and weir cannot tell that the builds are the same.
+		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", "", "flags: --cache '~/.cache'", ""},
 		first: result{"success success", []string{"reach the job only with --env", `with the name "matrix / test (db: `}, "Nothing runs again"},
 	},
-	{repository: "private", file: "github-private.yml", isPrivate: true, first: result{"success", []string{"tests default"}, "::warning"}},
-	{repository: "artifacts", file: "github-artifacts.yml", first: result{"success success", []string{"compiled app with --self-test"}, "::warning"}},
+	{repository: "private", file: "github-private.yml", isPrivate: true, first: result{"success", []string{"tests default"}, warningInLog}},
+	{
+		repository: "private-with-worker-login", file: "github-private.yml", isPrivate: true,
+		edits: []string{"steps: |", "worker-login: true\n          steps: |"}, first: result{"failure", nil, "tests default"},
+	},
+	{
+		repository: "input-run", file: "github-private.yml", edits: []string{"steps: |\n            - run:", "run:"},
+		first: result{"success", []string{"tests default"}, "git credentials"},
+	},
+	{repository: "artifacts", file: "github-artifacts.yml", first: result{"success success", []string{"compiled app with --self-test"}, warningInLog}},
 	{
 		repository: "deploy", file: "github-deploy.yml",
 		first: result{"success success", []string{"tests default", "deployed"}, "swordfish"},
@@ -124,6 +139,10 @@ func checkOnGitea(dir string, env []string) error {
 	if err != nil {
 		return err
 	}
+	g.checkAction, err = readEdited("check.yml", nil)
+	if err != nil {
+		return err
+	}
 	var errs []error
 	runCheck := func(name string, check func(*gitea) error) {
 		if !strings.Contains(name, *onlyChecks) {
@@ -135,6 +154,8 @@ func checkOnGitea(dir string, env []string) error {
 		}
 		fmt.Printf("ci: %s works on Gitea\n", name)
 	}
+	runCheck("restarted-runner", checkRestartedRunner)
+	runCheck("moved-workflows", checkMovedWorkflows)
 	for _, w := range workflows {
 		runCheck(w.repository, w.checkRuns)
 	}
@@ -231,10 +252,17 @@ func (w workflow) pushRepository(g *gitea) error {
 	if err != nil {
 		return err
 	}
+	return w.pushWorkflow(g, text)
+}
+
+// pushWorkflow makes the repository, with the project, the actions and a workflow.
+func (w workflow) pushWorkflow(g *gitea, text string) error {
 	if err := g.callAPI("POST", "/user/repos", map[string]any{"name": w.repository, "private": w.isPrivate}, nil); err != nil {
 		return err
 	}
-	files := map[string]string{"Makefile": projectMakefile, ".github/workflows/build.yml": text, actionPath: g.action}
+	files := map[string]string{
+		"Makefile": projectMakefile, ".github/workflows/build.yml": text, actionPath: g.action, checkActionPath: g.checkAction,
+	}
 	return g.pushFiles(giteaUser+"/"+w.repository, "main", files)
 }
 
