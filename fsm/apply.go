@@ -150,6 +150,8 @@ func (s *State) dispatchCommand(c *pb.Command) Result {
 		return s.setAutopilot(op.SetAutopilot)
 	case *pb.Command_NoteBackup:
 		return s.noteBackup(op.NoteBackup)
+	case *pb.Command_SetFilesBudget:
+		return s.setFilesBudget(op.SetFilesBudget)
 	case *pb.Command_BeginBundle:
 		return s.beginBundle(op.BeginBundle)
 	case *pb.Command_CommitBundle:

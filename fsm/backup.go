@@ -181,6 +181,7 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	for _, id := range old.formerClusters {
 		s.addFormerCluster(id)
 	}
+	s.filesBudget = old.filesBudget // it describes the members, which a restore does not change
 	s.keepAutopilot(old)
 	s.keepAudit(old)
 	s.keepCapabilities(old, isOwnSnapshot)

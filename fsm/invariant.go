@@ -26,7 +26,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 	b.s.lastLease, b.s.lastCap, b.s.adminMade, b.s.lastChange = s.lastLease, s.lastCap, s.adminMade, s.lastChange
 	b.s.keepLogsUntil = s.keepLogsUntil
 	b.s.webURL, b.s.formerClusters, b.s.lastBackup, b.s.upload = s.webURL, s.formerClusters, s.lastBackup, s.upload
-	b.s.autopilot, b.s.skipped = s.autopilot, s.skipped
+	b.s.autopilot, b.s.skipped, b.s.filesBudget = s.autopilot, s.skipped, s.filesBudget
 	for _, feed := range []func() error{
 		func() error { return addAll(s.pools.values(), withCopy(b.addPool)) },
 		func() error { return addAll(s.clients.values(), b.addClient) },

@@ -1,14 +1,14 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 15
+const FeatureLevel = 16
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
 // numbers are stored in logs and snapshots, so they never change.
 //
 // A level is closed once a release has it: nodes of that release claim to understand all of it.
-// Level 15 is part of release 0.6.0, so the next feature opens level 16.
+// Level 15 is part of release 0.6.0, and level 16 is still open.
 //
 // Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
 // levels of job options are in proto/jobkind/features.go.
@@ -75,6 +75,8 @@ const (
 	LeaderZonesLevel = 15 // several zones can be preferred for the leader
 	HoldBackLevel    = 15 // a pool can hold back workers that keep failing
 	UsageLevel       = 15 // attempts record their peak memory and processor time, and why they were killed for memory
+
+	FilesBudgetLevel = 16 // the cluster has one budget for stored files, whichever node leads
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

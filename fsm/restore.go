@@ -107,6 +107,7 @@ func (d *decoder) readHeader() (records uint64, err error) {
 	s.lastChange, s.timeEpoch, s.keysFrom = h.GetLastChange(), h.GetTimeEpoch(), h.GetKeysFromMs()
 	s.webURL, s.autopilot, s.skipped = h.GetWebUrl(), h.GetAutopilot(), h.GetSkippedJobs()
 	s.formerClusters, s.lastBackup, s.keepLogsUntil = h.GetFormerClusters(), h.GetLastBackup(), h.GetKeepLogsUntilMs()
+	s.filesBudget = h.GetFilesBudget()
 	if h.GetUpload() != 0 {
 		s.upload = &upload{id: h.GetUpload(), at: h.GetStagedMs()}
 	}
@@ -114,7 +115,7 @@ func (d *decoder) readHeader() (records uint64, err error) {
 }
 
 func isPlausibleHeader(h *pb.SnapshotHeader) bool {
-	return ValidateWebURL(h.GetWebUrl()) == nil && validateAutopilot(h.GetAutopilot()) == nil &&
+	return ValidateWebURL(h.GetWebUrl()) == nil && validateAutopilot(h.GetAutopilot()) == nil && h.GetFilesBudget().GetBytes() >= 0 &&
 		h.GetFeatureLevel() >= InitialLevel && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
 		h.GetKeysFromMs() >= 0 && h.GetKeysFromMs() <= h.GetNowMs() &&
 		h.GetEpoch()>>(64-leaseCounterBits) == 0 && h.GetLastLease()>>leaseCounterBits == 0 &&

@@ -55,7 +55,7 @@ func (s *State) snapshotHeader() *pb.SnapshotHeader {
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
 		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keysFrom, WebUrl: s.webURL,
 		FormerClusters: s.formerClusters, Upload: s.stagedUpload().id, StagedMs: s.stagedUpload().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
-		KeepLogsUntilMs: s.keepLogsUntil,
+		KeepLogsUntilMs: s.keepLogsUntil, FilesBudget: s.filesBudget,
 	}
 }
 

@@ -23,6 +23,7 @@ type State struct {
 	keepLogsUntil  int64            // see KeepsDisplacedLogs
 	undo           []*pb.UndoRecord // oldest first; see UndoNeedsBundle
 	autopilot      *pb.Autopilot
+	filesBudget    *pb.FilesBudget
 	upload         *upload // the snapshot that is being restored, or nil
 
 	jobs  dict[JobID, *Job]

@@ -121,6 +121,13 @@ func SetWebURL(url string) *pb.Command {
 	return &pb.Command{MinLevel: fsm.WebURLLevel, Op: &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: url}}}
 }
 
+// SetFilesBudget records the budget of a cluster with one member.
+func SetFilesBudget(bytes int64) *pb.Command {
+	return &pb.Command{MinLevel: fsm.FilesBudgetLevel, Op: &pb.Command_SetFilesBudget{SetFilesBudget: &pb.FilesBudget{
+		Bytes: bytes, Nodes: []*pb.NodeBudget{{NodeId: "n1", Bytes: bytes}},
+	}}}
+}
+
 // SetAutopilot sets the minimum number of voters, and gives a member a zone.
 func SetAutopilot(minVoters uint32, zone string) *pb.Command {
 	return &pb.Command{MinLevel: fsm.AutopilotLevel, Op: &pb.Command_SetAutopilot{SetAutopilot: &pb.Autopilot{

@@ -35,6 +35,7 @@ func NewGenerator(seed uint64) *Generator {
 		{1, g.removeClient}, {2, g.setClientRate}, {3, g.createCapability}, {2, g.revokeCapability}, {2, g.changeEpochOrLevel},
 		{4, g.pauseWorkers}, {2, g.pausePool}, {3, g.freeConcurrencyKey}, {1, g.setClientLimit}, {2, g.setAllowance}, {1, g.setCacheGroup}, {3, g.forgetHints}, {4, g.noteBegun}, {1, g.recordChange}, {2, g.emitHappenings},
 		{1, g.setTime}, {3, g.shareJobs}, {1, g.setWebURL}, {1, g.setAutopilot}, {2, g.noteBackup}, {3, g.stageSnapshot}, {1, g.restoreSnapshot},
+		{1, g.setFilesBudget},
 	}
 	for _, m := range g.commands {
 		g.total += m.weight
@@ -65,6 +66,11 @@ func (g *Generator) setAutopilot(*fsm.State) *pb.Command {
 		settings.LeaderZone, settings.LeaderZones = new("b"), []string{"b", "a"}
 	}
 	return c
+}
+
+// setFilesBudget sometimes asks for no bytes, which is invalid.
+func (g *Generator) setFilesBudget(*fsm.State) *pb.Command {
+	return SetFilesBudget(g.r.Int64N(4) << 20)
 }
 
 // setWebURL sometimes uses an invalid URL.

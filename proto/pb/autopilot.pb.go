@@ -336,7 +336,8 @@ func (x *AutopilotStatus) GetZoneTolerance() *ZoneTolerance {
 	return nil
 }
 
-// ZoneTolerance says which zones the cluster could lose now, one at a time, and still have a leader.
+// ZoneTolerance says which zones the cluster could lose now, one at a time. It would still have a leader,
+// room for new files, and a copy of every artifact, upload and build log.
 type ZoneTolerance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Survived      []string               `protobuf:"bytes,1,rep,name=survived,proto3" json:"survived,omitempty"`

@@ -1345,6 +1345,120 @@ func (x *Artifacts) GetDeleted() bool {
 	return false
 }
 
+// FilesBudget is the cluster's limit on the bundles that each node stores. From level 16.
+type FilesBudget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bytes         int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Nodes         []*NodeBudget          `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"` // what the members have last reported
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FilesBudget) Reset() {
+	*x = FilesBudget{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilesBudget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilesBudget) ProtoMessage() {}
+
+func (x *FilesBudget) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilesBudget.ProtoReflect.Descriptor instead.
+func (*FilesBudget) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *FilesBudget) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *FilesBudget) GetNodes() []*NodeBudget {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// NodeBudget is the budget for files in one node's configuration.
+type NodeBudget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`       // 0: the node does not know the size of its disk
+	Explicit      bool                   `protobuf:"varint,3,opt,name=explicit,proto3" json:"explicit,omitempty"` // it is the node's --files-budget, not a quarter of its disk
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeBudget) Reset() {
+	*x = NodeBudget{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeBudget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeBudget) ProtoMessage() {}
+
+func (x *NodeBudget) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeBudget.ProtoReflect.Descriptor instead.
+func (*NodeBudget) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *NodeBudget) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *NodeBudget) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *NodeBudget) GetExplicit() bool {
+	if x != nil {
+		return x.Explicit
+	}
+	return false
+}
+
 var File_weir_v1_bundle_proto protoreflect.FileDescriptor
 
 const file_weir_v1_bundle_proto_rawDesc = "" +
@@ -1447,7 +1561,15 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x18\n" +
-	"\adeleted\x18\x04 \x01(\bR\adeleted*_\n" +
+	"\adeleted\x18\x04 \x01(\bR\adeleted\"N\n" +
+	"\vFilesBudget\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12)\n" +
+	"\x05nodes\x18\x02 \x03(\v2\x13.weir.v1.NodeBudgetR\x05nodes\"W\n" +
+	"\n" +
+	"NodeBudget\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1a\n" +
+	"\bexplicit\x18\x03 \x01(\bR\bexplicit*_\n" +
 	"\n" +
 	"BundleKind\x12\x16\n" +
 	"\x12BUNDLE_UNSPECIFIED\x10\x00\x12\x14\n" +
@@ -1473,7 +1595,7 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_weir_v1_bundle_proto_goTypes = []any{
 	(BundleKind)(0),          // 0: weir.v1.BundleKind
 	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
@@ -1494,6 +1616,8 @@ var file_weir_v1_bundle_proto_goTypes = []any{
 	(*FileTime)(nil),         // 16: weir.v1.FileTime
 	(*IgnoredMove)(nil),      // 17: weir.v1.IgnoredMove
 	(*Artifacts)(nil),        // 18: weir.v1.Artifacts
+	(*FilesBudget)(nil),      // 19: weir.v1.FilesBudget
+	(*NodeBudget)(nil),       // 20: weir.v1.NodeBudget
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
@@ -1511,11 +1635,12 @@ var file_weir_v1_bundle_proto_depIdxs = []int32{
 	16, // 12: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
 	17, // 13: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
 	16, // 14: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	20, // 15: weir.v1.FilesBudget.nodes:type_name -> weir.v1.NodeBudget
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_bundle_proto_init() }
@@ -1529,7 +1654,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -131,6 +131,7 @@ type Command struct {
 	//	*Command_SetCacheReader
 	//	*Command_DeleteArtifacts
 	//	*Command_ShareJobs
+	//	*Command_SetFilesBudget
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -606,6 +607,15 @@ func (x *Command) GetShareJobs() *ShareJobs {
 	return nil
 }
 
+func (x *Command) GetSetFilesBudget() *FilesBudget {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetFilesBudget); ok {
+			return x.SetFilesBudget
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -790,6 +800,10 @@ type Command_ShareJobs struct {
 	ShareJobs *ShareJobs `protobuf:"bytes,54,opt,name=share_jobs,json=shareJobs,proto3,oneof"` // from level 14
 }
 
+type Command_SetFilesBudget struct {
+	SetFilesBudget *FilesBudget `protobuf:"bytes,55,opt,name=set_files_budget,json=setFilesBudget,proto3,oneof"` // from level 16
+}
+
 func (*Command_SubmitJob) isCommand_Op() {}
 
 func (*Command_GrantLease) isCommand_Op() {}
@@ -879,6 +893,8 @@ func (*Command_SetCacheReader) isCommand_Op() {}
 func (*Command_DeleteArtifacts) isCommand_Op() {}
 
 func (*Command_ShareJobs) isCommand_Op() {}
+
+func (*Command_SetFilesBudget) isCommand_Op() {}
 
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3850,7 +3866,7 @@ var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xc7\x15\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\x89\x16\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
@@ -3918,7 +3934,8 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x10set_cache_reader\x184 \x01(\v2\x17.weir.v1.SetCacheReaderH\x00R\x0esetCacheReader\x12E\n" +
 	"\x10delete_artifacts\x185 \x01(\v2\x18.weir.v1.DeleteArtifactsH\x00R\x0fdeleteArtifacts\x123\n" +
 	"\n" +
-	"share_jobs\x186 \x01(\v2\x12.weir.v1.ShareJobsH\x00R\tshareJobsB\x04\n" +
+	"share_jobs\x186 \x01(\v2\x12.weir.v1.ShareJobsH\x00R\tshareJobs\x12@\n" +
+	"\x10set_files_budget\x187 \x01(\v2\x14.weir.v1.FilesBudgetH\x00R\x0esetFilesBudgetB\x04\n" +
 	"\x02op\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
@@ -4225,18 +4242,19 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*ShareJobs)(nil),        // 49: weir.v1.ShareJobs
 	(*Backup)(nil),           // 50: weir.v1.Backup
 	(*Autopilot)(nil),        // 51: weir.v1.Autopilot
-	(*Label)(nil),            // 52: weir.v1.Label
-	(*Concurrency)(nil),      // 53: weir.v1.Concurrency
-	(*JobAbout)(nil),         // 54: weir.v1.JobAbout
-	(*Reservation)(nil),      // 55: weir.v1.Reservation
-	(*Outcome)(nil),          // 56: weir.v1.Outcome
-	(OutcomeKind)(0),         // 57: weir.v1.OutcomeKind
-	(*WorkerResources)(nil),  // 58: weir.v1.WorkerResources
-	(*PoolConfig)(nil),       // 59: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 60: weir.v1.PrunedHint
-	(*Capability)(nil),       // 61: weir.v1.Capability
-	(*Bundle)(nil),           // 62: weir.v1.Bundle
-	(JobAccess)(0),           // 63: weir.v1.JobAccess
+	(*FilesBudget)(nil),      // 52: weir.v1.FilesBudget
+	(*Label)(nil),            // 53: weir.v1.Label
+	(*Concurrency)(nil),      // 54: weir.v1.Concurrency
+	(*JobAbout)(nil),         // 55: weir.v1.JobAbout
+	(*Reservation)(nil),      // 56: weir.v1.Reservation
+	(*Outcome)(nil),          // 57: weir.v1.Outcome
+	(OutcomeKind)(0),         // 58: weir.v1.OutcomeKind
+	(*WorkerResources)(nil),  // 59: weir.v1.WorkerResources
+	(*PoolConfig)(nil),       // 60: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 61: weir.v1.PrunedHint
+	(*Capability)(nil),       // 62: weir.v1.Capability
+	(*Bundle)(nil),           // 63: weir.v1.Bundle
+	(JobAccess)(0),           // 64: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
@@ -4285,34 +4303,35 @@ var file_weir_v1_command_proto_depIdxs = []int32{
 	48, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
 	47, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
 	49, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
-	3,  // 46: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	52, // 47: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	53, // 48: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	54, // 49: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
-	5,  // 50: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
-	55, // 51: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
-	7,  // 52: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	56, // 53: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	7,  // 54: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	57, // 55: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	52, // 56: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	58, // 57: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
-	22, // 58: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 59: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	59, // 60: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	59, // 61: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	59, // 62: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	60, // 63: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	61, // 64: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	62, // 65: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	7,  // 66: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	7,  // 67: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	63, // 68: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	52, // 46: weir.v1.Command.set_files_budget:type_name -> weir.v1.FilesBudget
+	3,  // 47: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	53, // 48: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	54, // 49: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	55, // 50: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
+	5,  // 51: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
+	56, // 52: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
+	7,  // 53: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	57, // 54: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	7,  // 55: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	58, // 56: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	53, // 57: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	59, // 58: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
+	22, // 59: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 60: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	60, // 61: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	60, // 62: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	60, // 63: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	61, // 64: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	62, // 65: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	63, // 66: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	7,  // 67: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	7,  // 68: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	64, // 69: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -4370,6 +4389,7 @@ func file_weir_v1_command_proto_init() {
 		(*Command_SetCacheReader)(nil),
 		(*Command_DeleteArtifacts)(nil),
 		(*Command_ShareJobs)(nil),
+		(*Command_SetFilesBudget)(nil),
 	}
 	file_weir_v1_command_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}

@@ -778,6 +778,7 @@ type NodeStatus struct {
 	Keys                 *NodeKeys              `protobuf:"bytes,34,opt,name=keys,proto3" json:"keys,omitempty"`                                  // missing: the node's release does not report them
 	BucketError          string                 `protobuf:"bytes,35,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"` // why the node cannot use the bucket for files now; empty: no failure is known
 	Unreachable          []string               `protobuf:"bytes,36,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                    // ids of the members that do not answer this node; only nodes with a zone look
+	Storage              *NodeStorage           `protobuf:"bytes,37,opt,name=storage,proto3" json:"storage,omitempty"`                            // missing: the node's release does not report it
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1064,6 +1065,90 @@ func (x *NodeStatus) GetUnreachable() []string {
 	return nil
 }
 
+func (x *NodeStatus) GetStorage() *NodeStorage {
+	if x != nil {
+		return x.Storage
+	}
+	return nil
+}
+
+// NodeStorage says how much a node can store.
+type NodeStorage struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	FilesBudget    *NodeBudget            `protobuf:"bytes,1,opt,name=files_budget,json=filesBudget,proto3" json:"files_budget,omitempty"`
+	FilesRoomBytes *int64                 `protobuf:"varint,2,opt,name=files_room_bytes,json=filesRoomBytes,proto3,oneof" json:"files_room_bytes,omitempty"` // how much more the disk takes; missing: its size is unknown
+	FilesError     string                 `protobuf:"bytes,3,opt,name=files_error,json=filesError,proto3" json:"files_error,omitempty"`                      // why the node could not store its last file; empty: it could
+	UsesBucket     bool                   `protobuf:"varint,4,opt,name=uses_bucket,json=usesBucket,proto3" json:"uses_bucket,omitempty"`                     // new files go to a bucket while this node leads
+	LogBudgetBytes int64                  `protobuf:"varint,5,opt,name=log_budget_bytes,json=logBudgetBytes,proto3" json:"log_budget_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *NodeStorage) Reset() {
+	*x = NodeStorage{}
+	mi := &file_weir_v1_node_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeStorage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeStorage) ProtoMessage() {}
+
+func (x *NodeStorage) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeStorage.ProtoReflect.Descriptor instead.
+func (*NodeStorage) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *NodeStorage) GetFilesBudget() *NodeBudget {
+	if x != nil {
+		return x.FilesBudget
+	}
+	return nil
+}
+
+func (x *NodeStorage) GetFilesRoomBytes() int64 {
+	if x != nil && x.FilesRoomBytes != nil {
+		return *x.FilesRoomBytes
+	}
+	return 0
+}
+
+func (x *NodeStorage) GetFilesError() string {
+	if x != nil {
+		return x.FilesError
+	}
+	return ""
+}
+
+func (x *NodeStorage) GetUsesBucket() bool {
+	if x != nil {
+		return x.UsesBucket
+	}
+	return false
+}
+
+func (x *NodeStorage) GetLogBudgetBytes() int64 {
+	if x != nil {
+		return x.LogBudgetBytes
+	}
+	return 0
+}
+
 // NodeKeys says whom a node trusts. It has fingerprints only.
 type NodeKeys struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
@@ -1079,7 +1164,7 @@ type NodeKeys struct {
 
 func (x *NodeKeys) Reset() {
 	*x = NodeKeys{}
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1176,7 @@ func (x *NodeKeys) String() string {
 func (*NodeKeys) ProtoMessage() {}
 
 func (x *NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1189,7 @@ func (x *NodeKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeKeys.ProtoReflect.Descriptor instead.
 func (*NodeKeys) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NodeKeys) GetCaPins() []string {
@@ -1162,7 +1247,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1259,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1272,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -1227,7 +1312,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1324,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1337,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1321,7 +1406,7 @@ type ReadNodeLogRequest struct {
 
 func (x *ReadNodeLogRequest) Reset() {
 	*x = ReadNodeLogRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1418,7 @@ func (x *ReadNodeLogRequest) String() string {
 func (*ReadNodeLogRequest) ProtoMessage() {}
 
 func (x *ReadNodeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1431,7 @@ func (x *ReadNodeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadNodeLogRequest.ProtoReflect.Descriptor instead.
 func (*ReadNodeLogRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadNodeLogRequest) GetLevel() string {
@@ -1374,7 +1459,7 @@ type NodeLog struct {
 
 func (x *NodeLog) Reset() {
 	*x = NodeLog{}
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1471,7 @@ func (x *NodeLog) String() string {
 func (*NodeLog) ProtoMessage() {}
 
 func (x *NodeLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1484,7 @@ func (x *NodeLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLog.ProtoReflect.Descriptor instead.
 func (*NodeLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NodeLog) GetLines() []*NodeLogLine {
@@ -1435,7 +1520,7 @@ type NodeLogLine struct {
 
 func (x *NodeLogLine) Reset() {
 	*x = NodeLogLine{}
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1532,7 @@ func (x *NodeLogLine) String() string {
 func (*NodeLogLine) ProtoMessage() {}
 
 func (x *NodeLogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1545,7 @@ func (x *NodeLogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLogLine.ProtoReflect.Descriptor instead.
 func (*NodeLogLine) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeLogLine) GetAtMs() int64 {
@@ -1499,7 +1584,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1596,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1609,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 type DiagnosticData struct {
@@ -1537,7 +1622,7 @@ type DiagnosticData struct {
 
 func (x *DiagnosticData) Reset() {
 	*x = DiagnosticData{}
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1634,7 @@ func (x *DiagnosticData) String() string {
 func (*DiagnosticData) ProtoMessage() {}
 
 func (x *DiagnosticData) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1647,7 @@ func (x *DiagnosticData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticData.ProtoReflect.Descriptor instead.
 func (*DiagnosticData) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiagnosticData) GetFile() string {
@@ -1590,7 +1675,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1687,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1700,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListMembersRequest) GetStale() bool {
@@ -1652,7 +1737,7 @@ type ListMembersReply struct {
 
 func (x *ListMembersReply) Reset() {
 	*x = ListMembersReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1749,7 @@ func (x *ListMembersReply) String() string {
 func (*ListMembersReply) ProtoMessage() {}
 
 func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1762,7 @@ func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersReply.ProtoReflect.Descriptor instead.
 func (*ListMembersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListMembersReply) GetClusterId() string {
@@ -1731,7 +1816,7 @@ type StopCheck struct {
 
 func (x *StopCheck) Reset() {
 	*x = StopCheck{}
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1828,7 @@ func (x *StopCheck) String() string {
 func (*StopCheck) ProtoMessage() {}
 
 func (x *StopCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1841,7 @@ func (x *StopCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCheck.ProtoReflect.Descriptor instead.
 func (*StopCheck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StopCheck) GetName() string {
@@ -1822,7 +1907,7 @@ type LogCounts struct {
 
 func (x *LogCounts) Reset() {
 	*x = LogCounts{}
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1919,7 @@ func (x *LogCounts) String() string {
 func (*LogCounts) ProtoMessage() {}
 
 func (x *LogCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1932,7 @@ func (x *LogCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogCounts.ProtoReflect.Descriptor instead.
 func (*LogCounts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LogCounts) GetOnlyCopies() uint32 {
@@ -1893,7 +1978,7 @@ type ListGossipKeysRequest struct {
 
 func (x *ListGossipKeysRequest) Reset() {
 	*x = ListGossipKeysRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +1990,7 @@ func (x *ListGossipKeysRequest) String() string {
 func (*ListGossipKeysRequest) ProtoMessage() {}
 
 func (x *ListGossipKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +2003,7 @@ func (x *ListGossipKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGossipKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListGossipKeysRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 type ChangeGossipKeysRequest struct {
@@ -1935,7 +2020,7 @@ type ChangeGossipKeysRequest struct {
 
 func (x *ChangeGossipKeysRequest) Reset() {
 	*x = ChangeGossipKeysRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1947,7 +2032,7 @@ func (x *ChangeGossipKeysRequest) String() string {
 func (*ChangeGossipKeysRequest) ProtoMessage() {}
 
 func (x *ChangeGossipKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1960,7 +2045,7 @@ func (x *ChangeGossipKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGossipKeysRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGossipKeysRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangeGossipKeysRequest) GetChange() isChangeGossipKeysRequest_Change {
@@ -2031,7 +2116,7 @@ type GossipKeys struct {
 
 func (x *GossipKeys) Reset() {
 	*x = GossipKeys{}
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2128,7 @@ func (x *GossipKeys) String() string {
 func (*GossipKeys) ProtoMessage() {}
 
 func (x *GossipKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2141,7 @@ func (x *GossipKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeys.ProtoReflect.Descriptor instead.
 func (*GossipKeys) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GossipKeys) GetNode() string {
@@ -2089,7 +2174,7 @@ type GossipKeysOfNodes struct {
 
 func (x *GossipKeysOfNodes) Reset() {
 	*x = GossipKeysOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2186,7 @@ func (x *GossipKeysOfNodes) String() string {
 func (*GossipKeysOfNodes) ProtoMessage() {}
 
 func (x *GossipKeysOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2199,7 @@ func (x *GossipKeysOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeysOfNodes.ProtoReflect.Descriptor instead.
 func (*GossipKeysOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GossipKeysOfNodes) GetNodes() []*GossipKeys {
@@ -2136,7 +2221,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2233,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2246,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AddMemberRequest) GetNodeId() string {
@@ -2201,7 +2286,7 @@ type AddMemberReply struct {
 
 func (x *AddMemberReply) Reset() {
 	*x = AddMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2298,7 @@ func (x *AddMemberReply) String() string {
 func (*AddMemberReply) ProtoMessage() {}
 
 func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2311,7 @@ func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberReply.ProtoReflect.Descriptor instead.
 func (*AddMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AddMemberReply) GetMember() *Member {
@@ -2246,7 +2331,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2343,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +2356,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RemoveMemberRequest) GetMember() string {
@@ -2296,7 +2381,7 @@ type RemoveMemberReply struct {
 
 func (x *RemoveMemberReply) Reset() {
 	*x = RemoveMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2393,7 @@ func (x *RemoveMemberReply) String() string {
 func (*RemoveMemberReply) ProtoMessage() {}
 
 func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2406,7 @@ func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberReply.ProtoReflect.Descriptor instead.
 func (*RemoveMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 type TransferLeadershipRequest struct {
@@ -2333,7 +2418,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2430,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2443,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -2377,7 +2462,7 @@ type TransferLeadershipReply struct {
 
 func (x *TransferLeadershipReply) Reset() {
 	*x = TransferLeadershipReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[33]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2474,7 @@ func (x *TransferLeadershipReply) String() string {
 func (*TransferLeadershipReply) ProtoMessage() {}
 
 func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[33]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2487,7 @@ func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipReply.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TransferLeadershipReply) GetLeader() string {
@@ -2423,7 +2508,7 @@ type LogReplicas struct {
 
 func (x *LogReplicas) Reset() {
 	*x = LogReplicas{}
-	mi := &file_weir_v1_node_proto_msgTypes[34]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2435,7 +2520,7 @@ func (x *LogReplicas) String() string {
 func (*LogReplicas) ProtoMessage() {}
 
 func (x *LogReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[34]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2448,7 +2533,7 @@ func (x *LogReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicas.ProtoReflect.Descriptor instead.
 func (*LogReplicas) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LogReplicas) GetLogs() []*LogReplica {
@@ -2467,7 +2552,7 @@ type LogReplicaAcks struct {
 
 func (x *LogReplicaAcks) Reset() {
 	*x = LogReplicaAcks{}
-	mi := &file_weir_v1_node_proto_msgTypes[35]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2564,7 @@ func (x *LogReplicaAcks) String() string {
 func (*LogReplicaAcks) ProtoMessage() {}
 
 func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[35]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2577,7 @@ func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAcks.ProtoReflect.Descriptor instead.
 func (*LogReplicaAcks) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LogReplicaAcks) GetLogs() []*LogReplicaAck {
@@ -2519,7 +2604,7 @@ type LogReplica struct {
 
 func (x *LogReplica) Reset() {
 	*x = LogReplica{}
-	mi := &file_weir_v1_node_proto_msgTypes[36]
+	mi := &file_weir_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2616,7 @@ func (x *LogReplica) String() string {
 func (*LogReplica) ProtoMessage() {}
 
 func (x *LogReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[36]
+	mi := &file_weir_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2629,7 @@ func (x *LogReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplica.ProtoReflect.Descriptor instead.
 func (*LogReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LogReplica) GetJob() uint64 {
@@ -2615,18 +2700,19 @@ type LogReplicaAck struct {
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Durable       int64                  `protobuf:"varint,3,opt,name=durable,proto3" json:"durable,omitempty"`
-	Gap           bool                   `protobuf:"varint,4,opt,name=gap,proto3" json:"gap,omitempty"`         // data is missing: send again from the offset in stored
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`      // the log cannot be stored, or the stored copy is damaged
-	Sealed        bool                   `protobuf:"varint,6,opt,name=sealed,proto3" json:"sealed,omitempty"`   // complete and on disk
-	Stored        int64                  `protobuf:"varint,7,opt,name=stored,proto3" json:"stored,omitempty"`   // bytes that can be read, on disk or not
-	Expired       bool                   `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"` // removed to stay within the log budget
+	Gap           bool                   `protobuf:"varint,4,opt,name=gap,proto3" json:"gap,omitempty"`                                 // data is missing: send again from the offset in stored
+	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                              // the log cannot be stored, or the stored copy is damaged
+	Sealed        bool                   `protobuf:"varint,6,opt,name=sealed,proto3" json:"sealed,omitempty"`                           // complete and on disk
+	Stored        int64                  `protobuf:"varint,7,opt,name=stored,proto3" json:"stored,omitempty"`                           // bytes that can be read, on disk or not
+	Expired       bool                   `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"`                         // removed to stay within the log budget
+	SpareBytes    int64                  `protobuf:"varint,9,opt,name=spare_bytes,json=spareBytes,proto3" json:"spare_bytes,omitempty"` // with expired, in a LogStatusReply: the node would now keep a log of this size again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogReplicaAck) Reset() {
 	*x = LogReplicaAck{}
-	mi := &file_weir_v1_node_proto_msgTypes[37]
+	mi := &file_weir_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2724,7 @@ func (x *LogReplicaAck) String() string {
 func (*LogReplicaAck) ProtoMessage() {}
 
 func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[37]
+	mi := &file_weir_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2737,7 @@ func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAck.ProtoReflect.Descriptor instead.
 func (*LogReplicaAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LogReplicaAck) GetJob() uint64 {
@@ -2710,16 +2796,25 @@ func (x *LogReplicaAck) GetExpired() bool {
 	return false
 }
 
+func (x *LogReplicaAck) GetSpareBytes() int64 {
+	if x != nil {
+		return x.SpareBytes
+	}
+	return 0
+}
+
 type LogStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Logs          []*LogKey              `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
+	ListMissing   bool                   `protobuf:"varint,2,opt,name=list_missing,json=listMissing,proto3" json:"list_missing,omitempty"`       // instead of logs: ask which of the logs that the state lists for the node are not there
+	MissingBefore uint64                 `protobuf:"varint,3,opt,name=missing_before,json=missingBefore,proto3" json:"missing_before,omitempty"` // next_before of the previous page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogStatusRequest) Reset() {
 	*x = LogStatusRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[38]
+	mi := &file_weir_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2731,7 +2826,7 @@ func (x *LogStatusRequest) String() string {
 func (*LogStatusRequest) ProtoMessage() {}
 
 func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[38]
+	mi := &file_weir_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2744,7 +2839,7 @@ func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusRequest.ProtoReflect.Descriptor instead.
 func (*LogStatusRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LogStatusRequest) GetLogs() []*LogKey {
@@ -2752,6 +2847,20 @@ func (x *LogStatusRequest) GetLogs() []*LogKey {
 		return x.Logs
 	}
 	return nil
+}
+
+func (x *LogStatusRequest) GetListMissing() bool {
+	if x != nil {
+		return x.ListMissing
+	}
+	return false
+}
+
+func (x *LogStatusRequest) GetMissingBefore() uint64 {
+	if x != nil {
+		return x.MissingBefore
+	}
+	return 0
 }
 
 type LogKey struct {
@@ -2764,7 +2873,7 @@ type LogKey struct {
 
 func (x *LogKey) Reset() {
 	*x = LogKey{}
-	mi := &file_weir_v1_node_proto_msgTypes[39]
+	mi := &file_weir_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2885,7 @@ func (x *LogKey) String() string {
 func (*LogKey) ProtoMessage() {}
 
 func (x *LogKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[39]
+	mi := &file_weir_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2898,7 @@ func (x *LogKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogKey.ProtoReflect.Descriptor instead.
 func (*LogKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LogKey) GetJob() uint64 {
@@ -2809,13 +2918,14 @@ func (x *LogKey) GetAttempt() uint32 {
 type LogStatusReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Logs          []*LogReplicaAck       `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
+	Missing       *MissingLogs           `protobuf:"bytes,2,opt,name=missing,proto3" json:"missing,omitempty"` // for list_missing; nodes up to 0.6.0 leave it out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogStatusReply) Reset() {
 	*x = LogStatusReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[40]
+	mi := &file_weir_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2827,7 +2937,7 @@ func (x *LogStatusReply) String() string {
 func (*LogStatusReply) ProtoMessage() {}
 
 func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[40]
+	mi := &file_weir_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2840,7 +2950,7 @@ func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusReply.ProtoReflect.Descriptor instead.
 func (*LogStatusReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LogStatusReply) GetLogs() []*LogReplicaAck {
@@ -2848,6 +2958,65 @@ func (x *LogStatusReply) GetLogs() []*LogReplicaAck {
 		return x.Logs
 	}
 	return nil
+}
+
+func (x *LogStatusReply) GetMissing() *MissingLogs {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+type MissingLogs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Logs          []*LogKey              `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
+	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // 0: this is the last page
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingLogs) Reset() {
+	*x = MissingLogs{}
+	mi := &file_weir_v1_node_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingLogs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingLogs) ProtoMessage() {}
+
+func (x *MissingLogs) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingLogs.ProtoReflect.Descriptor instead.
+func (*MissingLogs) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *MissingLogs) GetLogs() []*LogKey {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+func (x *MissingLogs) GetNextBefore() uint64 {
+	if x != nil {
+		return x.NextBefore
+	}
+	return 0
 }
 
 // StatusOfNodes is the result of asking every address that a client knows.
@@ -2864,7 +3033,7 @@ type StatusOfNodes struct {
 
 func (x *StatusOfNodes) Reset() {
 	*x = StatusOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[41]
+	mi := &file_weir_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2876,7 +3045,7 @@ func (x *StatusOfNodes) String() string {
 func (*StatusOfNodes) ProtoMessage() {}
 
 func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[41]
+	mi := &file_weir_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2889,7 +3058,7 @@ func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNodes.ProtoReflect.Descriptor instead.
 func (*StatusOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *StatusOfNodes) GetNodes() []*StatusOfNode {
@@ -2939,7 +3108,7 @@ type StatusOfNode struct {
 
 func (x *StatusOfNode) Reset() {
 	*x = StatusOfNode{}
-	mi := &file_weir_v1_node_proto_msgTypes[42]
+	mi := &file_weir_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2951,7 +3120,7 @@ func (x *StatusOfNode) String() string {
 func (*StatusOfNode) ProtoMessage() {}
 
 func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[42]
+	mi := &file_weir_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2964,7 +3133,7 @@ func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNode.ProtoReflect.Descriptor instead.
 func (*StatusOfNode) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *StatusOfNode) GetAddress() string {
@@ -2999,7 +3168,7 @@ var File_weir_v1_node_proto protoreflect.FileDescriptor
 
 const file_weir_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/node.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x11weir/v1/job.proto\"a\n" +
+	"\x12weir/v1/node.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"a\n" +
 	"\x14MissingPiecesRequest\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1b\n" +
@@ -3058,7 +3227,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"\x0f\n" +
-	"\rStatusRequest\"\x99\t\n" +
+	"\rStatusRequest\"\xc9\t\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -3102,7 +3271,17 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\tlast_term\x18! \x01(\x04R\blastTerm\x12%\n" +
 	"\x04keys\x18\" \x01(\v2\x11.weir.v1.NodeKeysR\x04keys\x12!\n" +
 	"\fbucket_error\x18# \x01(\tR\vbucketError\x12 \n" +
-	"\vunreachable\x18$ \x03(\tR\vunreachable\"\xf5\x01\n" +
+	"\vunreachable\x18$ \x03(\tR\vunreachable\x12.\n" +
+	"\astorage\x18% \x01(\v2\x14.weir.v1.NodeStorageR\astorage\"\xf5\x01\n" +
+	"\vNodeStorage\x126\n" +
+	"\ffiles_budget\x18\x01 \x01(\v2\x13.weir.v1.NodeBudgetR\vfilesBudget\x12-\n" +
+	"\x10files_room_bytes\x18\x02 \x01(\x03H\x00R\x0efilesRoomBytes\x88\x01\x01\x12\x1f\n" +
+	"\vfiles_error\x18\x03 \x01(\tR\n" +
+	"filesError\x12\x1f\n" +
+	"\vuses_bucket\x18\x04 \x01(\bR\n" +
+	"usesBucket\x12(\n" +
+	"\x10log_budget_bytes\x18\x05 \x01(\x03R\x0elogBudgetBytesB\x13\n" +
+	"\x11_files_room_bytes\"\xf5\x01\n" +
 	"\bNodeKeys\x12\x17\n" +
 	"\aca_pins\x18\x01 \x03(\tR\x06caPins\x121\n" +
 	"\x14revoked_certificates\x18\x02 \x01(\rR\x13revokedCertificates\x12/\n" +
@@ -3215,7 +3394,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\vseal_sha256\x18\a \x01(\fR\n" +
 	"sealSha256\x12\x12\n" +
 	"\x04drop\x18\b \x01(\bR\x04drop\x12\x16\n" +
-	"\x06packed\x18\t \x01(\fR\x06packed\"\xc7\x01\n" +
+	"\x06packed\x18\t \x01(\fR\x06packed\"\xe8\x01\n" +
 	"\rLogReplicaAck\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
@@ -3224,14 +3403,23 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x16\n" +
 	"\x06sealed\x18\x06 \x01(\bR\x06sealed\x12\x16\n" +
 	"\x06stored\x18\a \x01(\x03R\x06stored\x12\x18\n" +
-	"\aexpired\x18\b \x01(\bR\aexpired\"7\n" +
+	"\aexpired\x18\b \x01(\bR\aexpired\x12\x1f\n" +
+	"\vspare_bytes\x18\t \x01(\x03R\n" +
+	"spareBytes\"\x81\x01\n" +
 	"\x10LogStatusRequest\x12#\n" +
-	"\x04logs\x18\x01 \x03(\v2\x0f.weir.v1.LogKeyR\x04logs\"4\n" +
+	"\x04logs\x18\x01 \x03(\v2\x0f.weir.v1.LogKeyR\x04logs\x12!\n" +
+	"\flist_missing\x18\x02 \x01(\bR\vlistMissing\x12%\n" +
+	"\x0emissing_before\x18\x03 \x01(\x04R\rmissingBefore\"4\n" +
 	"\x06LogKey\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"<\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"l\n" +
 	"\x0eLogStatusReply\x12*\n" +
-	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\"\xf3\x01\n" +
+	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\x12.\n" +
+	"\amissing\x18\x02 \x01(\v2\x14.weir.v1.MissingLogsR\amissing\"S\n" +
+	"\vMissingLogs\x12#\n" +
+	"\x04logs\x18\x01 \x03(\v2\x0f.weir.v1.LogKeyR\x04logs\x12\x1f\n" +
+	"\vnext_before\x18\x02 \x01(\x04R\n" +
+	"nextBefore\"\xf3\x01\n" +
 	"\rStatusOfNodes\x12+\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x15.weir.v1.StatusOfNodeR\x05nodes\x12)\n" +
 	"\aworkers\x18\x02 \x03(\v2\x0f.weir.v1.WorkerR\aworkers\x123\n" +
@@ -3279,7 +3467,7 @@ func file_weir_v1_node_proto_rawDescGZIP() []byte {
 	return file_weir_v1_node_proto_rawDescData
 }
 
-var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_weir_v1_node_proto_goTypes = []any{
 	(*MissingPiecesRequest)(nil),      // 0: weir.v1.MissingPiecesRequest
 	(*MissingPiecesReply)(nil),        // 1: weir.v1.MissingPiecesReply
@@ -3293,110 +3481,117 @@ var file_weir_v1_node_proto_goTypes = []any{
 	(*JoinReply)(nil),                 // 9: weir.v1.JoinReply
 	(*StatusRequest)(nil),             // 10: weir.v1.StatusRequest
 	(*NodeStatus)(nil),                // 11: weir.v1.NodeStatus
-	(*NodeKeys)(nil),                  // 12: weir.v1.NodeKeys
-	(*StateHash)(nil),                 // 13: weir.v1.StateHash
-	(*Member)(nil),                    // 14: weir.v1.Member
-	(*ReadNodeLogRequest)(nil),        // 15: weir.v1.ReadNodeLogRequest
-	(*NodeLog)(nil),                   // 16: weir.v1.NodeLog
-	(*NodeLogLine)(nil),               // 17: weir.v1.NodeLogLine
-	(*DiagnoseRequest)(nil),           // 18: weir.v1.DiagnoseRequest
-	(*DiagnosticData)(nil),            // 19: weir.v1.DiagnosticData
-	(*ListMembersRequest)(nil),        // 20: weir.v1.ListMembersRequest
-	(*ListMembersReply)(nil),          // 21: weir.v1.ListMembersReply
-	(*StopCheck)(nil),                 // 22: weir.v1.StopCheck
-	(*LogCounts)(nil),                 // 23: weir.v1.LogCounts
-	(*ListGossipKeysRequest)(nil),     // 24: weir.v1.ListGossipKeysRequest
-	(*ChangeGossipKeysRequest)(nil),   // 25: weir.v1.ChangeGossipKeysRequest
-	(*GossipKeys)(nil),                // 26: weir.v1.GossipKeys
-	(*GossipKeysOfNodes)(nil),         // 27: weir.v1.GossipKeysOfNodes
-	(*AddMemberRequest)(nil),          // 28: weir.v1.AddMemberRequest
-	(*AddMemberReply)(nil),            // 29: weir.v1.AddMemberReply
-	(*RemoveMemberRequest)(nil),       // 30: weir.v1.RemoveMemberRequest
-	(*RemoveMemberReply)(nil),         // 31: weir.v1.RemoveMemberReply
-	(*TransferLeadershipRequest)(nil), // 32: weir.v1.TransferLeadershipRequest
-	(*TransferLeadershipReply)(nil),   // 33: weir.v1.TransferLeadershipReply
-	(*LogReplicas)(nil),               // 34: weir.v1.LogReplicas
-	(*LogReplicaAcks)(nil),            // 35: weir.v1.LogReplicaAcks
-	(*LogReplica)(nil),                // 36: weir.v1.LogReplica
-	(*LogReplicaAck)(nil),             // 37: weir.v1.LogReplicaAck
-	(*LogStatusRequest)(nil),          // 38: weir.v1.LogStatusRequest
-	(*LogKey)(nil),                    // 39: weir.v1.LogKey
-	(*LogStatusReply)(nil),            // 40: weir.v1.LogStatusReply
-	(*StatusOfNodes)(nil),             // 41: weir.v1.StatusOfNodes
-	(*StatusOfNode)(nil),              // 42: weir.v1.StatusOfNode
-	(*Revision)(nil),                  // 43: weir.v1.Revision
-	(*Worker)(nil),                    // 44: weir.v1.Worker
-	(*ZoneTolerance)(nil),             // 45: weir.v1.ZoneTolerance
-	(*SetVoteRequest)(nil),            // 46: weir.v1.SetVoteRequest
-	(*GetAutopilotRequest)(nil),       // 47: weir.v1.GetAutopilotRequest
-	(*AutopilotSettings)(nil),         // 48: weir.v1.AutopilotSettings
-	(*MemberHealth)(nil),              // 49: weir.v1.MemberHealth
-	(*AutopilotStatus)(nil),           // 50: weir.v1.AutopilotStatus
+	(*NodeStorage)(nil),               // 12: weir.v1.NodeStorage
+	(*NodeKeys)(nil),                  // 13: weir.v1.NodeKeys
+	(*StateHash)(nil),                 // 14: weir.v1.StateHash
+	(*Member)(nil),                    // 15: weir.v1.Member
+	(*ReadNodeLogRequest)(nil),        // 16: weir.v1.ReadNodeLogRequest
+	(*NodeLog)(nil),                   // 17: weir.v1.NodeLog
+	(*NodeLogLine)(nil),               // 18: weir.v1.NodeLogLine
+	(*DiagnoseRequest)(nil),           // 19: weir.v1.DiagnoseRequest
+	(*DiagnosticData)(nil),            // 20: weir.v1.DiagnosticData
+	(*ListMembersRequest)(nil),        // 21: weir.v1.ListMembersRequest
+	(*ListMembersReply)(nil),          // 22: weir.v1.ListMembersReply
+	(*StopCheck)(nil),                 // 23: weir.v1.StopCheck
+	(*LogCounts)(nil),                 // 24: weir.v1.LogCounts
+	(*ListGossipKeysRequest)(nil),     // 25: weir.v1.ListGossipKeysRequest
+	(*ChangeGossipKeysRequest)(nil),   // 26: weir.v1.ChangeGossipKeysRequest
+	(*GossipKeys)(nil),                // 27: weir.v1.GossipKeys
+	(*GossipKeysOfNodes)(nil),         // 28: weir.v1.GossipKeysOfNodes
+	(*AddMemberRequest)(nil),          // 29: weir.v1.AddMemberRequest
+	(*AddMemberReply)(nil),            // 30: weir.v1.AddMemberReply
+	(*RemoveMemberRequest)(nil),       // 31: weir.v1.RemoveMemberRequest
+	(*RemoveMemberReply)(nil),         // 32: weir.v1.RemoveMemberReply
+	(*TransferLeadershipRequest)(nil), // 33: weir.v1.TransferLeadershipRequest
+	(*TransferLeadershipReply)(nil),   // 34: weir.v1.TransferLeadershipReply
+	(*LogReplicas)(nil),               // 35: weir.v1.LogReplicas
+	(*LogReplicaAcks)(nil),            // 36: weir.v1.LogReplicaAcks
+	(*LogReplica)(nil),                // 37: weir.v1.LogReplica
+	(*LogReplicaAck)(nil),             // 38: weir.v1.LogReplicaAck
+	(*LogStatusRequest)(nil),          // 39: weir.v1.LogStatusRequest
+	(*LogKey)(nil),                    // 40: weir.v1.LogKey
+	(*LogStatusReply)(nil),            // 41: weir.v1.LogStatusReply
+	(*MissingLogs)(nil),               // 42: weir.v1.MissingLogs
+	(*StatusOfNodes)(nil),             // 43: weir.v1.StatusOfNodes
+	(*StatusOfNode)(nil),              // 44: weir.v1.StatusOfNode
+	(*Revision)(nil),                  // 45: weir.v1.Revision
+	(*NodeBudget)(nil),                // 46: weir.v1.NodeBudget
+	(*Worker)(nil),                    // 47: weir.v1.Worker
+	(*ZoneTolerance)(nil),             // 48: weir.v1.ZoneTolerance
+	(*SetVoteRequest)(nil),            // 49: weir.v1.SetVoteRequest
+	(*GetAutopilotRequest)(nil),       // 50: weir.v1.GetAutopilotRequest
+	(*AutopilotSettings)(nil),         // 51: weir.v1.AutopilotSettings
+	(*MemberHealth)(nil),              // 52: weir.v1.MemberHealth
+	(*AutopilotStatus)(nil),           // 53: weir.v1.AutopilotStatus
 }
 var file_weir_v1_node_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.MissingPiecesReply.bundles:type_name -> weir.v1.MissingPieces
 	7,  // 1: weir.v1.HelloReply.timings:type_name -> weir.v1.Timings
 	7,  // 2: weir.v1.JoinRequest.timings:type_name -> weir.v1.Timings
-	14, // 3: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
-	43, // 4: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
-	13, // 5: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
-	12, // 6: weir.v1.NodeStatus.keys:type_name -> weir.v1.NodeKeys
-	17, // 7: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
-	14, // 8: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
-	22, // 9: weir.v1.ListMembersReply.stop_checks:type_name -> weir.v1.StopCheck
-	23, // 10: weir.v1.StopCheck.logs:type_name -> weir.v1.LogCounts
-	26, // 11: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
-	14, // 12: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
-	36, // 13: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
-	37, // 14: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
-	39, // 15: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
-	37, // 16: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
-	42, // 17: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
-	44, // 18: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
-	22, // 19: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
-	45, // 20: weir.v1.StatusOfNodes.zone_tolerance:type_name -> weir.v1.ZoneTolerance
-	11, // 21: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
-	5,  // 22: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
-	8,  // 23: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
-	10, // 24: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
-	20, // 25: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
-	28, // 26: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
-	30, // 27: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
-	32, // 28: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
-	46, // 29: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
-	47, // 30: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
-	48, // 31: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
-	24, // 32: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
-	25, // 33: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
-	15, // 34: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
-	18, // 35: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
-	34, // 36: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
-	38, // 37: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
-	3,  // 38: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
-	0,  // 39: weir.v1.NodeService.MissingPieces:input_type -> weir.v1.MissingPiecesRequest
-	6,  // 40: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
-	9,  // 41: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
-	11, // 42: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
-	21, // 43: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
-	29, // 44: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
-	31, // 45: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
-	33, // 46: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
-	49, // 47: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
-	50, // 48: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
-	48, // 49: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
-	26, // 50: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
-	26, // 51: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
-	16, // 52: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
-	19, // 53: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
-	35, // 54: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
-	40, // 55: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
-	4,  // 56: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
-	1,  // 57: weir.v1.NodeService.MissingPieces:output_type -> weir.v1.MissingPiecesReply
-	40, // [40:58] is the sub-list for method output_type
-	22, // [22:40] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	15, // 3: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
+	45, // 4: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
+	14, // 5: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
+	13, // 6: weir.v1.NodeStatus.keys:type_name -> weir.v1.NodeKeys
+	12, // 7: weir.v1.NodeStatus.storage:type_name -> weir.v1.NodeStorage
+	46, // 8: weir.v1.NodeStorage.files_budget:type_name -> weir.v1.NodeBudget
+	18, // 9: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
+	15, // 10: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
+	23, // 11: weir.v1.ListMembersReply.stop_checks:type_name -> weir.v1.StopCheck
+	24, // 12: weir.v1.StopCheck.logs:type_name -> weir.v1.LogCounts
+	27, // 13: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
+	15, // 14: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
+	37, // 15: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
+	38, // 16: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
+	40, // 17: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
+	38, // 18: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
+	42, // 19: weir.v1.LogStatusReply.missing:type_name -> weir.v1.MissingLogs
+	40, // 20: weir.v1.MissingLogs.logs:type_name -> weir.v1.LogKey
+	44, // 21: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
+	47, // 22: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
+	23, // 23: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
+	48, // 24: weir.v1.StatusOfNodes.zone_tolerance:type_name -> weir.v1.ZoneTolerance
+	11, // 25: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
+	5,  // 26: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
+	8,  // 27: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
+	10, // 28: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
+	21, // 29: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
+	29, // 30: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
+	31, // 31: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
+	33, // 32: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
+	49, // 33: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
+	50, // 34: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
+	51, // 35: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
+	25, // 36: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
+	26, // 37: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
+	16, // 38: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
+	19, // 39: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
+	35, // 40: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
+	39, // 41: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
+	3,  // 42: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
+	0,  // 43: weir.v1.NodeService.MissingPieces:input_type -> weir.v1.MissingPiecesRequest
+	6,  // 44: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
+	9,  // 45: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
+	11, // 46: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
+	22, // 47: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
+	30, // 48: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
+	32, // 49: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
+	34, // 50: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
+	52, // 51: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
+	53, // 52: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
+	51, // 53: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
+	27, // 54: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
+	27, // 55: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
+	17, // 56: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
+	20, // 57: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
+	36, // 58: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
+	41, // 59: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
+	4,  // 60: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
+	1,  // 61: weir.v1.NodeService.MissingPieces:output_type -> weir.v1.MissingPiecesReply
+	44, // [44:62] is the sub-list for method output_type
+	26, // [26:44] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_node_proto_init() }
@@ -3405,8 +3600,10 @@ func file_weir_v1_node_proto_init() {
 		return
 	}
 	file_weir_v1_autopilot_proto_init()
+	file_weir_v1_bundle_proto_init()
 	file_weir_v1_job_proto_init()
-	file_weir_v1_node_proto_msgTypes[25].OneofWrappers = []any{
+	file_weir_v1_node_proto_msgTypes[12].OneofWrappers = []any{}
+	file_weir_v1_node_proto_msgTypes[26].OneofWrappers = []any{
 		(*ChangeGossipKeysRequest_Add)(nil),
 		(*ChangeGossipKeysRequest_Use)(nil),
 		(*ChangeGossipKeysRequest_Remove)(nil),
@@ -3417,7 +3614,7 @@ func file_weir_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_node_proto_rawDesc), len(file_weir_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -333,6 +333,7 @@ type SnapshotHeader struct {
 	Autopilot       *Autopilot             `protobuf:"bytes,28,opt,name=autopilot,proto3" json:"autopilot,omitempty"`                                         // from level 8
 	SkippedJobs     uint64                 `protobuf:"varint,29,opt,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`                 // ids up to last_job that were left out; from level 9
 	KeepLogsUntilMs int64                  `protobuf:"varint,30,opt,name=keep_logs_until_ms,json=keepLogsUntilMs,proto3" json:"keep_logs_until_ms,omitempty"` // until then, nodes keep the logs that the last restore displaced; from level 10
+	FilesBudget     *FilesBudget           `protobuf:"bytes,31,opt,name=files_budget,json=filesBudget,proto3" json:"files_budget,omitempty"`                  // from level 16
 	KeysFromMs      int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`                  // request keys made before this may have been dropped
 	WebUrl          string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                                 // where people find the cluster's web pages
 	Records         uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                            // number of records that follow, to detect a truncated file
@@ -487,6 +488,13 @@ func (x *SnapshotHeader) GetKeepLogsUntilMs() int64 {
 		return x.KeepLogsUntilMs
 	}
 	return 0
+}
+
+func (x *SnapshotHeader) GetFilesBudget() *FilesBudget {
+	if x != nil {
+		return x.FilesBudget
+	}
+	return nil
 }
 
 func (x *SnapshotHeader) GetKeysFromMs() int64 {
@@ -1536,7 +1544,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\acleared\x18\x17 \x01(\v2\x16.weir.v1.ClearedRecordH\x00R\acleared\x12)\n" +
 	"\x04undo\x18\x18 \x01(\v2\x13.weir.v1.UndoRecordH\x00R\x04undoB\b\n" +
 	"\x06recordJ\x04\b\n" +
-	"\x10\v\"\xab\x05\n" +
+	"\x10\v\"\xe4\x05\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x15\n" +
@@ -1559,7 +1567,8 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"lastBackup\x120\n" +
 	"\tautopilot\x18\x1c \x01(\v2\x12.weir.v1.AutopilotR\tautopilot\x12!\n" +
 	"\fskipped_jobs\x18\x1d \x01(\x04R\vskippedJobs\x12+\n" +
-	"\x12keep_logs_until_ms\x18\x1e \x01(\x03R\x0fkeepLogsUntilMs\x12 \n" +
+	"\x12keep_logs_until_ms\x18\x1e \x01(\x03R\x0fkeepLogsUntilMs\x127\n" +
+	"\ffiles_budget\x18\x1f \x01(\v2\x14.weir.v1.FilesBudgetR\vfilesBudget\x12 \n" +
 	"\fkeys_from_ms\x18\x16 \x01(\x03R\n" +
 	"keysFromMs\x12\x17\n" +
 	"\aweb_url\x18\x17 \x01(\tR\x06webUrl\x12\x18\n" +
@@ -1697,13 +1706,14 @@ var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*Bundle)(nil),           // 16: weir.v1.Bundle
 	(*Backup)(nil),           // 17: weir.v1.Backup
 	(*Autopilot)(nil),        // 18: weir.v1.Autopilot
-	(*Pool)(nil),             // 19: weir.v1.Pool
-	(*Client)(nil),           // 20: weir.v1.Client
-	(*Capability)(nil),       // 21: weir.v1.Capability
-	(*Worker)(nil),           // 22: weir.v1.Worker
-	(*Job)(nil),              // 23: weir.v1.Job
-	(*Label)(nil),            // 24: weir.v1.Label
-	(*SharedUse)(nil),        // 25: weir.v1.SharedUse
+	(*FilesBudget)(nil),      // 19: weir.v1.FilesBudget
+	(*Pool)(nil),             // 20: weir.v1.Pool
+	(*Client)(nil),           // 21: weir.v1.Client
+	(*Capability)(nil),       // 22: weir.v1.Capability
+	(*Worker)(nil),           // 23: weir.v1.Worker
+	(*Job)(nil),              // 24: weir.v1.Job
+	(*Label)(nil),            // 25: weir.v1.Label
+	(*SharedUse)(nil),        // 26: weir.v1.SharedUse
 }
 var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.SnapshotRecord.header:type_name -> weir.v1.SnapshotHeader
@@ -1723,20 +1733,21 @@ var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	14, // 14: weir.v1.SnapshotRecord.undo:type_name -> weir.v1.UndoRecord
 	17, // 15: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
 	18, // 16: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
-	19, // 17: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
-	6,  // 18: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	20, // 19: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
-	6,  // 20: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	21, // 21: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
-	22, // 22: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
-	23, // 23: weir.v1.JobRecord.job:type_name -> weir.v1.Job
-	24, // 24: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
-	25, // 25: weir.v1.JobRecord.shared_use:type_name -> weir.v1.SharedUse
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	19, // 17: weir.v1.SnapshotHeader.files_budget:type_name -> weir.v1.FilesBudget
+	20, // 18: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
+	6,  // 19: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	21, // 20: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
+	6,  // 21: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	22, // 22: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
+	23, // 23: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
+	24, // 24: weir.v1.JobRecord.job:type_name -> weir.v1.Job
+	25, // 25: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
+	26, // 26: weir.v1.JobRecord.shared_use:type_name -> weir.v1.SharedUse
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_snapshot_proto_init() }

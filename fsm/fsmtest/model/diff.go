@@ -23,6 +23,7 @@ func (m *Model) Diff(s *fsm.State) error {
 		{"capabilities", showLines(slices.Collect(s.Capabilities()), showCapability), showLines(m.caps, showCapability)},
 		{"costs", showLines(slices.Collect(s.Costs("")), showCost), m.showCosts()},
 		{"web pages", s.WebURL(), m.webURL},
+		{"budget for files", fmt.Sprint(s.FilesBudget()), fmt.Sprint(m.budget)},
 		{"autopilot", fmt.Sprint(s.Autopilot()), fmt.Sprint(m.autopilot)},
 		{"last backups", fmt.Sprint(s.LastBackup()), fmt.Sprint(m.backup)},
 		{"staged snapshots", fmt.Sprint(s.Staged(1), s.Staged(2)), fmt.Sprint(m.staged.upload == 1, m.staged.upload == 2)},

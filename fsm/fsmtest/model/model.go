@@ -24,6 +24,7 @@ type Model struct {
 	lastJob   fsm.JobID
 	webURL    string
 	autopilot *pb.Autopilot
+	budget    *pb.FilesBudget
 	backup    *pb.Backup
 	staged    stagedUpload
 
@@ -144,6 +145,12 @@ func (m *Model) dispatchCommand(c *pb.Command) fsm.Result {
 			return refuse(fsm.Invalid)
 		}
 		m.autopilot = op.SetAutopilot
+		return fsm.Result{}
+	case *pb.Command_SetFilesBudget:
+		if op.SetFilesBudget.GetBytes() <= 0 {
+			return refuse(fsm.Invalid)
+		}
+		m.budget = op.SetFilesBudget
 		return fsm.Result{}
 	case *pb.Command_NoteBackup:
 		return m.noteBackup(op.NoteBackup)
