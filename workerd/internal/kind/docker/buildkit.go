@@ -168,8 +168,10 @@ func (b *BuildKit) buildCommandLine(r Request) []string {
 }
 
 func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *outputParser) (err error) {
-	mark := b.history.newBuildMark()
-	defer func() { err = withCleanupError(err, b.history.removeRecords(ctx, mark)) }()
+	mark := b.history.buildMark(r)
+	if len(r.Secrets) > 0 { // otherwise PlanRemoval includes the records
+		defer func() { err = withCleanupError(err, b.history.removeRecords(ctx, mark)) }()
+	}
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append(args, "--opt", markOption+"="+mark), Env: slices.Concat(basicEnv(), r.passedEnv(), []string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch}),
 		Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, n)
 	n.endPulls()

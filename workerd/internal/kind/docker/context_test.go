@@ -30,7 +30,8 @@ func testSameSizeAndTime(b *fixture) {
 		}
 		var log strings.Builder
 		r := docker.Request{Context: dir, Dockerfile: filepath.Join(dir, "Dockerfile"), Job: &pb.DockerJob{}, Scratch: b.TempDir()}
-		if err := b.config.Engine.Build(b.Context(), r, &log); err != nil || !strings.Contains(log.String(), "the "+content+" twin") {
+		err := errors.Join(b.config.Engine.Build(b.Context(), r, &log), b.config.Engine.PlanRemoval(r)(b.Context()))
+		if err != nil || !strings.Contains(log.String(), "the "+content+" twin") {
 			b.Errorf("the build of the %s twin: %v\n%s", content, err, &log)
 		}
 	}

@@ -4,7 +4,6 @@ package docker
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -36,8 +35,8 @@ func workerMarkPrefix(dir string) (string, error) {
 	return digestOf(dir)[:16] + "-", nil
 }
 
-// newBuildMark returns the mark of a new build.
-func (h *history) newBuildMark() string { return h.workerPrefix + strings.ToLower(rand.Text()) }
+// buildMark returns the mark of all tries of a request.
+func (h *history) buildMark(r Request) string { return h.workerPrefix + digestOf(r.Scratch)[:16] }
 
 // removeRecords removes the records of builds whose marks have this prefix. If buildctl was killed,
 // BuildKit may write the record later; forget waits for that.

@@ -34,8 +34,11 @@ func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 	b.Helper()
 	const base = "restart:v1" // its version says how long the step sleeps
 	seconds := "1000"
+	var secrets map[string][]byte
 	if _, isBuildKit := d.(*dockertest.BuildKit); isBuildKit {
-		seconds = "5" // buildkitd waits for its steps before it exits
+		// buildkitd finishes its builds before it exits. A job with a secret still needs the daemon to remove its record.
+		seconds = "5"
+		secrets = map[string][]byte{"token": []byte("not in the log")}
 	}
 	b.registry.publishVersion(b, base, seconds)
 	var logs []*watchedLog
@@ -45,6 +48,7 @@ func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 		job.Squash = squash
 		task := b.task(nil, job)
 		task.Spec.Pull = true
+		task.Secrets = secrets
 		begun.Add(1)
 		out := &watchedLog{want: "begun\n", then: begun.Done}
 		logs = append(logs, out)

@@ -28,9 +28,14 @@ func localDaemonDir(addr, dir string) string {
 // Dir implements Engine.
 func (b *BuildKit) Dir() string { return localDaemonDir(b.addr, b.root) }
 
-// PlanRemoval implements Engine. The result of a build that was not exported belongs to the cache.
-func (b *BuildKit) PlanRemoval(Request) func(context.Context) error {
-	return func(context.Context) error { return nil }
+// PlanRemoval implements Engine. The result of a build that was not exported belongs to the cache, so only
+// the build's records are removed.
+func (b *BuildKit) PlanRemoval(r Request) func(context.Context) error {
+	if len(r.Secrets) > 0 { // Build has removed them
+		return func(context.Context) error { return nil }
+	}
+	mark := b.history.buildMark(r)
+	return func(ctx context.Context) error { return b.history.removeRecords(ctx, mark) }
 }
 
 // Prune implements Engine.
