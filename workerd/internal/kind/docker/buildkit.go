@@ -83,7 +83,7 @@ func (b *BuildKit) Ping(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
-	if err := r.renewFileTimes(); err != nil {
+	if err := r.renewFileTimes(ctx, b.addr, out); err != nil {
 		return err
 	}
 	n := &outputParser{out: out, request: r, stepLogs: b.stepLogs, pushes: r.Job.GetPush() != "", onStep: func(step string) {

@@ -24,14 +24,17 @@ type contextFile struct {
 	age    time.Duration // how much older than the context's newest file it will be
 }
 
-// listContext lists all below the top of a context, in the order of names.
-func listContext(root *os.Root, keepsOrder bool) (files []*contextFile, err error) {
+// listContext lists everything below root, the top of the request's context, in the order of names.
+func (r Request) listContext(root *os.Root) (files []*contextFile, err error) {
+	if r.contextFiles != nil {
+		return r.contextFiles, nil
+	}
 	err = tree.Walk(root, func(_ tree.Dir, name string, stat tree.Stat) error {
 		if name == "." {
 			return nil
 		}
 		f := &contextFile{name: name, mode: stat.Mode, size: stat.Size}
-		if keepsOrder {
+		if r.KeepsOrder {
 			f.order = stat.Modified
 		}
 		files = append(files, f)

@@ -30,8 +30,16 @@ const cacheGeneration = "2"
 // client controls is part of the cache key of COPY without being part of the image. If the file system has no
 // extended attributes, the request is built without a cache.
 func markContext(r *Request, log io.Writer) error {
+	root, err := os.OpenRoot(r.Context)
+	if err != nil {
+		return fmt.Errorf("open the build context: %w", err)
+	}
+	defer root.Close()
+	if r.contextFiles, err = r.listContext(root); err != nil {
+		return fmt.Errorf("list the files of the build context: %w", err)
+	}
 	for _, attribute := range markAttributes {
-		err := markFilesBelow(r.Context, attribute)
+		err := markFiles(root, r.contextFiles, attribute)
 		if err == nil {
 			return nil
 		}
@@ -41,27 +49,18 @@ func markContext(r *Request, log io.Writer) error {
 	}
 	r.Job = proto.CloneOf(r.Job)
 	r.Job.NoCache = true
-	_, err := fmt.Fprintln(log, "Warning: building without a cache, since the worker's --work-dir has no extended attributes: "+
+	_, err = fmt.Fprintln(log, "Warning: building without a cache, since the worker's --work-dir has no extended attributes: "+
 		"move it to a file system such as ext4 or XFS")
 	return err
 }
 
-func markFilesBelow(dir, attribute string) error {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	files, err := listContext(root, false)
-	if err != nil {
-		return err
-	}
+func markFiles(root *os.Root, files []*contextFile, attribute string) error {
 	mark := chooseMark(files)
 	return forEachFile(root, files, func(_ *tree.Cursor, f *contextFile) error {
 		if !f.mode.IsRegular() {
 			return nil
 		}
-		return markFile(filepath.Join(dir, f.name), attribute, mark)
+		return markFile(filepath.Join(root.Name(), f.name), attribute, mark)
 	})
 }
 

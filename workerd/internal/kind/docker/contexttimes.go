@@ -4,80 +4,73 @@ package docker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// BuildKit takes two files with the same size and time for equal, both when it receives a context and when it makes
-// a layer. This file chooses times with which that is true. docs/design/docker.md has the reasons for the rules.
+// BuildKit assumes that two files with the same size and modification time have the same content. If they do not,
+// the image gets the wrong file. So before each build, the worker sets the times of the context's files by four rules:
+//
+//  1. All times lie in a span that no other build gets, and that is later than all earlier outputs (contextclock.go).
+//  2. The files of a commit get one time, so that make does not regenerate a committed file.
+//  3. The files of an upload keep the order of their times, so that make does what it does on the user's machine.
+//  4. Twins get different times. Twins are files that differ in content, but have the same size, and would get the
+//     same time from rules 2 and 3.
+//
+// Rules 2 to 4 give each file an age: how long before the end of the span its time is. docs/design/docker.md has the reasons.
 
-const (
-	// orderStep separates the times of an upload's files. Tools that hold times as floating-point numbers still see it.
-	orderStep = time.Microsecond
-	// twinStep separates twins: files that have the same size and would have the same time, but differ in content.
-	twinStep = time.Nanosecond
-)
-
-// renewFileTimes gives the context's files times that are later than those of all earlier builds and their outputs.
-func (r Request) renewFileTimes() error {
-	var err error
-	if !strings.HasPrefix(r.Dockerfile, r.Context+"/") {
-		err = os.Chtimes(r.Dockerfile, time.Time{}, reserveTimes(0))
-	}
-	if err == nil {
-		err = renewTimesBelow(r.Context, r.KeepsOrder)
-	}
-	if err != nil {
-		return fmt.Errorf("set the times of the build context: %w", err)
-	}
-	return nil
-}
-
-func renewTimesBelow(dir string, keepsOrder bool) error {
-	root, err := os.OpenRoot(dir)
+// renewFileTimes sets the times of the context's files and of the Dockerfile. buildkitAddr is the address of a
+// buildkitd, which holds one context for all builds. It is "" for Docker, which gets a new context for each build.
+func (r Request) renewFileTimes(ctx context.Context, buildkitAddr string, log io.Writer) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("set the times of the build context: %w", err)
+		}
+	}()
+	root, err := os.OpenRoot(r.Context)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	if err := checkNanoseconds(root); err != nil {
-		return err
-	}
-	files, err := listContext(root, keepsOrder)
+	clock, err := probeClock(root)
 	if err != nil {
 		return err
 	}
-	if !keepsOrder { // the directories of a new checkout need no new time
-		files = slices.DeleteFunc(files, func(f *contextFile) bool { return f.mode.IsDir() })
-	}
-	if err := separateTwins(root, files); err != nil {
+	files, err := r.listContext(root)
+	if err != nil {
 		return err
 	}
-	newest := reserveTimes(separateByOrder(files))
-	return forEachFile(root, files, func(disk *tree.Cursor, f *contextFile) error {
+	if !r.KeepsOrder { // the directories of a new checkout need no new time
+		files = slices.DeleteFunc(slices.Clone(files), func(f *contextFile) bool { return f.mode.IsDir() })
+	}
+	for _, f := range files {
+		f.order -= f.order % int64(clock.twinStep) // the clock cannot keep a finer order
+		f.age = 0                                  // an earlier try of the build has set it
+	}
+	if err := separateTwins(root, files, clock.twinStep); err != nil {
+		return err
+	}
+	span := separateByOrder(files, clock.orderStep)
+	newest, err := clock.reserve(ctx, span, buildkitAddr, log)
+	if err != nil {
+		return err
+	}
+	err = forEachFile(root, files, func(disk *tree.Cursor, f *contextFile) error {
 		return disk.SetTime(f.name, newest.Add(-f.age).UnixNano())
 	})
-}
-
-// checkNanoseconds refuses a file system that rounds times: it would give twins, or two builds, the same time.
-func checkNanoseconds(root *os.Root) error {
-	odd := time.Unix(0, time.Now().UnixNano()|1)
-	if err := root.Chtimes(".", time.Time{}, odd); err != nil {
+	if err != nil || strings.HasPrefix(r.Dockerfile, r.Context+"/") {
 		return err
 	}
-	info, err := root.Stat(".")
-	if err == nil && !info.ModTime().Equal(odd) {
-		return errors.New("the worker's --work-dir rounds file times, so the image could get wrong files: " +
-			"move it to a file system that keeps nanoseconds, such as XFS, or ext4 with inodes of 256 bytes")
-	}
-	return err
+	return os.Chtimes(r.Dockerfile, time.Time{}, newest)
 }
 
 // appearance is what twins have in common.
@@ -88,9 +81,10 @@ type appearance struct {
 
 func (f *contextFile) appearance() appearance { return appearance{f.mode.Type(), f.size, f.order} }
 
-// separateTwins makes each twin older than those before it, so that a layer has the twin that replaces another.
-// Older is safer than newer: make then acts only if the twin is a generated file, and far more twins are sources.
-func separateTwins(root *os.Root, files []*contextFile) error {
+// separateTwins applies rule 4. Among files of one appearance, the first content by name has the age 0, and each
+// further content is a step older. Older is safer than newer: make then acts only if the twin is a generated file,
+// and far more twins are sources.
+func separateTwins(root *os.Root, files []*contextFile, step time.Duration) error {
 	counts := map[appearance]int{}
 	for _, f := range files {
 		counts[f.appearance()]++
@@ -101,16 +95,17 @@ func separateTwins(root *os.Root, files []*contextFile) error {
 	if err := forEachFile(root, candidates, readDigest); err != nil {
 		return err
 	}
-	ages := map[appearance]map[tree.Digest]time.Duration{}
+	agesByAppearance := map[appearance]map[tree.Digest]time.Duration{}
 	for _, f := range candidates {
-		looks := f.appearance()
-		if ages[looks] == nil {
-			ages[looks] = map[tree.Digest]time.Duration{}
+		ages := agesByAppearance[f.appearance()]
+		if ages == nil {
+			ages = map[tree.Digest]time.Duration{}
+			agesByAppearance[f.appearance()] = ages
 		}
-		if _, ok := ages[looks][f.digest]; !ok {
-			ages[looks][f.digest] = time.Duration(len(ages[looks])) * twinStep
+		if _, ok := ages[f.digest]; !ok {
+			ages[f.digest] = time.Duration(len(ages)) * step
 		}
-		f.age = ages[looks][f.digest]
+		f.age = ages[f.digest]
 	}
 	return nil
 }
@@ -124,31 +119,17 @@ func readDigest(disk *tree.Cursor, f *contextFile) error {
 	return err
 }
 
-// separateByOrder makes each file older than all that have a later order. It returns the greatest age.
-func separateByOrder(files []*contextFile) (oldest time.Duration) {
+// separateByOrder applies rule 3. It adds to the ages of files until each is at least a step older than all files
+// of a later order, and returns the greatest age.
+func separateByOrder(files []*contextFile, step time.Duration) (oldest time.Duration) {
 	newestFirst := slices.SortedFunc(slices.Values(files), func(a, b *contextFile) int { return cmp.Compare(b.order, a.order) })
 	var added time.Duration
 	for i, f := range newestFirst {
 		if i > 0 && f.order != newestFirst[i-1].order {
-			added = oldest + orderStep
+			added = oldest + step
 		}
 		f.age += added
 		oldest = max(oldest, f.age)
 	}
 	return oldest
-}
-
-// reserving lets one build at a time reserve times.
-var reserving sync.Mutex
-
-// reserveTimes returns the end of a span of time that no other build of this process gets. The span begins after
-// the call and has passed by its return, so a file is neither older than an earlier output nor from the future.
-func reserveTimes(span time.Duration) (end time.Time) {
-	reserving.Lock()
-	defer reserving.Unlock()
-	end = time.Now().Add(span + twinStep)
-	for time.Now().Before(end) {
-		time.Sleep(time.Until(end))
-	}
-	return end
 }

@@ -4,7 +4,9 @@ package docker
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -35,7 +37,7 @@ func renewRandomContext(t *testing.T, seed uint64, keepsOrder bool) []datedFile 
 		testenv.Must(t, os.Chtimes(path, time.Time{}, files[i].before))
 	}
 	began := time.Now()
-	testenv.Must(t, Request{Context: dir, Dockerfile: filepath.Join(dir, "0"), KeepsOrder: keepsOrder}.renewFileTimes())
+	testenv.Must(t, Request{Context: dir, Dockerfile: filepath.Join(dir, "0"), KeepsOrder: keepsOrder}.renewFileTimes(t.Context(), "", io.Discard))
 	ended := time.Now()
 	for i, f := range files {
 		info, err := os.Stat(filepath.Join(dir, f.name))
@@ -82,16 +84,54 @@ func TestFileTimesOfRandomContexts(t *testing.T) {
 	}
 }
 
-func TestFileTimesNeedNanoseconds(t *testing.T) {
+func TestFileTimesOnDiskWithWholeSeconds(t *testing.T) {
 	testenv.Slow(t, "makes namespaces or mounts")
 	testenv.NeedRoot(t)
 	t.Parallel()
 	disk := filepath.Join(t.TempDir(), "disk")
 	testenv.Must(t, exec.Command(testenv.Need(t, "mkfs.ext4", "e2fsprogs"), "-I", "128", disk, "1M").Run())
 	dir := mountPrivately(t, "-o", "loop", disk)
-	err := Request{Context: dir, Dockerfile: filepath.Join(dir, "Dockerfile")}.renewFileTimes()
-	if err == nil || !strings.Contains(err.Error(), "rounds file times") {
-		t.Errorf("with whole seconds: %v", err)
+	names := []string{"a", "b"}
+	for _, name := range names {
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o644))
+	}
+	r := Request{Context: dir, Dockerfile: filepath.Join(dir, "a")}
+	seen := map[int64]bool{}
+	for range 2 {
+		var log strings.Builder
+		began := time.Now()
+		testenv.Must(t, r.renewFileTimes(t.Context(), "", &log))
+		for _, name := range names {
+			info, err := os.Stat(filepath.Join(dir, name))
+			testenv.Must(t, err)
+			got := info.ModTime()
+			if seen[got.Unix()] || !got.After(began) || got.After(time.Now()) {
+				t.Errorf("a build that began at %v gave %s the time %v; earlier files have %v", began, name, got, seen)
+			}
+			seen[got.Unix()] = true
+		}
+		if !strings.Contains(log.String(), "rounds file times") {
+			t.Errorf("the log does not explain the wait: %q", &log)
+		}
+	}
+}
+
+func TestWholeSecondsWaitForOtherWorkersOfBuildKit(t *testing.T) {
+	t.Parallel()
+	socket := filepath.Join(t.TempDir(), "socket")
+	testenv.Must(t, os.WriteFile(socket, nil, 0o600))
+	otherWorker, err := lockSocketDir(t.Context(), "unix://"+socket)
+	testenv.Must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond) // longer than the reservation itself
+	defer cancel()
+	if end, err := secondClock.reserve(ctx, 0, "unix://"+socket, io.Discard); err == nil {
+		t.Errorf("reserved %v during another worker's turn", end)
+	}
+	testenv.Must(t, otherWorker.Close())
+	_, err = secondClock.reserve(t.Context(), 0, "unix://"+socket, io.Discard)
+	testenv.Must(t, err)
+	if end, err := secondClock.reserve(t.Context(), 0, "tcp://buildkit.example.org:1234", io.Discard); err == nil {
+		t.Errorf("reserved %v without a lock", end)
 	}
 }
 
@@ -102,7 +142,7 @@ func TestFileTimesOfManyTwins(t *testing.T) {
 	for i := range count {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), fmt.Appendf(nil, "%03d", i), 0o644))
 	}
-	testenv.Must(t, renewTimesBelow(dir, false))
+	testenv.Must(t, Request{Context: dir, Dockerfile: filepath.Join(dir, "0")}.renewFileTimes(t.Context(), "", io.Discard))
 	times := map[int64]bool{}
 	for i := range count {
 		info, err := os.Stat(filepath.Join(dir, fmt.Sprint(i)))
@@ -120,7 +160,12 @@ func TestReservedTimesDoNotOverlap(t *testing.T) {
 	ends := make([]time.Time, 8)
 	var builds sync.WaitGroup
 	for i := range ends {
-		builds.Go(func() { ends[i] = reserveTimes(span) })
+		builds.Go(func() {
+			var err error
+			if ends[i], err = nanosecondClock.reserve(t.Context(), span, "", io.Discard); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 	builds.Wait()
 	for i, end := range ends {

@@ -67,6 +67,8 @@ type Request struct {
 
 	Grace func(cause error) time.Duration // see supervise.Command
 	Kill  <-chan struct{}
+
+	contextFiles []*contextFile // as markContext has listed them, so that Build need not walk the context again; may be nil
 }
 
 // ConfigDir is the private configuration directory of docker programs.
