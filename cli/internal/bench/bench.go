@@ -96,7 +96,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	if b.Dir == "" {
 		var remove func() error
-		if b.Dir, remove, err = local.MakeDir("weir-bench-"); err != nil {
+		if b.Dir, remove, err = local.MakeLargeDir(ctx, "weir-bench-"); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, remove()) }()

@@ -112,7 +112,11 @@ func (d *engineDaemon) waitImagesRemoved(ctx context.Context) error {
 }
 
 func (d *engineDaemon) runClient(ctx context.Context, args ...string) error {
-	if out, err := exec.CommandContext(ctx, d.client[0], slices.Concat(d.client[1:], args)...).CombinedOutput(); err != nil {
+	cmd := exec.CommandContext(ctx, d.client[0], slices.Concat(d.client[1:], args)...)
+	// If only docker were killed, its plugin buildx would build on, and keep the output open.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s %s: %w: %s", d.client[0], args[0], err, out)
 	}
 	return nil

@@ -3,12 +3,14 @@
 package local
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -19,11 +21,17 @@ import (
 // as another user. If this process is killed, the next call with the same prefix removes the
 // directory.
 func MakeDir(prefix string) (dir string, remove func() error, err error) {
+	return MakeLargeDir(context.Background(), prefix)
+}
+
+// MakeLargeDir is like MakeDir, for a directory whose removal may take minutes. Once ctx has ended, a removal that
+// has taken removalGrace stops, and leaves the rest to the next call.
+func MakeLargeDir(ctx context.Context, prefix string) (dir string, remove func() error, err error) {
 	parent, lasting := os.TempDir(), "/var/tmp"
 	if _, err := os.Stat(lasting); err == nil && InMemory(parent) && !InMemory(lasting) {
 		parent = lasting
 	}
-	removeAbandoned(parent, prefix)
+	removeAbandoned(ctx, parent, prefix)
 	if dir, err = os.MkdirTemp(parent, prefix); err != nil {
 		return "", nil, fmt.Errorf("make a directory for the cluster: %w", err)
 	}
@@ -36,7 +44,7 @@ func MakeDir(prefix string) (dir string, remove func() error, err error) {
 	}
 	return dir, func() error {
 		defer lock.Close()
-		return owndir.RemoveAll(dir)
+		return removeMarkedDir(ctx, dir, removalGrace)
 	}, nil
 }
 
@@ -56,7 +64,7 @@ func lockDir(dir string) (*os.File, error) {
 // markerFile is created in each directory from MakeDir. Directories without it may be a user's.
 const markerFile = ".weir-temporary"
 
-func removeAbandoned(parent, prefix string) {
+func removeAbandoned(ctx context.Context, parent, prefix string) {
 	marked, _ := filepath.Glob(filepath.Join(parent, prefix+"*", markerFile))
 	for _, file := range marked {
 		dir := filepath.Dir(file)
@@ -64,10 +72,32 @@ func removeAbandoned(parent, prefix string) {
 			continue
 		}
 		if lock, err := lockDir(dir); err == nil {
-			_ = owndir.RemoveAll(dir) // the next call tries again
+			_ = removeMarkedDir(ctx, dir, removalGrace) // the next call tries again
 			lock.Close()
 		}
 	}
+}
+
+// removalGrace is how long a removal may take even though its context has ended.
+const removalGrace = 5 * time.Second
+
+// removeMarkedDir removes a directory from MakeDir. Its marker goes last, so that removeAbandoned finds what is left.
+func removeMarkedDir(ctx context.Context, dir string, grace time.Duration) error {
+	deadline := time.Now().Add(grace)
+	goOn := func() bool { return ctx.Err() == nil || time.Now().Before(deadline) }
+	entries, _ := os.ReadDir(dir) // RemoveAll reports the error
+	for _, e := range entries {
+		if !e.IsDir() {
+			continue
+		}
+		err := owndir.RemoveWhile(filepath.Join(dir, e.Name()), goOn)
+		if errors.Is(err, owndir.ErrInterrupted) {
+			return fmt.Errorf("remove %s: %w; the next run removes the rest", dir, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return owndir.RemoveAll(dir)
 }
 
 func isOwnedByUser(info fs.FileInfo) bool {

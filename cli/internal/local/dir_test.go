@@ -3,10 +3,13 @@
 package local
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -37,5 +40,22 @@ func TestMakeDirRemovesAbandonedDirs(t *testing.T) {
 	}
 	if _, err := os.Stat(live); err == nil {
 		t.Error("a removed directory is still there")
+	}
+}
+
+func TestInterruptedRemovalIsFinishedLater(t *testing.T) {
+	t.Parallel()
+	parent := t.TempDir()
+	dir := filepath.Join(parent, "weir-test-large")
+	testenv.Must(t, os.MkdirAll(filepath.Join(dir, "data", "more"), 0o755))
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, markerFile), nil, 0o600))
+	interrupted, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := removeMarkedDir(interrupted, dir, 0); !errors.Is(err, owndir.ErrInterrupted) {
+		t.Errorf("the removal went on after the interrupt: %v", err)
+	}
+	removeAbandoned(t.Context(), parent, "weir-test-")
+	if _, err := os.Stat(dir); err == nil {
+		t.Error("the next run has not removed the rest")
 	}
 }
