@@ -38,10 +38,8 @@ func (b *bench) measureEngine(ctx context.Context, start func(context.Context) (
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	for _, files := range []int{b.fullOrQuick(3_000, 30), b.fullOrQuick(30_000, 300)} {
-		if err := b.measureWarmBuilds(ctx, c, daemon, files); err != nil {
-			return err
-		}
+	if err := b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(3_000, 30), b.fullOrQuick(3, 1)); err != nil {
+		return err
 	}
-	return nil
+	return b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(30_000, 300), 1) // a round takes more than a minute
 }

@@ -23,6 +23,7 @@ type warmComparison struct {
 	fresh   string // where a direct build clones the repository each time
 	kept    string // the checkout that direct builds keep
 	working string // the checkout of weir run
+	rounds  int    // how often each build is timed
 	edits   int
 }
 
@@ -33,10 +34,10 @@ type timedBuild func(ctx context.Context, edit bool) (time.Duration, error)
 const editedFile = "notes"
 
 // measureWarmBuilds measures warm builds of a repository with this many files.
-func (b *bench) measureWarmBuilds(ctx context.Context, c *gitCluster, daemon *engineDaemon, files int) (err error) {
+func (b *bench) measureWarmBuilds(ctx context.Context, c *gitCluster, daemon *engineDaemon, files, rounds int) (err error) {
 	name := fmt.Sprint("files-", files)
 	dir := filepath.Join(c.Dir, name)
-	w := &warmComparison{bench: b, cluster: c, daemon: daemon,
+	w := &warmComparison{bench: b, cluster: c, daemon: daemon, rounds: rounds,
 		fresh: filepath.Join(dir, "fresh"), kept: filepath.Join(dir, "kept"), working: filepath.Join(dir, "working")}
 	w.repo, err = c.server.generateRepository(ctx, name, repositorySize{files: files, commits: 2}, dockerfileFiles...)
 	if err != nil {
@@ -47,28 +48,51 @@ func (b *bench) measureWarmBuilds(ctx context.Context, c *gitCluster, daemon *en
 			return err
 		}
 	}
-	if err := w.compare(ctx, fmt.Sprintf("%s %d, same", daemon.name, files), false); err != nil {
+	title := fmt.Sprint(daemon.name, " ", files)
+	if err := w.compareWithFreshClone(ctx, title); err != nil {
 		return err
 	}
-	return w.compare(ctx, fmt.Sprintf("%s %d, edited", daemon.name, files), true)
+	return w.measureKeptCheckout(ctx, title)
 }
 
-// compare prints the figures for builds with or without a changed line.
-func (w *warmComparison) compare(ctx context.Context, name string, edit bool) error {
-	medians, err := w.alternate(ctx, edit, w.timeCommit, w.timeFreshClone, w.timeRun)
-	if err != nil {
+// warmCases are the changes between builds that are measured.
+var warmCases = []struct {
+	name string
+	edit bool
+}{{"same", false}, {"edited", true}}
+
+// compareWithFreshClone prints the figures of weir's jobs.
+func (w *warmComparison) compareWithFreshClone(ctx context.Context, title string) error {
+	builds := []timedBuild{w.timeCommit, w.timeFreshClone, w.timeRun}
+	if _, err := w.alternate(ctx, 1, false, builds...); err != nil { // fills the caches
 		return err
 	}
-	commit, fresh, run := medians[0], medians[1], medians[2]
-	w.printFullSizeFigure(nearFreshClone(name+", commit", commit, fresh, w.daemon.builder))
-	w.printFullSizeFigure(nearFreshClone(name+", run", run, fresh, w.daemon.builder))
-	// These builds run in a row, since buildkitd holds only the context of the last build.
-	medians, err = w.alternate(ctx, edit, w.timeKeptCheckout)
-	if err != nil {
+	for _, c := range warmCases {
+		medians, err := w.alternate(ctx, w.rounds, c.edit, builds...)
+		if err != nil {
+			return err
+		}
+		commit, fresh, run := medians[0], medians[1], medians[2]
+		w.printFullSizeFigure(nearFreshClone(title+", "+c.name+", commit", commit, fresh, w.daemon.builder))
+		w.printFullSizeFigure(nearFreshClone(title+", "+c.name+", run", run, fresh, w.daemon.builder))
+	}
+	return nil
+}
+
+// measureKeptCheckout prints the figures of direct builds in a kept checkout. These builds run in a row, since
+// buildkitd holds only the context of the last build.
+func (w *warmComparison) measureKeptCheckout(ctx context.Context, title string) error {
+	if _, err := w.alternate(ctx, 1, false, w.timeKeptCheckout); err != nil { // transfers the context
 		return err
 	}
-	kept, detail := medians[0], w.daemon.builder+" in a kept checkout, without weir"
-	w.printFigure(plainFigure(name+", kept", kept.Seconds(), "s", formatDuration(kept), detail))
+	for _, c := range warmCases {
+		medians, err := w.alternate(ctx, w.rounds, c.edit, w.timeKeptCheckout)
+		if err != nil {
+			return err
+		}
+		kept, detail := medians[0], w.daemon.builder+" in a kept checkout, without weir"
+		w.printFigure(plainFigure(title+", "+c.name+", kept", kept.Seconds(), "s", formatDuration(kept), detail))
+	}
 	return nil
 }
 
@@ -82,10 +106,10 @@ func nearFreshClone(name string, got, direct time.Duration, builder string) Figu
 	return f
 }
 
-// alternate lets builds take turns, and returns the median of each without its first time.
-func (w *warmComparison) alternate(ctx context.Context, edit bool, builds ...timedBuild) (medians []time.Duration, err error) {
+// alternate lets builds take turns, and returns the median time of each.
+func (w *warmComparison) alternate(ctx context.Context, rounds int, edit bool, builds ...timedBuild) (medians []time.Duration, err error) {
 	samples := make([]sample, len(builds))
-	for range 1 + w.fullOrQuick(3, 1) {
+	for range rounds {
 		for i, build := range builds {
 			if err := w.daemon.waitImagesRemoved(ctx); err != nil {
 				return nil, err
@@ -98,7 +122,7 @@ func (w *warmComparison) alternate(ctx context.Context, edit bool, builds ...tim
 		}
 	}
 	for _, times := range samples {
-		medians = append(medians, times[1:].quantile(0.5))
+		medians = append(medians, times.quantile(0.5))
 	}
 	return medians, nil
 }
