@@ -153,7 +153,7 @@ func (b *fixture) runWithSharedExecutor(tests subtests) {
 }
 
 // runWithOwnExecutors runs subtests in turn, each with an executor of its own. They do not run in parallel,
-// since Docker then sometimes misses its cache, which many of them check.
+// since BuildKit then sometimes misses its cache (see docs/design/docker.md), which many of them check.
 func (b *fixture) runWithOwnExecutors(tests subtests) {
 	for name, test := range tests {
 		b.Run(name, func(t *testing.T) {
