@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/backup"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
 // self implements api.Self for this node.
@@ -21,6 +22,8 @@ type self struct{ *Server }
 func (s self) Describe(st *pb.NodeStatus) {
 	st.FeatureLevel, st.NowMs = s.featureLevel(), s.wallTime().UnixMilli()
 	st.BucketError = s.files.BucketError()
+	st.Storage = s.files.DescribeStorage()
+	st.Storage.LogBudgetBytes = s.logBudgetBytes()
 	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby
 	st.Unreachable = s.pilot.Unreachable()
 	var last *pb.Backup
@@ -37,7 +40,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
 	if st.State == "leader" { // one node is enough to say it
-		all = append(all, staleBackupWarning(last, s.store.Now()))
+		all = append(all, staleBackupWarning(last, s.store.Now()), twinZonesWarning(s.recordedRoles()))
 	}
 	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
 }
@@ -56,6 +59,19 @@ func (s *Server) statusOf(ctx context.Context, p raftnode.Peer) (*pb.NodeStatus,
 		return nil, fmt.Errorf("another node answers at the address of %s", p)
 	}
 	return status, err
+}
+
+// twinZonesWarning returns a warning if the names of some zones differ only in case.
+func twinZonesWarning(roles []*pb.MemberRole) string {
+	var zones []string
+	for _, r := range roles {
+		zones = append(zones, r.Zone)
+	}
+	twins := stopcheck.FindTwinZones(zones)
+	if len(twins) == 0 {
+		return ""
+	}
+	return "the zones " + strings.Join(twins, " and ") + " differ only in case, but get votes as separate sites: correct 'zone' on their nodes, and restart these"
 }
 
 // staleBackupWarning returns a warning if the newest backup is older than three intervals of the agent

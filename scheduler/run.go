@@ -82,6 +82,7 @@ func (s *Server) runLeaderTerm(leadership context.Context) error {
 	g.Go(func() error { return s.leader.Run(ctx) })
 	g.Go(func() error { return s.logs.Lead(ctx) })
 	g.Go(func() error { return s.files.Lead(ctx) })
+	g.Go(func() error { return s.files.KeepBudget(ctx, s.askStatuses) })
 	g.Go(func() error { return s.raiseLevel(ctx) })
 	g.Go(func() error { return s.api.Lead(ctx) })
 	g.Go(func() error { // the audit shows its changes as this node's

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,9 @@ type Hooks struct {
 
 	HashEvery  time.Duration // between two hashes of the state, which the nodes compare
 	SweepEvery time.Duration // between two searches for stored files that have expired
+
+	FilesDiskBytes int64 // the size of a disk that has only the stored files; 0: the real disk counts
+	LogBudgetBytes int64 // replaces --log-budget, and may be far below its minimum
 }
 
 // refillRate is how many bytes a second a node copies of the logs and files that it lacks, together. It
@@ -182,9 +186,13 @@ func (s *Server) unreadableDataHandler() func(error) {
 	}
 }
 
+func (s *Server) logBudgetBytes() int64 {
+	return cmp.Or(s.hooks.LogBudgetBytes, int64(s.cfg.LogBudget))
+}
+
 func (s *Server) openLogStore() (err error) {
 	s.disk, err = disk.Open(disk.Options{
-		Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: int64(s.cfg.LogBudget),
+		Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: s.logBudgetBytes(), SegmentBytes: s.hooks.LogBudgetBytes / 8,
 		Logger: s.log.Named("logstore"), Registerer: s.registry,
 	})
 	if _, newer := errors.AsType[*disk.NewerError](err); newer {
@@ -215,9 +223,9 @@ func (s *Server) wireServices() error {
 	}
 	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describeNodeState(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
 	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Status: node.Status, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
-	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, FilesNeed: s.files.ObjectToRemoval,
-		OnlyFilesIn: s.files.ListMembersOfIrreplaceableZones, Logger: s.log.Named("autopilot")})
-	s.registry.MustRegister(s.pilot)
+	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf,
+		ObjectToRemoval: s.objectToRemoval, Logger: s.log.Named("autopilot")})
+	s.registry.MustRegister(&zoneMetric{server: s})
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Files: s.files, Guard: s.guard, Forwarder: forwarder,
 		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.caPins, Registerer: s.registry, Now: s.hooks.Now,
@@ -245,7 +253,8 @@ func (s *Server) wireFiles(refillLimit *pace.Limiter) error {
 	s.files = files.New(files.Config{
 		Name: s.cfg.Name, Dir: filepath.Join(s.cfg.DataDir, FilesDir), Budget: int64(s.cfg.FilesBudget), Bucket: bucket,
 		Store: s.store, Peers: s.peers, Bulk: s.bulk, Confirm: s.guard.Confirm,
-		RefillLimit: refillLimit, SweepInterval: s.hooks.SweepEvery, Logger: s.log.Named("files"), Registerer: s.registry,
+		RefillLimit: refillLimit, SweepInterval: s.hooks.SweepEvery, DiskBytes: s.hooks.FilesDiskBytes,
+		Logger: s.log.Named("files"), Registerer: s.registry,
 	})
 	return nil
 }

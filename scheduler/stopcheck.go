@@ -5,58 +5,74 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-// stopCheckTimeout is how long the leader waits for a member's status.
-const stopCheckTimeout = 1500 * time.Millisecond
+// statusTimeout is how long the leader waits for a member's status.
+const statusTimeout = 1500 * time.Millisecond
 
-// CheckStops asks the members for their status, and decides which may be stopped now. It runs on the leader.
-func (s self) CheckStops(ctx context.Context, members []*pb.Member, votesOnly bool) ([]*pb.StopCheck, error) {
-	facts := stopcheck.StopFacts{Members: members, Quorum: true, Statuses: s.askStatuses(ctx, members), VotesOnly: votesOnly}
-	if votesOnly {
-		return facts.CheckStops(), nil
-	}
-	running := map[raftnode.NodeID]bool{}
-	for _, m := range members {
-		if facts.Statuses[m.NodeId] != nil {
-			running[raftnode.NodeID(m.NodeId)] = facts.TroubleOf(m) == ""
-		}
-	}
-	var err error
-	if facts.Logs, err = s.logs.CountDependentLogs(ctx, running); err != nil {
-		return nil, err
-	}
-	risks, err := s.files.AssessRisks(ctx)
+// GatherFacts asks the members for all that package stopcheck needs. It runs on the leader.
+func (s self) GatherFacts(ctx context.Context, votesOnly bool) (stopcheck.StopFacts, error) {
+	list, err := raftnode.NewMembershipServer(s.store.Node()).ListMembers(ctx, &pb.ListMembersRequest{Stale: true})
 	if err != nil {
-		return nil, err
+		return stopcheck.StopFacts{}, err
 	}
-	facts.Copying = map[string]string{}
-	for id, counts := range facts.Logs {
-		risk := risks[raftnode.NodeID(id)]
-		counts.OnlyBundles, counts.ScarceBundles, facts.Copying[id] = uint32(risk.Only), uint32(risk.Scarce), risk.Copying
+	facts := stopcheck.StopFacts{Members: list.Members, Quorum: true, Statuses: s.askStatuses(ctx), Roles: s.recordedRoles(), VotesOnly: votesOnly}
+	if votesOnly {
+		return facts, nil
 	}
-	return facts.CheckStops(), nil
+	var running []raftnode.NodeID
+	for id := range facts.Statuses {
+		running = append(running, raftnode.NodeID(id))
+	}
+	facts.Copies = &stopcheck.Copies{}
+	var asking errgroup.Group
+	asking.Go(func() (err error) {
+		facts.Copies.Logs, err = s.logs.LocateLogs(ctx, running)
+		return err
+	})
+	asking.Go(func() (err error) {
+		facts.Copies.Files, err = s.files.LocateFiles(ctx, running)
+		return err
+	})
+	return facts, asking.Wait()
+}
+
+// objectToRemoval says why build logs or stored files still need a member, or returns "".
+func (s *Server) objectToRemoval(ctx context.Context, member string) (string, error) {
+	facts, err := self{s}.GatherFacts(ctx, false)
+	if err != nil {
+		return "", err
+	}
+	return facts.ObjectToRemoval(member), nil
+}
+
+func (s *Server) recordedRoles() (roles []*pb.MemberRole) {
+	s.store.View(func(st *fsm.State) { roles = st.Autopilot().GetRoles() })
+	return roles
 }
 
 // askStatuses returns the statuses of the members that answer, by node id.
-func (s *Server) askStatuses(ctx context.Context, members []*pb.Member) map[string]*pb.NodeStatus {
-	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
+func (s *Server) askStatuses(ctx context.Context) map[string]*pb.NodeStatus {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	statuses := map[string]*pb.NodeStatus{}
-	for _, m := range members {
-		if m.Health == string(raftnode.Silent) {
+	for _, m := range s.store.Node().Members() {
+		if m.Health == raftnode.Silent {
 			continue
 		}
 		asking.Go(func() {
-			if status, err := s.statusOf(ctx, raftnode.Peer{ID: raftnode.NodeID(m.NodeId), Name: m.Name, Address: m.Address}); err == nil {
+			if status, err := s.statusOf(ctx, m.Peer); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				statuses[m.NodeId] = status
+				statuses[string(m.ID)] = status
 			}
 		})
 	}

@@ -1,5 +1,3 @@
-// Package stopcheck decides whether a node may be stopped. Nodes and the command line share it, so
-// it must compile for every system.
 package stopcheck
 
 import (
@@ -8,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -18,20 +17,14 @@ const (
 	StopUnknown = "unknown"
 )
 
-// StopFacts describes a cluster at the time an operator wants to stop a node.
-type StopFacts struct {
-	Members   []*pb.Member
-	Quorum    bool                      // a leader has just reached a majority, and has listed the members
-	Statuses  map[string]*pb.NodeStatus // of the members that answer, by node id
-	Logs      map[string]*pb.LogCounts  // by node id; nil: they were not counted
-	Copying   map[string]string         // by node id: which files would keep too few copies without it, and who lacks them
-	VotesOnly bool                      // build logs and stored files do not matter
-}
+const copyAdvice = "start the nodes that are down, and give the others time to copy them"
 
-// CheckStops decides for each member whether it may be stopped or replaced now: the other voters
-// that are ready must be a majority, it must be able to start again, it must not have the only
-// copy of a build log, and the other nodes must have enough copies of all artifacts and uploaded directories.
+// CheckStops decides for each member whether it may be stopped or replaced now. The cluster must survive its loss,
+// and keep two copies of all artifacts and uploaded directories. The member must also be able to start again.
 func (f StopFacts) CheckStops() (checks []*pb.StopCheck) {
+	if f.VotesOnly {
+		f.Copies = nil
+	}
 	for _, m := range f.Members {
 		checks = append(checks, f.checkStop(m))
 	}
@@ -40,27 +33,20 @@ func (f StopFacts) CheckStops() (checks []*pb.StopCheck) {
 }
 
 func (f StopFacts) checkStop(m *pb.Member) *pb.StopCheck {
-	c := &pb.StopCheck{Name: m.Name, NodeId: m.NodeId, Answer: StopYes, Logs: f.Logs[m.NodeId]}
-	if reason := f.countVotes(c); reason != "" {
+	l := f.assessLoss(setOf(m))
+	c := &pb.StopCheck{Name: m.Name, NodeId: m.NodeId, Answer: StopYes, VotesLeft: uint32(l.votesLeft), VotesNeeded: uint32(l.votesNeeded)}
+	if reason := f.explainVotes(l); reason != "" {
 		c.Reasons = append(c.Reasons, reason)
 	}
 	if f.Statuses[m.NodeId].GetKeys().GetTlsRefusal() != "" {
 		c.Reasons = append(c.Reasons, "it would not start again with the TLS files that it has now: correct them first, as 'weir status' says")
 	}
-	if n := c.Logs.GetOnlyCopies(); n > 0 && !f.VotesOnly {
-		c.Reasons = append(c.Reasons, fmt.Sprintf("no other running node has some of its build logs (%d): "+
-			"start the nodes that are down, and give the others time to copy them", n))
-	}
-	if n := c.Logs.GetOnlyUnfinished(); n > 0 && !f.VotesOnly {
-		c.Reasons = append(c.Reasons, fmt.Sprintf("no other running node has the end of some build logs whose workers are away (%d): "+
-			"start these workers, or first restart another node, which then copies the logs of finished builds", n))
-	}
-	if n := c.Logs.GetOnlyBundles(); n > 0 && !f.VotesOnly {
-		c.Reasons = append(c.Reasons, fmt.Sprintf("no other running node has some of its artifacts and uploaded directories (%d): "+
-			"start the nodes that are down, and give the others time to copy them", n))
-	}
-	if text := f.Copying[m.NodeId]; text != "" && !f.VotesOnly {
-		c.Reasons = append(c.Reasons, text)
+	if f.Copies != nil {
+		c.Logs = &pb.LogCounts{
+			OnlyCopies: uint32(l.onlyLogs), OnlyUnfinished: uint32(l.unfinishedLogs), BeingWritten: uint32(l.arrivingLogs),
+			OnlyBundles: uint32(l.onlyFiles), ScarceBundles: uint32(l.scarceFiles),
+		}
+		c.Reasons = append(c.Reasons, f.explainStorage(m, l)...)
 	}
 	switch {
 	case len(c.Reasons) > 0:
@@ -72,45 +58,114 @@ func (f StopFacts) checkStop(m *pb.Member) *pb.StopCheck {
 	return c
 }
 
-// countVotes fills in the votes of a check, and returns why they are too few, or "".
-func (f StopFacts) countVotes(c *pb.StopCheck) (reason string) {
-	voters := 0
-	var troubles []string
-	for _, other := range f.Members {
-		if other.Suffrage != "voter" {
-			continue
-		}
-		voters++
-		switch trouble := f.TroubleOf(other); {
-		case other.NodeId == c.NodeId:
-		case trouble == "":
-			c.VotesLeft++
-		default:
-			troubles = append(troubles, other.Name+" "+trouble)
-		}
-	}
-	c.VotesNeeded = uint32(voters/2 + 1)
+// explainVotes says why the cluster would have no leader, or returns "".
+func (f StopFacts) explainVotes(l loss) string {
 	switch {
 	case !f.Quorum:
 		return "the cluster has no quorum now, and may need every node to get one"
-	case c.VotesLeft >= c.VotesNeeded:
+	case l.keepsLeader():
 		return ""
-	case len(troubles) == 0:
-		troubles = []string{"a cluster needs three voters to tolerate the loss of one"}
+	case l.brokenLink != "":
+		return "the other voters could not elect a leader, because " + l.brokenLink + ": check the network and the firewalls between them"
 	}
-	slices.Sort(troubles)
-	return fmt.Sprintf("the cluster needs %d of its %d votes, and would have %d: %s", c.VotesNeeded, voters, c.VotesLeft, strings.Join(troubles, ", "))
+	troubles := cmp.Or(strings.Join(l.failedVotes, ", "), "a cluster needs three voters to tolerate the loss of one")
+	return fmt.Sprintf("the cluster needs %d of its %d votes, and would have %d: %s", l.votesNeeded, len(f.selectMembers(isVoter)), l.votesLeft, troubles)
 }
 
-// TroubleOf says why the cluster cannot count on a member, or returns "".
-func (f StopFacts) TroubleOf(m *pb.Member) string {
-	switch status := f.Statuses[m.NodeId]; {
-	case status == nil:
-		return "does not answer"
-	case !status.Ready:
-		return "is not ready"
-	case m.Health != "ok":
-		return "does not keep up with the leader"
+// explainStorage says which logs and files depend on a member.
+func (f StopFacts) explainStorage(m *pb.Member, l loss) (reasons []string) {
+	if l.onlyLogs > 0 {
+		reasons = append(reasons, fmt.Sprintf("no other running node has some of its build logs (%d): %s", l.onlyLogs, adviseOnLogs(l.evictors)))
+	}
+	if l.unfinishedLogs > 0 {
+		reasons = append(reasons, fmt.Sprintf("no other running node has the end of some build logs whose workers are away (%d): "+
+			"start these workers, or first restart another node, which then copies the logs of finished builds", l.unfinishedLogs))
+	}
+	if l.onlyFiles > 0 {
+		reasons = append(reasons, fmt.Sprintf("no other running node has some of its artifacts and uploaded directories (%d): %s", l.onlyFiles, copyAdvice))
+	}
+	if l.scarceFiles > 0 {
+		reasons = append(reasons, f.describeCopying(l))
+	}
+	// A node that stores no files now is not missed for that, and may have to stop to get a larger disk.
+	storesFiles := isVoter(m) && f.isWorking(m) && f.explainNoRoom(m) == ""
+	if len(l.noRoom) > 0 && storesFiles {
+		reasons = append(reasons, "too few of the other voters could store new files ("+strings.Join(l.noRoom, ", ")+"): "+roomAdvice)
+	}
+	return reasons
+}
+
+const roomAdvice = "make room there, or repair or enlarge the disk"
+
+func adviseOnLogs(evictors []string) string {
+	if len(evictors) == 0 {
+		return copyAdvice
+	}
+	return fmt.Sprintf("the --log-budget of %s is too small for them; give all nodes the same budget and release, and the leader copies them again",
+		strings.Join(sortedUnique(evictors), ", "))
+}
+
+func (f StopFacts) describeCopying(l loss) string {
+	var parts []string
+	for _, m := range f.selectMembers(func(m *pb.Member) bool { return l.scarceBytes[m.NodeId] > 0 }) {
+		if slices.Contains(f.Copies.Files.Silent, m.NodeId) {
+			parts = append(parts, m.Name+" or its disk does not answer")
+		} else {
+			parts = append(parts, fmt.Sprintf("%s still has %s to copy", m.Name, bytesize.Rounded(l.scarceBytes[m.NodeId])))
+		}
+	}
+	copies := "two copies"
+	if l.copiesNeeded == 1 {
+		copies = "a copy"
+	}
+	return fmt.Sprintf("the other nodes do not have %s of some artifacts and uploaded directories yet (%d): %s", copies, l.scarceFiles, strings.Join(parts, ", "))
+}
+
+// ObjectToRemoval says why build logs or stored files still need a member, given by name or id, or returns "".
+// Package raftnode checks the votes, which a removal counts differently.
+func (f StopFacts) ObjectToRemoval(nameOrID string) string {
+	m := f.findMember(nameOrID)
+	if m == nil || !slices.ContainsFunc(f.Members, func(other *pb.Member) bool { return other != m && isVoter(other) }) {
+		return "" // the removal itself is refused
+	}
+	const whileItRuns = "other nodes copy them while it runs, so start it if it is down, and try again in a moment"
+	switch l := f.assessLoss(setOf(m)); {
+	case l.onlyLogs > 0:
+		advice := whileItRuns
+		if len(l.evictors) > 0 {
+			advice = adviseOnLogs(l.evictors)
+		}
+		return fmt.Sprintf("node %s has the only copies of some build logs (%d): %s; 'weir raft remove %[1]s --force' removes the node and loses these logs",
+			m.Name, l.onlyLogs, advice)
+	case l.onlyFiles > 0:
+		return fmt.Sprintf("no other running node has some of the artifacts and uploaded directories of node %s (%d): %s; "+
+			"'weir raft remove %[1]s --force' removes the node and loses these files", m.Name, l.onlyFiles, whileItRuns)
+	case l.scarceFiles > 0:
+		return fmt.Sprintf("%s; try again when 'weir raft may-stop %s' says yes, or accept the risk with 'weir raft remove %[2]s --force'",
+			f.describeCopying(l), m.Name)
 	}
 	return ""
+}
+
+// CountSpareVoters returns how many of the working voters the cluster could lose at once, whichever they are.
+func (f StopFacts) CountSpareVoters() (spare int) {
+	working := f.selectMembers(func(m *pb.Member) bool { return isVoter(m) && f.isWorking(m) })
+	for spare < len(working) && f.survivesLossOfAny(spare+1, working, nil) {
+		spare++
+	}
+	return spare
+}
+
+// survivesLossOfAny reports whether the cluster survives the loss of some members, and of any n of the candidates with them.
+func (f StopFacts) survivesLossOfAny(n int, candidates, lost []*pb.Member) bool {
+	if n == 0 {
+		l := f.assessLoss(setOf(lost...))
+		return l.keepsLeader() && l.keepsStorage()
+	}
+	for i, m := range candidates {
+		if !f.survivesLossOfAny(n-1, candidates[i+1:], append(slices.Clip(lost), m)) {
+			return false
+		}
+	}
+	return true
 }

@@ -8,16 +8,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// stopFacts has a member for each letter: v votes, d is down, u is not ready, c catches up, n has no vote.
+// stopFacts has a member for each letter: v votes, d is down, u is not ready, c catches up, n has no vote, f has a full disk.
 func stopFacts(letters string) StopFacts {
-	f := StopFacts{Quorum: true, Statuses: map[string]*pb.NodeStatus{}, Logs: map[string]*pb.LogCounts{}}
+	f := StopFacts{Quorum: true, Statuses: map[string]*pb.NodeStatus{}, Copies: &Copies{}}
 	for i, letter := range letters {
 		id := fmt.Sprint("n", i+1)
 		m := &pb.Member{NodeId: id, Name: id, Suffrage: "voter", Health: "ok"}
-		f.Members, f.Statuses[id], f.Logs[id] = append(f.Members, m), &pb.NodeStatus{Ready: letter != 'u'}, &pb.LogCounts{}
+		f.Members = append(f.Members, m)
+		f.Statuses[id] = &pb.NodeStatus{Ready: letter != 'u', Storage: &pb.NodeStorage{FilesRoomBytes: new(int64(1 << 30)), LogBudgetBytes: 100}}
 		switch letter {
 		case 'd':
 			delete(f.Statuses, id)
+		case 'f':
+			f.Statuses[id].Storage.FilesRoomBytes = new(int64(0))
 		case 'c':
 			m.Health = "catching up"
 		case 'n':
@@ -27,7 +30,12 @@ func stopFacts(letters string) StopFacts {
 	return f
 }
 
+func withLogs(g LogGroup) func(*StopFacts) {
+	return func(f *StopFacts) { f.Copies.Logs = append(f.Copies.Logs, g) }
+}
+
 func TestCheckStops(t *testing.T) {
+	evictedByN3 := withLogs(LogGroup{Count: 1, Holders: []string{"n1"}, Evictors: []string{"n3"}})
 	for _, c := range []struct {
 		members, answers, reason string // of n1
 		change                   func(*StopFacts)
@@ -43,12 +51,23 @@ func TestCheckStops(t *testing.T) {
 		{"vvvdd", "no no no yes yes", "needs 3 of its 5", nil},
 		{"vvv", "no no no", "no quorum", func(f *StopFacts) { f.Quorum = false }},
 		{"vvv", "no yes yes", "would not start again", func(f *StopFacts) { f.Statuses["n1"].Keys = &pb.NodeKeys{TlsRefusal: "another CA"} }},
-		{"nvvv", "no yes yes yes", "build logs (2)", func(f *StopFacts) { f.Logs["n1"].OnlyCopies = 2 }},
-		{"vvv", "no yes yes", "workers are away (1)", func(f *StopFacts) { f.Logs["n1"].OnlyUnfinished = 1 }},
-		{"vvv", "yes yes yes", "", func(f *StopFacts) { f.Logs["n1"].BeingWritten = 9 }},
-		{"vvd", "no no unknown", "n3 does not answer", func(f *StopFacts) { f.Logs = nil }},
-		{"vvv", "unknown unknown unknown", "older release", func(f *StopFacts) { f.Logs = nil }},
-		{"vvd", "no no yes", "n3 does not answer", func(f *StopFacts) { f.Logs, f.VotesOnly = nil, true }},
+		{"nvvv", "no yes yes yes", "build logs (2)", withLogs(LogGroup{Count: 2, Holders: []string{"n1"}})},
+		{"vvv", "no yes yes", "workers are away (1)", withLogs(LogGroup{Count: 1, Stage: LogUnfinished, Holders: []string{"n1"}})},
+		{"vvv", "yes yes yes", "", withLogs(LogGroup{Count: 9, Stage: LogOnWorker, Holders: []string{"n1"}})},
+		{"vvv", "yes yes yes", "", evictedByN3},
+		{"vvv", "no yes yes", "the --log-budget of n3 is too small", func(f *StopFacts) { evictedByN3(f); f.Statuses["n3"].Storage.LogBudgetBytes = 10 }},
+		{"vvv", "no yes yes", "the same budget and release", func(f *StopFacts) { evictedByN3(f); f.Statuses["n3"].Storage = nil }},
+		{"vvf", "no no yes", "n3 has room for 0", nil},
+		{"vvf", "yes yes yes", "", func(f *StopFacts) { f.VotesOnly = true }},
+		{"vvf", "yes yes yes", "", func(f *StopFacts) { f.Statuses["n3"].Storage.UsesBucket = true }},
+		{"fff", "yes yes yes", "", nil},
+		{"vvvvf", "yes yes yes yes yes", "", nil},
+		{"vvv", "no no yes", "n3 has room for 1", func(f *StopFacts) { f.Copies.Files.LackingBytes = map[string]int64{"n3": 1 << 30} }},
+		{"vvv", "no no yes", "n3 could not store", func(f *StopFacts) { f.Statuses["n3"].Storage.FilesError = "read-only" }},
+		{"vvv", "no yes yes", "n2 cannot reach n3", func(f *StopFacts) { f.Statuses["n2"].Unreachable = []string{"n3"} }},
+		{"vvd", "no no unknown", "n3 does not answer", func(f *StopFacts) { f.Copies = nil }},
+		{"vvv", "unknown unknown unknown", "older release", func(f *StopFacts) { f.Copies = nil }},
+		{"vvd", "no no yes", "n3 does not answer", func(f *StopFacts) { f.Copies, f.VotesOnly = nil, true }},
 	} {
 		f := stopFacts(c.members)
 		if c.change != nil {
@@ -63,5 +82,58 @@ func TestCheckStops(t *testing.T) {
 		if strings.Join(answers, " ") != c.answers || !strings.Contains(reasons, c.reason) || (reasons == "") != (c.reason == "") {
 			t.Errorf("%s: %v (%s), want %s (%s)", c.members, answers, reasons, c.answers, c.reason)
 		}
+	}
+}
+
+func TestCountSpareVoters(t *testing.T) {
+	for members, want := range map[string]int{"v": 0, "vvv": 1, "vvd": 0, "vvf": 0, "vvvn": 1, "vvvvv": 2, "vvvvd": 1, "vvvvf": 1} {
+		if got := stopFacts(members).CountSpareVoters(); got != want {
+			t.Errorf("%s: %d spare voters, want %d", members, got, want)
+		}
+	}
+}
+
+func TestCheckZones(t *testing.T) {
+	for _, c := range []struct {
+		members, zones      string // a letter for each member; the zone "-" is none
+		notSurvived, advice string
+		change              func(*StopFacts)
+	}{
+		{"vnvnv", "aabbc", "", "", nil},
+		{"vvv", "aab", "a", "add a node in another zone", nil},
+		{"vv", "ab", "a b", "add a node in another zone", nil},
+		{"vvv", "aaa", "a", "add a node in another zone", nil},
+		{"vvc", "abc", "a b", "n3 (zone c, catching up)", nil},
+		{"vvd", "abc", "a b", "n3 (zone c, does not answer)", nil},
+		{"vvvn", "aabc", "a", "'weir raft promote' for n4", func(f *StopFacts) { f.Roles[3].Demoted = true }},
+		{"vvv", "abc", "a", "n3 cannot reach n2", func(f *StopFacts) { f.Statuses["n3"].Unreachable = []string{"n2"} }},
+		{"vvv", "ab-", "a b", "Give --zone to n3", nil},
+		{"vvvn", "aabc", "a", "about to move votes", nil},
+		{"vvv", "aAb", "A a", "A and a differ only in case", nil},
+		{"vvf", "abc", "a b", "n3 has room for 0", nil},
+		{"vvvff", "abcab", "c", "n4 has room for 0", func(f *StopFacts) { f.Members[3].Suffrage, f.Members[4].Suffrage = "nonvoter", "nonvoter" }},
+		{"vnvv", "aabc", "a", "build logs are only there (2)", withLogs(LogGroup{Count: 2, Holders: []string{"n1", "n2"}})},
+		{"vnvv", "aabc", "a", "have copied them", func(f *StopFacts) {
+			f.Copies.Files.Groups = []FileGroup{{Count: 1, Pieces: []Piece{{Bytes: 1, Holders: []string{"n1", "n2"}}}}}
+		}},
+	} {
+		f := stopFacts(c.members)
+		for i, m := range f.Members {
+			zone := strings.Trim(c.zones[i:i+1], "-")
+			f.Roles = append(f.Roles, &pb.MemberRole{NodeId: m.NodeId, Zone: zone})
+			if status := f.Statuses[m.NodeId]; status != nil {
+				status.Zone = zone
+			}
+		}
+		if c.change != nil {
+			c.change(&f)
+		}
+		got := f.CheckZones()
+		if strings.Join(got.NotSurvived, " ") != c.notSurvived || !strings.Contains(got.Advice, c.advice) || (got.Advice == "") != (c.advice == "") {
+			t.Errorf("%s in %s: %v", c.members, c.zones, got)
+		}
+	}
+	if got := stopFacts("vvv").CheckZones(); got != nil {
+		t.Errorf("without zones: %v", got)
 	}
 }

@@ -11,7 +11,16 @@ import (
 )
 
 func (m *membership) GetAutopilot(ctx context.Context, _ *pb.GetAutopilotRequest) (*pb.AutopilotStatus, error) {
-	return m.pilot.Report(ctx)
+	status, err := m.pilot.Report(ctx)
+	if err != nil {
+		return nil, err
+	}
+	facts, err := m.self.GatherFacts(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	status.FailureTolerance, status.ZoneTolerance = uint32(facts.CountSpareVoters()), facts.CheckZones()
+	return status, nil
 }
 
 func (m *membership) SetAutopilot(ctx context.Context, req *pb.AutopilotSettings) (*pb.AutopilotSettings, error) {

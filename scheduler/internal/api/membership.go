@@ -10,29 +10,26 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 	"github.com/weirbuild/weir/scheduler/internal/autopilot"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
 // LogCopies provides the node's knowledge of the copies of build logs.
 type LogCopies interface {
 	// Incomplete says why the node lacks logs that it should have; empty: it has all.
 	Incomplete() string
-	// OnlyOn counts the logs that would be lost with a member, given by name or id.
-	OnlyOn(ctx context.Context, member string) int
 }
 
 // FileCopies is like LogCopies, for artifacts and uploaded sources.
 type FileCopies interface {
 	Incomplete() string
-	// ObjectToRemoval says why stored files still need a member; empty: they do not.
-	ObjectToRemoval(ctx context.Context, member string) (string, error)
 }
 
 // Self provides the facts about a node that Raft does not have.
 type Self interface {
 	// Describe adds to the node's status.
 	Describe(*pb.NodeStatus)
-	// CheckStops says which members may be stopped now. The node leads.
-	CheckStops(ctx context.Context, members []*pb.Member, votesOnly bool) ([]*pb.StopCheck, error)
+	// GatherFacts asks the members for all that decides what the cluster would survive. The node leads.
+	GatherFacts(ctx context.Context, votesOnly bool) (stopcheck.StopFacts, error)
 	// ReadLog sends the node's own log, from a level on.
 	ReadLog(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error
 	// Diagnose sends files for a support request.
@@ -74,9 +71,13 @@ func (m *membership) ListMembers(ctx context.Context, req *pb.ListMembersRequest
 	}
 	list.CaPins = m.pins()
 	if req.CheckStop && !req.Stale {
-		list.StopChecks, err = m.self.CheckStops(ctx, list.Members, req.VotesOnly)
+		facts, err := m.self.GatherFacts(ctx, req.VotesOnly)
+		if err != nil {
+			return nil, err
+		}
+		list.Members, list.StopChecks = facts.Members, facts.CheckStops()
 	}
-	return list, err
+	return list, nil
 }
 
 func (m *membership) ChangeGossipKeys(ctx context.Context, req *pb.ChangeGossipKeysRequest) (*pb.GossipKeys, error) {
@@ -115,18 +116,22 @@ func (m *membership) RemoveMember(ctx context.Context, req *pb.RemoveMemberReque
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
-	if !req.Force {
-		if lost := m.logs.OnlyOn(ctx, req.Member); lost > 0 {
-			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("node %s has the only copies of some build logs (%d): "+
-				"other nodes copy them while it runs, so start it if it is down, and try again in a moment; --force removes the node and loses these logs", req.Member, lost)}
-		}
-		if why, err := m.files.ObjectToRemoval(ctx, req.Member); err != nil {
-			return nil, err
-		} else if why != "" {
-			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: why}
-		}
+	if req.Force {
+		return m.MembershipServer.RemoveMember(ctx, req)
 	}
-	return m.MembershipServer.RemoveMember(ctx, req)
+	facts, err := m.self.GatherFacts(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	if why := facts.ObjectToRemoval(req.Member); why != "" {
+		return nil, &fsm.Refusal{Kind: fsm.Refused, Message: why}
+	}
+	var reply *pb.RemoveMemberReply
+	err = m.pilot.RemoveWithStandby(ctx, req.Member, func() (err error) {
+		reply, err = m.MembershipServer.RemoveMember(ctx, req)
+		return err
+	})
+	return reply, err
 }
 
 // MembersChanged records a change of the members in the audit, with who asked for it: an

@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
 // obedient is a Raft node whose members are changed at once.
@@ -35,27 +36,24 @@ func TestChangeOfMembersThatIsNotRecorded(t *testing.T) {
 	}
 }
 
-// logsOf are the logs that only some members have.
-type logsOf map[string]int
+// soleHolder is a leader that finds the only copies of three logs on n1.
+type soleHolder struct{ Self }
 
-func (logsOf) Incomplete() string                            { return "" }
-func (l logsOf) OnlyOn(_ context.Context, member string) int { return l[member] }
-
-type noFiles struct{}
-
-func (noFiles) Incomplete() string                                      { return "" }
-func (noFiles) ObjectToRemoval(context.Context, string) (string, error) { return "", nil }
+func (soleHolder) GatherFacts(context.Context, bool) (stopcheck.StopFacts, error) {
+	return stopcheck.StopFacts{
+		Members: []*pb.Member{{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "2", Name: "n2", Suffrage: "voter"}},
+		Copies:  &stopcheck.Copies{Logs: []stopcheck.LogGroup{{Count: 3, Holders: []string{"1"}}}},
+	}, nil
+}
 
 func TestMemberWithTheOnlyCopyOfLogsIsKept(t *testing.T) {
-	m := &membership{MembershipServer: obedient{}, logs: logsOf{"n1": 3}, files: noFiles{}}
+	m := &membership{MembershipServer: obedient{}, self: soleHolder{}}
 	ctx := auth.With(t.Context(), auth.Identity{Kind: auth.Admin})
 	_, err := m.RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1"})
 	if err == nil || !strings.Contains(err.Error(), "only copies of some build logs (3)") {
 		t.Errorf("removed: %v", err)
 	}
-	for _, req := range []*pb.RemoveMemberRequest{{Member: "n2"}, {Member: "n1", Force: true}} {
-		if _, err := m.RemoveMember(ctx, req); err != nil {
-			t.Errorf("%v: %v", req, err)
-		}
+	if _, err := m.RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1", Force: true}); err != nil {
+		t.Errorf("with force: %v", err)
 	}
 }

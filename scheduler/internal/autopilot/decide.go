@@ -32,8 +32,6 @@ type cluster struct {
 	led     time.Duration // by this leader
 	// hasJustShrunk is true for stableAfter after a member was removed.
 	hasJustShrunk bool
-	// onlyFilesIn has the zones with the only copies of some files. Only reports look for them.
-	onlyFilesIn []string
 
 	stableAfter     time.Duration
 	removeDeadAfter time.Duration // 0: never

@@ -42,9 +42,6 @@ func parseMembers(text string) cluster {
 			}
 		}
 		c.hasJustShrunk = c.hasJustShrunk || is("shrunk")
-		if is("only-files") {
-			c.onlyFilesIn = append(c.onlyFilesIn, m.zone)
-		}
 		if is("five") {
 			c.minVoters = 5
 		}
@@ -182,25 +179,25 @@ func TestComesToRest(t *testing.T) {
 	}
 }
 
-func TestZoneTolerance(t *testing.T) {
-	for _, c := range []struct{ members, notSurvived, advice string }{
-		{"a1:leader a2 b1:voter b2 c1:voter", "", ""},
-		{"a1:leader a2:voter b1:voter", "a", "add a node in another zone"},
-		{"a1:leader b1:voter", "a b", "add a node in another zone"},
-		{"a1:leader a2:voter a3:voter", "a", "add a node in another zone"},
-		{"a1:leader b1:voter c1:voter:silent", "a b", "c1 (zone c, silent)"},
-		{"a1:leader a2:voter b1:voter c1:demoted", "a", "'weir raft promote' for c1"},
-		{"a1:leader b1:voter c1:voter:misses-b1", "a", "c1 cannot reach b1"},
-		{"a1:leader:only-files b1:voter c1:voter", "a", "have copied them"},
-		{"a1:leader b1:voter n1:voter", "a b", "Give --zone to n1"},
-		{"a1:leader a2:voter b1:voter c1", "a", "about to move votes"},
+func TestRemovalGivesTheVoteToAStandby(t *testing.T) {
+	for _, c := range []struct{ members, leaving, promoted, refusal string }{
+		{"a1:leader a2 b1:voter b2 c1:voter", "b1", "b2", ""},
+		{"a1:leader a2 b1:voter b2 c1:voter", "a1", "a2", ""},
+		{"a1:leader a2 b1:voter b2 c1:voter", "b2", "", ""},
+		{"a1:leader a2 b1:voter b2 c1:voter", "c1", "", "the only node of zone c"},
+		{"a1:leader a2 b1:voter b2 c1:voter:dead", "c1", "", ""},
+		{"a1:leader b1:voter b2:unready c1:voter", "b1", "", ""},
+		{"a1:leader b1:voter b2:just c1:voter", "b1", "", ""},
+		{"a1:leader a2:voter b1:voter b2", "a2", "b2", ""},
+		{"n1:leader n2:voter n3:voter", "n3", "", ""},
 	} {
-		got := parseMembers(c.members).zoneTolerance()
-		if strings.Join(got.NotSurvived, " ") != c.notSurvived || !strings.Contains(got.Advice, c.advice) || (got.Advice == "") != (c.advice == "") {
-			t.Errorf("%s: %v", c.members, got)
+		steps, err := parseMembers(c.members).planBeforeRemoval(c.leaving)
+		promoted := ""
+		for _, s := range steps {
+			promoted += s.member.Name
 		}
-	}
-	if got := parseMembers("n1:leader n2:voter n3:voter").zoneTolerance(); got != nil {
-		t.Errorf("without zones: %v", got)
+		if promoted != c.promoted || (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+			t.Errorf("%+v: promoted %q, %v", c, promoted, err)
+		}
 	}
 }

@@ -164,7 +164,7 @@ func (s *sites) checkAtRest() {
 	switch {
 	case len(s.planSteps()) > 0:
 		s.fail("autopilot does not come to rest")
-	case len(s.zoneTolerance().NotSurvived) > 0 || len(zonesOf(s.members)) < minSafeZones:
+	case !s.currentVoters().isBalanced() || len(zonesOf(s.members)) < minSafeZones:
 		s.fail("the loss of a zone would not be survived")
 	case slices.ContainsFunc(s.members, func(m member) bool { return s.rankZone(m.zone) < s.rankZone(s.leader().zone) }):
 		s.fail("the leader is not in the best zone")

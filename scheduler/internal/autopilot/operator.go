@@ -12,38 +12,20 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// Report returns the settings, and the members as this leader sees them.
+// Report returns the settings, and the members as this leader sees them. Package stopcheck says what the cluster would survive.
 func (p *Pilot) Report(ctx context.Context) (*pb.AutopilotStatus, error) {
 	if err := p.node.Verify(ctx); err != nil {
 		return nil, err
 	}
 	c := p.describeCluster()
-	c.onlyFilesIn = p.findOnlyFiles(ctx, c)
-	voters := c.currentVoters()
-	majority := len(voters)/2 + 1
 	status := &pb.AutopilotStatus{
-		Settings: p.withDefaults(p.storedRecord().Settings), FailureTolerance: uint32(max(0, voters.count(member.isHealthy)-majority)),
-		Healthy: len(filter(c.members, member.isHealthy)) == len(c.members), ZoneTolerance: c.zoneTolerance(),
+		Settings: p.withDefaults(p.storedRecord().Settings), Healthy: len(filter(c.members, member.isHealthy)) == len(c.members),
 	}
 	slices.SortFunc(c.members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
 	for _, m := range c.members {
 		status.Members = append(status.Members, c.memberHealth(m))
 	}
 	return status, nil
-}
-
-// findOnlyFiles returns the zones that have the only copies of some files, as they do while a new zone copies them.
-func (p *Pilot) findOnlyFiles(ctx context.Context, c cluster) []string {
-	if len(zonesOf(c.members)) < 2 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	ids, err := p.OnlyFilesIn(ctx)
-	if err != nil { // the nodes' own warnings say what they still copy
-		return nil
-	}
-	return zonesOf(filter(c.members, func(m member) bool { return slices.Contains(ids, m.ID) }))
 }
 
 func (c cluster) memberHealth(m member) *pb.MemberHealth {

@@ -29,13 +29,9 @@ type Config struct {
 	Heartbeat time.Duration // of the profile
 	// Status asks a member for its status.
 	Status func(context.Context, raftnode.Peer) (*pb.NodeStatus, error)
-	// OnlyOn counts the build logs that would be lost with a member.
-	OnlyOn func(ctx context.Context, member string) int
-	// FilesNeed says why artifacts or uploaded sources still need it; empty: they do not.
-	FilesNeed func(ctx context.Context, member string) (string, error)
-	// OnlyFilesIn lists the members whose zones have the only copies of some artifacts or uploaded sources.
-	OnlyFilesIn func(context.Context) ([]raftnode.NodeID, error)
-	Logger      hclog.Logger
+	// ObjectToRemoval says why build logs or stored files still need a member; empty: they do not.
+	ObjectToRemoval func(ctx context.Context, member string) (string, error)
+	Logger          hclog.Logger
 }
 
 // Pilot is a node's autopilot.
@@ -201,10 +197,7 @@ func (p *Pilot) applyStep(ctx context.Context, s step) error {
 	case transfer:
 		return p.node.Transfer(ctx, id)
 	}
-	if lost := p.OnlyOn(ctx, id); lost > 0 {
-		return fmt.Errorf("it has the only copies of some build logs (%d): start it, or run 'weir raft remove %s --force'", lost, s.member.Name)
-	}
-	if why, err := p.FilesNeed(ctx, id); err != nil {
+	if why, err := p.ObjectToRemoval(ctx, id); err != nil {
 		return err
 	} else if why != "" {
 		return errors.New(why)

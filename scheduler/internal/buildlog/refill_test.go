@@ -153,27 +153,3 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 			(n4.hasWholeLog(keyFor(away), c.logInfo(away)) || c.node("n5").hasWholeLog(keyFor(away), c.logInfo(away)))
 	})
 }
-
-func TestOnlyOn(t *testing.T) {
-	t.Parallel()
-	c, w := startWithoutRecopy(t)
-	c.shipToTwoNodes(w)
-	keeps, goes := c.node("n1"), c.node("n2")
-	for _, n := range c.runningNodes() {
-		if lost := n.OnlyOn(t.Context(), string(keeps.id)); lost != 0 {
-			t.Errorf("with two holders %d are only on %s", lost, keeps.id)
-		}
-	}
-	c.kill(goes)
-	c.remove(goes.id)
-	for _, n := range c.runningNodes() {
-		if lost := n.OnlyOn(t.Context(), string(keeps.id)); lost != 1 {
-			t.Errorf("%s finds %d that are only on %s", n.id, lost, keeps.id)
-		}
-	}
-	c.start("n4", t.TempDir())
-	c.awaitRefill("n4")
-	if lost := keeps.OnlyOn(t.Context(), string(keeps.id)); lost != 0 {
-		t.Errorf("with a new copy %d are only on %s", lost, keeps.id)
-	}
-}

@@ -141,11 +141,12 @@ func appendCompleteLogs(logs []completeLog, j *fsm.Job, wanted func(*pb.LogInfo)
 type copies struct {
 	have    []raftnode.NodeID
 	evicted bool // a member removed it to stay within its log budget
+	noRoom  bool // such a member would remove it again
 	all     bool // every member answered
 }
 
 // repairLogs asks the members which of some complete logs they have. It copies a log that too few
-// members have, unless they removed it to stay within their log budget; only in an audit can a listed
+// members have, unless they removed it to stay within their log budget and still have no room; only in an audit can a listed
 // holder lack a log for that reason. A log that no member has is marked as expired.
 func (t *term) repairLogs(ctx context.Context, logs []completeLog, audit bool) (left int) {
 	for some := range slices.Chunk(logs, auditPage) {
@@ -175,7 +176,7 @@ func (t *term) repairLogs(ctx context.Context, logs []completeLog, audit bool) (
 				}
 			case len(c.have) == 0, audit && !c.all:
 				left++
-			case audit && (len(c.have) >= quorum || c.evicted):
+			case audit && (len(c.have) >= quorum || c.noRoom):
 			default:
 				short = append(short, shortage{l, c.have, len(c.have) >= quorum})
 			}
@@ -190,12 +191,14 @@ func (t *term) repairLogs(ctx context.Context, logs []completeLog, audit bool) (
 
 func (t *term) copiesOf(l completeLog, i int, others []raftnode.NodeID, found statuses) copies {
 	c := copies{all: len(found) == len(others) && !t.stranded.has(l.key), evicted: t.statLog(l.key).Expired}
+	c.noRoom = c.evicted && t.spareBytes() <= l.log.Bytes
 	if t.hasWholeLog(l.key, l.log) {
 		c.have = append(c.have, t.Self)
 	}
 	for id, answers := range found {
 		a := answers[i]
 		c.evicted = c.evicted || a.Expired
+		c.noRoom = c.noRoom || hasNoRoomFor(l.log, a)
 		c.all = c.all && a.Error != strandedError
 		if a.Sealed && a.Stored == l.log.Bytes {
 			c.have = append(c.have, id)

@@ -170,6 +170,34 @@ func TestEvictedLogsExpire(t *testing.T) {
 	}
 }
 
+// A node that has evicted logs for want of budget gets them again once its budget is raised.
+func TestEvictedLogsReturnToALargerBudget(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "n1")
+	large := c.opts
+	c.opts = disk.Options{SegmentBytes: 16 << 10, BudgetBytes: 128 << 10}
+	c.start("n2", t.TempDir())
+	c.createPoolAndWorker(nil)
+	c.makeLeader("n1")
+	w := c.startShipping(spool.Memory(room))
+	first := keyFor(anyLogID(c.shipCompleteLogs(w, 1, 10_000)))
+	small := c.node("n2")
+	testenv.WaitUntil(t, "the small node to evict the first log", func() bool {
+		c.shipCompleteLogs(w, 5, 10_000)
+		return small.statLog(first).Expired
+	})
+	if got := c.node("n1").dependentLogs("n1"); got.OnlyCopies == 0 {
+		t.Errorf("the leader has the only copy of a log, and counts %v", got)
+	}
+	c.kill(small)
+	c.opts = large
+	c.start("n2", small.dir)
+	testenv.WaitUntil(t, "all logs to have two copies", func() bool { return c.node("n1").dependentLogs("n1").OnlyCopies == 0 })
+	if !c.node("n2").statLog(first).Complete {
+		t.Error("the first log has not come back")
+	}
+}
+
 // When jobs are trimmed from the state, every node deletes the logs of those jobs.
 func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	t.Parallel()

@@ -227,9 +227,32 @@ func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.Lo
 	if s.Store.Node().Status().Ready {
 		s.dropForeignLogs(true) // or a log that is being brought back would count as lost
 	}
-	reply := &pb.LogStatusReply{Logs: make([]*pb.LogReplicaAck, len(req.Logs))}
-	for i, k := range req.Logs {
-		reply.Logs[i] = s.replicaStatus(store.Key{Job: k.Job, Attempt: k.Attempt})
+	if req.ListMissing {
+		return &pb.LogStatusReply{Missing: s.listOwnMissingLogs(fsm.JobID(req.MissingBefore))}, nil
 	}
-	return reply, nil
+	keys := make([]store.Key, len(req.Logs))
+	for i, k := range req.Logs {
+		keys[i] = store.Key{Job: k.Job, Attempt: k.Attempt}
+	}
+	return &pb.LogStatusReply{Logs: s.describeLogs(keys)}, nil
+}
+
+// describeLogs returns this node's status of some logs.
+func (s *Service) describeLogs(keys []store.Key) []*pb.LogReplicaAck {
+	spareBytes := sync.OnceValue(s.spareBytes)
+	acks := make([]*pb.LogReplicaAck, len(keys))
+	for i, k := range keys {
+		acks[i] = s.replicaStatus(k)
+		if acks[i].Expired {
+			acks[i].SpareBytes = spareBytes()
+		}
+	}
+	return acks
+}
+
+// spareBytes is how much the store lacks of half its budget. Evicting logs leaves it fuller than that, so
+// only a store whose budget was raised takes evicted logs back.
+func (s *Service) spareBytes() int64 {
+	u := s.Disk.Usage()
+	return max(0, u.BudgetBytes/2-u.LiveBytes)
 }

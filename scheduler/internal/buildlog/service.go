@@ -76,7 +76,7 @@ type Service struct {
 	guard    *guardedStore // Disk
 	stranded keySet        // logs that the state knows again, and that are still set aside
 
-	counting chan struct{} // full while CountDependentLogs runs
+	counting chan struct{} // full while LocateLogs runs
 
 	vouchers atomic.Uint64 // numbers the streams of logs and copies that this node has taken
 

@@ -46,9 +46,11 @@ type disk struct {
 	cluster  func() string
 	openedAt time.Time
 	watchdog *watchdog
-	size     atomic.Int64                 // of the file system when it was last measured; 0: unknown
+	space    atomic.Pointer[fsutil.Disk]  // of the file system when it was last measured; nil: unknown
 	failure  atomic.Pointer[writeFailure] // nil: the last piece was stored
 	onDamage func(pieceID, error)         // told of each damaged piece that was dropped
+
+	imitatedBytes int64 // see Config.DiskBytes
 
 	mu      sync.Mutex
 	whole   map[string]bool            // bundles whose pieces were all there when they were last looked for
@@ -83,7 +85,7 @@ func (d *disk) watch(ctx context.Context) error {
 			interval = d.watchdog.timeout
 			d.watchdog.startProbe(d.writeProbe)
 		} else if space, err := callDisk(ctx, d.watchdog, d.watchdog.timeout, d.measureSpace); err == nil {
-			d.size.Store(space.Size)
+			d.space.Store(&space)
 		}
 		if err := retry.Sleep(ctx, interval); err != nil {
 			return err
@@ -99,8 +101,34 @@ func (d *disk) writeProbe() {
 	}
 }
 
+// lastSpace returns zeros if the disk has not been measured yet.
+func (d *disk) lastSpace() fsutil.Disk {
+	if space := d.space.Load(); space != nil {
+		return *space
+	}
+	return fsutil.Disk{}
+}
+
+// reserveOf returns how much of a disk stays free for Raft and the build logs.
+func reserveOf(space fsutil.Disk) int64 { return min(reserveBytes, space.Size/10) }
+
+// imitateSpace describes a disk that has only this cluster's files.
+func (d *disk) imitateSpace() fsutil.Disk {
+	space := fsutil.Disk{Size: d.imitatedBytes, Free: d.imitatedBytes}
+	entries, _ := os.ReadDir(d.dir()) // the directory may not exist
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			space.Free -= info.Size()
+		}
+	}
+	return space
+}
+
 // measureSpace also works before the directory exists.
 func (d *disk) measureSpace() (fsutil.Disk, error) {
+	if d.imitatedBytes > 0 {
+		return d.imitateSpace(), nil
+	}
 	if space, err := fsutil.StatDisk(d.root); err == nil {
 		return space, nil
 	}
@@ -121,7 +149,7 @@ func (d *disk) makeDir() error {
 func (d *disk) createFile(size int64) (*watchedFile, error) {
 	return callDisk(context.Background(), d.watchdog, d.watchdog.timeout, func() (*watchedFile, error) {
 		space, err := d.measureSpace()
-		if reserve := min(reserveBytes, space.Size/10); err == nil && space.Size > 0 && space.Free-size < reserve {
+		if reserve := reserveOf(space); err == nil && space.Size > 0 && space.Free-size < reserve {
 			return nil, fmt.Errorf("%w: the last %s of the disk are kept for the cluster's state and build logs", syscall.ENOSPC, bytesize.Rounded(reserve))
 		}
 		if err := d.makeDir(); err != nil {

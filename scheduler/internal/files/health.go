@@ -163,9 +163,8 @@ func (s *Service) Warnings() (all []string) {
 		warn("some artifacts or uploaded directories are in a bucket (%d), but this node has no --files-bucket: name the bucket again, or wait until they expire", f.inBucket)
 	}
 	all = append(all, s.bucketWarnings()...)
-	if budget := s.budgetBytes(); budget > 0 && f.neededBytes > budget/10*9 {
-		warn("artifacts and uploaded directories take %s of the budget of %s: raise --files-budget, or lower the pools' --keep-files-for",
-			bytesize.Rounded(f.neededBytes), bytesize.Rounded(budget))
+	if text := s.budgetWarning(f.neededBytes); text != "" {
+		all = append(all, text)
 	}
 	return all
 }

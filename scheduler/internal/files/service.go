@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -49,7 +50,7 @@ type Peers interface {
 type Config struct {
 	Name   string // this node's
 	Dir    string // made when the first piece arrives
-	Budget int64  // bytes; 0: a quarter of the disk
+	Budget int64  // this node's, in bytes, see chooseBudget; 0: a quarter of the disk
 	Bucket *s3.Place
 	Store  *state.Store
 	Peers  Peers // for questions
@@ -60,6 +61,7 @@ type Config struct {
 
 	RefillLimit   *pace.Limiter // for copying pieces to this node
 	SweepInterval time.Duration // 0: a minute
+	DiskBytes     int64         // for tests: the size of a disk that has only these files; 0: the real disk counts
 	Logger        hclog.Logger
 	Registerer    prometheus.Registerer
 }
@@ -76,11 +78,13 @@ type Service struct {
 	metrics *metrics
 	health  health
 
+	unrecordedBudget atomic.Pointer[pb.FilesBudget] // the leader's, for as long as the state has none
+
 	uploads, downloads *slots              // by caller
 	pushes             *slots              // by peer
 	fetches            *slots              // that other nodes have asked for
 	memory             *semaphore.Weighted // for pieces that the disk does not take
-	counting           *semaphore.Weighted // held by AssessRisks
+	counting           *semaphore.Weighted // held by LocateFiles
 
 	pushSpeeds, fetchSpeeds speeds
 	arrivals                arrivals
@@ -105,7 +109,7 @@ func New(c Config) *Service {
 	s.background, s.stopBackground = context.WithCancel(context.Background())
 	s.health.badObjects = map[string]pieceID{}
 	s.disk = newDisk(c.Dir, s.clusterName)
-	s.disk.onDamage = s.reportDamage
+	s.disk.onDamage, s.disk.imitatedBytes = s.reportDamage, c.DiskBytes
 	if c.Bucket != nil {
 		s.bucket = newBucket(c.Bucket, s.clusterName)
 	}
@@ -123,13 +127,6 @@ func (s *Service) formerClusters(names []string) []string {
 		names = slices.DeleteFunc(names, func(name string) bool { return name == own || !st.FormerCluster(name) })
 	})
 	return names
-}
-
-func (s *Service) budgetBytes() int64 {
-	if s.Budget > 0 {
-		return s.Budget
-	}
-	return s.disk.size.Load() / 4 // without a size there is no budget, but the disks still keep their reserve
 }
 
 // otherMembers returns the other members, with the silent ones last.

@@ -3,26 +3,50 @@
 package buildlog
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-// dependentLogs returns the logs that depend on a member, as a node counts them.
+// dependentLogs returns the logs that depend on a member, going by what a node finds.
 func (n *node) dependentLogs(member raftnode.NodeID) *pb.LogCounts {
 	n.c.t.Helper()
-	running := map[raftnode.NodeID]bool{}
+	facts := stopcheck.StopFacts{Statuses: map[string]*pb.NodeStatus{}, Copies: &stopcheck.Copies{}}
+	for _, m := range n.Peers.Members() {
+		facts.Members = append(facts.Members, &pb.Member{NodeId: string(m.ID), Name: string(m.ID)})
+	}
+	var running []raftnode.NodeID
 	for _, other := range n.c.runningNodes() {
-		running[other.id] = true
+		running = append(running, other.id)
+		facts.Statuses[string(other.id)] = &pb.NodeStatus{Storage: &pb.NodeStorage{LogBudgetBytes: other.disk.Usage().BudgetBytes}}
 	}
-	counts, err := n.CountDependentLogs(n.c.t.Context(), running)
-	if err != nil {
-		n.c.t.Fatal(err)
+	testenv.WaitUntil(n.c.t, "all running nodes to answer", func() bool {
+		return len(n.queryLogStatuses(n.c.t.Context(), running, nil)) == len(running)
+	})
+	var err error
+	facts.Copies.Logs, err = n.LocateLogs(n.c.t.Context(), running)
+	testenv.Must(n.c.t, err)
+	checks := facts.CheckStops()
+	return checks[slices.IndexFunc(checks, func(c *pb.StopCheck) bool { return c.NodeId == string(member) })].Logs
+}
+
+func TestDependentLogsIgnoreARecordThatIsOutOfDate(t *testing.T) {
+	t.Parallel()
+	c, w := startWithoutRecopy(t)
+	c.shipToTwoNodes(w)
+	second := c.node("n2")
+	for j := range c.store.Copy(nil).AllJobs() {
+		testenv.Must(t, second.disk.Drop(keyOf(j.ID, 1)))
 	}
-	return counts[string(member)]
+	if got := c.node("n1").dependentLogs("n1"); got.OnlyCopies != 1 {
+		t.Errorf("the other holder has lost the log, and the leader has %v", got)
+	}
 }
 
 func TestDependentLogsAreOnlyCopies(t *testing.T) {

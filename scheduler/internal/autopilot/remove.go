@@ -1,0 +1,52 @@
+package autopilot
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// RemoveWithStandby calls remove for an operator who does not force it. If the cluster would otherwise
+// have no spare voter, a standby that is ready gets its vote first.
+func (p *Pilot) RemoveWithStandby(ctx context.Context, nameOrID string, remove func() error) error {
+	p.changing.Lock() // or the next step could take that vote back
+	defer p.changing.Unlock()
+	steps, err := p.describeCluster().planBeforeRemoval(nameOrID)
+	if err != nil {
+		return err
+	}
+	for _, s := range steps {
+		if err := p.promoteMember(ctx, s); err != nil {
+			return err
+		}
+	}
+	return remove()
+}
+
+// planBeforeRemoval returns the promotion that keeps a spare voter when a member leaves, if that is needed and possible.
+// No standby can stand in for the only node of a third zone, and the error says so.
+func (c cluster) planBeforeRemoval(nameOrID string) ([]step, error) {
+	leaving, err := c.findMember(nameOrID)
+	if err != nil {
+		return nil, err
+	}
+	after := c
+	after.members = voters(c.members).without(leaving)
+	left := after.currentVoters()
+	losesSpare := leaving.Voter && leaving.isHealthy() && len(left) > 1 && left.count(member.isHealthy) == len(left)/2+1
+	if !losesSpare {
+		return nil, nil
+	}
+	if c.spansEnoughZones() && !after.spansEnoughZones() {
+		return nil, fmt.Errorf("%w: %s is the only node of zone %s that may vote, and without it the loss of one zone could stop the cluster: "+
+			"add a node in a third zone first, or use --force", raftnode.ErrRefused, leaving.Name, leaving.zone)
+	}
+	chosen := after.chooseVoters()
+	i := slices.IndexFunc(chosen, func(m member) bool { return !m.Voter && c.isStable(m) && c.isPrepared(m) })
+	if i < 0 {
+		return nil, nil
+	}
+	return []step{{action: promote, member: chosen[i].Peer}}, nil
+}

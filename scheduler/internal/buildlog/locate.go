@@ -1,0 +1,256 @@
+package buildlog
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+	"github.com/weirbuild/weir/scheduler/internal/zones"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
+)
+
+const (
+	// shipGrace is how long after an attempt ends a connected worker is assumed to still have its incomplete log.
+	shipGrace = time.Minute
+	// missingPage is roughly how many missing logs one reply lists.
+	missingPage = 50_000
+	// listTimeout limits the wait for a member's list of missing logs.
+	listTimeout = 2 * time.Second
+	// searchTimeout limits the search for further copies. Afterwards only the confirmed holders count, so an answer
+	// about very many logs comes in time, and errs on the safe side.
+	searchTimeout = 2 * time.Second
+)
+
+// locatedLog is a log and the members that have it.
+type locatedLog struct {
+	key     store.Key
+	log     *pb.LogInfo // nil: not complete
+	stage   stopcheck.LogStage
+	holders []raftnode.NodeID // listed in the state, and confirmed by themselves
+}
+
+// LocateLogs says which members have the build logs. It asks the members in running, since a node may have
+// removed or lost a log that the state lists for it. Only the leader knows the workers.
+func (s *Service) LocateLogs(ctx context.Context, running []raftnode.NodeID) ([]stopcheck.LogGroup, error) {
+	select { // any capability may ask, and each count reads all jobs
+	case s.counting <- struct{}{}:
+		defer func() { <-s.counting }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	st, groups := s.Store.Copy(nil), logGroups{}
+	exposed := s.sortOutLogs(st, s.askForMissingLogs(ctx, running), groups)
+	peers := slices.DeleteFunc(slices.Clone(running), func(id raftnode.NodeID) bool { return id == s.Self })
+	until := time.Now().Add(searchTimeout)
+	for some := range slices.Chunk(exposed, refillPage) {
+		if time.Now().After(until) {
+			for _, l := range some {
+				groups.add(l.describeWith(0, nil))
+			}
+			continue
+		}
+		keys := make([]store.Key, len(some))
+		for i, l := range some {
+			keys[i] = l.key
+		}
+		answers := s.queryLogStatuses(ctx, peers, keys)
+		peers = slices.DeleteFunc(peers, func(id raftnode.NodeID) bool { return answers[id] == nil })
+		answers[s.Self] = s.describeLogs(keys)
+		for i, l := range some {
+			groups.add(l.describeWith(i, answers))
+		}
+	}
+	return slices.Collect(maps.Values(groups)), context.Cause(ctx)
+}
+
+// logGroups has the groups by a text that describes them.
+type logGroups map[string]stopcheck.LogGroup
+
+func (groups logGroups) add(g stopcheck.LogGroup) {
+	key := fmt.Sprint(g.Stage, g.Holders, g.Away, g.Evictors)
+	g.Count += groups[key].Count
+	groups[key] = g
+}
+
+// sortOutLogs adds to groups the complete logs that their listed holders keep safe: on a majority of the
+// voters, and in two zones if the cluster should survive the loss of one. It returns the other logs.
+func (s *Service) sortOutLogs(st *fsm.State, missing missingLogs, groups logGroups) (exposed []locatedLog) {
+	layout, stageOf := s.readLayout(), s.newStageFinder()
+	safe := map[string]int{} // by the holders' ids, one after the other
+	holdersOf := map[string][]raftnode.NodeID{}
+	var holders []raftnode.NodeID
+	var ids []byte
+	for j := range st.AllJobs() {
+		for i := range j.Attempts {
+			a := &j.Attempts[i]
+			if a.Log.GetExpired() {
+				continue
+			}
+			key := keyOf(j.ID, a.No)
+			holders, ids = holders[:0], ids[:0]
+			for _, id := range a.Log.GetHolders() {
+				if missing.confirms(raftnode.NodeID(id), key) {
+					holders, ids = append(holders, raftnode.NodeID(id)), append(ids, id...)
+				}
+			}
+			if safe[string(ids)] == 0 && !areEnough(holders, layout.quorum, layout.zones) {
+				exposed = append(exposed, locatedLog{key: key, log: a.Log, stage: stageOf(j, a), holders: slices.Clone(holders)})
+				continue
+			}
+			if safe[string(ids)] == 0 {
+				holdersOf[string(ids)] = slices.Clone(holders)
+			}
+			safe[string(ids)]++
+		}
+	}
+	for ids, count := range safe {
+		groups.add(stopcheck.LogGroup{Count: count, Holders: sortedIDs(holdersOf[ids])})
+	}
+	return exposed
+}
+
+func areEnough(holders []raftnode.NodeID, quorum int, zoneOf zones.Map) bool {
+	return len(holders) >= max(2, quorum) && (zoneOf.SpansTwo(holders) || !zoneOf.NeedsTwo())
+}
+
+// newStageFinder returns a function that asks the leader about each worker only once.
+func (s *Service) newStageFinder() func(*fsm.Job, *fsm.Attempt) stopcheck.LogStage {
+	connected, now := map[[2]string]bool{}, s.Store.Now()
+	return func(j *fsm.Job, a *fsm.Attempt) stopcheck.LogStage {
+		if a.Log != nil {
+			return stopcheck.LogComplete
+		}
+		worker := [2]string{j.Pool, a.Worker}
+		if _, known := connected[worker]; !known {
+			connected[worker] = s.Heard(j.Pool, a.Worker).Connected
+		}
+		isRecent := a.Outcome == nil || now-a.Ended < shipGrace.Milliseconds()
+		if isRecent && connected[worker] {
+			return stopcheck.LogOnWorker
+		}
+		return stopcheck.LogUnfinished
+	}
+}
+
+// describeWith returns a group for the log alone. The log is number i in the answers.
+func (l locatedLog) describeWith(i int, answers statuses) stopcheck.LogGroup {
+	holders := findSources(l.log, 0, i, answers)
+	var away, evictors []raftnode.NodeID
+	for _, listed := range l.log.GetHolders() {
+		switch id := raftnode.NodeID(listed); {
+		case answers[id] != nil:
+		case slices.Contains(l.holders, id):
+			holders = append(holders, id)
+		default:
+			away = append(away, id)
+		}
+	}
+	for id, logs := range answers {
+		switch a := logs[i]; {
+		case l.log != nil && hasNoRoomFor(l.log, a):
+			evictors = append(evictors, id)
+		case l.stage == stopcheck.LogOnWorker && a.Stored > 0:
+			holders = append(holders, id)
+		}
+	}
+	return stopcheck.LogGroup{Count: 1, Stage: l.stage, Holders: sortedIDs(holders), Away: sortedIDs(away), Evictors: sortedIDs(evictors)}
+}
+
+// hasNoRoomFor reports whether a node has removed a log to stay within its budget, and would do so again.
+func hasNoRoomFor(log *pb.LogInfo, a *pb.LogReplicaAck) bool {
+	return a.Expired && a.SpareBytes <= log.Bytes
+}
+
+func sortedIDs(ids []raftnode.NodeID) (texts []string) {
+	for _, id := range ids {
+		texts = append(texts, string(id))
+	}
+	slices.Sort(texts)
+	return slices.Compact(texts)
+}
+
+// missingLogs has, for each member that has answered, the logs that the state lists for it and that it lacks.
+type missingLogs map[raftnode.NodeID]map[store.Key]bool
+
+func (m missingLogs) confirms(holder raftnode.NodeID, key store.Key) bool {
+	return m[holder] != nil && !m[holder][key]
+}
+
+func (s *Service) askForMissingLogs(ctx context.Context, members []raftnode.NodeID) missingLogs {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	lists := make([]map[store.Key]bool, len(members))
+	var asking sync.WaitGroup
+	for i, id := range members {
+		asking.Go(func() { lists[i] = s.askMemberForMissingLogs(ctx, id) })
+	}
+	asking.Wait()
+	missing := missingLogs{}
+	for i, id := range members {
+		missing[id] = lists[i]
+	}
+	return missing
+}
+
+// askMemberForMissingLogs returns nil if a member does not answer, or its release has no such list.
+func (s *Service) askMemberForMissingLogs(ctx context.Context, id raftnode.NodeID) map[store.Key]bool {
+	ask := s.LogStatus
+	if id != s.Self {
+		peer, err := s.nodeClient(id)
+		if err != nil {
+			return nil
+		}
+		ask = func(ctx context.Context, req *pb.LogStatusRequest) (*pb.LogStatusReply, error) {
+			return peer.LogStatus(ctx, req)
+		}
+	}
+	missing := map[store.Key]bool{}
+	for before := uint64(0); ; {
+		reply, err := ask(ctx, &pb.LogStatusRequest{ListMissing: true, MissingBefore: before})
+		if err != nil || reply.Missing == nil {
+			return nil
+		}
+		for _, k := range reply.Missing.Logs {
+			missing[store.Key{Job: k.Job, Attempt: k.Attempt}] = true
+		}
+		before = reply.Missing.NextBefore
+		if before == 0 {
+			return missing
+		}
+	}
+}
+
+// listOwnMissingLogs returns a page of the complete logs that the state lists for this node, and that are not here.
+// It returns nil while the node's state may be far behind the leader's.
+func (s *Service) listOwnMissingLogs(before fsm.JobID) *pb.MissingLogs {
+	if !s.Store.Node().Status().Ready {
+		return nil
+	}
+	st, page := s.Store.Copy(nil), &pb.MissingLogs{}
+	isListed := func(log *pb.LogInfo) bool { return slices.Contains(log.Holders, string(s.Self)) }
+	var jobs []*fsm.Job
+	var listed []completeLog
+	for {
+		jobs, before = st.Jobs(fsm.Filter{Before: before, Limit: scanPage})
+		listed = listed[:0]
+		for _, j := range jobs {
+			listed = appendCompleteLogs(listed, j, isListed)
+		}
+		for _, l := range listed {
+			if !s.hasWholeLog(l.key, l.log) {
+				page.Logs = append(page.Logs, &pb.LogKey{Job: l.key.Job, Attempt: l.key.Attempt})
+			}
+		}
+		if before == 0 || len(page.Logs) >= missingPage {
+			page.NextBefore = uint64(before)
+			return page
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package files
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
+)
+
+// recountDelay lets the last copies of new bundles arrive, which follow the majority's.
+const recountDelay = 200 * time.Millisecond
+
+// LocateFiles asks the members in running which stored files they have.
+func (s *Service) LocateFiles(ctx context.Context, running []raftnode.NodeID) (stopcheck.FileCopies, error) {
+	st := s.Store.Copy(nil)
+	if st.NodeStorage().Bundles == 0 {
+		return stopcheck.FileCopies{}, nil
+	}
+	if err := s.counting.Acquire(ctx, 1); err != nil { // any capability may ask, and each count reads all records
+		return stopcheck.FileCopies{}, err
+	}
+	defer s.counting.Release(1)
+	bundles := slices.DeleteFunc(slices.Collect(st.Bundles("")), func(b *fsm.Bundle) bool { return !isKeptOnNodes(b) || b.Replaced })
+	members := s.node.Members()
+	asked := slices.DeleteFunc(slices.Clone(members), func(m raftnode.Member) bool { return !slices.Contains(running, m.ID) })
+	answers, lost := s.surveyMembers(ctx, asked), s.health.currentShortfall().lost
+	if answers.lacksOnlyNewBundles(st) && retry.Sleep(ctx, recountDelay) == nil {
+		answers = s.surveyMembers(ctx, asked)
+	}
+	return answers.locateBundles(bundles, members, lost), context.Cause(ctx)
+}
+
+// lacksOnlyNewBundles reports whether all members have answered, and lack only pieces that are still on their way.
+func (v survey) lacksOnlyNewBundles(st *fsm.State) (lacks bool) {
+	for _, a := range v {
+		if a.err != nil {
+			return false
+		}
+		for id := range a.missing {
+			if b, ok := st.Bundle(id); ok && b.Kind != cacheKind {
+				if st.Now()-b.UsedMs > stragglerTimeout.Milliseconds() {
+					return false
+				}
+				lacks = true
+			}
+		}
+	}
+	return lacks
+}
+
+// locateBundles leaves out lost bundles: those of which no member has a piece, or had it when all last answered.
+// The bundles that are whole on all members that have answered share one group.
+func (v survey) locateBundles(bundles []*fsm.Bundle, members []raftnode.Member, lost map[string]bool) stopcheck.FileCopies {
+	copies := stopcheck.FileCopies{LackingBytes: map[string]int64{}}
+	whole := stopcheck.FileGroup{Pieces: make([]stopcheck.Piece, 1)}
+	everywhere := &whole.Pieces[0]
+	for _, m := range members {
+		if v.hasAnswerOf(m.ID) {
+			everywhere.Holders = append(everywhere.Holders, string(m.ID))
+		} else {
+			copies.Silent = append(copies.Silent, string(m.ID))
+		}
+	}
+	for _, b := range bundles {
+		pieces := v.locatePieces(b, copies.LackingBytes)
+		isNowhere := slices.ContainsFunc(pieces, func(p stopcheck.Piece) bool { return len(p.Holders) == 0 })
+		if b.Kind == cacheKind || (isNowhere && (len(copies.Silent) == 0 || lost[b.Id])) {
+			continue
+		}
+		copies.LargestBytes = max(copies.LargestBytes, b.Stored)
+		if slices.ContainsFunc(pieces, func(p stopcheck.Piece) bool { return len(p.Holders) < len(everywhere.Holders) }) {
+			copies.Groups = append(copies.Groups, stopcheck.FileGroup{Count: 1, Pieces: pieces})
+		} else {
+			whole.Count++
+			everywhere.Bytes += b.Stored
+		}
+	}
+	if whole.Count > 0 {
+		copies.Groups = append(copies.Groups, whole)
+	}
+	return copies
+}
+
+// locatePieces returns the holders of a bundle's pieces, and adds to lackingBytes what each member could copy from them.
+func (v survey) locatePieces(b *fsm.Bundle, lackingBytes map[string]int64) (pieces []stopcheck.Piece) {
+	for i, record := range b.Manifest.Pieces {
+		p := pieceID{b, uint32(i)}
+		holders := convertIDs[string](v.holders(p))
+		pieces = append(pieces, stopcheck.Piece{Bytes: record.StoredBytes, Holders: holders})
+		for _, a := range v {
+			if a.err == nil && !a.has(p) && len(holders) > 0 {
+				lackingBytes[string(a.member.ID)] += record.StoredBytes
+			}
+		}
+	}
+	return pieces
+}
+
+func (v survey) hasAnswerOf(id raftnode.NodeID) bool {
+	return slices.ContainsFunc(v, func(a answer) bool { return a.member.ID == id && a.err == nil })
+}

@@ -1,0 +1,216 @@
+package stopcheck
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// safeCopies is how many copies of a file should stay when a node goes: one of them may be damaged, unnoticed.
+	safeCopies = 2
+	// minRoomBytes is the least room that counts, while the cluster has only small files or none.
+	minRoomBytes = 4 << 20
+)
+
+// loss is what happens to the cluster without some members.
+type loss struct {
+	votesLeft   int // of the voters that work
+	votesNeeded int
+	failedVotes []string // says why each of the other remaining voters does not count
+	brokenLink  string   // set if the votes suffice, but no majority of the voters reach each other
+	noRoom      []string // set if the votes suffice, but no majority can store a new file: why each voter cannot
+
+	onlyLogs       int      // complete logs that no remaining member has
+	evictors       []string // names of the members that have removed some of those for want of budget
+	unfinishedLogs int      // logs without a worker, of which no remaining member has as much
+	arrivingLogs   int      // logs that the lost members receive, and that their workers still keep
+
+	onlyFiles    int              // artifacts and uploads with a piece that no remaining member has
+	scarceFiles  int              // those with a piece that keeps fewer than copiesNeeded
+	copiesNeeded int              // of each piece
+	scarceBytes  map[string]int64 // of those pieces, by the remaining member that lacks them
+}
+
+func (l loss) keepsLeader() bool { return l.votesLeft >= l.votesNeeded && l.brokenLink == "" }
+
+// keepsStorage reports whether all logs and files could still be read, and new files be stored.
+func (l loss) keepsStorage() bool {
+	return len(l.noRoom) == 0 && l.onlyLogs == 0 && l.unfinishedLogs == 0 && l.onlyFiles == 0
+}
+
+// memberSet has node ids.
+type memberSet map[string]bool
+
+func setOf(members ...*pb.Member) memberSet {
+	set := memberSet{}
+	for _, m := range members {
+		set[m.NodeId] = true
+	}
+	return set
+}
+
+func (s memberSet) countIn(ids []string) (n int) {
+	for _, id := range ids {
+		if s[id] {
+			n++
+		}
+	}
+	return n
+}
+
+// assessLoss says what happens if some members are lost now, while all others stay as they are.
+// Without Copies, it looks only at the votes.
+func (f StopFacts) assessLoss(lost memberSet) loss {
+	voters := f.selectMembers(isVoter)
+	l := loss{votesNeeded: len(voters)/2 + 1}
+	var working []*pb.Member
+	for _, m := range voters {
+		if lost[m.NodeId] {
+			continue
+		}
+		l.copiesNeeded = min(l.copiesNeeded+1, safeCopies)
+		if trouble := f.TroubleOf(m); trouble != "" {
+			l.failedVotes = append(l.failedVotes, m.Name+" "+trouble)
+		} else {
+			working = append(working, m)
+		}
+	}
+	l.votesLeft = len(working)
+	if l.votesLeft >= l.votesNeeded {
+		l.brokenLink = f.findBrokenLink(working, l.votesNeeded)
+	}
+	if f.Copies == nil {
+		return l
+	}
+	if l.votesLeft >= l.votesNeeded {
+		l.noRoom = f.findLackOfRoom(working, l.votesNeeded, lost)
+	}
+	f.countLostLogs(&l, lost)
+	f.countLostFiles(&l, lost)
+	return l
+}
+
+// findBrokenLink returns "" if one of the voters reaches enough of them to be elected.
+func (f StopFacts) findBrokenLink(voters []*pb.Member, needed int) (text string) {
+	misses := func(from, to *pb.Member) bool {
+		return slices.Contains(f.Statuses[from.NodeId].Unreachable, to.NodeId)
+	}
+	for _, candidate := range voters {
+		votes := 0
+		for _, other := range voters {
+			if misses(candidate, other) {
+				text = candidate.Name + " cannot reach " + other.Name
+			} else if !misses(other, candidate) {
+				votes++
+			}
+		}
+		if votes >= needed {
+			return ""
+		}
+	}
+	return text
+}
+
+// findLackOfRoom returns nil if enough of the voters can store a new file.
+func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSet) (reasons []string) {
+	lacksRoom := func(m *pb.Member) bool { return f.explainNoRoom(m) != "" }
+	full := slices.DeleteFunc(slices.Clone(voters), func(m *pb.Member) bool { return !lacksRoom(m) })
+	withRoom := len(voters) - len(full)
+	fullStandbys := f.selectMembers(func(m *pb.Member) bool {
+		return !isVoter(m) && !lost[m.NodeId] && !f.roleOf(m).GetDemoted() && f.isWorking(m) && lacksRoom(m)
+	})
+	if len(fullStandbys) >= 2 { // autopilot may give both a vote, and then a majority is one more
+		full = append(full, fullStandbys...)
+		needed++
+	}
+	if withRoom >= needed {
+		return nil
+	}
+	for _, m := range full {
+		reasons = append(reasons, m.Name+" "+f.explainNoRoom(m))
+	}
+	return reasons
+}
+
+// explainNoRoom returns "" if a member has room for the files that it still has to copy, and for one more
+// that is as large as the largest so far.
+func (f StopFacts) explainNoRoom(m *pb.Member) string {
+	storage, files := f.Statuses[m.NodeId].GetStorage(), f.Copies.Files
+	lacking := files.LackingBytes[m.NodeId]
+	needed := lacking + max(files.LargestBytes, minRoomBytes)
+	switch {
+	case storage.GetUsesBucket():
+		return ""
+	case storage == nil && lacking > 0:
+		return fmt.Sprintf("still has %s to copy, and its release does not report its room", bytesize.Rounded(lacking))
+	case storage != nil && storage.FilesRoomBytes != nil && storage.GetFilesRoomBytes() < needed:
+		return fmt.Sprintf("has room for %s and needs %s", bytesize.Rounded(storage.GetFilesRoomBytes()), bytesize.Rounded(needed))
+	case storage.GetFilesError() != "":
+		return "could not store its last file"
+	case slices.Contains(files.Silent, m.NodeId):
+		return "does not say which files it has"
+	}
+	return ""
+}
+
+func (f StopFacts) countLostLogs(l *loss, lost memberSet) {
+	for _, g := range f.Copies.Logs {
+		lostHolders := lost.countIn(g.Holders)
+		isGone := lostHolders == len(g.Holders) && lostHolders > 0
+		mayBeGone := len(g.Holders) == 0 && lost.countIn(g.Away) > 0 // a holder that is down may be about to lose its disk
+		switch {
+		case g.Stage == LogOnWorker && lostHolders > 0:
+			l.arrivingLogs += g.Count
+		case g.Stage == LogUnfinished && isGone:
+			l.unfinishedLogs += g.Count
+		case g.Stage == LogComplete && (isGone || mayBeGone) && !slices.ContainsFunc(g.Evictors, f.hasLargestLogBudget):
+			l.onlyLogs += g.Count
+			for _, id := range g.Evictors {
+				l.evictors = append(l.evictors, f.findMember(id).GetName())
+			}
+		}
+	}
+}
+
+// hasLargestLogBudget reports whether no running member is known or suspected to keep more logs than this one.
+// A log that such a member has removed has had its time. Counting it would forbid every loss in a cluster
+// whose budgets are used up, since the nodes never remove their oldest logs at the same moment.
+func (f StopFacts) hasLargestLogBudget(id string) bool {
+	own := f.Statuses[id].GetStorage().GetLogBudgetBytes()
+	for _, status := range f.Statuses {
+		if status.Storage == nil || status.Storage.LogBudgetBytes > own {
+			return false
+		}
+	}
+	return true
+}
+
+func (f StopFacts) countLostFiles(l *loss, lost memberSet) {
+	l.scarceBytes = map[string]int64{}
+	mayHaveAnything := lost.countIn(f.Copies.Files.Silent) > 0
+	for _, g := range f.Copies.Files.Groups {
+		isOnly, isScarce := false, false
+		for _, p := range g.Pieces {
+			left := len(p.Holders) - lost.countIn(p.Holders)
+			isOnly = isOnly || (left == 0 && (len(p.Holders) > 0 || mayHaveAnything))
+			if left >= l.copiesNeeded {
+				continue
+			}
+			isScarce = true
+			for _, m := range f.Members {
+				if !lost[m.NodeId] && !slices.Contains(p.Holders, m.NodeId) {
+					l.scarceBytes[m.NodeId] += p.Bytes
+				}
+			}
+		}
+		if isOnly {
+			l.onlyFiles += g.Count
+		}
+		if isScarce {
+			l.scarceFiles += g.Count
+		}
+	}
+}
