@@ -39,6 +39,9 @@ type Options struct {
 	HashEvery  time.Duration // between two hashes of the state, which the nodes compare; 0: as always
 	SweepEvery time.Duration // between two searches for stored files that have expired; 0: as always
 
+	// ChangeHooks has the last word on the hooks of a node, at each start; nil: they stay.
+	ChangeHooks func(node string, hooks *scheduler.Hooks)
+
 	// Route returns the address that one node dials instead of another one's; nil: they dial each other.
 	Route func(from, to, address string) string
 }

@@ -102,11 +102,15 @@ func (n *Node) Start() {
 // TryStart is Start for a node that may not be able to.
 func (n *Node) TryStart() error {
 	ahead := n.Ahead
-	server, err := scheduler.Open(n.serverConfig(), n.cluster.log.Named(n.Name), scheduler.Hooks{
+	hooks := scheduler.Hooks{
 		Dial: n.dialPeer, Faults: n.Faults, Level: n.Level, Wall: func() time.Time { return time.Now().Add(ahead) },
 		Now: func() time.Time { return time.Now().Add(time.Duration(n.later.Load())) }, HashEvery: n.cluster.options.HashEvery,
 		SweepEvery: n.cluster.options.SweepEvery,
-	})
+	}
+	if change := n.cluster.options.ChangeHooks; change != nil {
+		change(n.Name, &hooks)
+	}
+	server, err := scheduler.Open(n.serverConfig(), n.cluster.log.Named(n.Name), hooks)
 	if err != nil {
 		return err
 	}
