@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -120,6 +121,7 @@ func newRaftRemove(e *cmdenv.Env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.WithClient(func(cl *client.Client) error {
 				req.Member = args[0]
+				warnOfLastThirdZone(c.Context(), e, cl, req.Member)
 				_, err := cl.Members().RemoveMember(c.Context(), &req)
 				return e.ReportSuccess(err, "removed %s; to bring it back, empty its data directory and start it with --join", args[0])
 			})
@@ -127,6 +129,15 @@ func newRaftRemove(e *cmdenv.Env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&req.Force, "force", false, "remove it even if the cluster then has no spare voter, loses build logs, or keeps fewer than two copies of stored files")
 	return c
+}
+
+func warnOfLastThirdZone(ctx context.Context, e *cmdenv.Env, cl *client.Client, member string) {
+	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
+	defer cancel()
+	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // the removal says why no leader answers
+	if text := health.WarnOfLastThirdZone(report, member); text != "" {
+		e.PrintWrapped("warning: %s", text)
+	}
 }
 
 func newRaftTransfer(e *cmdenv.Env) *cobra.Command {

@@ -133,12 +133,29 @@ func listHealth(t *ui.Table, s *pb.AutopilotStatus, width int) {
 	for _, m := range s.Members {
 		t.Row(m.Name, ui.OrDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
 	}
-	if spare := int(s.GetFailureTolerance()); spare > 0 {
+	switch spare := int(s.GetFailureTolerance()); {
+	case spare > 0:
 		t.Line("\nThe cluster survives the loss of %s.", ui.Count(spare, "voter", "voters"))
-	} else {
+	case hasSpareVote(s.Members):
+		t.Line("\nThe cluster cannot do without some of its voters now: 'weir status' says why.")
+	default:
 		t.Line("\nThe cluster stops if a working voter fails: start or add nodes.")
 	}
 	health.PrintRemarks(t, health.DescribeZoneTolerance(s.ZoneTolerance), width)
+}
+
+// hasSpareVote reports whether more than a majority of the voters keep up with the leader.
+func hasSpareVote(members []*pb.MemberHealth) bool {
+	voters, healthy := 0, 0
+	for _, m := range members {
+		if m.Voter {
+			voters++
+		}
+		if m.Voter && m.Health == "ok" {
+			healthy++
+		}
+	}
+	return healthy > voters/2+1
 }
 
 func roleOf(m *pb.MemberHealth) string {

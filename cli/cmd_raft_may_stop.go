@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-const mayStopHelp = "Say whether a node may be stopped, restarted or replaced now. It may if the other voters that are ready are a majority, " +
+const mayStopHelp = "Say whether a node may be stopped, restarted or replaced now. It may if the other voters that are ready are a majority and have room for new files, " +
 	"and if other running nodes have all its build logs, and two copies of every artifact and uploaded directory. Logs that are still being written do not count while " +
 	"their workers are connected, since the workers keep a copy. The answer holds for one node: ask again before the next." + `
 

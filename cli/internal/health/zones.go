@@ -2,13 +2,14 @@ package health
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
 // DescribeZoneTolerance says which zone the cluster could not lose, and what to do.
@@ -32,8 +33,27 @@ func FetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOf
 	if !all.Quorum || !slices.ContainsFunc(all.Nodes, hasZone) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, StopCheckTimeout)
 	defer cancel()
 	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // the remarks say why there is no leader
 	return report.GetZoneTolerance()
+}
+
+// WarnOfLastThirdZone returns a warning if a member, given by name or id, is the only node of one of three zones.
+func WarnOfLastThirdZone(report *pb.AutopilotStatus, nameOrID string) string {
+	var leaving *pb.MemberHealth
+	remaining := map[string]bool{}
+	for _, m := range report.GetMembers() {
+		if m.Name == nameOrID || m.Role.GetNodeId() == nameOrID {
+			leaving = m
+		} else if m.Role.GetZone() != "" {
+			remaining[m.Role.Zone] = true
+		}
+	}
+	zone := leaving.GetRole().GetZone()
+	if zone == "" || remaining[zone] || len(remaining) != stopcheck.MinSafeZones-1 {
+		return ""
+	}
+	return ui.Clean(fmt.Sprintf("%s is the only node of zone %s. Without it, the loss of one zone can stop the cluster, until you add a node in a third zone.",
+		leaving.Name, zone))
 }
