@@ -22,6 +22,7 @@ func TestDifferences(t *testing.T) {
 		"background":        backgroundChangeIsNamed,
 		"spare":             spareWorkspaceIsPreparedAgain,
 		"typed ahead":       pastedLinesAreChecked,
+		"script":            scriptsLinesAreChecked,
 		"output":            outputInTheWayIsNamedAtEachLine,
 		"read-only":         sessionNeedsNoWritableGit,
 		"deleted directory": deletedDirectoryIsNamedAtEachLine,
@@ -46,9 +47,20 @@ func pastedLinesAreChecked(w *world) {
 	w = w.inNewTree("echo good >code" + commitAll + "; echo broken >code")
 	t := w.startOnTerminal(w.Binary, "shell")
 	t.typeAndAwait("PS1=rea''dy'> '\r", prompt)
+	t.typeAndAwait(asSomebody+"stash -q\rcat code\rgit stash pop -q\r", uncheckedNotice)
+	t.typeAndAwait("", `"code"`)
 	t.typeAndAwait(asSomebody+"stash -q\rcat code\r", differenceNotice+`"code"`)
 	t.typeAndAwait("exit\r", "")
 	t.expectExit(0)
+}
+
+// The shell of a script never rests at a prompt.
+func scriptsLinesAreChecked(w *world) {
+	w = w.inNewTree("echo good >code" + commitAll + "; echo broken >code")
+	const warning = `may have seen other versions of "code"`
+	w.expect(`printf '`+asSomebody+`stash -q\ncat code\ngit stash pop -q\n' | weir shell`, result{Out: "good\n", Err: warning})
+	w.expect(`printf 'mv code ~/away\nls\nmv ~/away code\n' | weir shell --no-write-back`, result{Err: warning})
+	w.expect(`printf 'cat code\ncat code\n' | weir shell 2>&1 | grep -v 'waits for your edits'`, result{Out: "broken\nbroken\n"})
 }
 
 func outputInTheWayIsNamedAtEachLine(w *world) {

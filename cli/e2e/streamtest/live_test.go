@@ -79,9 +79,12 @@ func (s *pipedShell) expectLine(line, want string) {
 }
 
 // waitNotice may appear at any time on a busy machine. expectDifference is for the line about differences.
-var waitNotice = regexp.MustCompile(`weir: (the \w+ waits for your edits|the changes to .* come back with those of another|` + differenceNotice + `).*\n`)
+var waitNotice = regexp.MustCompile(`weir: (the \w+ waits for your edits|the changes to .* come back with those of another|` + differenceNotice + `|` + uncheckedNotice + `).*\n`)
 
-const differenceNotice = "warning: the worker differs from your tree in "
+const (
+	differenceNotice = "warning: the worker differs from your tree in "
+	uncheckedNotice  = "warning: your last lines ran without a check"
+)
 
 // expectDifference enters lines until weir names a difference before one: a line that overtakes the prompt is told nothing.
 func (s *pipedShell) expectDifference(text string) {

@@ -36,9 +36,6 @@ func (j *Job) serveEdits(t *executor.Task) {
 		prompts = newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
 		prompts.beginLines = files.BeginLines
 	}
-	if t.Spec.Workspace.HasPrompts && t.Spec.Terminal == nil { // a script's line may be there before the shell reads again
-		prompts.beginLines = func(count int, _ bool) { files.BeginLines(count, true) }
-	}
 	if t.Spec.Workspace.HasPrompts {
 		j.command.noteResize = func() { prompts.noteInput(false) } // the shell draws its line again, as after a key
 		hooks.IsStillAtPrompt = prompts.isStillAtPrompt

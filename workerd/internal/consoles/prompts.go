@@ -35,14 +35,15 @@ type promptWatcher struct {
 	beginLines func(count int, isAtPrompt bool) // is called before the shell gets them
 	woken      chan struct{}                    // buffer 1
 
-	mu             sync.Mutex
-	shell          proclist.Shell
-	isHidden       bool // the kernel could not tell, the last time since a line
-	lastActive     time.Time
-	lines          int
-	announcedLines int                 // how many lines had been entered at the last prompt
-	announced      proclist.ShellState // of that prompt; zero: the shell has been busy since
-	hasKeys        bool                // there has been input since the last look at a prompt
+	mu              sync.Mutex
+	shell           proclist.Shell
+	isHidden        bool // the kernel could not tell, the last time since a line
+	lastActive      time.Time
+	lines           int
+	announcedLines  int                 // how many lines had been entered at the last prompt
+	announced       proclist.ShellState // of that prompt; zero: the shell has been busy since
+	stateAtLastLine proclist.ShellState
+	hasKeys         bool // there has been input since the last look at a prompt
 }
 
 // newPromptWatcher hooks into the console of a shell. announce is called at each prompt.
@@ -119,10 +120,14 @@ func (w *promptWatcher) isStillAtPrompt() bool {
 	return false
 }
 
-func (w *promptWatcher) isAtPromptNow() bool {
+// isAtUnusedPrompt is called for each chunk of lines. It reports whether the shell is at a prompt for which no earlier
+// line is on its way.
+func (w *promptWatcher) isAtUnusedPrompt() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.readState().IsAtPrompt
+	previous := w.stateAtLastLine
+	w.stateAtLastLine = w.readState()
+	return w.stateAtLastLine.IsAtPrompt && w.stateAtLastLine != previous
 }
 
 func (w *promptWatcher) isShellAlone() bool {
@@ -170,7 +175,7 @@ func (in *watchedInput) Read(p []byte) (int, error) {
 	lines := max(bytes.Count(p[:n], []byte("\r")), bytes.Count(p[:n], []byte("\n")))
 	in.hadLine = lines > 0
 	if in.hadLine {
-		w.beginLines(lines, w.isAtPromptNow())
+		w.beginLines(lines, w.isAtUnusedPrompt())
 	}
 	w.noteInput(in.hadLine)
 	return n, err

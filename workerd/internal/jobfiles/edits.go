@@ -42,8 +42,8 @@ type editSession struct {
 	command *workspace.Command
 	notice  func(line string)
 
-	hasPrompts    bool // at which its changes come back
-	hasTypedAhead bool // it has got a line that no check has covered
+	hasPrompts        bool // the command is a shell whose changes come back at its prompts
+	hasUncheckedLines bool // the command has got a line that began without a check just before it
 
 	lastScan    *workspace.Changes // of all commands, after this one has ended before others
 	isSettled   bool               // the write-back after the shell's last line is over, or there is none

@@ -41,28 +41,32 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 	if s.hasEnded || hasNewLine() { // a scan in the middle of git stash pop would keep that change from coming back
 		return prompt
 	}
-	s.command.IsIdle = false // it has done something, even if it has got no line
+	s.command.IsIdle = false // the shell may have changed files, even if it has got no line
+	s.isSettled, s.isUnchanged = false, false
 	all, err := s.findChanges()
 	s.command.IsIdle = !hasNewLine()
-	if err == nil { // otherwise the check before the next line says why
-		changes := s.update.SelectOwn(all, s.command)
-		if mayComeBack(changes) {
-			prompt.HasChanges = s.update.HasNews(changes)
-			prompt.Notes = s.selectNewNotes(changes.Notes)
-		}
+	if err != nil { // the check before the next line reports the error
+		return prompt
+	}
+	changes := s.update.SelectOwn(all, s.command)
+	if mayComeBack(changes) {
+		prompt.HasChanges = s.update.HasNews(changes)
+		prompt.Notes = s.selectNewNotes(changes.Notes)
 	}
 	s.isSettled = s.command.IsIdle && !prompt.HasChanges
 	isSoleWriter := isAlone && len(s.sessions) == 1 && !s.hasGuests
-	s.isUnchanged = err == nil && s.isSettled && isSoleWriter && s.update.DescribeDifference(all, nil) == ""
-	if s.hasTypedAhead && s.command.IsIdle {
-		s.hasTypedAhead = false
-		s.warnOfDifference()
+	s.isUnchanged = s.isSettled && isSoleWriter && s.update.DescribeDifference(all, nil) == ""
+	if s.hasUncheckedLines && s.command.IsIdle {
+		s.warnOfDifference(all)
+		s.warnOfUncheckedLines(all)
 	}
 	return prompt
 }
 
-// BeginLines is called before a command gets some lines of input. A shell at its prompt is told if it lacks the user's files.
-// A shell does not rest before a line that was pasted or typed ahead, so that line is checked at the prompt after it.
+// BeginLines is called before a command gets some lines of input. It warns a shell whose sources are not the user's.
+//
+// No check can come between lines that were pasted or typed ahead: bash and zsh take a whole paste as one input, and a
+// line that the worker held back might be meant for the running program. So the worker judges such lines afterwards.
 func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 	s := a.edits.Load()
 	if s == nil {
@@ -74,27 +78,48 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 		return
 	}
 	isAtPrompt = isAtPrompt || s.command.IsIdle
-	if isAtPrompt {
-		s.warnOfDifference()
+	isScript := s.hasPrompts && a.grant.Spec.Terminal == nil // its next line may arrive just before the shell reads again
+	if (isAtPrompt || isScript) && !s.isUnchanged {
+		s.checkBeforeLine(isAtPrompt)
 	}
-	s.hasTypedAhead = s.hasTypedAhead || !isAtPrompt || count > 1
+	s.hasUncheckedLines = !isAtPrompt || count > 1
 	s.isSettled, s.isUnchanged = false, false
 	if s.command.IsIdle {
 		s.update.MarkBusy(s.command)
 	}
 }
 
-// warnOfDifference leaves out the shell's own changes until the client has had its turn to fetch them.
-func (s *editSession) warnOfDifference() {
-	if s.isUnchanged {
+func (s *editSession) checkBeforeLine(isAtPrompt bool) {
+	all, err := s.findChanges()
+	if err != nil {
+		s.notice(describeScanError(err))
 		return
 	}
-	var returning *workspace.Command
-	if s.hasPrompts && !s.isSettled {
-		returning = s.command
+	if isAtPrompt {
+		s.warnOfUncheckedLines(all)
 	}
-	if line := s.compareWithUsers(returning); line != "" {
+	s.warnOfDifference(all)
+}
+
+// warnOfDifference leaves out the shell's own changes until the client has had its turn to fetch them.
+func (s *editSession) warnOfDifference(all *workspace.Changes) {
+	returning := s.update.SelectOwn(all, s.command)
+	if !s.hasPrompts || s.isSettled || !mayComeBack(returning) {
+		returning = nil
+	}
+	line := s.update.DescribeDifference(all, returning)
+	if line != "" {
 		s.notice(line)
+	}
+}
+
+// warnOfUncheckedLines names the sources that such lines may have changed and changed back. If there are none, the
+// next prompt is checked too: the worker may have seen the old prompt while the lines were on their way to the shell.
+func (s *editSession) warnOfUncheckedLines(all *workspace.Changes) {
+	line := all.DescribeRewritten()
+	if s.hasUncheckedLines && line != "" {
+		s.notice(line)
+		s.hasUncheckedLines = false
 	}
 }
 
@@ -106,23 +131,19 @@ func (a *Attempt) CompareForGuest() string {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.dir == "" {
+		return ""
+	}
 	s.hasGuests, s.isUnchanged = true, false
-	return s.compareWithUsers(nil)
+	all, err := s.findChanges()
+	if err != nil {
+		return describeScanError(err)
+	}
+	return s.update.DescribeDifference(all, nil)
 }
 
-// compareWithUsers returns a line if the workspace's sources are not the user's. It leaves out what is about to come back
-// from one command, which may be nil. The gate's lock is held.
-func (g *editGate) compareWithUsers(returning *workspace.Command) string {
-	all, err := g.findChanges()
-	switch {
-	case errors.Is(err, errNotRunning):
-		return ""
-	case err != nil:
-		return strings.ToValidUTF8("warning: the worker cannot compare its files with your tree, so nothing comes back: "+err.Error(), "?")
-	case returning != nil && mayComeBack(g.update.SelectOwn(all, returning)):
-		return g.update.DescribeDifference(all, g.update.SelectOwn(all, returning))
-	}
-	return g.update.DescribeDifference(all, nil)
+func describeScanError(err error) string {
+	return "warning: the worker cannot compare its files with your tree, so nothing comes back: " + err.Error()
 }
 
 // selectNewNotes returns those of a scan's notes that the user has not been told.
@@ -148,15 +169,15 @@ func (g *editGate) findChanges() (changes *workspace.Changes, err error) {
 	defer root.Close()
 	for range maxScans {
 		changes, err = g.update.FindChanges(root, g.dir)
-		if !isPassing(err) {
+		if !isTransient(err) {
 			break
 		}
 	}
 	return changes, err
 }
 
-// isPassing reports whether an error comes from a file that was removed or rewritten while the worker read it.
-func isPassing(err error) bool {
+// isTransient reports whether an error comes from a file that was removed or rewritten while the worker read it.
+func isTransient(err error) bool {
 	return tree.IsGone(err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, bundle.ErrChanged)
 }
 
@@ -166,7 +187,7 @@ func (a *Attempt) sendChanges(ctx context.Context, to io.Writer, isStillAtPrompt
 	var err error
 	for range maxScans {
 		packed, err = a.packChanges(ctx, isStillAtPrompt)
-		if !isPassing(err) {
+		if !isTransient(err) {
 			break
 		}
 	}

@@ -18,7 +18,7 @@ func TestPackingIsRepeatedIfFileVanishesAfterScan(t *testing.T) {
 	testenv.Must(t, err)
 	defer scratch.Close()
 	scanned := &bundle.Selection{Entries: []bundle.Entry{{Name: "gone", Type: bundle.File, Mode: 0o644}}}
-	if _, err := bundle.Pack(t.Context(), root, scanned, scratch, bundle.PackOptions{}); !isPassing(err) {
+	if _, err := bundle.Pack(t.Context(), root, scanned, scratch, bundle.PackOptions{}); !isTransient(err) {
 		t.Errorf("the worker gives up after %v", err)
 	}
 }

@@ -88,6 +88,9 @@ func (s *editSession) scanBeforeLeaving() (*workspace.Changes, error) {
 		return nil, err
 	}
 	s.lastScan = all
+	if s.hasPrompts {
+		s.warnOfUncheckedLines(all)
+	}
 	changes := s.update.SelectOwn(all, s.command)
 	changes.Commits = nil // the last command stores them
 	changes.Notes = append(s.selectNewNotes(changes.Notes), describeDoubts(s.update, all, s.command)...)

@@ -365,6 +365,9 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
 	if err != nil || s == nil {
 		return all, err
 	}
+	if s.hasPrompts || !w.request.WriteBack { // a shell with --no-write-back has no prompts; other input is mere data
+		s.warnOfUncheckedLines(all)
+	}
 	own := a.update.SelectOwn(all, s.command)
 	if _, _, gits := a.update.SelectDoubtful(all, s.command); gits.HasFiles() && own.IsEmpty() {
 		gits.HasMovedHead = true // so they are stored, since some may be typed by hand

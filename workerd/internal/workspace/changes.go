@@ -40,6 +40,7 @@ type Changes struct {
 
 	hasOtherHead      bool     // HasMovedHead, and not only for the stash
 	shortened         []string // the files that are gone or shorter
+	rewritten         []string // see listRewritten
 	lackedObjectMarks []string
 }
 
@@ -135,6 +136,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
 	}
 	changes.notePermissions(u.files, files)
+	changes.rewritten = listRewritten(u.files, files)
 	if takesDetails {
 		u.describeTimes(files, &changes.details)
 		changes.details.IgnoredMoves, err = u.findIgnoredMoves(root, files)

@@ -33,6 +33,10 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 		return ""
 	}
 	slices.SortFunc(names, tree.CompareNames)
+	return fmt.Sprintf("warning: the worker differs from your tree in %s: %s", listFirstNames(names), u.adviseOnDifference(all, names[0]))
+}
+
+func listFirstNames(names []string) string {
 	const mostNames = 3
 	shown := fmt.Sprintf("%q", names[0])
 	for _, name := range names[1:min(len(names), mostNames)] {
@@ -41,7 +45,7 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 	if len(names) > mostNames {
 		shown += fmt.Sprintf(" and %d more", len(names)-mostNames)
 	}
-	return fmt.Sprintf("warning: the worker differs from your tree in %s: %s", shown, u.adviseOnDifference(all, names[0]))
+	return shown
 }
 
 // adviseOnDifference says why a name differs, and how to end that.
@@ -70,4 +74,27 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 		return "your tree has refused that change; " + replace
 	}
 	return "a command's changes have not come back yet; they do when that command ends, or returns to its own prompt"
+}
+
+// listRewritten returns the sources that have their recorded content, but were written or replaced since the record was
+// made. Such a file may have had other content in between, as it does between git stash and git stash pop.
+func listRewritten(recorded, scanned []tree.File) (names []string) {
+	for old, f := range tree.Pair(recorded, scanned) {
+		if old == nil || f == nil || f.Type == tree.Directory || !f.HasSameContent(old) {
+			continue
+		}
+		hasNewStamp := old.Stamp != 0 && f.Stamp != old.Stamp // a file that has just arrived has no stamp yet
+		if (hasNewStamp || f.OnDisk.Modified != old.OnDisk.Modified) && !tree.IsInGit(f.Name) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
+// DescribeRewritten returns the warning for lines that have run without a check between them, or "" if no source was rewritten.
+func (c *Changes) DescribeRewritten() string {
+	if len(c.rewritten) == 0 {
+		return ""
+	}
+	return "warning: your last lines ran without a check between them, and may have seen other versions of " + listFirstNames(c.rewritten)
 }
