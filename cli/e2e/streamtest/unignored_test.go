@@ -50,6 +50,24 @@ func TestUnignoredFiles(t *testing.T) {
 				s.expectLine("grep -s secret .env", "")
 			}
 		},
+		"stay held in a stash that is popped on another branch": func(w *world) {
+			w = w.inNewTree("echo 1 >a" + commitAll + "; git branch old; printf '*.env\\ntmp/\\n' >.gitignore" + commitAll)
+			w.editTree("echo secret | tee 1.env >2.env; mkdir tmp; touch tmp/a")
+			s := w.startPipedShell("shell")
+			for _, step := range []string{"stash -aq -- 2.env", "stash -aq", "checkout -q old", "stash pop -q"} {
+				w.editTree("git " + step + " >/dev/null")
+				s.expectLine("grep -s secret *.env", "")
+			}
+			s.expectEndWith("git no longer ignores", "1.env", "tmp/a")
+			w.expect("git stash pop -q >/dev/null; weir exec -- ls", result{Out: "a\n", Err: "2.env"})
+		},
+		"are forgotten if they are deleted while git ignores them": func(w *world) {
+			w = w.inNewTree("printf 'a\\ntmp/\\n' >.gitignore; mkdir tmp; touch a tmp/b")
+			s := w.startPipedShell("shell")
+			w.editTree("rm -r a tmp")
+			s.expectEnd()
+			w.expect("cat .git/weir-unignored", result{})
+		},
 		"are named at each line if the worker has an older version": func(w *world) {
 			w = w.inNewTree("echo 1 >a")
 			s := w.startPipedShell("shell")

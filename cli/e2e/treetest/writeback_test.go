@@ -168,8 +168,9 @@ func isNear(a, b int64) bool { return time.Duration(a-b).Abs() <= time.Milliseco
 func (h *history) releaseHeld() (wereAny bool) {
 	held, err := tree.ReadHeld(h.top)
 	h.must(err)
+	user := h.readFiles(h.top)
 	for name := range held {
-		held[name] = name[0] == '/' // which git still ignores
+		held[name] = name[0] == '/' && user.isIgnored(name[1:], !user[name[1:]].isFile())
 		wereAny = wereAny || !held[name]
 	}
 	h.must(tree.ChangeHeld(h.t.Context(), h.top, held))

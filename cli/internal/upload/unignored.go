@@ -83,11 +83,7 @@ func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored n
 		if err != nil {
 			return all, err
 		}
-		next := tree.NameSet{}
-		for name := range held { // a file that has been held stays so while git ignores it again, or has it in a stash
-			_, statErr := r.options.statName(repo.prefix + name)
-			next[name] = name[0] != '/' && (statErr != nil || ignored.Covers(strings.TrimSuffix(name, "/")))
-		}
+		next := r.selectStillHeld(ctx, repo, held, ignored, holdsIgnored)
 		if holdsIgnored {
 			maps.Copy(next, ignored)
 		}
@@ -106,6 +102,26 @@ func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored n
 		}
 	}
 	return all, nil
+}
+
+// selectStillHeld decides on the held names that git would not add now. A missing name stays held, since a stash may
+// bring the file back. A name that is held only in advance is let go when the last session ends, if git still ignores it.
+func (r *Result) selectStillHeld(ctx context.Context, repo *repository, held, ignored tree.NameSet, isInUse bool) tree.NameSet {
+	next := tree.NameSet{}
+	var missing []string // of the names that are held in advance, each as a file and as a directory
+	for entry := range held {
+		name, isInAdvance := strings.CutPrefix(entry, "/")
+		_, err := r.options.statName(repo.prefix + name)
+		next[entry] = err != nil || (!isInAdvance && ignored.Covers(strings.TrimSuffix(name, "/")))
+		if err != nil && isInAdvance && !isInUse {
+			missing = append(missing, name, name+"/")
+		}
+	}
+	stillIgnored, _ := tree.FindIgnoredByRules(ctx, repo.dir, missing) // after an error, the names stay held
+	for name := range stillIgnored {
+		next["/"+strings.TrimSuffix(name, "/")] = false
+	}
+	return next
 }
 
 // isKnownToJob reports whether the job has got a file as it is now, and not through --include.
