@@ -2,7 +2,10 @@
 
 package streamtest
 
-import "testing"
+import (
+	"syscall"
+	"testing"
+)
 
 func TestUnignoredFiles(t *testing.T) {
 	t.Parallel()
@@ -81,7 +84,8 @@ func TestUnignoredFiles(t *testing.T) {
 		"are safe from a shell that has got them through --include": func(w *world) {
 			w = w.inNewTree("echo .env >.gitignore; echo secret >.env")
 			s := w.startPipedShell("shell")
-			w.expect("weir exec --include .env -- true; rm .gitignore", result{})
+			w.startSleeper("true", "--include", ".env")
+			w.editTree("rm .gitignore")
 			s.expectLine("rm .env", "")
 			s.expectEndWith("or weir holds it")
 			w.expect("cat .env", result{Out: "secret\n"})
@@ -91,12 +95,18 @@ func TestUnignoredFiles(t *testing.T) {
 			w.startPipedShell("shell").expectEnd()
 			w.expect("rm .gitignore; weir exec -- cat a", result{Out: "1\n"})
 		},
-		"do not follow the --include of a command that has ended": func(w *world) {
-			w = w.inNewTree("echo .env >.gitignore; echo test >.env")
+		"of --include leave with the last command that has asked for them": func(w *world) {
+			w = w.inNewTree("echo '*.env' >.gitignore; echo 1 | tee a.env >b.env")
 			s := w.startPipedShell("shell")
-			w.expect("weir exec --include .env -- cat .env", result{Out: "test\n"})
-			w.saveFile(".env", "secret\n")
-			s.expectLine("grep -s secret .env", "")
+			first, _ := w.startSleeper("true", "--include", "a.env")
+			w.expect("weir exec --include '*.env' -- cat a.env b.env", result{Out: "1\n1\n"})
+			s.expectLine("ls", "a.env\n")
+			w.Must(first.Process.Signal(syscall.SIGINT))
+			awaitExitCode(first)
+			w.saveFile("a.env", "2\n")
+			w.expect("weir exec -- ls", result{})
+			w.expect("weir exec --include a.env -- cat a.env", result{Out: "2\n"})
+			s.expectLine("ls", "")
 			s.expectEnd()
 		},
 	})

@@ -74,6 +74,7 @@ type Follower struct {
 
 	knowsWorkspace  bool   // it has joined others, and has read the journal's first entry
 	endHook         func() // nil unless it is a git hook that has joined others
+	endInclusion    func() // nil until it has announced an --include
 	hasWarnedOfHook bool   // of another command, which keeps .git as it is
 	isGitRefused    bool   // the last edit of .git
 	mayHaveOtherGit bool   // the worker's .git may differ from this command's, although that has not changed
@@ -90,7 +91,8 @@ type refusal struct {
 func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	r.files = tree.Patch(r.files, nil)
 	r.gitFiles = tree.Patch(r.gitFiles, nil)
-	r.isFollowed, r.isFromOthers = true, map[string]bool{}
+	r.isFollowed = true
+	r.inclusions = []inclusion{{Job: o.Job, Patterns: r.options.Include}}
 	f := &Follower{
 		result: r, options: o, stream: stream, receipts: make(chan *pb.EditReceipt),
 		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{},
@@ -139,6 +141,9 @@ func (f *Follower) Close(ctx context.Context) error {
 	if f.endHook != nil {
 		f.endHook()
 	}
+	if f.endInclusion != nil {
+		f.endInclusion()
+	}
 	f.monitor.closeWatcher()
 	f.result.isFollowed = false
 	return f.writeBackFailure
@@ -181,6 +186,10 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 }
 
 func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
+	if err := f.announceInclusion(ctx); err != nil {
+		return err
+	}
+	f.noteEndedInclusions(ctx)
 	startedAt := time.Now()
 	hints, err := f.monitor.collectHints(ctx, isThorough)
 	if isThorough {
@@ -193,7 +202,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	needsGit := hints.hasGitChanged || (f.mayHaveOtherGit && isThorough)
 	switch {
 	case err != nil || !needsGit:
-	case f.endHook == nil && f.options.Journal.isHookRunning(ctx):
+	case f.endHook == nil && f.options.Journal.isMarkHeld(ctx, hookMark):
 		f.mayHaveOtherGit = true
 		if isThorough && (f.options.WarnsAtEachLine || !f.hasWarnedOfHook) {
 			f.hasWarnedOfHook = true
@@ -285,7 +294,7 @@ func (f *Follower) reportUnlisted() {
 		last := f.refusals[name]
 		delete(f.refusals, name)
 		switch {
-		case !isFileOrLink(f.result.findSent(name)) || f.result.isFromOthers[name]:
+		case !isFileOrLink(f.result.findSent(name)) || f.result.isIncluded(name):
 		case f.view.wasIgnoredInTree(name):
 			ignored = append(ignored, bundle.Skipped{Name: name, Reason: "git now ignores it, so your later saves stay here"})
 		case f.isSkipped[bundle.Skipped{Name: name, Reason: tree.HeldReason}]:

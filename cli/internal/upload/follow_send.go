@@ -73,7 +73,7 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 	store := &editStore{follower: f, isGit: now.isGit, savedAt: now.dateChanges(f.result.startedAt)}
 	layer := &stack{
 		store: store, dir: now.dir, root: root, file: filepath.Join(os.TempDir(), "weir"), isGit: now.isGit,
-		files: now.selectChanges(root, *sent), checkLimits: func() error { return nil }, // the listing has
+		files: now.selectChanges(root, *sent, f.result.isWithdrawn), checkLimits: func() error { return nil }, // the listing has
 	}
 	if len(layer.files) == 0 {
 		return seen, nil
@@ -176,7 +176,7 @@ func isUnchanged(old, f *tree.File) bool {
 }
 
 // selectChanges returns the files of a layer for a job that has some others.
-func (l *listing) selectChanges(root *os.Root, sent []tree.File) (changes []tree.File) {
+func (l *listing) selectChanges(root *os.Root, sent []tree.File, isWithdrawn func(name string) bool) (changes []tree.File) {
 	var left []string
 	for name := range l.unlisted {
 		if tree.Find(l.files, name) == nil {
@@ -212,23 +212,23 @@ func (l *listing) selectChanges(root *os.Root, sent []tree.File) (changes []tree
 			}
 		}
 	}
-	for _, name := range l.selectDeleted(root, left) {
+	for _, name := range l.selectDeleted(root, left, isWithdrawn) {
 		changes = append(changes, tree.File{Name: name, Layer: pending, TimeLayer: pending})
 	}
 	tree.Sort(changes)
 	return changes
 }
 
-// selectDeleted keeps as unlisted those of the names that have left the listing, but are on disk. git may now ignore
-// them, and then they may be outputs. Or they were gone for a moment.
-func (l *listing) selectDeleted(root *os.Root, left []string) []string {
+// selectDeleted returns the names to delete on the worker, among those that have left the listing. A name that is still on
+// disk stays there as unlisted, since git may now ignore it, or it was gone only for a moment. A withdrawn file does not.
+func (l *listing) selectDeleted(root *os.Root, left []string, isWithdrawn func(name string) bool) []string {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	l.unlisted = map[string]bool{}
 	var isListed map[string]bool // by folded names, since the disk may answer to a file's former spelling
 	return slices.DeleteFunc(left, func(name string) bool {
 		stat, err := disk.Stat(name)
-		if err != nil || tree.TypeOf(stat.Mode) == tree.Absent {
+		if err != nil || tree.TypeOf(stat.Mode) == tree.Absent || (!l.isGit && !stat.Mode.IsDir() && isWithdrawn(name)) {
 			return false
 		}
 		if isListed == nil {

@@ -31,7 +31,7 @@ func (f *Follower) Join(ctx context.Context) error {
 		return errors.New("weir has no record of the files there: end that job, or check the disk of your cache directory")
 	}
 	if os.Getenv("GIT_INDEX_FILE") != "" {
-		endHook, err := f.options.Journal.beginHook(ctx)
+		endHook, err := f.options.Journal.holdMark(ctx, hookMark)
 		if err != nil {
 			return err
 		}
@@ -49,6 +49,7 @@ func (f *Follower) catchUp() {
 			markAbsent(files, f.result.files)
 			markAbsent(gitFiles, f.result.gitFiles)
 		}
+		f.result.inclusions = append(f.result.inclusions, entry.Inclusions...)
 		for _, file := range entry.Files {
 			files[file.Name] = file
 		}
@@ -86,7 +87,6 @@ func (f *Follower) adoptFiles(files []tree.File) {
 		case file.Type == tree.Regular && seen != nil:
 			pending.names = append(pending.names, file.Name)
 		default: // only a listing can tell whether this command follows the name: the other may have --include
-			f.result.isFromOthers[file.Name] = seen == nil
 			pending.needsListing = true
 		}
 		f.result.hasEdits = true

@@ -30,6 +30,7 @@ type Journal struct {
 type journalEntry struct {
 	IsComplete      bool // it is the first, and lists all files
 	Files, GitFiles []tree.File
+	Inclusions      []inclusion // release 0.6.0 neither writes nor reads these
 }
 
 // CreateJournal is for the first command in a workspace. It returns nil if it cannot make the file. The journal stays
@@ -70,19 +71,22 @@ func (j *Journal) takeTurn(ctx context.Context) (endTurn func()) {
 	}
 }
 
-// beginHook notes that a git hook runs in the workspace. It may have an index of its own, which no other follower must replace.
-func (j *Journal) beginHook(ctx context.Context) (endHook func(), err error) {
-	return fsutil.Lock(ctx, j.path+".hook", fsutil.Shared, func() error { return nil })
+// hookMark is held by a git hook. The hook may have an index of its own, which no other follower must replace.
+const hookMark = "hook"
+
+// holdMark shows the other followers that a command runs, until release is called or its process ends.
+func (j *Journal) holdMark(ctx context.Context, name string) (release func(), err error) {
+	return fsutil.Lock(ctx, j.path+"."+name, fsutil.Shared, func() error { return nil })
 }
 
-// isHookRunning is called during a turn.
-func (j *Journal) isHookRunning(ctx context.Context) bool {
+// isMarkHeld is called during a turn.
+func (j *Journal) isMarkHeld(ctx context.Context, name string) bool {
 	if j == nil {
 		return false
 	}
-	unlock, err := fsutil.Try(ctx, j.path+".hook")
+	unlock, err := fsutil.Try(ctx, j.path+"."+name)
 	if err == nil {
-		_ = os.Remove(j.path + ".hook")
+		_ = os.Remove(j.path + "." + name)
 		unlock()
 	}
 	return errors.Is(err, fsutil.ErrBusy)

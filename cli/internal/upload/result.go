@@ -32,11 +32,11 @@ type Result struct {
 	skipped  []bundle.Skipped
 	hasEdits bool // a Follower has sent some
 
-	isFollowed   bool            // until Follower.Close
-	rules        ruleTexts       // at BeginSession
-	isFromOthers map[string]bool // the names that other followers have sent, perhaps through --include
-	unlisted     map[string]bool // see view
-	writeBacks   []*Applied      // at a shell's prompts
+	isFollowed bool            // until Follower.Close
+	rules      ruleTexts       // at BeginSession
+	inclusions []inclusion     // this command's, and then those of the others in the workspace
+	unlisted   map[string]bool // see view
+	writeBacks []*Applied      // at a shell's prompts
 }
 
 // findSent returns a file as it was uploaded, or nil.

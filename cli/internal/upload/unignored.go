@@ -127,7 +127,7 @@ func (r *Result) selectStillHeld(ctx context.Context, repo *repository, held, ig
 // isKnownToJob reports whether the job has got a file as it is now, and not through --include.
 func (r *Result) isKnownToJob(name string) bool {
 	sent := r.findSent(name)
-	if sent == nil || r.isFromOthers[name] || r.options.mayInclude(name) {
+	if sent == nil || r.isIncluded(name) || r.options.mayInclude(name) {
 		return false
 	}
 	info, err := r.options.statName(name)
