@@ -22,6 +22,15 @@ type Report struct {
 	Ignored [][]byte `json:"ignored,omitempty"`
 	// Edited has the files that would be in Ignored, had the user not changed or touched them.
 	Edited [][]byte `json:"edited,omitempty"`
+	// Kept has the sources that git has begun to ignore while a command followed edits, if they are still on the user's
+	// disk as they were sent, but not in the upload. Releases before 0.7.0 neither write nor read it.
+	Kept []KeptFile `json:"kept,omitempty"`
+}
+
+// KeptFile names one version of a source. Another workspace of the same tree may have an older version.
+type KeptFile struct {
+	Name []byte `json:"name"`
+	Time int64  `json:"time"` // as it was sent
 }
 
 // Receipt says that the changes of a job have reached the working tree, apart from some.

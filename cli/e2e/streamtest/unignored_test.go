@@ -90,6 +90,18 @@ func TestUnignoredFiles(t *testing.T) {
 			s.expectEndWith("or weir holds it")
 			w.expect("cat .env", result{Out: "secret\n"})
 		},
+		"leave no workspace when git begins to ignore them, until they are edited or deleted": func(w *world) {
+			w = w.inNewTree("mkdir d; echo 1 | tee a b >d/c")
+			s := w.startPipedShell("shell")
+			w.saveFile(".gitignore", "a\nb\nd/\n")
+			s.expectLine("true", "")
+			w.expect("weir exec -- cat a", result{Out: "1\n", Err: "git now ignores it"})
+			s.expectEnd("git now ignores it")
+			for range 2 {
+				w.expect("weir exec -- cat a b d/c", result{Out: "1\n1\n1\n"})
+			}
+			w.expect("echo 2 >a; rm -r d; weir exec -- ls", result{Out: "b\n"})
+		},
 		"are sent after a change of rules between sessions": func(w *world) {
 			w = w.inNewTree("echo a >.gitignore; echo 1 >a")
 			w.startPipedShell("shell").expectEnd()

@@ -272,7 +272,7 @@ func (h *history) endCommand(c *command) {
 		h.noteStep("Ctrl-C")
 		h.noteUndone(changes, h.workspace.HasChangedFiles())
 		h.blurTouches(c)
-		h.must(c.state.EndCommand(ctx, c.request, "worker", nil))
+		h.must(c.state.EndCommand(ctx, c.request, "worker", c.result, nil))
 		return
 	}
 	h.editMeanwhile(c)
@@ -282,7 +282,7 @@ func (h *history) endCommand(c *command) {
 		h.must(err)
 		applied, err = c.result.WriteBack(ctx, h.job, reader, upload.NewestTime{Time: time.Unix(0, c.at)})
 		h.must(err)
-		h.must(c.state.EndCommand(ctx, c.request, "worker", applied))
+		h.must(c.state.EndCommand(ctx, c.request, "worker", c.result, applied))
 		h.must(os.RemoveAll(applied.BackupDir))
 		h.counts["write-backs"]++
 	}

@@ -298,7 +298,7 @@ func (c *liveCommand) checkEnd() {
 	c.must(err)
 	if c.random.IntN(6) == 0 {
 		c.noteStep("Ctrl-C")
-		c.must(c.state.EndCommand(ctx, c.request, "worker", nil))
+		c.must(c.state.EndCommand(ctx, c.request, "worker", c.result, nil))
 		return
 	}
 	applied := &upload.Applied{}
@@ -307,7 +307,7 @@ func (c *liveCommand) checkEnd() {
 		c.must(err)
 		applied, err = c.result.WriteBack(ctx, c.job, reader, c.result.ChooseNewestTime(ctx))
 		c.must(err)
-		c.must(c.state.EndCommand(ctx, c.request, "worker", applied))
+		c.must(c.state.EndCommand(ctx, c.request, "worker", c.result, applied))
 		c.must(os.RemoveAll(applied.BackupDir))
 		c.releaseHeld()
 	}

@@ -202,6 +202,6 @@ func (s *shell) checkExit() {
 			}
 		}
 	}
-	s.must(s.state.EndCommand(ctx, s.request, "worker", applied, s.result.ListWriteBacks()...))
+	s.must(s.state.EndCommand(ctx, s.request, "worker", s.result, applied))
 	s.user = s.readFiles(s.top)
 }

@@ -72,7 +72,7 @@ func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl
 	}
 	if attempts := job.Attempts; o.state != nil && len(attempts) > 0 {
 		o.state.HasShared = run.HasShared
-		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, applied, files.sent.ListWriteBacks()...)
+		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, files.sent, applied)
 	}
 	// An artifact that git does not ignore has come back already.
 	isInTree := files.Download.String() == filepath.Join(files.Tree.Top, filepath.FromSlash(files.Tree.jobDir))

@@ -21,9 +21,6 @@ import (
 // A shell's changes come back at its prompts. So do those of a command that ends before others in its workspace.
 // The follower keeps its turn from the request until the worker has recorded the answer, so no edit and no line of input comes in between.
 
-// ListWriteBacks returns what has come back at a shell's prompts.
-func (r *Result) ListWriteBacks() []*Applied { return r.writeBacks }
-
 // takeChanges fetches the changes that the worker has announced, and writes them back.
 func (f *Follower) takeChanges(ctx context.Context) {
 	defer f.beginTurn(ctx)()

@@ -20,41 +20,58 @@ import (
 // a forgotten one, the workspace starts empty.
 const maxOlderNames = 1000
 
-// writtenFile is a file that has come back from a command.
+// writtenFile is a file that the tree and a workspace both have, and that may be missing from a later upload. It has come
+// back from a command, or git has begun to ignore it during a session.
 type writtenFile struct {
-	Name []byte `json:"name"`
-	At   int64  `json:"at"` // the time that it has got
+	Name     []byte `json:"name"`
+	At       int64  `json:"at"`               // the file's time in the tree
+	IsSource bool   `json:"source,omitempty"` // the tree has sent the file, see layers.Report.Kept
 }
 
-// rememberWriteBack notes what the next report needs to know of a command. last may be nil.
-func (s *workspaceState) rememberWriteBack(p *placeState, atPrompts []*Applied, last *Applied) {
+// rememberCommand notes what the next report needs to know of a command. last is its final write-back, or nil.
+func (s *workspaceState) rememberCommand(p *placeState, sent *Result, last *Applied) {
 	s.Written = s.Written[:min(len(s.Written), maxOlderNames)]
-	for _, applied := range atPrompts {
-		s.rememberWritten(applied)
+	for _, applied := range sent.writeBacks {
+		s.rememberWriteBack(applied)
 	}
+	var ignored []writtenFile
+	for _, name := range slices.Sorted(maps.Keys(sent.unlisted)) {
+		f := sent.findSent(name)
+		if isFileOrLink(f) && !sent.isIncluded(name) {
+			ignored = append(ignored, writtenFile{Name: []byte(name), At: f.Time, IsSource: true})
+		}
+	}
+	s.rememberFiles(ignored, true)
 	p.Receipt = nil
 	if last == nil {
 		return
 	}
-	s.rememberWritten(last)
+	s.rememberWriteBack(last)
 	if len(last.receipt.Refused) > 0 {
 		p.Receipt = &last.receipt
 	}
 }
 
-func (s *workspaceState) rememberWritten(applied *Applied) {
-	var latest []writtenFile
-	isLatest := map[string]bool{}
-	for _, name := range slices.Concat(applied.Made, applied.Changed) {
-		latest = append(latest, writtenFile{[]byte(name), applied.times[name].UnixNano()})
-		isLatest[name] = true
-	}
+func (s *workspaceState) rememberWriteBack(applied *Applied) {
 	for i, f := range s.Written {
 		if applied.isTouched[string(f.Name)] {
 			s.Written[i].At = applied.times[string(f.Name)].UnixNano()
 		}
 	}
-	older := slices.DeleteFunc(s.Written, func(f writtenFile) bool { return isLatest[string(f.Name)] })
+	var written []writtenFile
+	for _, name := range slices.Concat(applied.Made, applied.Changed) {
+		written = append(written, writtenFile{Name: []byte(name), At: applied.times[name].UnixNano()})
+	}
+	s.rememberFiles(written, false)
+}
+
+// rememberFiles puts some files first, in place of their older entries of the same kind.
+func (s *workspaceState) rememberFiles(latest []writtenFile, areSources bool) {
+	isLatest := map[string]bool{}
+	for _, f := range latest {
+		isLatest[string(f.Name)] = true
+	}
+	older := slices.DeleteFunc(s.Written, func(f writtenFile) bool { return isLatest[string(f.Name)] && f.IsSource == areSources })
 	s.Written = append(latest, older...)
 }
 
@@ -85,9 +102,13 @@ func makeReport(top string, entries []bundle.Entry) ([]byte, error) {
 		}
 		stat, err := disk.Stat(name)
 		isAsWritten := (stat.Mode.IsRegular() && layers.IsTimeOfWriteBack(stat.Modified, f.At)) || tree.TypeOf(stat.Mode) == tree.Symlink
-		if err == nil && isAsWritten {
+		switch {
+		case err != nil:
+		case isAsWritten && f.IsSource:
+			report.Kept = append(report.Kept, layers.KeptFile{Name: f.Name, Time: f.At})
+		case isAsWritten:
 			isIgnored[name] = true
-		} else if err == nil && stat.Mode.IsRegular() {
+		case stat.Mode.IsRegular():
 			report.Edited = append(report.Edited, f.Name)
 		}
 		for dir := path.Dir(name); dir != "." && !isIgnored[dir+"/"] && !hasEntry(entries, dir); dir = path.Dir(dir) {

@@ -36,7 +36,7 @@ type workspaceState struct {
 	FirstPool string `json:"first_pool,omitempty"`
 	// IsExecutable has the modes that commands have given to files, where neither git nor perhaps the disk would keep them.
 	IsExecutable map[string]bool `json:"executable,omitempty"`
-	// Written has what the latest commands have written, the latest first.
+	// Written has the files for the next report, the latest first.
 	Written []writtenFile `json:"written,omitempty"`
 }
 
@@ -125,7 +125,7 @@ func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) erro
 }
 
 // EndCommand notes where a command has run. applied is nil unless its changes were written back at its end.
-func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, applied *Applied, atPrompts ...*Applied) error {
+func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, sent *Result, applied *Applied) error {
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
 		p.Worker = worker
@@ -135,7 +135,7 @@ func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worke
 		if !w.HasShared {
 			p.LastAlone = max(p.LastAlone, request.Command)
 		}
-		s.rememberWriteBack(p, atPrompts, applied)
+		s.rememberCommand(p, sent, applied)
 		if applied == nil {
 			return
 		}

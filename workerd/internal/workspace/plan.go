@@ -47,6 +47,7 @@ type planner struct {
 	refused       map[string]string // the version of the upload that each refused change was made to
 	isIgnored     map[string]bool   // see layers.Report.Ignored
 	isEdited      map[string]bool   // see layers.Report.Edited
+	isKept        map[string]bool   // see layers.Report.Kept
 	before        *gitView          // of the directory as it is
 	shared        *gitView          // the same, without the rules that the user's tree has never had
 	after         *gitView          // of the upload
@@ -96,6 +97,7 @@ func (p *planner) readReport(ctx context.Context, needsIgnored bool) error {
 	p.refused = map[string]string{}
 	p.isIgnored = map[string]bool{}
 	p.isEdited = map[string]bool{}
+	p.isKept = map[string]bool{}
 	p.addRefusals(p.last.Overrides)
 	if p.hasArrived && !needsIgnored {
 		return nil
@@ -116,6 +118,10 @@ func (p *planner) readReport(ctx context.Context, needsIgnored bool) error {
 	}
 	for _, name := range report.Edited {
 		p.isEdited[string(name)] = true
+	}
+	for _, kept := range report.Kept {
+		old := tree.Find(p.last.files, string(kept.Name))
+		p.isKept[string(kept.Name)] = old != nil && old.Time == kept.Time
 	}
 	p.hasLostChanges = !p.hasArrived
 	return nil
@@ -204,7 +210,7 @@ func (p *planner) openViews(ctx context.Context, disk readFunc) error {
 		}
 		old, f := tree.Find(p.last.files, name), tree.Find(p.upload.Files, name)
 		isLeaving := old != nil && (f == nil || f.Type != old.Type)
-		if isLeaving && !p.isRefused(old, f) && !p.isIgnored[name] {
+		if isLeaving && !p.isRefused(old, f) && !p.isIgnored[name] && !p.isKept[name] {
 			return nil, fs.ErrNotExist
 		}
 		return disk(name)
@@ -219,6 +225,7 @@ const (
 	remove       fate = iota // with all that is in it
 	becomeOutput             // it stays, unrecorded
 	stayOnlyHere             // it stays in the record
+	stayAsSent               // it stays in the record, so that it goes when the user edits or deletes their copy
 	lookInside               // it is a directory whose files have fates of their own
 	unknown
 )
@@ -241,6 +248,10 @@ func (p *planner) planLeaving(leaving []*tree.File) error {
 		case stayOnlyHere:
 			p.keepOnlyHere(old, 0)
 			p.markIncomplete(path.Dir(old.Name))
+		case stayAsSent:
+			f := *old
+			f.Layer, f.Flags = editLayer, 0
+			p.staying = append(p.staying, f)
 		case lookInside:
 			if p.wasDirInUsersTree(old) && !p.after.belongs(old.Name, old.Type) {
 				p.hideName(old.Name)
@@ -270,13 +281,15 @@ func (p *planner) chooseFate(old *tree.File) fate {
 	switch {
 	case wasIncluded: // by --include, which this command lacks
 		return remove
+	case p.isKept[old.Name] && !mayStay && old.Flags&byCommand == 0:
+		return stayAsSent
 	case belongs && mayStay:
 		return stayOnlyHere
 	case belongs:
 		return remove
 	case mayStay || !p.wasInUsersTree(old):
 		return becomeOutput
-	case old.Flags&byCommand == 0 || p.isLost(old): // the user's own ignored files are never here
+	case old.Flags&byCommand == 0 || p.isLost(old): // the user has deleted or edited it, or has ignored it between sessions
 		return remove
 	}
 	return unknown
