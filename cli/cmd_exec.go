@@ -72,6 +72,7 @@ func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) err
 	if err != nil {
 		return err
 	}
+	e.FitsTerminal = true
 	cl, err := attach.NewClient(e, o.retryFor)
 	if err != nil {
 		return err

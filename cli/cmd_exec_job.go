@@ -33,6 +33,7 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 	if name := findGivenFlagExcept(c.Flags(), withFinishedJob); name != "" {
 		return cmdenv.UsageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
 	}
+	e.FitsTerminal = true
 	cl, err := attach.NewClient(e, o.retryFor)
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ func pastedLinesAreChecked(w *world) {
 	t := w.startOnTerminal(w.Binary, "shell")
 	t.typeAndAwait("PS1=rea''dy'> '\r", prompt)
 	t.typeAndAwait(asSomebody+"stash -q\rcat code\rgit stash pop -q\r", uncheckedNotice)
-	t.typeAndAwait("", `"code"`)
+	t.typeAndAwait("", "\r\n  \"code\"") // the warning is wrapped between words
 	t.typeAndAwait(asSomebody+"stash -q\rcat code\r", differenceNotice+`"code"`)
 	t.typeAndAwait("exit\r", "")
 	t.expectExit(0)

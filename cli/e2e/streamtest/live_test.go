@@ -392,7 +392,7 @@ func secondTerminalNamesItsWait(w *world) {
 	resumed := w.startOnTerminal(w.Binary, "exec", "--job", job, "--", "sh", "-c", "read name; cat $name")
 	interrupted := w.startOnTerminal(w.Binary, "exec", "--job", job, "--", "touch", "interrupted")
 	escaped := w.startOnTerminal(w.Binary, "shell", job)
-	t.typeAndAwait("touch dropped\r", "may be suspended or out of reach; Ctrl-C drops it")
+	t.typeAndAwait("touch dropped\r", "your line waits for your edits from the job's first terminal")
 	t.typeAndAwait("\x03", prompt)
 	resumed.typeAndAwait("", "the command waits for your edits")
 	resumed.typeAndAwait("a\r", "")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -198,7 +199,8 @@ func (s *outputStream) Write(p []byte) (int, error) {
 // printLine prints a line of weir's own, also on a raw terminal.
 func (a *attachment) printLine(line string) {
 	if a.terminal.IsRaw() && tty.File(a.env.Stderr) != nil {
-		fmt.Fprintf(a.env.Stderr, "\r\nweir: %s\r\n", ui.Clean(line))
+		wrapped := ui.WrapMessage("weir: "+ui.Clean(line), cmdenv.TerminalWidth(a.env.Stderr))
+		fmt.Fprintf(a.env.Stderr, "\r\n%s\r\n", strings.ReplaceAll(wrapped, "\n", "\r\n"))
 		return
 	}
 	a.env.PrintStatus("%s", ui.Clean(line))

@@ -36,7 +36,7 @@ func DescribeWriteBack(a *upload.Applied) []string {
 
 // DescribeUnignored warns of the user's files that git has stopped ignoring because of a job, or during a session.
 func DescribeUnignored(names []string) string {
-	return "warning: git no longer ignores " + ui.ListNames(names) + "; weir sends none of that until you git add it, but it does send new files"
+	return "warning: git no longer ignores " + ui.ListNames(names) + "; weir sends such a file only after git add"
 }
 
 // promptNotes are the lines about a shell's prompt. On a terminal they wait for the next Enter, since they would
