@@ -54,7 +54,11 @@ type pipedShell struct {
 }
 
 func (w *world) startPipedShell(args ...string) *pipedShell {
-	s := &pipedShell{w: w, cmd: w.command(w.Binary, args...)}
+	return w.startPipedProgram(w.Binary, args...)
+}
+
+func (w *world) startPipedProgram(program string, args ...string) *pipedShell {
+	s := &pipedShell{w: w, cmd: w.command(program, args...)}
 	s.cmd.Stdout, s.cmd.Stderr = &s.out, &s.errs
 	var err error
 	s.lines, err = s.cmd.StdinPipe()

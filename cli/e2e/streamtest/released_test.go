@@ -1,0 +1,43 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/weirtest"
+)
+
+func TestShellWithRelease060(t *testing.T) {
+	t.Parallel()
+	w := startWorld(t, 1, 1)
+	released := weirtest.ReleasedProgram(t, "0.6.0")
+	w.RunAsAdmin("pool", "create", "old", "--worker-cap", w.Path("old.cap"))
+	byReleased := []string{"sh", "-c", `shift; exec "$0" "$@"`, released}
+	w.StartHostWorker(byReleased, "old", w.Path("old.cap"), "--pool", "old", "--slots", "1", "--health-check", "0")
+	w.WaitForWorker("old", "old")
+	w.runSubtests(map[string]func(*world){
+		"older client": func(w *world) { shellWorksAsInRelease060(w, released, "p") },
+		"older worker": func(w *world) { shellWorksAsInRelease060(w, w.Binary, "old") },
+	})
+}
+
+// With release 0.6.0 on either side, a conflict lasts until the user ends it.
+func shellWorksAsInRelease060(w *world, program, pool string) {
+	w = w.inNewTree("echo 1 | tee a >b; echo deps >.gitignore")
+	s := w.startPipedProgram(program, "shell", "--pool", pool)
+	w.saveFile("a", "2\n")
+	s.expectLine("cat a; echo lib >deps; echo 2 >b", "2\n")
+	w.awaitFile("b", "2\n")
+	s.expectLine("true", "") // this line waits until the worker has recorded the write-back
+	w.expect(program+" exec --pool "+pool+" -- cat deps", result{Out: "lib\n"})
+
+	finish := s.beginLine("echo theirs >a")
+	w.editTree("echo mine >../saved; mv ../saved a")
+	finish()
+	s.expectRepeated("the command has changed it too")
+	s.expectLine("cat a; rm a", "theirs\n")
+	s.expectLine("cat a", "mine\n")
+	s.expectEndWith()
+	w.expect("cat a", result{Out: "mine\n"})
+}
