@@ -18,8 +18,8 @@ import (
 )
 
 // Neither a write-back nor a change of rules during a session may cause the upload of a file that git has ignored until
-// then. So both hold all ignored names in advance, and the last to end lets go of those that are still ignored.
-// See tree.HeldFile.
+// then. So sessions and write-backs hold all ignored names in advance, and the last to end releases the names that git
+// still ignores. weir holds names, not contents: a copy or a renamed file is a new file, as it is for git. See tree.HeldFile.
 
 // lockHolding takes the lock that all sessions and write-backs share while they need names held in advance.
 func (r *Result) lockHolding(ctx context.Context) (unlock func(), err error) {
@@ -33,8 +33,9 @@ func (r *Result) holdingLock() string {
 	return filepath.Join(gitcmd.FindGitDir(r.repositories[0].dir), tree.HeldFile+".in-use")
 }
 
-// askAboutOthers reports whether others have that lock. Otherwise nobody gets it until release is called.
-func (r *Result) askAboutOthers(ctx context.Context) (isInUse bool, release func()) {
+// tryHoldingLock reports whether another session or write-back has the lock of lockHolding. If none has, none can take the
+// lock until release is called.
+func (r *Result) tryHoldingLock(ctx context.Context) (isInUse bool, release func()) {
 	if len(r.repositories) == 0 {
 		return false, func() {}
 	}
@@ -63,12 +64,12 @@ func (r *Result) listIgnored(ctx context.Context, holds bool) (ignored map[strin
 	return ignored, nil
 }
 
-// nameTest gets a name in a repository. That of a directory ends with a slash.
+// nameTest gets a name in a repository. A directory's name ends with a slash.
 type nameTest func(r *repository, name string) bool
 
 // updateHeld holds and returns the files that git would add, if they were ignored or held. With holdsIgnored, it also
-// holds in advance what git ignores now.
-func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored nameTest, isJobs map[string]bool) (all []string, _ error) {
+// holds in advance what git ignores now. It never holds the names in isFromJob, which have the job's own content.
+func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored nameTest, isFromJob map[string]bool) (all []string, _ error) {
 	for i := range r.repositories {
 		repo := &r.repositories[i]
 		held, err := tree.ReadHeld(repo.dir)
@@ -88,7 +89,7 @@ func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored n
 			maps.Copy(next, ignored)
 		}
 		for _, name := range untracked {
-			if (!held.Covers(name) && !wasIgnored(repo, name)) || isJobs[repo.prefix+name] || r.isKnownToJob(repo.prefix+name) {
+			if (!held.Covers(name) && !wasIgnored(repo, name)) || isFromJob[repo.prefix+name] || r.isKnownToJob(repo.prefix+name) {
 				continue
 			}
 			next[name] = true
@@ -137,7 +138,7 @@ func (r *Result) isKnownToJob(name string) bool {
 // BeginSession is called as early as possible for a job that follows edits. Call endSession after Follower.Close.
 func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error) {
 	r.rules = readRules(r.dir, r.files, r.repositories)
-	isInUse, release := r.askAboutOthers(ctx)
+	isInUse, release := r.tryHoldingLock(ctx)
 	release()
 	unlock, err := r.lockHolding(ctx)
 	if err != nil { // .git may be read-only; a delivery that has to hold a name then fails
@@ -152,7 +153,7 @@ func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error
 	}
 	return func() {
 		unlock()
-		isInUse, release := r.askAboutOthers(ctx)
+		isInUse, release := r.tryHoldingLock(ctx)
 		defer release()
 		if !isInUse { // after an error, all stays held
 			_, _ = r.updateHeld(context.WithoutCancel(ctx), false, func(*repository, string) bool { return false }, nil)
@@ -202,12 +203,12 @@ func (r *Result) holdIgnoredDuring(ctx context.Context, changesRules bool, chang
 		unlock()
 		return nil, err
 	}
-	isJobs, err := change()
+	isFromJob, err := change()
 	unlock()
-	isInUse, release := r.askAboutOthers(ctx)
+	isInUse, release := r.tryHoldingLock(ctx)
 	defer release()
 	wasIgnored := func(r *repository, name string) bool { return ignored[r.prefix].Covers(name) }
-	held, holdErr := r.updateHeld(context.WithoutCancel(ctx), isInUse, wasIgnored, isJobs)
+	held, holdErr := r.updateHeld(context.WithoutCancel(ctx), isInUse, wasIgnored, isFromJob)
 	return slices.DeleteFunc(held, func(name string) bool {
 		repo := findRepository(r.repositories, name)
 		return !wasIgnored(repo, name[len(repo.prefix):])

@@ -14,36 +14,37 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
-// The worker asks the kernel whether a shell is at its prompt. A hook in the shell would not do: a shell on a pipe has
-// none, and the user's start-up files may replace it. Where the kernel cannot tell, a pause in the output counts as a prompt.
+// A shell's changes come back at its prompts, so the worker must know when the shell waits for input. After each line it
+// polls the shell's state in the kernel. A hook in the shell would not do: a shell on a pipe runs no hooks, and the user's
+// start-up files may replace them. Where the kernel cannot tell, a pause in the output counts as a prompt.
 
 const (
-	// firstPollDelay is how long after a line the worker first looks at the shell. The delay doubles up to maxPollDelay.
+	// firstPollDelay is the time from a line to the first poll. The delay doubles up to maxPollDelay.
 	firstPollDelay = 2 * time.Millisecond
 	maxPollDelay   = 50 * time.Millisecond
-	// idlePollDelay is the delay at a prompt. That may be a script's question, which goes on without another line.
+	// idlePollDelay is the delay between polls at a prompt. The polls go on because a script's question looks like a
+	// prompt, and the script may continue after a single key.
 	idlePollDelay = time.Second
-	// lineDelay is how long a line may take from the worker to the shell, which is at its old prompt meanwhile.
+	// lineDelay is the longest time that a line takes from the worker to the shell. Until then, the shell may still be at its old prompt.
 	lineDelay = 300 * time.Millisecond
-	// promptPause is the pause in the output that counts as a prompt.
+	// promptPause is the pause in the output that counts as a prompt where the kernel cannot tell.
 	promptPause = time.Second
 )
 
 // promptWatcher notices when a shell has returned to its prompt.
 type promptWatcher struct {
-	announce   func()
-	beginLines func(count int, isAtPrompt bool) // is called before the shell gets them
-	woken      chan struct{}                    // buffer 1
+	announce   func()                           // is called once for each prompt
+	beginLines func(count int, isAtPrompt bool) // is called before the shell gets some lines
+	woken      chan struct{}                    // restarts the polling; buffer 1
 
 	mu              sync.Mutex
 	shell           proclist.Shell
-	isHidden        bool // the kernel could not tell, the last time since a line
-	lastActive      time.Time
-	lines           int
-	announcedLines  int                 // how many lines had been entered at the last prompt
-	announced       proclist.ShellState // of that prompt; zero: the shell has been busy since
+	isHidden        bool                // the kernel has not told the shell's state at the last poll since a line
+	lastActive      time.Time           // of the last line or output
+	stateAtPrompt   proclist.ShellState // at the last poll; zero: the shell was busy
 	stateAtLastLine proclist.ShellState
-	hasKeys         bool // there has been input since the last look at a prompt
+	hasLine         bool // a line was entered since the last announced prompt
+	hasKeys         bool // any input has arrived since the last poll at a prompt
 }
 
 // newPromptWatcher hooks into the console of a shell. announce is called at each prompt.
@@ -54,7 +55,7 @@ func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
 		defer w.mu.Unlock()
 		w.shell = proclist.Shell{Ancestor: ancestor}
 		w.lastActive = time.Now()
-		chans.Wake(w.woken) // what has prepared the workspace may have changed files
+		chans.Wake(w.woken) // prepare may have changed files, which come back at the first prompt
 	}
 	c.Stdin = &watchedInput{from: c.Stdin, watcher: w}
 	c.Stdout = watchedOutput{c.Stdout, w}
@@ -64,7 +65,7 @@ func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
 	return w
 }
 
-// watchShell returns when ctx ends.
+// watchShell polls the shell and announces its prompts, until ctx ends.
 func (w *promptWatcher) watchShell(ctx context.Context) {
 	var wokenAt time.Time
 	var delay time.Duration
@@ -77,13 +78,13 @@ func (w *promptWatcher) watchShell(ctx context.Context) {
 			wokenAt = time.Now()
 			delay = firstPollDelay
 		case <-poll:
-			hasGotLine := time.Since(wokenAt) > lineDelay
-			isAtPrompt, isNew := w.checkPrompt(hasGotLine)
+			isLineDelivered := time.Since(wokenAt) > lineDelay
+			isAtPrompt, isNew := w.checkPrompt(isLineDelivered)
 			if isNew {
 				w.announce()
 			}
 			delay = min(2*delay, maxPollDelay)
-			if isAtPrompt && hasGotLine {
+			if isAtPrompt && isLineDelivered {
 				delay = idlePollDelay
 			}
 		}
@@ -91,31 +92,32 @@ func (w *promptWatcher) watchShell(ctx context.Context) {
 	}
 }
 
-// checkPrompt reports whether the shell is at a prompt, and whether that has yet to be announced.
-func (w *promptWatcher) checkPrompt(hasGotLine bool) (isAtPrompt, isNew bool) {
+// checkPrompt reports whether the shell is at a prompt, and whether that prompt has yet to be announced. A prompt is new
+// if the shell has got a line or has run since the last poll, unless the shell has only echoed the user's keys.
+func (w *promptWatcher) checkPrompt(isLineDelivered bool) (isAtPrompt, isNew bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	state := w.readState()
 	if !state.IsAtPrompt {
-		w.announced = proclist.ShellState{}
+		w.stateAtPrompt = proclist.ShellState{}
 		return false, false
 	}
-	isTyping := hasGotLine && w.hasKeys && w.announced.IsAtPrompt && state.Reader == w.announced.Reader
-	isNew = w.lines != w.announcedLines || (state != w.announced && !isTyping)
-	w.announced = state
-	w.announcedLines = w.lines
+	isTyping := isLineDelivered && w.hasKeys && w.stateAtPrompt.IsAtPrompt && state.Reader == w.stateAtPrompt.Reader
+	isNew = w.hasLine || (state != w.stateAtPrompt && !isTyping)
+	w.stateAtPrompt = state
+	w.hasLine = false
 	w.hasKeys = false
 	return true, isNew
 }
 
-// isStillAtPrompt is jobfiles.EditHooks.IsStillAtPrompt. If it is false, the next prompt is announced in any case.
+// isStillAtPrompt reports whether the shell has stayed at the announced prompt. If not, the next prompt is announced in any case.
 func (w *promptWatcher) isStillAtPrompt() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.lines == w.announcedLines && w.readState().IsAtPrompt {
+	if !w.hasLine && w.readState().IsAtPrompt {
 		return true
 	}
-	w.announced = proclist.ShellState{}
+	w.stateAtPrompt = proclist.ShellState{}
 	chans.Wake(w.woken)
 	return false
 }
@@ -130,6 +132,7 @@ func (w *promptWatcher) isAtUnusedPrompt() bool {
 	return w.stateAtLastLine.IsAtPrompt && w.stateAtLastLine != previous
 }
 
+// isShellAlone reports whether the job is known to have no process but the shell.
 func (w *promptWatcher) isShellAlone() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,20 +143,21 @@ func (w *promptWatcher) isShellAlone() bool {
 func (w *promptWatcher) hasNewLine() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.lines != w.announcedLines
+	return w.hasLine
 }
 
-// readState is called with the lock held.
+// readState asks the kernel what the shell does. If the kernel cannot tell, a pause counts as a prompt, and each doubling
+// of the pause as another, since a quiet command may have changed more files. The lock is held.
 func (w *promptWatcher) readState() proclist.ShellState {
 	pause := time.Since(w.lastActive)
 	isPaused := pause >= promptPause
-	if w.isHidden && !isPaused { // a search for the shell reads all processes
+	if w.isHidden && !isPaused { // asking again is costly: the search for the shell reads all processes
 		return proclist.ShellState{}
 	}
 	state, err := w.shell.ReadState()
 	w.isHidden = err != nil
 	if w.isHidden {
-		doublings := bits.Len64(uint64(pause / promptPause)) // each is another prompt, since a quiet command may have gone on
+		doublings := bits.Len64(uint64(pause / promptPause))
 		return proclist.ShellState{IsAtPrompt: isPaused, Activity: fmt.Sprint(w.lastActive, doublings)}
 	}
 	return state
@@ -163,12 +167,12 @@ func (w *promptWatcher) readState() proclist.ShellState {
 type watchedInput struct {
 	from    io.Reader
 	watcher *promptWatcher
-	hadLine bool // the last Read
+	hadLine bool // the last Read has returned a line end
 }
 
 func (in *watchedInput) Read(p []byte) (int, error) {
 	w := in.watcher
-	if in.hadLine { // only now has the caller passed it on
+	if in.hadLine { // the caller reads again only after it has passed that line to the shell
 		chans.Wake(w.woken)
 	}
 	n, err := in.from.Read(p)
@@ -186,13 +190,13 @@ func (w *promptWatcher) noteInput(hasLine bool) {
 	defer w.mu.Unlock()
 	w.hasKeys = true
 	if hasLine {
-		w.lines++
+		w.hasLine = true
 		w.isHidden = false
 		w.lastActive = time.Now()
 	}
 }
 
-// watchedOutput tells the watcher that there is no pause.
+// watchedOutput notes the time of each output, from which the watcher measures a pause.
 type watchedOutput struct {
 	to      io.Writer
 	watcher *promptWatcher

@@ -21,7 +21,7 @@ import (
 // maxScans is how often the worker looks at a directory in which a process in the background keeps replacing files.
 const maxScans = 3
 
-// AnnounceChanges tells the client of a shell at its prompt what is new, if anything is. hasNewLine reports
+// AnnounceChanges tells the client of a shell at its prompt that there are changes to fetch, or new notes. hasNewLine reports
 // whether the shell has got a line since that prompt. isAlone means that the shell is its job's only process.
 func (a *Attempt) AnnounceChanges(to io.Writer, hasNewLine func() bool, isAlone bool) {
 	s := a.edits.Load()
@@ -30,7 +30,7 @@ func (a *Attempt) AnnounceChanges(to io.Writer, hasNewLine func() bool, isAlone 
 	}
 	prompt := s.describePrompt(hasNewLine, isAlone)
 	if prompt.HasChanges || len(prompt.Notes) > 0 {
-		_ = layers.SendReceipt(to, &pb.EditReceipt{Prompt: prompt}) // it fails only after the job
+		_ = layers.SendReceipt(to, &pb.EditReceipt{Prompt: prompt}) // sending fails only after the job
 	}
 }
 

@@ -62,7 +62,7 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string)) {
 
 // describeDoubts tells a command of the changes that may be its own, and do not come back with them.
 func describeDoubts(u *workspace.Update, all *workspace.Changes, c *workspace.Command) (lines []string) {
-	waiting, withheld, gits := u.SelectDoubtful(all, c)
+	waiting, withheld, byGit := u.SelectDoubtful(all, c)
 	if waiting.HasFiles() {
 		lines = append(lines, fmt.Sprintf("the changes to %s come back with those of another command, which may have made them", describeChanges(waiting)))
 	}
@@ -70,8 +70,8 @@ func describeDoubts(u *workspace.Update, all *workspace.Changes, c *workspace.Co
 		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since a command that was stopped may have made them; "+
 			"weir job download has them with that job", describeChanges(withheld)))
 	}
-	if gits.HasFiles() {
-		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since HEAD or the stash had moved", describeChanges(gits)))
+	if byGit.HasFiles() {
+		lines = append(lines, fmt.Sprintf("warning: the changes to %s do not come back, since HEAD or the stash had moved", describeChanges(byGit)))
 	}
 	return lines
 }

@@ -369,9 +369,9 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
 		s.warnOfUncheckedLines(all)
 	}
 	own := a.update.SelectOwn(all, s.command)
-	if _, _, gits := a.update.SelectDoubtful(all, s.command); gits.HasFiles() && own.IsEmpty() {
-		gits.HasMovedHead = true // so they are stored, since some may be typed by hand
-		return gits, nil
+	if _, _, byGit := a.update.SelectDoubtful(all, s.command); byGit.HasFiles() && own.IsEmpty() {
+		byGit.HasMovedHead = true // so they are stored, since some may be typed by hand
+		return byGit, nil
 	}
 	own.Notes = append(own.Notes, describeDoubts(a.update, all, s.command)...)
 	return own, nil

@@ -344,14 +344,15 @@ func (u *Update) patchRecord(changed map[string]tree.File) {
 // followHeads refuses an edit of .git that would undo a commit or checkout of the job's, unless the user has just
 // checked out the same commit.
 func (e *editor) followHeads() error {
-	for _, prefix := range e.listMovedHeads(e.root) {
+	moved := e.listMovedHeads(e.root)
+	for _, prefix := range moved {
 		jobs, users := readHead(readFromDisk(e.root), prefix), readHead(preferTexts(e.settings, e.readAsSent), prefix)
 		if jobs.commit != users.commit || users == readHead(e.readAsSent, prefix) {
 			e.isGitBehind = e.edit.SaveWins // an older client does not try again
 			return errMovedHead
 		}
 	}
-	if moved := e.listMovedHeads(e.root); len(moved) > 0 || e.isGitBehind {
+	if len(moved) > 0 || e.isGitBehind {
 		if _, err := e.FindChanges(e.root, e.dir); err != nil { // which marks what git has done so far
 			return err
 		}

@@ -144,7 +144,7 @@ func (u *Update) doubtOffered() {
 		if file.Type != tree.Directory {
 			file.Digest = tree.Digest{}
 		}
-		if !tree.IsInGit(file.Name) && !u.claims[file.Name].staysHere() {
+		if !tree.IsInGit(file.Name) && !u.claims[file.Name].staysOnWorker() {
 			doubtful[file.Name] = file
 		}
 	}

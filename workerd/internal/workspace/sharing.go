@@ -8,30 +8,33 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Several commands can run in one directory. No scan can tell which of them has written a file, so each change is
-// claimed by all that were busy since the scan before. The caller scans whenever one becomes busy or stops being so.
-// Of several, the one that began last is the likeliest, and a command with --live the least: it is always busy.
+// Several commands can run in one directory, and a scan cannot tell which command has written a file. So the worker scans
+// whenever a command becomes busy or idle, and each new change is claimed by all commands that were busy since the scan
+// before. The change comes back with the command that became busy last. Commands with --live rank after all others,
+// since they are always busy.
 
 // Command is one of the commands in a directory.
 type Command struct {
-	IsIdle bool // it is a shell at its prompt
-	IsLive bool // it has --live, and is no shell
+	IsIdle bool // the command is a shell at its prompt, or has ended
+	IsLive bool // the command has --live, and is no shell
 
-	turn            int // a command that has become busy later has a higher one
-	hasLackedObject bool
+	busyOrder       int  // higher for a command that has become busy later
+	hasLackedObject bool // see Changes.HasLackedObject
 }
 
-// claim says whose a change is.
+// claim says which commands may have made the change of one name.
 type claim struct {
 	version    version
-	commands   []*Command // the likeliest first; none: whichever asks first
-	isWithheld bool       // its command was stopped, so it must not reach the user's tree
-	mayBeGits  bool       // it was there while HEAD or the stash had moved, so it may undo the user's work
+	commands   []*Command // the likeliest author first; empty: any command may bring the change back
+	isWithheld bool       // one of the commands was stopped, so the file may be half written
+	mayBeByGit bool       // a scan has seen the change while HEAD or the stash had moved, so it may undo the user's work
 }
 
-func (claim claim) staysHere() bool { return claim.isWithheld || claim.mayBeGits }
+// staysOnWorker reports whether the change must never reach the user's tree.
+func (claim claim) staysOnWorker() bool { return claim.isWithheld || claim.mayBeByGit }
 
-// AddCommand is called for each command, after a scan unless it is the first.
+// AddCommand notes that a command begins. If other commands are running, the caller must scan first, so that the new
+// command does not claim their changes.
 func (u *Update) AddCommand(c *Command, number uint64) {
 	u.commands = append(u.commands, c)
 	u.LatestCommand = max(u.LatestCommand, number)
@@ -40,88 +43,90 @@ func (u *Update) AddCommand(c *Command, number uint64) {
 
 // MarkBusy notes that a command begins, or a shell runs a line.
 func (u *Update) MarkBusy(c *Command) {
-	u.turns++
-	c.turn = u.turns
+	u.busyCount++
+	c.busyOrder = u.busyCount
 	c.IsIdle = false
 }
 
-// listSuspects returns the commands that may have made the latest changes, the likeliest first.
-func (u *Update) listSuspects() []*Command {
-	suspects := slices.DeleteFunc(slices.Clone(u.commands), func(c *Command) bool { return c.IsIdle })
-	if len(suspects) == 0 { // a process in the background
-		suspects = slices.Clone(u.commands)
+// listPossibleAuthors returns the commands that may have made the latest changes, the likeliest first.
+func (u *Update) listPossibleAuthors() []*Command {
+	authors := slices.DeleteFunc(slices.Clone(u.commands), func(c *Command) bool { return c.IsIdle })
+	if len(authors) == 0 { // a process in the background has made the changes, and any command may have started it
+		authors = slices.Clone(u.commands)
 	}
 	rank := func(c *Command) int {
 		if c.IsLive {
-			return c.turn - u.turns
+			return c.busyOrder - u.busyCount // at most 0, and so below all other commands
 		}
-		return c.turn
+		return c.busyOrder
 	}
-	slices.SortFunc(suspects, func(a, b *Command) int { return rank(b) - rank(a) })
-	return suspects
+	slices.SortFunc(authors, func(a, b *Command) int { return rank(b) - rank(a) })
+	return authors
 }
 
-// claimChanges gives the changes that are new in a scan to the commands that may have made them.
+// claimChanges gives the changes that are new in a scan to the commands that may have made them. Older changes keep their claims.
 func (u *Update) claimChanges(root *os.Root, all *Changes) {
 	if u.claims == nil {
 		return
 	}
-	suspects := u.listSuspects()
+	authors := u.listPossibleAuthors()
 	claims := map[string]claim{}
 	for name, now := range all.listVersions() {
-		if now.fileType == tree.Regular || now.fileType == tree.Symlink { // another command may write the same content
+		if now.fileType == tree.Regular || now.fileType == tree.Symlink { // the same content with a new time is a new change
 			now.modified = tree.Find(all.files, name).OnDisk.Modified
 		}
 		next, isKnown := u.claims[name]
 		if !isKnown || next.version != now {
-			next = claim{version: now, commands: suspects}
+			next = claim{version: now, commands: authors}
 		}
-		next.mayBeGits = next.mayBeGits || all.HasMovedHead || u.hadOtherHead // the way back undoes work too
+		next.mayBeByGit = next.mayBeByGit || all.HasMovedHead || u.hadOtherHead // the checkout that restores HEAD also rewrites files
 		claims[name] = next
 	}
 	u.claims, u.hadOtherHead = claims, all.hasOtherHead
 	for _, mark := range all.lackedObjectMarks {
-		_ = root.Remove(mark) // if it stays, later commands are warned too
-		for _, c := range suspects {
+		_ = root.Remove(mark) // if the mark stays, later commands are warned too
+		for _, c := range authors {
 			c.hasLackedObject = true
 		}
 	}
 }
 
-// SelectOwn returns the part of a scan that is one command's. It has git's work only with HasMovedHead.
+// SelectOwn returns the changes of a scan that belong to one command. It includes changes that git may have made only
+// while HasMovedHead is set: nothing comes back then, and the caller stores the changes for download.
 func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
 	own := all.selectNames(func(name string) bool {
 		claim := u.claims[name]
 		isClaimed := len(claim.commands) == 0 || slices.Contains(claim.commands, c)
-		return isClaimed && !claim.isWithheld && (!claim.mayBeGits || all.HasMovedHead) && !claim.hasLikelierThan(c)
+		return isClaimed && !claim.isWithheld && (!claim.mayBeByGit || all.HasMovedHead) && !claim.hasLikelierThan(c)
 	})
 	own.HasLackedObject = c.hasLackedObject
 	own.HasMissedHistory = own.HasLackedObject && (len(own.shortened) > 0 || own.HasMovedHead)
 	return own
 }
 
-// hasLikelierThan reports whether another command, which is still busy, is more likely to have made the change.
+// hasLikelierThan reports whether a command that is still busy ranks before c as the author of the change.
 func (claim claim) hasLikelierThan(c *Command) bool {
 	likelier := claim.commands[:max(0, slices.Index(claim.commands, c))]
 	return slices.ContainsFunc(likelier, func(other *Command) bool { return !other.IsIdle })
 }
 
-// SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out: those that wait for
-// another command, those that were withheld with another's, and those that may be git's.
-func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, gits *Changes) {
+// SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out. waiting come back with
+// another command, withheld may be those of a stopped command, and byGit may be those of a checkout or a stash.
+func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
 	claimed := all.selectNames(func(name string) bool { return slices.Contains(u.claims[name].commands, c) })
-	waiting = claimed.selectNames(func(name string) bool { return !u.claims[name].staysHere() && u.claims[name].hasLikelierThan(c) })
+	waiting = claimed.selectNames(func(name string) bool { return !u.claims[name].staysOnWorker() && u.claims[name].hasLikelierThan(c) })
 	withheld = claimed.selectNames(func(name string) bool { return u.claims[name].isWithheld })
-	return waiting, withheld, claimed.selectNames(func(name string) bool { return u.claims[name].mayBeGits && !u.claims[name].isWithheld })
+	return waiting, withheld, claimed.selectNames(func(name string) bool { return u.claims[name].mayBeByGit && !u.claims[name].isWithheld })
 }
 
-// WithholdChanges keeps all that a command may have changed from coming back with the work of others, and returns it.
-// Stopping a development server does not cost a formatter its work, though.
+// WithholdChanges marks all changes that a stopped command may have made, so that no other command brings them back, and
+// returns them. A --live command leaves out the changes that have a likelier author: stopping a development server must
+// not discard the work of a formatter that runs beside it.
 func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
 	isNew := map[string]bool{}
 	for name, claim := range u.claims {
-		isOthers := c.IsLive && claim.hasLikelierThan(c)
-		if slices.Contains(claim.commands, c) && !claim.isWithheld && !isOthers {
+		hasOtherAuthor := c.IsLive && claim.hasLikelierThan(c)
+		if slices.Contains(claim.commands, c) && !claim.isWithheld && !hasOtherAuthor {
 			claim.isWithheld = true
 			u.claims[name] = claim
 			isNew[name] = true
@@ -130,7 +135,7 @@ func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
 	return all.selectNames(func(name string) bool { return isNew[name] })
 }
 
-// RemoveCommand leaves what has not come back of a command's changes to the others.
+// RemoveCommand forgets a command that has ended. The other commands may bring back its remaining changes.
 func (u *Update) RemoveCommand(c *Command) {
 	isEnded := func(other *Command) bool { return other == c }
 	u.commands = slices.DeleteFunc(u.commands, isEnded)
@@ -147,11 +152,12 @@ func (u *Update) EndLastCommand(root *os.Root, clockDir string) (all *Changes, e
 		return nil, err
 	}
 	u.claimChanges(root, all)
-	u.HasWithheldChanges = all.selectNames(func(name string) bool { return u.claims[name].staysHere() }).HasFiles()
+	u.HasWithheldChanges = all.selectNames(func(name string) bool { return u.claims[name].staysOnWorker() }).HasFiles()
 	return all, nil
 }
 
-// hasWithheldVersion reports whether a name is still as a stopped command has left it. An edit of a client of 0.6.0 then replaces it.
+// hasWithheldVersion reports whether a name is still as a stopped command has left it. Only clients of 0.6.0 need this:
+// their saves do not win otherwise, but they do replace such a version.
 func (e *editor) hasWithheldVersion(name string) bool {
 	claim := e.claims[name]
 	switch {
@@ -164,7 +170,7 @@ func (e *editor) hasWithheldVersion(name string) bool {
 	return err == nil && stat.Modified == claim.version.modified
 }
 
-// selectNames returns the changes of some names.
+// selectNames returns a copy of the changes that has only the wanted names.
 func (c *Changes) selectNames(isWanted func(name string) bool) *Changes {
 	part := &Changes{Commits: c.Commits, Notes: c.Notes, files: c.files}
 	part.HasMovedHead, part.HasLackedObject, part.HasMissedHistory = c.HasMovedHead, c.HasLackedObject, c.HasMissedHistory

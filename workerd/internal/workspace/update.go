@@ -53,9 +53,9 @@ type Update struct {
 	offered        *Changes            // the client has fetched them at a prompt, and has not answered yet
 	declined       map[string]version  // the changes that the user's tree has not taken at the last prompt
 
-	commands []*Command       // those that follow edits
-	turns    int              // see Command.turn
-	claims   map[string]claim // by the changed names; nil: the job follows no edits
+	commands  []*Command       // those that follow edits
+	busyCount int              // the highest Command.busyOrder so far
+	claims    map[string]claim // by the changed names; nil: the job follows no edits
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
