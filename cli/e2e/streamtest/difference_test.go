@@ -46,9 +46,11 @@ func stashIsNamedAtEachLine(w *world) {
 func pastedLinesAreChecked(w *world) {
 	w = w.inNewTree("echo good >code" + commitAll + "; echo broken >code")
 	t := w.startOnTerminal(w.Binary, "shell")
-	t.typeAndAwait("PS1=rea''dy'> '\r", prompt)
+	t.typeAndAwait("PS1=rea''dy'> ' exec bash --norc\r", prompt)
 	t.typeAndAwait(asSomebody+"stash -q\rcat code\rgit stash pop -q\r", uncheckedNotice)
 	t.typeAndAwait("", "\r\n  \"code\"") // the warning is wrapped between words
+	t.typeAndAwait("\x1b[200~"+asSomebody+"stash -q\rcat code\rgit stash pop -q\x1b[201~", "stash pop")
+	t.typeAndAwait("\r", uncheckedNotice)
 	t.typeAndAwait(asSomebody+"stash -q\rcat code\r", differenceNotice+`"code"`)
 	t.typeAndAwait("exit\r", "")
 	t.expectExit(0)

@@ -168,6 +168,10 @@ type watchedInput struct {
 	from    io.Reader
 	watcher *promptWatcher
 	hadLine bool // the last Read has returned a line end
+
+	// waitingLines may run only with the next line: bash and zsh keep a paste in their editor until Enter. The terminal
+	// ends such a paste with a mark, so its input goes on after the last line end.
+	waitingLines int
 }
 
 func (in *watchedInput) Read(p []byte) (int, error) {
@@ -179,7 +183,11 @@ func (in *watchedInput) Read(p []byte) (int, error) {
 	lines := max(bytes.Count(p[:n], []byte("\r")), bytes.Count(p[:n], []byte("\n")))
 	in.hadLine = lines > 0
 	if in.hadLine {
-		w.beginLines(lines, w.isAtUnusedPrompt())
+		w.beginLines(in.waitingLines+lines, w.isAtUnusedPrompt())
+		in.waitingLines = 0
+		if p[n-1] != '\r' && p[n-1] != '\n' {
+			in.waitingLines = lines
+		}
 	}
 	w.noteInput(in.hadLine)
 	return n, err
