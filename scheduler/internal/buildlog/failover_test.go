@@ -196,10 +196,24 @@ func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
 	w.stop()
 	c.kill(c.node("n1"))
 	testenv.Must(t, c.node("n3").disk.Drop(keyFor(id)))
+	testenv.WaitUntil(t, "n3 reaches n2", func() bool { // the new leader asks only once
+		return len(c.node("n3").queryLogStatuses(t.Context(), []raftnode.NodeID{"n2"}, []store.Key{keyFor(id)})) == 1
+	})
 	c.makeLeader("n3")
 	got, last, err := c.node("n3").read(t.Context(), &pb.ReadLogRequest{Job: id.Job})
 	if err != nil || got != numberedLines(1000) || last.GetIncompleteWhy() == "" {
 		t.Errorf("read %d bytes, %v, %v", len(got), last, err)
+	}
+}
+
+// A reader or a worker can arrive before the new term has started its replicators.
+func TestNewLeaderAsksPeersBeforeItHasReplicators(t *testing.T) {
+	t.Parallel()
+	service := newCluster(t, "n1", "n2", "n3").node("n1").Service
+	newTerm := &term{Service: service, layout: service.readLayout(), flows: map[store.Key]*flow{}}
+	newTerm.openFlow(store.Key{Job: 1, Attempt: 1}, 1, false, 0)
+	if len(newTerm.unplaced) != 1 {
+		t.Error("the leader does not ask the other nodes for a log of an earlier term")
 	}
 }
 

@@ -179,7 +179,8 @@ func (t *term) openFlow(key store.Key, lease uint64, fresh bool, end int64) *flo
 		return f
 	}
 	f := &flow{key: key, lease: lease, end: end, placed: closedChannel}
-	if !fresh && len(t.peers) > 0 {
+	// Ask the layout, not t.peers: that list is still empty in the first moments of a term.
+	if !fresh && len(t.layout.others) > 0 {
 		f.placed = make(chan struct{})
 		t.unplaced = append(t.unplaced, f)
 		chans.Wake(t.wakePlace)
