@@ -111,7 +111,7 @@ func (s *Session) startAttempt(addr string) *attempt {
 		a.isProbe, a.conn = true, s.conns[addr]
 	case earlier != nil && !earlier.isProbe && time.Since(earlier.started) < s.silenceLimit():
 		return nil
-	case !s.claimHandshake():
+	case !s.claimHandshake(addr):
 		return nil
 	case r.silentSince[addr].IsZero():
 		r.silentSince[addr] = a.started
@@ -122,7 +122,7 @@ func (s *Session) startAttempt(addr string) *attempt {
 			a.err = dial.Probe(r.ctx, a.conn)
 		} else {
 			a.conn, a.err = s.dial(r.ctx, addr, dialTimeout)
-			s.cfg.Dials.Release(1)
+			s.cfg.Dials.release(addr)
 		}
 		select {
 		case r.results <- a:

@@ -1,12 +1,10 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"math"
 	"net/url"
 	"slices"
 	"sync/atomic"
@@ -14,7 +12,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial"
@@ -47,9 +44,8 @@ type Config struct {
 	ClusterID   string   // "" until the first welcome
 	Proxy       *url.URL // an HTTP proxy for all connections; nil: none
 
-	// Dials limits how many sessions of one process dial at a time for a session or a spare connection, so that
-	// they do not starve each other until all time out; nil: no limit.
-	Dials *semaphore.Weighted
+	// Dials limits the dials for sessions and spare connections; nil: no limit.
+	Dials *DialLimit
 
 	// Disk returns the disk space to report with a heartbeat. It must not block; nil: none is reported.
 	Disk func() *pb.Disk
@@ -101,7 +97,6 @@ type Session struct {
 
 // New creates a session, which Run starts.
 func New(cfg Config, host Host, log hclog.Logger, reg prometheus.Registerer) *Session {
-	cfg.Dials = cmp.Or(cfg.Dials, semaphore.NewWeighted(math.MaxInt64))
 	return &Session{
 		cfg:      cfg,
 		dialer:   newDialer(cfg.Proxy),

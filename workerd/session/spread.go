@@ -67,12 +67,12 @@ func (s *Session) drawTurn(longest time.Duration) time.Duration {
 	return delay
 }
 
-// claimHandshake reports whether the worker may dial now. If so, the caller must release its place in Config.Dials.
-func (s *Session) claimHandshake() bool {
+// claimHandshake reports whether the worker may dial addr now. If so, the caller must release its place in Config.Dials.
+func (s *Session) claimHandshake(addr string) bool {
 	if time.Now().Before(s.spread.turn) {
 		return false
 	}
-	if !s.cfg.Dials.TryAcquire(1) {
+	if !s.cfg.Dials.tryAcquire(addr) {
 		s.drawTurn(time.Second)
 		return false
 	}

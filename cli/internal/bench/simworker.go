@@ -16,7 +16,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
@@ -50,7 +49,7 @@ type simWorker struct {
 }
 
 // simDials are enough to keep the processors busy with handshakes.
-var simDials = semaphore.NewWeighted(64)
+var simDials = &session.DialLimit{PerAddress: 32}
 
 func newSimWorker(c capability.Capability, pool, name string, slots uint32, logBytes int) *simWorker {
 	w := &simWorker{
