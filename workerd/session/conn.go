@@ -39,6 +39,8 @@ type conn struct {
 	raw     *tls.Conn
 	pins    []mtls.Pin // that the node's certificate was checked against
 	expires time.Time  // when the first certificate of the node's chain does
+
+	missedHello bool // the node has left a hello on this connection unanswered
 }
 
 // dialError means that a node could not be reached.

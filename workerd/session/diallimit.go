@@ -1,39 +1,28 @@
 package session
 
-import "sync"
+import (
+	"math"
+	"sync"
+
+	"golang.org/x/sync/semaphore"
+)
 
 // DialLimit limits how many sessions of one process dial an address at a time, so that thousands of
-// simulated workers do not starve each other until all time out. Each address has its own count,
-// because dials to a frozen node must not hold up dials to the others. A nil DialLimit allows every dial.
+// simulated workers do not starve each other until all time out. Each address has its own limit,
+// because dials to a frozen node must not hold up dials to the other nodes.
 type DialLimit struct {
-	PerAddress int
+	PerAddress int64
 
-	mu      sync.Mutex
-	dialing map[string]int
+	places sync.Map // from an address to its *semaphore.Weighted
 }
 
-// tryAcquire reports whether a dial may begin. If so, the caller must call release when the dial ends.
-func (l *DialLimit) tryAcquire(addr string) bool {
-	if l == nil {
-		return true
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.dialing[addr] >= l.PerAddress {
-		return false
-	}
-	if l.dialing == nil {
-		l.dialing = map[string]int{}
-	}
-	l.dialing[addr]++
-	return true
-}
+var unlimitedDials = semaphore.NewWeighted(math.MaxInt64)
 
-func (l *DialLimit) release(addr string) {
+// at returns the semaphore that a dial to addr must hold. A nil DialLimit allows every dial.
+func (l *DialLimit) at(addr string) *semaphore.Weighted {
 	if l == nil {
-		return
+		return unlimitedDials
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.dialing[addr]--
+	places, _ := l.places.LoadOrStore(addr, semaphore.NewWeighted(l.PerAddress))
+	return places.(*semaphore.Weighted)
 }

@@ -57,13 +57,12 @@ func (s *Session) findNode(ctx context.Context) (string, error) {
 		case <-ctx.Done():
 			return "", ctx.Err()
 		case <-next.C:
-			delay := s.attemptDelay()
 			if started := s.startNextAttempt(latest); started != nil {
 				latest = started
-			} else if untilTurn := time.Until(s.spread.turn); untilTurn > 0 {
-				delay = min(delay, untilTurn)
+				next.Reset(s.attemptDelay())
+			} else {
+				next.Reset(s.delayWithoutAttempt())
 			}
-			next.Reset(delay)
 		case ended := <-s.race.results:
 			if s.finishAttempt(ended) {
 				return ended.addr, nil
@@ -73,6 +72,18 @@ func (s *Session) findNode(ctx context.Context) (string, error) {
 			}
 		}
 	}
+}
+
+// delayWithoutAttempt returns how long to wait when no address may be tried now.
+func (s *Session) delayWithoutAttempt() time.Duration {
+	untilTurn := time.Until(s.spread.turn)
+	switch {
+	case untilTurn <= 0:
+		return s.attemptDelay()
+	case len(s.race.pending) == 0: // nothing can change before the worker's turn
+		return untilTurn
+	}
+	return min(untilTurn, s.attemptDelay())
 }
 
 // startNextAttempt tries the most promising address that may be tried now. It returns nil if there is none.
@@ -117,12 +128,14 @@ func (s *Session) startAttempt(addr string) *attempt {
 		r.silentSince[addr] = a.started
 	}
 	r.pending[addr] = a
+	sendsProbe := a.isProbe && s.needsProbe(a.conn)
 	r.running.Go(func() {
-		if a.isProbe {
+		switch {
+		case sendsProbe:
 			a.err = dial.Probe(r.ctx, a.conn)
-		} else {
+		case !a.isProbe:
 			a.conn, a.err = s.dial(r.ctx, addr, dialTimeout)
-			s.cfg.Dials.release(addr)
+			s.cfg.Dials.at(addr).Release(1)
 		}
 		select {
 		case r.results <- a:

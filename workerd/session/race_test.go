@@ -256,8 +256,8 @@ func TestLargePoolReturnsSoon(t *testing.T) {
 		withoutSpare int // workers that have no connection to the next leader
 		within       time.Duration
 	}{
-		{killed, 4, window / 2},
-		{frozen, 4, 7*time.Second + window/2}, // workers take up to 7 s to notice
+		{killed, 4, election + window/2},
+		{frozen, 4, 7*time.Second + window*3/4}, // workers take up to 7 s to notice
 		{killed, workers, 2 * window},
 	} {
 		t.Run(fmt.Sprintf("%s, %d without a spare connection", c.fault, c.withoutSpare), func(t *testing.T) {

@@ -44,7 +44,7 @@ type Config struct {
 	ClusterID   string   // "" until the first welcome
 	Proxy       *url.URL // an HTTP proxy for all connections; nil: none
 
-	// Dials limits the dials for sessions and spare connections; nil: no limit.
+	// Dials limits the dials that the sessions of one process make at a time; nil: no limit.
 	Dials *DialLimit
 
 	// Disk returns the disk space to report with a heartbeat. It must not block; nil: none is reported.
@@ -159,6 +159,9 @@ func (s *Session) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+		if errors.Is(err, errNoAnswer) {
+			s.conns[addr].missedHello = true
+		}
 		pause, err := s.handleDisconnect(st, err)
 		if err != nil {
 			return err
@@ -258,7 +261,8 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	}
 	// All workers may be reconnecting now. Each asks on its spare connections before its turn for a handshake.
 	s.spread.end, s.spread.lost = now.Add(s.spread.window), st.addr
-	pause := s.drawTurn(s.spread.window/earlyTurnShare) / 2
+	s.drawTurn(s.spread.window / earlyTurnShare)
+	pause := s.firstPause()
 	if s.route.leader == "" {
 		return max(pause, s.nextBackoff())
 	}

@@ -14,8 +14,10 @@ const (
 	maxBusyDelay = 30 * time.Second
 	// maxExtraTimeout is roughly the nodes' handshake timeout.
 	maxExtraTimeout = 4 * time.Second
+	// dialLimitDelay is the longest delay of a simulated worker that Config.Dials has kept from dialling.
+	dialLimitDelay = 4 * time.Second
 	// spareSpeedup is how much sooner than in the whole window all workers can ask on open connections.
-	spareSpeedup = 8
+	spareSpeedup = 3
 	// earlyTurnShare is the part of the window in which a worker first tries a handshake. Usually few need one.
 	earlyTurnShare = 4
 )
@@ -72,8 +74,8 @@ func (s *Session) claimHandshake(addr string) bool {
 	if time.Now().Before(s.spread.turn) {
 		return false
 	}
-	if !s.cfg.Dials.tryAcquire(addr) {
-		s.drawTurn(time.Second)
+	if !s.cfg.Dials.at(addr).TryAcquire(1) {
+		s.drawTurn(dialLimitDelay)
 		return false
 	}
 	return true
@@ -82,9 +84,18 @@ func (s *Session) claimHandshake(addr string) bool {
 // spareDelay returns the time over which the workers spread their hellos on open connections.
 func (s *Session) spareDelay() time.Duration {
 	if s.hasLeases() {
-		return s.limitDelay(s.spread.window / spareSpeedup / 2)
+		return s.limitDelay(s.spread.window / spareSpeedup / 5)
 	}
 	return s.spread.window / spareSpeedup
+}
+
+// firstPause returns how long a worker waits after the end of its session before it asks a node.
+func (s *Session) firstPause() time.Duration { return rand.N(s.spareDelay() + 1) }
+
+// needsProbe reports whether an open connection must answer a probe before it gets a hello. An idle worker of a
+// very large pool waits as long for a probe as for a welcome, so a probe would only double the calls on the nodes.
+func (s *Session) needsProbe(c *conn) bool {
+	return c.missedHello || s.attemptDelay() < defaultTiming.welcomeTimeout
 }
 
 // helloPause returns the pause after a node has not led the worker to a leader.
