@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -71,12 +72,13 @@ func (t *terminal) typeAndAwait(keys, text string) {
 	t.w.Helper()
 	_, err := t.keys.WriteString(keys)
 	t.w.Must(err)
+	pattern := regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(text), " ", `(?: |\r\n  )`)) // weir wraps its messages at spaces
 	t.w.WaitUntil(fmt.Sprintf("%q on the terminal", text), func() bool {
-		at := strings.Index(t.shown.String()[t.seen:], text)
-		if at >= 0 {
-			t.seen += at + len(text)
+		match := pattern.FindStringIndex(t.shown.String()[t.seen:])
+		if match != nil {
+			t.seen += match[1]
 		}
-		return at >= 0
+		return match != nil
 	})
 }
 
