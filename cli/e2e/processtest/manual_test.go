@@ -256,7 +256,9 @@ func (r *runbook) changeNodes() {
 	r.run("weir cap refresh admin.cap ci.cap worker.cap", n5.Address)
 	r.run("weir raft may-stop n2 --wait 10m", "yes, n2 may be stopped")
 	r.run("weir raft may-stop n2 --votes-only --wait 10m", "build logs were not counted")
-	r.run("weir raft autopilot health", "survives the loss of 2 voters")
+	r.WaitUntil("the older logs to be on three of the five nodes", func() bool {
+		return strings.Contains(r.run("weir raft autopilot health", "The cluster"), "survives the loss of 2 voters")
+	})
 	r.run("weir raft autopilot set --leader-zone fra", "no node is in zone")
 	r.here["weir-cluster/admin.cap"] = r.AdminFile
 	r.run("weir raft autopilot set --leader-zone fra,ams --connect weir-cluster/admin.cap", "no node is in zone")
