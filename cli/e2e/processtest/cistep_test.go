@@ -61,6 +61,13 @@ func testMatrixEntries(w *world, ci string) {
 	check("an entry that began in a retry", late, b, false)
 	check("an entry with its variable", w.runStep(ci, "1", entry("matrix", "a", "--env", "DB=a")), a, false)
 
+	cached := func(name, key string) []string { return entry("cached", name, "--cache", "build", "--cache-key", key) }
+	gcc := w.runStep(ci, "1", cached("gcc", "gcc"))
+	check("a retry with another cache", w.runStep(ci, "2", cached("clang", "clang")), gcc, false)
+	check("an entry with its own cache", w.runStep(ci, "1", cached("tcc", "tcc"), sameBuildWarning), gcc, false)
+	check("the same name with another cache", w.runStep(ci, "1", cached("gcc", "other"), sameBuildWarning), gcc, false)
+	check("a retry with its cache", w.runStep(ci, "2", cached("gcc", "gcc"), oldResultWarning), gcc, true)
+
 	only := w.runStep(ci, "1", entry("single", "try 1"))
 	for _, attempt := range []string{"2", ""} {
 		check("a retry under a new name", w.runStep(ci, attempt, entry("single", "try 2"), sameBuildWarning, oldResultWarning), only, true)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -19,16 +20,23 @@ import (
 )
 
 // RequestKey returns the request key of a CI step's build. It depends on the build, because the entries
-// of a matrix and the commands of a script often share the step's id.
+// of a matrix and the commands of a script often share the step's id. The cache key has a part of its
+// own at the end, so that Submit can warn of builds that differ in nothing else.
 func RequestKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
 	bare := proto.CloneOf(req.Spec)
 	bare.Layers = nil // the same files may have been uploaded in others
+	bare.CacheKey = ""
 	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(bare)
 	if err != nil {
 		return "", fmt.Errorf("encode the job's spec: %w", err)
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s", step, req.Pool, secretIDs, spec))
-	return fmt.Sprintf("step-%x", sum[:16]), nil
+	key := fmt.Sprintf("step-%x", sum[:16])
+	if req.Spec.CacheKey == "" {
+		return key, nil
+	}
+	sum = sha256.Sum256([]byte(req.Spec.CacheKey))
+	return fmt.Sprintf("%s/cache-%x", key, sum[:8]), nil
 }
 
 // entryKey returns the request key of the build with a name, among those that share stepKey.
@@ -37,7 +45,16 @@ func entryKey(stepKey, name string) string {
 		return stepKey
 	}
 	sum := sha256.Sum256([]byte(name))
-	return fmt.Sprintf("%s/name-%x", stepKey, sum[:16])
+	return fmt.Sprintf("%s%s%x", stepKey, nameMark, sum[:16])
+}
+
+// nameMark separates the RequestKey from the hash of the build's name.
+const nameMark = "/name-"
+
+// stepKeyOf returns the RequestKey with which a job was submitted.
+func stepKeyOf(j *pb.Job) string {
+	key, _, _ := strings.Cut(fsm.OriginalKey(j.RequestKey), nameMark)
+	return key
 }
 
 // isFirstAttempt reports whether the CI system says that this step has not been retried.
@@ -50,7 +67,8 @@ const variablesAdvice = "the step's variables reach the job only with --env NAME
 
 // Submit returns the job of a CI step, whose RequestKey is in req. Builds with different names are
 // separate, except that a retry under a new name finds the step's only build. A build with secrets
-// is found only under its own name: the values may differ, as between staging and production.
+// is found only under its own name: the values may differ, as between staging and production. Builds with
+// different cache keys are always separate.
 func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
 	step, name := req.Key.Id, req.About.GetName()
 	req.Key.Id = entryKey(step, name)
@@ -59,6 +77,7 @@ func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Submi
 		if err != nil {
 			return nil, err
 		}
+		earlier = slices.DeleteFunc(earlier, func(j *pb.Job) bool { return stepKeyOf(j) != step })
 		only := onlyEntryKey(earlier)
 		if only != "" && (!hasSecrets || earlier[0].About.GetName() == name) {
 			req.Key.Id = only
@@ -93,9 +112,10 @@ func warnOfTwin(e *cmdenv.Env, twin *pb.Job, name string) {
 	e.WarnOnRunPage(text + ". If they should differ: " + variablesAdvice)
 }
 
-// listStepJobs returns the jobs whose request keys begin with stepKey, the newest first.
+// listStepJobs returns the jobs of the same build as stepKey, with any name and cache key, the newest first.
 func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, stepKey string) (jobs []*pb.Job, err error) {
-	list := &pb.ListJobsRequest{Pool: req.Pool, Client: req.Client, RequestKeyPrefix: stepKey}
+	prefix, _, _ := strings.Cut(stepKey, "/")
+	list := &pb.ListJobsRequest{Pool: req.Pool, Client: req.Client, RequestKeyPrefix: prefix}
 	for {
 		page, err := cl.Jobs().ListJobs(ctx, list)
 		switch {
