@@ -47,6 +47,7 @@ func TestWrongCommandLines(t *testing.T) {
 		{"job show abc", "is not a job id"},
 		{"submit --pool p --commit c -- true", "--commit needs --repo"},
 		{"submit --pool p --no-history -- true", "--no-history needs --repo"},
+		{"submit --pool p --no-submodules -- true", "--no-submodules needs --repo"},
 		{"submit --pool p --repo https://x/y -- true", "--repo needs --commit"},
 		{"submit --pool p --env NOVALUE -- true", "want NAME=VALUE"},
 		{"submit --pool p --detach --cancel-on-disconnect -- true", "nobody stays connected"},

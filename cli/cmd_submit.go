@@ -94,8 +94,10 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 		return nil, cmdenv.UsageError("--commit needs --repo")
 	case o.repo == "" && o.noHistory:
 		return nil, cmdenv.UsageError("--no-history needs --repo")
+	case o.repo == "" && o.noSubmodules:
+		return nil, cmdenv.UsageError("--no-submodules needs --repo")
 	case o.repo != "":
-		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory}
+		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory, NoSubmodules: o.noSubmodules}
 		if spec.Git.Url != o.repo { // the user may be a token
 			e.PrintStatus("warning: the user in --repo is left out: give credentials with --git-credentials, or leave them to the worker")
 		}

@@ -21,36 +21,37 @@ import (
 
 // submitOptions are the flags of the commands that submit a job: submit, run, exec and shell.
 type submitOptions struct {
-	pool        string
-	hint        string
-	urgent      bool
-	repo        string
-	commits     []string
-	noHistory   bool
-	slots       uint32
-	labels      []string
-	concurrency string
-	priority    uint32
-	retryExits  []int
-	timeout     time.Duration
-	wait        time.Duration
-	logLimit    int64
-	detach      bool
-	disconnect  bool
-	allowShell  bool
-	keepFailed  time.Duration
-	retryFor    time.Duration
-	requestKey  string
-	ciStep      string
-	onBehalf    string
-	ci          string
-	about       aboutOptions
-	secrets     sealing.Secrets
-	gitLogin    gitCredentialOptions
-	files       treesync.FileOptions
-	prepare     treesync.PrepareOptions
-	kindOptions *kinds.Options
-	usedSecrets []string // ids of the secrets that the build uses; nil: any
+	pool         string
+	hint         string
+	urgent       bool
+	repo         string
+	commits      []string
+	noHistory    bool
+	noSubmodules bool
+	slots        uint32
+	labels       []string
+	concurrency  string
+	priority     uint32
+	retryExits   []int
+	timeout      time.Duration
+	wait         time.Duration
+	logLimit     int64
+	detach       bool
+	disconnect   bool
+	allowShell   bool
+	keepFailed   time.Duration
+	retryFor     time.Duration
+	requestKey   string
+	ciStep       string
+	onBehalf     string
+	ci           string
+	about        aboutOptions
+	secrets      sealing.Secrets
+	gitLogin     gitCredentialOptions
+	files        treesync.FileOptions
+	prepare      treesync.PrepareOptions
+	kindOptions  *kinds.Options
+	usedSecrets  []string // ids of the secrets that the build uses; nil: any
 
 	// Only weir exec and weir shell have flags for these.
 	console   attach.Options
@@ -91,6 +92,7 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.declare(inSubmit).StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
 	t.declare(inSubmit).StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
 	t.declare(inSubmit).BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
+	t.declare(inSubmit).BoolVar(&o.noSubmodules, "no-submodules", false, "fetch no submodules, and leave their directories empty")
 	o.gitLogin.addFlags(t.declare(inSubmit))
 	t.declare(inSubmit).StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
 

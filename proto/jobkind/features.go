@@ -57,6 +57,7 @@ const (
 	Prompts
 	Prepare
 	Sharing
+	NoSubmodules
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -110,6 +111,7 @@ var features = []struct {
 	{Sharing, "sharing", 15, "a command in another job's workspace", func(s *pb.JobSpec) bool {
 		return s.GetWorkspace().GetShares() != 0 || s.GetWorkspace().GetIsLive()
 	}},
+	{NoSubmodules, "no-submodules", 16, "--no-submodules", func(s *pb.JobSpec) bool { return s.GetGit().GetNoSubmodules() }},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

@@ -2111,6 +2111,7 @@ type GitContext struct {
 	// do not see .git always do.
 	NoHistory         bool   `protobuf:"varint,3,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
 	CredentialsSecret string `protobuf:"bytes,4,opt,name=credentials_secret,json=credentialsSecret,proto3" json:"credentials_secret,omitempty"` // id of the job's secret with which the worker fetches; the build does not get it
+	NoSubmodules      bool   `protobuf:"varint,5,opt,name=no_submodules,json=noSubmodules,proto3" json:"no_submodules,omitempty"`               // fetch no submodule, and leave their directories empty; from feature level 16
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2171,6 +2172,13 @@ func (x *GitContext) GetCredentialsSecret() string {
 		return x.CredentialsSecret
 	}
 	return ""
+}
+
+func (x *GitContext) GetNoSubmodules() bool {
+	if x != nil {
+		return x.NoSubmodules
+	}
+	return false
 }
 
 // Outcome is how an attempt, or a job, ended.
@@ -4644,14 +4652,15 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x86\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xab\x01\n" +
 	"\n" +
 	"GitContext\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x18\n" +
 	"\acommits\x18\x02 \x03(\tR\acommits\x12\x1d\n" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
-	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\"\xe3\x02\n" +
+	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\x12#\n" +
+	"\rno_submodules\x18\x05 \x01(\bR\fnoSubmodules\"\xe3\x02\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +

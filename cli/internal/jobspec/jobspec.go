@@ -80,6 +80,7 @@ func (d *description) addFiles(s *pb.JobSpec) {
 	d.addLines("repository", kinds.HideLogins(s.Git.GetUrl()))
 	d.addLines("commits", strings.Join(s.Git.GetCommits(), " "))
 	d.addIf(s.Git.GetNoHistory(), "history", "not needed")
+	d.addIf(s.Git.GetNoSubmodules(), "submodules", "left out")
 	d.addIf(s.Git.GetCredentialsSecret() != "", "credentials", "the job's own")
 	d.addIf(s.Upload != "", "source", fmt.Sprintf("uploaded directory %.12s", s.Upload))
 	d.addIf(s.Workspace.GetFollowsEdits(), "edits", "followed while it ran, so the source is only what it began with")

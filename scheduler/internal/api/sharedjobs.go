@@ -107,5 +107,6 @@ func hasSameSource(req *pb.SubmitRequest, old *fsm.Job, oldSpec *pb.JobSpec) boo
 	git, oldGit := req.Spec.GetGit(), oldSpec.GetGit()
 	return req.Pool == old.Pool && req.UploadDetails == old.UploadDetails &&
 		req.Spec.Upload == oldSpec.Upload && proto.Equal(req.Spec.Layers, oldSpec.Layers) &&
-		git.GetUrl() == oldGit.GetUrl() && slices.Equal(git.GetCommits(), oldGit.GetCommits()) && git.GetNoHistory() == oldGit.GetNoHistory()
+		git.GetUrl() == oldGit.GetUrl() && slices.Equal(git.GetCommits(), oldGit.GetCommits()) &&
+		git.GetNoHistory() == oldGit.GetNoHistory() && git.GetNoSubmodules() == oldGit.GetNoSubmodules()
 }

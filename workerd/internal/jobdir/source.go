@@ -107,7 +107,7 @@ func (a *Attempt) unpackUpload(ctx context.Context, out io.Writer) error {
 func (a *Attempt) gitRequest(seesGit bool) git.Request {
 	t, repo := a.Task, a.Task.Spec.GetGit()
 	return git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: !seesGit || repo.GetNoHistory(), Tags: seesGit,
-		Client: git.Client{Name: t.Client, Scope: t.CacheScope, Credentials: t.GitCredentials}}
+		NoSubmodules: repo.GetNoSubmodules(), Client: git.Client{Name: t.Client, Scope: t.CacheScope, Credentials: t.GitCredentials}}
 }
 
 // checkOutRepository makes the checkout with the rights of the attempt's user. Except on the host, only

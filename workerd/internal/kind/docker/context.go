@@ -86,6 +86,9 @@ func flattenDockerfile(dockerfile string) string {
 func describeSources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)
+	if spec.GetGit().GetNoSubmodules() {
+		parts = append(parts, "no submodules")
+	}
 	if upload := spec.GetUpload(); upload != "" {
 		parts = append(parts, "upload "+upload+spec.GetLayers().GetTree())
 	}

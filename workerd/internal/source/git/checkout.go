@@ -23,7 +23,7 @@ type Place struct {
 	User *supervise.User // that owns Dir; nil: Config.JobUser
 }
 
-// Checkout checks out the first commit, merges the others and updates all submodules. It runs
+// Checkout checks out the first commit, merges the others and updates the submodules. It runs
 // with the rights of the job's user, who must own the directory that Prepare made, and contacts
 // no server. Its errors are like those of Prepare.
 func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer) error {
@@ -39,7 +39,10 @@ func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer
 	if r.Bare && len(commits) > 1 {
 		steps = append(steps, w.cutHistory)
 	}
-	for _, step := range append(steps, w.updateSubmodules) {
+	if !r.NoSubmodules {
+		steps = append(steps, w.updateSubmodules)
+	}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -94,7 +97,7 @@ func (w *worktree) updateSubmodules(ctx context.Context) error {
 		return err
 	}
 	if strings.HasSuffix(errorLine(said), " not allowed") { // git would fetch a submodule now
-		return newFailure("cannot update submodules: see above in the log which one could not be fetched")
+		return newFailure("cannot update submodules: see above in the log which one could not be fetched; %s", noSubmodulesAdvice)
 	}
 	return w.failureError(said, "update submodules")
 }

@@ -28,6 +28,8 @@ const (
 	maxDepth   = 16 // of nested submodules
 )
 
+const noSubmodulesAdvice = "if the build needs no submodules, submit it with --no-submodules"
+
 // buildRepository makes the repository at gitDir, with those of its submodules.
 func (d *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir string, depth int) error {
 	modules, err := d.fetchAndExport(ctx, r, gitDir, false)
@@ -45,7 +47,11 @@ func (d *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir
 		return err
 	}
 	for _, m := range modules {
-		if err := d.buildSubmodule(ctx, r, m, filepath.Join(gitDir, "modules"), depth+1); err != nil {
+		err := d.buildSubmodule(ctx, r, m, filepath.Join(gitDir, "modules"), depth+1)
+		if fault, ok := errors.AsType[*jobfault.Failure](err); ok && depth == 0 {
+			return newFailure("%s; %s", fault.Text, noSubmodulesAdvice)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -65,6 +71,9 @@ func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir 
 	}
 	if err := c.exportTo(ctx, r, gitDir); err != nil {
 		return nil, err
+	}
+	if r.NoSubmodules {
+		return nil, nil
 	}
 	modules, err := c.listSubmodules(ctx, c.commits)
 	if err != nil {

@@ -44,6 +44,9 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 		if len(r.Commits) > 1 { // only a real merge obeys attributes and submodules, so its tree is not known yet
 			fmt.Fprintf(h.sum, "merge %q\n", r.Commits)
 		}
+		if r.NoSubmodules {
+			fmt.Fprintln(h.sum, "no submodules")
+		}
 		list.hashes = append(list.hashes, h)
 	}
 	closeLogin, err := s.openLogin(&r)
@@ -85,7 +88,7 @@ type treeReader struct {
 // other jobs have made of the files. So readSource also fetches all that a checkout would, with this job's rights.
 func (t *treeReader) readSource(ctx context.Context, r Request, list *treeList, depth int) error {
 	modules, err := t.readRepository(ctx, r, list)
-	if err != nil {
+	if err != nil || r.NoSubmodules {
 		return err
 	}
 	for _, m := range modules {

@@ -52,6 +52,8 @@ type Request struct {
 	// NeedsAll makes Prepare fail if a server refuses a submodule or a file in Git LFS. Otherwise only
 	// Checkout fails, if it needs them.
 	NeedsAll bool
+	// NoSubmodules leaves the directories of submodules empty. Their servers are not contacted.
+	NoSubmodules bool
 
 	Client Client
 	login  *jobLogin // see openLogin

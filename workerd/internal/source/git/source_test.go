@@ -36,6 +36,8 @@ type fixture struct {
 	count  atomic.Int64
 	bare   bool // no checkout needs its history
 	tags   bool // with the server's tags, for which each checkout starts eight more processes
+
+	noSubmodules bool
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -68,7 +70,7 @@ func newConfiguredFixture(t *testing.T, c Config) *fixture {
 // checkout does what an executor does, and returns the checkout's directory.
 func (b *fixture) checkout(ctx context.Context, url string, commits ...string) (dir, log string, err error) {
 	var out bytes.Buffer
-	r := Request{URL: url, Commits: commits, Bare: b.bare, Tags: b.tags, Client: b.client}
+	r := Request{URL: url, Commits: commits, Bare: b.bare, Tags: b.tags, NoSubmodules: b.noSubmodules, Client: b.client}
 	attempt := filepath.Join(b.work, fmt.Sprint(b.count.Add(1)))
 	dir = filepath.Join(attempt, "checkout")
 	if err := os.Mkdir(attempt, 0o700); err != nil {

@@ -50,7 +50,7 @@ func TestSubmodulesMissing(t *testing.T) {
 	addSubmodule(r, "lib", sub.url, strings.Repeat("e", 40))
 	r.push("refs/heads/main")
 	_, _, err := b.checkout(t.Context(), r.url, r.head())
-	wantFailure(t, err, "submodule lib: commit eee", "does not exist")
+	wantFailure(t, err, "submodule lib: commit eee", "does not exist", "--no-submodules")
 
 	addSubmodule(r, "lib", "http://127.0.0.1:1/nothing.git", strings.Repeat("e", 40))
 	r.push("refs/heads/main")
@@ -58,6 +58,39 @@ func TestSubmodulesMissing(t *testing.T) {
 	var failure *jobfault.Failure
 	if err == nil || errors.As(err, &failure) {
 		t.Errorf("a submodule's server that is down: %v", err)
+	}
+}
+
+func TestNoSubmodules(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	s, b := newServer(t), newFixture(t)
+	sub, r := s.repo(t, "sub"), s.repo(t, "project")
+	addSubmodule(r, "lib", sub.url, sub.commitAndPush("file", "sub"))
+	sound := r.commitAndPush("file", "project")
+	addSubmodule(r, "lib", sub.url, strings.Repeat("e", 40))
+	r.push("refs/heads/main")
+	broken := r.head()
+
+	b.noSubmodules = true
+	for _, commits := range [][]string{{sound}, {broken}, {sound, broken}} {
+		dir, _ := b.mustCheckout(t, r.url, commits...)
+		wantFile(t, dir, "file", "project")
+		if entries, err := os.ReadDir(filepath.Join(dir, "lib")); err != nil || len(entries) > 0 {
+			t.Errorf("the submodule's directory of %s has %v (%v)", commits, entries, err)
+		}
+	}
+
+	fingerprint := func(commit string, noSubmodules bool) string {
+		request := Request{URL: r.url, Commits: []string{commit}, Bare: true, NoSubmodules: noSubmodules}
+		sums, err := b.Fingerprint(t.Context(), request, []Selection{{Path: "."}}, io.Discard)
+		testenv.Must(t, err)
+		return strings.Join(sums, "")
+	}
+	if fingerprint(sound, true) == fingerprint(sound, false) {
+		t.Error("checkouts with and without submodules have the same fingerprint")
+	}
+	if fingerprint(broken, true) == "" {
+		t.Error("the fingerprint needs a submodule that the job leaves out")
 	}
 }
 
