@@ -117,11 +117,15 @@ runs:
         start_shell() { # SHELL DIRECTORY
           read -ra weir_command <<<"$1"
           weir_command=("${weir_command[@]/'{0}'/$step/script}")
-          # The builtin export keeps secrets out of the arguments of a process.
-          export "${weir_variables[@]}" "PATH=$added_path$path" "GITHUB_ENV=$step/env" "GITHUB_PATH=$step/path" \
-            "GITHUB_OUTPUT=$step/output" "GITHUB_STEP_SUMMARY=$step/output" || exit
+          weir_variables+=("PATH=$added_path$path" "GITHUB_ENV=$step/env" "GITHUB_PATH=$step/path")
+          weir_variables+=("GITHUB_OUTPUT=$step/output" "GITHUB_STEP_SUMMARY=$step/output")
+          # The builtin export keeps secrets out of the arguments of a process, but refuses names such as UID and cache-dir.
+          weir_env=(env --)
+          for weir_variable in "${weir_variables[@]}"; do
+            if (export -- "$weir_variable") 2>/dev/null; then export -- "$weir_variable"; else weir_env+=("$weir_variable"); fi
+          done
           [ -z "$2" ] || { cd "$WEIR_CHECKOUT" && cd -- "$2"; } || exit
-          exec "${weir_command[@]}" </dev/null
+          exec "${weir_env[@]}" "${weir_command[@]}" </dev/null
         }
         run_step() { # NAME IF CONTINUE-ON-ERROR SHELL DIRECTORY SCRIPT
           number=$((number + 1))
@@ -160,6 +164,8 @@ runs:
         add_step() {
           local run=${step[run]:-} shell=${step[shell]:-$STEP_SHELL}
           [[ $run == *[![:space:]]* ]] || refuse "the step that ends here has no commands: give it run"
+          [[ $run != *::add-mask::* ]] ||
+            refuse "add-mask in the step that ends here would print its value: pass the value in the input secrets"
           case $shell in
           '') if [ "${GITEA_ACTIONS:-}" = true ]; then shell='bash -e -o pipefail {0}'; else shell='bash -e {0}'; fi ;;
           bash) shell='bash -e -o pipefail {0}' ;;
@@ -191,7 +197,8 @@ runs:
           case $1:$value in
           name:* | run:* | shell:* | working-directory:* | continue-on-error:true | continue-on-error:false) ;;
           if:true | if:false | 'if:always()') ;;
-          if:* | continue-on-error:*) refuse "$1 must be true or false: write the condition as an expression in double braces" ;;
+          if: | continue-on-error:) value=false ;; # from an expression, such as a key that this entry of a matrix lacks
+          if:* | continue-on-error:*) refuse "$1 must be true or false: write the condition as !!(CONDITION) in double braces" ;;
           env:*) refuse "move env to the action's step and name its variables in the input env or secrets, or export them in run" ;;
           *) refuse "a step on weir cannot have $1: see Moving a workflow in weir's manual" ;;
           esac
@@ -252,6 +259,29 @@ runs:
         : "${STEP_STEPS:=}"
         : "${STEP_STEPS:-${STEP_RUN:?nothing was built: the step needs its commands as the input steps}}"
         : "${WEIR_CAPABILITY:?nothing was built: the input capability is empty, as in every pull request from a fork}"
+        refuse() {
+          echo "nothing was built: $*" >&2
+          exit 1
+        }
+
+        # The workflow's variables are read first, because this script's own may have the same names.
+        weir_variables=() weir_secret_flags=() weir_env_text='' weir_secrets_text=''
+        # GITHUB_RUN_ATTEMPT is left out: with a new value, a retry would not find its build.
+        for weir_name in CI GITHUB_{SHA,REF,REF_NAME,REF_TYPE,HEAD_REF,BASE_REF,SERVER_URL,REPOSITORY,REPOSITORY_OWNER} \
+          GITHUB_{EVENT_NAME,WORKFLOW,JOB,RUN_ID,RUN_NUMBER}; do
+          [ -z "$STEP_STEPS" ] || [ -z "${!weir_name+set}" ] || weir_variables+=("$weir_name=${!weir_name}")
+        done
+        for weir_name in ${STEP_ENV:-}; do
+          [ -n "${!weir_name+set}" ] || refuse "the input env names $weir_name, but the step has no such variable"
+          weir_variables+=("$weir_name=${!weir_name}")
+          weir_env_text+="$weir_name=${!weir_name}"$'\n'
+        done
+        for weir_name in $STEP_SECRETS; do
+          : "${!weir_name:?nothing was built: the secret $weir_name is empty}"
+          exec {weir_pipe}< <(printf %s "${!weir_name}")
+          weir_secret_flags+=(--secret "$weir_name:/dev/fd/$weir_pipe")
+          weir_secrets_text+="$weir_name=${!weir_name}"$'\n'
+        done
         flags=()
         eval "flags=($STEP_FLAGS
         )"
@@ -270,34 +300,56 @@ runs:
           return 1
         }
         add_default() { has_flag "$1" || flags+=("$@"); }
-        refuse() {
-          echo "nothing was built: $1" >&2
-          exit 1
+        checksum() { printf '%s\n' "$@" | sha256sum | cut -c 1-16; }
+        repository=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git
+        # The event does not always tell: Gitea's scheduled runs have none, and a server or an owner can hide public repositories.
+        is_private() {
+          [ "$STEP_PRIVATE" = true ] ||
+            [ "$(curl -qs -m 30 -o /dev/null -w '%{http_code}' "$repository/info/refs?service=git-upload-pack")" = 401 ]
         }
         needs_token() {
-          [ "$STEP_PRIVATE" = true ] && [ "$STEP_WORKER_LOGIN" != true ] && [ "$GITHUB_EVENT_NAME" != pull_request_target ] &&
-            ! has_flag --repo && ! has_flag --git-credentials && ! has_flag --git-credentials-env
+          [ "$STEP_WORKER_LOGIN" != true ] && [ "$GITHUB_EVENT_NAME" != pull_request_target ] &&
+            ! has_flag --repo && ! has_flag --git-credentials && ! has_flag --git-credentials-env && is_private
+        }
+        checkout_dir=$PWD
+        run_git() { git -C "$checkout_dir" -c safe.directory="$checkout_dir" "$@"; }
+        has_only_empty_submodules() {
+          [ -e "$checkout_dir/.gitmodules" ] || return 1
+          while IFS= read -rd '' setting; do
+            [ ! -e "$checkout_dir/${setting#*$'\n'}/.git" ] || return 1
+          done < <(run_git config -z -f .gitmodules --get-regexp '^submodule\..*\.path$' 2>/dev/null)
         }
 
-        variable_names=${STEP_ENV:-}
+        for variable in "${weir_variables[@]}"; do
+          has_variable "${variable%%=*}" || flags+=(--env "$variable")
+        done
+        step_id=$GITHUB_RUN_ID/$GITHUB_JOB
+        cache_parts=("$GITHUB_WORKFLOW" "$STEP_MATRIX" "${STEP_CACHE_KEY:-}")
         if [ -n "$STEP_STEPS" ]; then
           [ -z "$STEP_RUN" ] || refuse "give either the input steps or the input run"
           command=(bash -c "$(cat "$RUNNER_TEMP/weir-steps.sh")" steps)
+          for secret in "$STEP_TOKEN" "$WEIR_CAPABILITY"; do
+            [[ -z $secret || "$STEP_STEPS ${flags[*]}" != *"$secret"* ]] ||
+              refuse "everyone could read the run's token or the capability in steps, env or flags: pass it in the input secrets"
+          done
           if needs_token; then
             flags+=(--git-credentials-env STEP_TOKEN)
+            ! has_flag --detach || echo "::warning::The run's token ends with this job, so a detached build may fail to fetch."
           fi
-          # GITHUB_RUN_ATTEMPT is left out: with a new value, a retry would not find its build.
-          for variable_name in CI GITHUB_{SHA,REF,REF_NAME,REF_TYPE,HEAD_REF,BASE_REF,SERVER_URL,REPOSITORY,REPOSITORY_OWNER} \
-            GITHUB_{EVENT_NAME,WORKFLOW,JOB,RUN_ID,RUN_NUMBER}; do
-            [ -z "${!variable_name+set}" ] || variable_names+=" $variable_name"
-          done
+          if [[ ! -e .git && ${GITHUB_ACTION_PATH:-} == "$PWD"/*/.github/* ]]; then # actions/checkout has a path
+            checkout_dir=${GITHUB_ACTION_PATH%/.github/*}
+          fi
+          if ! has_flag --repo && has_only_empty_submodules; then
+            add_default --no-submodules
+          fi
+          # All calls of a reusable workflow have the same job and matrix, and differ only in what they pass to this step.
+          cache_parts+=("$STEP_STEPS" "$STEP_FLAGS" "$weir_env_text")
+          if [ -n "$weir_secrets_text" ]; then # the capability keeps the checksum from revealing a secret
+            step_id+=/$(checksum "$WEIR_CAPABILITY" "$weir_secrets_text")
+          fi
         else
           command=(bash -euo pipefail -c "$STEP_RUN")
         fi
-        for variable_name in $variable_names; do
-          [ -n "${!variable_name+set}" ] || refuse "the input env names $variable_name, but the step has no such variable"
-          has_variable "$variable_name" || flags+=(--env "$variable_name=${!variable_name}")
-        done
 
         if has_flag --commit; then
           : # the workflow has chosen
@@ -306,9 +358,14 @@ runs:
           flags+=(--commit "$STEP_BASE" --commit "$STEP_HEAD")
         else
           checkout=$GITHUB_SHA
-          [ ! -e .git ] || checkout=$(git -c safe.directory="$PWD" rev-parse HEAD)
+          [ ! -e "$checkout_dir/.git" ] || checkout=$(run_git rev-parse HEAD)
           [ "$checkout" = "$GITHUB_SHA" ] ||
             refuse "the runner has checked out $checkout, but the run is for $GITHUB_SHA: add --commit to flags, with the one to build"
+          if [ -n "$STEP_STEPS" ] && [ -e "$checkout_dir/.git" ]; then
+            changed=$(run_git diff --name-only --ignore-submodules HEAD -- 2>/dev/null | sed -n 1p) || true
+            [ -z "$changed" ] || refuse "$changed was changed on the runner, and the build would not see that:" \
+              'move the change into steps, or add --commit "$GITHUB_SHA" to flags'
+          fi
           if [ "${GITEA_ACTIONS:-}" = true ] && [ "$GITHUB_EVENT_NAME" = pull_request ]; then
             flags+=(--commit "$STEP_HEAD") # it gets the check, and Gitea's GITHUB_SHA may be an older commit
           else
@@ -317,14 +374,13 @@ runs:
         fi
         add_default --pool "$STEP_POOL"
         add_default --ci auto
-        add_default --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+        add_default --repo "$repository"
         add_default --cache-hint "$GITHUB_REPOSITORY"
         if [ -n "${STEP_CACHE_KEY:-}" ] && { has_flag --cache-key || ! has_flag --cache; }; then
           refuse "the input cache-key needs --cache in flags, and no --cache-key there"
         fi
         if has_flag --cache; then # an entry of a matrix must never test what another entry has compiled
-          checksum=$(printf '%s\n' "$GITHUB_WORKFLOW" "$STEP_MATRIX" "${STEP_CACHE_KEY:-}" | sha256sum)
-          add_default --cache-key "$GITHUB_JOB ${checksum:0:16}"
+          add_default --cache-key "$GITHUB_JOB $(checksum "${cache_parts[@]}")"
         fi
         read -ra entry <<<"$(tr -d '{}"\n' <<<"$STEP_MATRIX")"
         if [ "${entry[*]:-null}" != null ]; then # gives each entry of a matrix a build of its own
@@ -335,16 +391,12 @@ runs:
           add_default --priority 10
         fi
         if [ "$STEP_DEPLOY" != true ]; then
-          add_default --ci-step "$GITHUB_RUN_ID/$GITHUB_JOB"
+          add_default --ci-step "$step_id"
           add_default --cancel-on-disconnect
         else
           echo "If this step is killed, as Gitea's Cancel does, the deployment still runs: weir job cancel stops it."
         fi
-        for name in $STEP_SECRETS; do
-          : "${!name:?nothing was built: the secret $name is empty}"
-          exec {pipe}< <(printf %s "${!name}")
-          flags+=(--secret "$name:/dev/fd/$pipe")
-        done
+        flags+=("${weir_secret_flags[@]}")
         # Such a line may have been a step of its own, whose failure ended the job.
         if sed '$d' <<<"${STEP_RUN%$'\n'}" | grep -vE '^\s*([#([]|(if|elif|while|until|test) )' | grep '&&' >/dev/null; then
           echo '::warning::The build goes on if a command before && fails. To end it there, put that line in parentheses.'

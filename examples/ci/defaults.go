@@ -51,23 +51,34 @@ func checkDefaults(s step) error {
 	}
 	return errors.Join(errors.Join(errs...),
 		private.with("STEP_ENV=MISSING").check(try{code: 1, words: []string{"the input env names MISSING"}}),
-		checkCacheKeysDiffer(s, s.with(`STEP_MATRIX={"cc": "gcc"}`), s.with(`STEP_MATRIX={"cc": "clang"}`), s.with("GITHUB_WORKFLOW=nightly"),
+		private.with("STEP_ENV=GH_TOKEN", "GH_TOKEN=the-runs-token").check(try{code: 1, words: []string{"everyone could read"}}),
+		checkReusableWorkflow(private),
+		checkFlagDiffers("--cache-key", s, s.with(`STEP_MATRIX={"cc": "gcc"}`), s.with(`STEP_MATRIX={"cc": "clang"}`), s.with("GITHUB_WORKFLOW=nightly"),
 			s.with("STEP_CACHE_KEY=a"), s.with("STEP_CACHE_KEY=a", `STEP_MATRIX={"cc": "gcc"}`)))
 }
 
 // checkCacheKeyCoversFlags checks that entries of a matrix which differ only in --env have separate caches.
 func checkCacheKeyCoversFlags(s step) error {
 	s.script = strings.Replace(s.script, "set -- --cache", `set -- --env "CC=$CC" --cache`, 1)
-	return checkCacheKeysDiffer(s.with("CC=gcc"), s.with("CC=clang"))
+	return checkFlagDiffers("--cache-key", s.with("CC=gcc"), s.with("CC=clang"))
 }
 
-func checkCacheKeysDiffer(steps ...step) error {
+// checkReusableWorkflow checks that calls of one workflow, which have the same job and matrix, share no cache and no result.
+func checkReusableWorkflow(s step) error {
+	s = s.with("STEP_FLAGS=--cache build", "STEP_ENV=CC", "CC=gcc", "STEP_SECRETS=KEY", "KEY=staging")
+	return errors.Join(
+		checkFlagDiffers("--cache-key", s, s.with("CC=clang"), s.with("STEP_STEPS=- run: make CC=tcc"), s.with("STEP_FLAGS=--cache build --env A=b")),
+		checkFlagDiffers("--ci-step", s, s.with("KEY=production")))
+}
+
+// checkFlagDiffers checks that each step passes another value for a flag of weir submit.
+func checkFlagDiffers(flag string, steps ...step) error {
 	var keys []string
 	for _, s := range steps {
 		args, err := s.submitArguments()
-		at := slices.Index(args, "--cache-key")
+		at := slices.Index(args, flag)
 		if at < 0 || slices.Contains(keys, args[at+1]) {
-			return errors.Join(err, fmt.Errorf("%s passes %q, but needs another cache key than %q", s.name, args, keys))
+			return errors.Join(err, fmt.Errorf("%s passes %q, but needs another %s than %q", s.name, args, flag, keys))
 		}
 		keys = append(keys, args[at+1])
 	}

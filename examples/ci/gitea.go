@@ -66,6 +66,7 @@ type gitea struct {
 	dir, url, password string
 	action             string // the text of action.yml, with its settings
 	checkAction        string // the text of check.yml
+	capability         string // of weir's client
 	runner             *exec.Cmd
 	user               string // who calls the API
 	env                []string
@@ -191,7 +192,7 @@ func (g *gitea) pushFiles(repository, branch string, files map[string]string) er
 	if err != nil {
 		return err
 	}
-	remote := strings.Replace(g.url, "//", "//"+g.user+":"+g.password+"@", 1) + "/" + repository
+	remote := g.urlWithLogin() + "/" + repository
 	const clone = `git clone -q "$1" "$2"; cd "$2"; git checkout -q "$3" || git checkout -q -b "$3"`
 	if err := g.runProgram("sh", "-ec", clone, "sh", remote, dir, branch); err != nil {
 		return err

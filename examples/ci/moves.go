@@ -125,6 +125,7 @@ func checkRefusedSteps(dir string, env []string) error {
 		"- uses: actions/setup-go@v5":        "cannot have uses",
 		"- run: a\n  env:\n    A: b":         "move env",
 		"- run: a\n  if: matrix.db == 'sql'": "if must be true or false",
+		`- run: echo "::add-mask::$A"`:       "would print its value",
 		"- run: a\n  shell: pwsh":            "must be bash, sh, python",
 	} {
 		errs = append(errs, s.with("STEP_STEPS="+list).check(try{code: 1, words: []string{"nothing was built", reason}}))
@@ -135,11 +136,12 @@ func checkRefusedSteps(dir string, env []string) error {
 // checkStepsOnWorker checks that steps get their variables on a worker, but not the token, and can be cancelled.
 func checkStepsOnWorker(s step) error {
 	const list = `STEP_STEPS=- run: test "$GITHUB_SHA" = "$(git rev-parse HEAD)" && test "$files" = 'a "b"' && test "$OTHER" = flag
-- run: '! env | grep -e the-runs-token -e ^UNNAMED= && ! grep -r the-runs-token .git "${WEIR_SECRETS:-.git}"'
+- run: '! env | grep -e the-runs.token -e ^UNNAMED= && ! grep -r the-runs.token .git "${WEIR_SECRETS:-.git}"'
 - name: last
   run: exit 3`
 	const cancelled = `STEP_STEPS=- run: trap 'echo "cleans $((1 + 1))"' EXIT; ` + lasting
 	return errors.Join(
+		s.with(`STEP_STEPS=- run: test "$command $flags" = 'a b'`, "STEP_ENV=command flags", "command=a", "flags=b").check(try{}),
 		s.with(list, "STEP_ENV=files OTHER GITHUB_SHA", `files=a "b"`, "OTHER=input", "UNNAMED=1", "STEP_FLAGS=--env OTHER=flag").
 			check(try{code: 1, words: []string{"error: Step 3 (last) failed with exit code 3"}}),
 		s.with(cancelled).check(try{after: "\nlasts long", signal: syscall.SIGTERM, code: 5, words: []string{"cleans 2"}}),

@@ -51,6 +51,10 @@ type result struct {
 // warningInLog is a warning after its line's time. The runner also prints the action's script, which has the word too.
 const warningInLog = "Z ::warning"
 
+// otherCommitInSubdirectory leaves what actions/checkout does with a ref and a path.
+const otherCommitInSubdirectory = "mkdir src; mv .git .github Makefile src; " +
+	"git -C src -c user.name=A -c user.email=a@example.org commit --allow-empty -m other"
+
 var workflows = []workflow{
 	{
 		repository: "plain", file: "github.yml",
@@ -76,8 +80,7 @@ var workflows = []workflow{
 		again: &result{"failure success", []string{"tests sqlite", "tests broken", "Nothing runs again"}, "the same build"},
 	},
 	{
-		// With a cache, each entry has its own key, and weir cannot tell that the builds are the same.
-		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", "", "flags: --cache '~/.cache'", ""},
+		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", ""},
 		first: result{"success success", []string{"reach the job only with --env", `with the name "matrix / test (db: `}, "Nothing runs again"},
 	},
 	{repository: "private", file: "github-private.yml", isPrivate: true, first: result{"success", []string{"tests default"}, warningInLog}},
@@ -88,6 +91,19 @@ var workflows = []workflow{
 	{
 		repository: "input-run", file: "github-private.yml", edits: []string{"steps: |\n            - run:", "run:"},
 		first: result{"success", []string{"tests default"}, "git credentials"},
+	},
+	{
+		repository: "token-in-steps", file: "github-private.yml", edits: []string{"make test", "make test TOKEN=${{ github.token }}"},
+		first: result{"failure", []string{"Z nothing was built: everyone could read"}, "tests default"},
+	},
+	{
+		repository: "changed-on-runner", file: "github-private.yml", edits: []string{"checkout@v4", "checkout@v4\n      - run: echo >>Makefile"},
+		first: result{"failure", []string{"Makefile was changed on the runner"}, "tests default"},
+	},
+	{
+		repository: "other-commit-in-subdirectory", file: "github-private.yml",
+		edits: []string{"checkout@v4", "checkout@v4\n      - run: " + otherCommitInSubdirectory, "./.github", "./src/.github"},
+		first: result{"failure", []string{"Z nothing was built: the runner has checked out"}, "tests default"},
 	},
 	{repository: "artifacts", file: "github-artifacts.yml", first: result{"success success", []string{"compiled app with --self-test"}, warningInLog}},
 	{
@@ -105,7 +121,9 @@ var workflows = []workflow{
 // standInActions replace the actions that the runner would fetch from the internet.
 var standInActions = map[string]string{
 	"checkout": `git init -q; git -c http.extraHeader="Authorization: token ${{ github.token }}" \
-        fetch -q "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"; git checkout -q FETCH_HEAD`,
+        fetch -q "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"; git checkout -q FETCH_HEAD
+        git remote add origin "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+        [ "${{ inputs.submodules }}" != true ] || git submodule update --init`,
 	"upload-artifact": "echo nothing is uploaded",
 }
 
@@ -125,7 +143,8 @@ func checkOnGitea(dir string, env []string) error {
 	if err := g.startServerAndRunner(); err != nil {
 		return err
 	}
-	if err := configureGitea(g, string(capability)); err != nil {
+	g.capability = string(capability)
+	if err := configureGitea(g); err != nil {
 		return err
 	}
 	settings := []string{"'WEIR_POOL'", "gitea"}
@@ -159,6 +178,8 @@ func checkOnGitea(dir string, env []string) error {
 	for _, w := range workflows {
 		runCheck(w.repository, w.checkRuns)
 	}
+	runCheck("submodules", checkSubmodules)
+	runCheck("hidden-repository", checkHiddenRepository)
 	runCheck("own-pull-request", checkOwnPullRequest)
 	runCheck("reopened-pull-request", checkReopenedPullRequest)
 	runCheck("fork-without-workflow", checkForkWithoutWorkflow)
@@ -169,18 +190,18 @@ func checkOnGitea(dir string, env []string) error {
 }
 
 // configureGitea adds the secrets, variables and actions that the workflows use.
-func configureGitea(g *gitea, capability string) error {
+func configureGitea(g *gitea) error {
 	var token struct{ SHA1 string }
 	errs := []error{
 		g.callAPI("POST", "/users/"+giteaUser+"/tokens", map[string]any{"name": "status", "scopes": []string{"write:repository"}}, &token),
 		g.callAPI("POST", "/user/actions/variables/WEIR_FORK_POOL", map[string]string{"value": os.Getenv("WEIR_POOL")}, nil),
 		g.callAPI("POST", "/orgs", map[string]string{"username": "actions"}, nil),
 	}
-	for name, value := range map[string]string{"WEIR_CAPABILITY": capability, "WEIR_STATUS_TOKEN": token.SHA1, "DEPLOY_TOKEN": "swordfish"} {
+	for name, value := range map[string]string{"WEIR_CAPABILITY": g.capability, "WEIR_STATUS_TOKEN": token.SHA1, "DEPLOY_TOKEN": "swordfish"} {
 		errs = append(errs, g.callAPI("PUT", "/user/actions/secrets/"+name, map[string]string{"data": value}, nil))
 	}
 	for name, script := range standInActions {
-		action := "runs:\n  using: composite\n  steps:\n    - shell: bash\n      run: |\n        " + script
+		action := "inputs: {submodules: {}}\nruns:\n  using: composite\n  steps:\n    - shell: bash\n      run: |\n        " + script
 		errs = append(errs,
 			g.callAPI("POST", "/orgs/actions/repos", map[string]string{"name": name, "default_branch": "v4"}, nil),
 			g.pushFiles("actions/"+name, "v4", map[string]string{"action.yml": action}))

@@ -135,3 +135,15 @@
     - run: mkfifo pipe; (echo served >pipe) >log 2>&1 &
     - run: cat
     - run: grep served pipe
+- name: names-that-bash-refuses
+  needsRunner: true
+  steps: |
+    - run: printf 'cache-dir=here\nUID=4711\n' >>"$GITHUB_ENV"
+    - run: env | grep -x cache-dir=here
+- name: empty-conditions
+  needsWorker: true
+  failedStep: 2
+  steps: |
+    - run: echo runs only with coverage; exit 2
+      if: ${{ matrix.coverage }}
+    - run: exit 1
