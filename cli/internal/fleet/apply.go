@@ -80,6 +80,9 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 	if o.HasWorkerFlags {
 		return cmdenv.UsageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
+	if zone := f.Zones[f.Name]; zone != "" { // only release 0.6.0 has written zones into these files
+		e.PrintStatus("%s puts a new node into zone %s. If that is out of date, change `zone` in /etc/weir/%s", file, zone, setup.NodeConfig)
+	}
 	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
 	return applyNode(ctx, e, f, o)
 }

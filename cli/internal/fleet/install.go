@@ -64,6 +64,9 @@ func (s *installer) install(ctx context.Context, nodes []string, isGiven func(fl
 	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
 		return err
 	}
+	if err := s.confirmAtTerminal(s.describeZoneDoubts()); err != nil {
+		return err
+	}
 	wrongProfile, err := s.measureRoundTrips()
 	if err != nil {
 		return cmdenv.UsageError("%w\nNothing has been changed. Fix this and run the command again", err)
@@ -95,7 +98,7 @@ type installer struct {
 	pins          []mtls.Pin
 	members       []*pb.Member
 	nodeVersions  []string
-	runningZones  map[string]string // by the names of the nodes that have one
+	memberZones   map[string]string // by the names of the members that have one
 	agreedLevel   uint32
 	hadNoMajority bool
 	listedPools   []*pb.Pool
@@ -108,7 +111,7 @@ type sshMachine struct {
 	sshshell.Destination
 	address    string      // HOST or HOST:PORT after =
 	node       *setup.Node // nil: it is only a worker
-	zone       string      // of --zone
+	zone       string      // of --zone; after chooseZone, the zone that the node has or gets
 	workerName string      // empty: it is only a node
 	remote     *setup.Remote
 	identity   setup.Identity // what it is in the cluster already
@@ -139,7 +142,7 @@ func (s *installer) checkMachines(ctx context.Context) error {
 			err = s.recognizeMachine(m)
 		}
 		if err == nil {
-			err = s.recordZone(m)
+			err = s.chooseZone(m)
 		}
 		errs = append(errs, m.describeError(err))
 		if err == nil {
@@ -189,6 +192,7 @@ type machineFiles struct {
 
 func (s *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFiles) setup.Request {
 	f := *files.nodes[m.node.Name]
+	f.SetZone(m.zone)
 	if m.becomesNode() {
 		f.Settings, f.Profile = s.inherited.node.Settings, cmp.Or(s.inherited.node.Profile, f.Profile)
 	}

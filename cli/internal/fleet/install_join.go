@@ -62,6 +62,11 @@ func (s *installer) updateJoin(ctx context.Context, m *sshMachine) (said string,
 		return "", err
 	}
 	defer m.remote.Close()
+	identity, err := m.remote.ReadIdentity(s.pins)
+	if err != nil {
+		return "", err
+	}
+	f.SetZone(identity.Zone) // release 0.6.0 would take a configuration with another zone for an edited one
 	said, err = m.remote.UpdateJoin(&f)
 	return keepNotices(said), err
 }

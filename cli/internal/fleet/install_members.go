@@ -34,12 +34,9 @@ func (s *installer) learnMembers(ctx context.Context) error {
 	}
 	defer cl.Close()
 	var newest *pb.NodeStatus
-	s.runningZones = map[string]string{}
-	for _, r := range cl.Survey(ctx) {
+	reports := cl.Survey(ctx)
+	for _, r := range reports {
 		s.noteVersion(r.Status)
-		if r.Status.GetZone() != "" {
-			s.runningZones[r.Status.Name] = r.Status.Zone
-		}
 		if len(r.Status.GetMembers()) > 0 && r.Status.CommitIndex >= newest.GetCommitIndex() {
 			newest = r.Status
 		}
@@ -55,6 +52,9 @@ func (s *installer) learnMembers(ctx context.Context) error {
 	}
 	s.members = newest.Members
 	s.plan.SetMembers(newest.Members)
+	if len(s.machines) > 0 { // only nodes so far
+		s.learnZones(ctx, cl, reports)
+	}
 	if len(s.Workers) > 0 {
 		s.learnPools(ctx, cl)
 	}

@@ -226,7 +226,7 @@ func (s *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 	if err := errors.Join(s.rememberPackages(), s.savePoolCapability()); err != nil {
 		return machineFiles{}, err
 	}
-	if len(s.added)+len(s.plan.Others)+len(s.Zones) > 0 { // the old files of the first nodes would let them begin a cluster, or lack zones
+	if len(s.added)+len(s.plan.Others) > 0 { // the old files of the first nodes would let them begin a cluster
 		if err := s.dir.writePlan(s.plan); err != nil {
 			s.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
 		}

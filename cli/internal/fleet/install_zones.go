@@ -3,6 +3,7 @@ package fleet
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -47,28 +48,82 @@ func (s *installer) planZones() error {
 	return nil
 }
 
-// recordZone puts a machine's zone into the plan. Set-up does not change the zone of a node that exists.
-func (s *installer) recordZone(m *sshMachine) error {
+// learnZones asks the leader for the members' zones, since it also knows those of members that are down. Without a
+// leader, only the zones of the nodes that answer are known.
+func (s *installer) learnZones(ctx context.Context, cl *client.Client, reports []client.NodeReport) {
+	s.memberZones = map[string]string{}
+	if !s.hadNoMajority {
+		ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
+		defer cancel()
+		recorded, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // describeZoneDoubts names a node that gets no zone
+		for _, m := range recorded.GetMembers() {
+			s.memberZones[m.Name] = m.Role.GetZone()
+		}
+	}
+	for _, r := range reports {
+		if r.Status.GetZone() != "" { // the leader may not have recorded a change yet
+			s.memberZones[r.Status.Name] = r.Status.Zone
+		}
+	}
+}
+
+// chooseZone settles a node's zone. A new machine gets the zone of --zone, or else that of the member that it replaces.
+// Set-up does not change the zone of a node that exists.
+func (s *installer) chooseZone(m *sshMachine) error {
 	if m.node == nil {
 		return nil
 	}
 	name := m.node.Name
 	switch {
-	case m.zone == "" && m.becomesNode() && s.plan.Zones[name] == "" && len(s.plan.Zones)+len(s.runningZones) > 0:
-		s.PrintStatus("warning: node %s gets no zone, although others have one: add --zone ZONE=%s", name, m.Text)
-	case m.zone == "" || m.zone == s.plan.Zones[name]:
-	case !m.becomesNode() && m.zone != s.runningZones[name]:
+	case m.becomesNode() && m.zone == "" && s.memberZones[name] != "":
+		m.zone = s.memberZones[name]
+		s.PrintStatus("node %s gets zone %s, as the cluster has it", name, ui.Clean(m.zone))
+	case m.becomesNode():
+	case m.zone == "" || m.zone == m.identity.Zone || m.zone == s.memberZones[name]:
+		m.zone = m.identity.Zone
+	default:
 		return fmt.Errorf("it is a node already, and not in zone %s: set `zone: %[1]s` in its /etc/weir/%s, and restart it when `weir raft may-stop %s` says yes",
 			m.zone, setup.NodeConfig, name)
-	default:
-		s.plan.SetZone(name, m.zone)
 	}
 	return nil
 }
 
+// listZones returns the zones that the cluster has before this run, sorted.
+func (s *installer) listZones() []string {
+	zones := slices.Collect(maps.Values(s.memberZones))
+	for _, m := range s.machines {
+		zones = append(zones, m.identity.Zone)
+	}
+	slices.Sort(zones)
+	return slices.DeleteFunc(slices.Compact(zones), func(zone string) bool { return zone == "" })
+}
+
+// describeZoneDoubts names the new nodes that begin a zone, since its name may be mistyped, and those that get no
+// zone although others have one. It returns "" if there are none.
+func (s *installer) describeZoneDoubts() string {
+	zones := s.listZones()
+	if len(zones) == 0 {
+		return ""
+	}
+	var doubts []string
+	for _, m := range s.machines {
+		switch {
+		case !m.becomesNode() || slices.Contains(zones, m.zone):
+		case m.zone == "":
+			doubts = append(doubts, fmt.Sprintf("Node %s gets no zone, although others have one: add --zone ZONE=%s.", m.node.Name, m.Text))
+		default:
+			doubts = append(doubts, fmt.Sprintf("Node %s begins the new zone %s.", m.node.Name, m.zone))
+		}
+	}
+	if len(doubts) == 0 {
+		return ""
+	}
+	return ui.Clean(fmt.Sprintf("%s So far the cluster has these zones: %s.", strings.Join(doubts, " "), strings.Join(zones, ", ")))
+}
+
 // checkTakesZone refuses a weir that would set a node up without its zone.
 func (s *installer) checkTakesZone(m *sshMachine) error {
-	if !m.becomesNode() || s.plan.Zones[m.node.Name] == "" || m.remote.TakesZones() {
+	if !m.becomesNode() || m.zone == "" || m.remote.TakesZones() {
 		return nil
 	}
 	return fmt.Errorf("weir %s is too old to be set up with a zone: use a later release, or leave out --zone and set `zone` in /etc/weir/%s afterwards",
@@ -124,7 +179,7 @@ func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 
 // reportZones says which zones the cluster could lose, once the leader has had time to spread the votes.
 func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
-	if len(s.plan.Zones) == 0 || !slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil }) {
+	if !slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.zone != "" }) {
 		return
 	}
 	var report *pb.AutopilotStatus
@@ -133,7 +188,7 @@ func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
 		report, _ = admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range report.GetMembers() {
 			isKnown := m.Role.GetZone() != "" && (m.Stable || len(report.ZoneTolerance.GetNotSurvived()) == 0)
-			if s.isNamedNode(m.Name) && s.plan.Zones[m.Name] != "" && !isKnown {
+			if s.isNamedNodeWithZone(m.Name) && !isKnown {
 				problems = append(problems, ui.Clean(m.Name)+" is not stable yet")
 			}
 		}
@@ -144,6 +199,6 @@ func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
 	}
 }
 
-func (s *installer) isNamedNode(name string) bool {
-	return slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil && m.node.Name == name })
+func (s *installer) isNamedNodeWithZone(name string) bool {
+	return slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.zone != "" && m.node.Name == name })
 }

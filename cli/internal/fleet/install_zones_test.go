@@ -2,10 +2,12 @@ package fleet
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 )
@@ -31,6 +33,34 @@ func TestSetupSSHReadsZones(t *testing.T) {
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", flags, got, want)
+		}
+	}
+}
+
+func TestSetupSSHTakesZonesFromTheCluster(t *testing.T) {
+	for _, c := range []struct {
+		node, flag string
+		identity   setup.Identity
+		wantZone   string
+		wantSaid   string
+	}{
+		{node: "n3", wantZone: "lon"},
+		{node: "n3", flag: "fra", wantZone: "fra"},
+		{node: "n3", flag: "Lon", wantZone: "Lon", wantSaid: "n3 begins the new zone Lon. So far the cluster has these zones: fra, lon."},
+		{node: "n4", wantSaid: "n4 gets no zone"},
+		{node: "n3", identity: setup.Identity{Node: "n3", Zone: "ams"}, wantZone: "ams"},
+		{node: "n3", flag: "fra", identity: setup.Identity{Node: "n3", Zone: "lon"}, wantZone: "fra", wantSaid: "a node already"},
+	} {
+		m := &sshMachine{node: &setup.Node{Name: c.node}, zone: c.flag, identity: c.identity}
+		s := &installer{Env: &cmdenv.Env{Stderr: io.Discard}, machines: []*sshMachine{m}}
+		s.memberZones = map[string]string{"n1": "fra", "n3": "lon"}
+		err := s.chooseZone(m)
+		said := s.describeZoneDoubts()
+		if err != nil {
+			said = err.Error()
+		}
+		if m.zone != c.wantZone || !strings.Contains(said, c.wantSaid) || (said == "") != (c.wantSaid == "") {
+			t.Errorf("%+v: zone %q, and it says %q", c, m.zone, said)
 		}
 	}
 }

@@ -175,9 +175,6 @@ func (r *reclaimer) addToPlan(n *reclaimedNode) error {
 	if _, _, err := r.plan.FindOrAddNode(n.node.Name + "=" + n.node.Address()); err != nil {
 		return err
 	}
-	if n.settings.Zone != "" {
-		r.plan.SetZone(n.node.Name, n.settings.Zone)
-	}
 	if r.plan.Logins == nil {
 		r.plan.Logins = map[string]string{}
 	}

@@ -111,7 +111,7 @@ func addWorkerHost(hosts []Host, added Host) []Host {
 
 // Identity is what a machine's own files say that it is in one cluster. The names are empty if it lacks the role.
 type Identity struct {
-	Node         string
+	Node, Zone   string
 	Worker, Pool string
 }
 
@@ -127,7 +127,7 @@ func (r *Remote) ReadIdentity(ours []mtls.Pin) (id Identity, err error) {
 	keys := cmp.Or(node["tls-dir"].Value, tlsDir)
 	certs := parseCertificates(read(keys + "/" + certFile))
 	if len(certs) > 0 && sharePin(PinsOf(read(keys+"/"+caFile)), ours) {
-		id.Node = mtls.NodeName(certs[0])
+		id.Node, id.Zone = mtls.NodeName(certs[0]), node["zone"].Value
 	}
 	text := strings.TrimPrefix(cmp.Or(worker["connect"].Value, workerCap), "@")
 	if !strings.Contains(text, "://") {

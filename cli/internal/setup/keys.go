@@ -17,7 +17,7 @@ import (
 // NodeSettings are what a plan says about a node, as its own machine has them.
 type NodeSettings struct {
 	Node
-	Profile, Zone   string
+	Profile         string
 	BootstrapExpect string
 	GossipKey       string // empty: it has none
 }
@@ -34,7 +34,7 @@ func (r *Remote) ReadNodeSettings(t NodeTLS) (s NodeSettings, err error) {
 		return s, fmt.Errorf("%s/%s does not say where others reach the node: add `advertise: HOST:PORT`", configDir, NodeConfig)
 	}
 	s.Node = parseNode(mtls.NodeName(t.Certificate) + "=" + address)
-	s.Profile, s.Zone = cmp.Or(settings["profile"].Value, "default"), settings["zone"].Value
+	s.Profile = cmp.Or(settings["profile"].Value, "default")
 	s.BootstrapExpect = settings["bootstrap-expect"].Value
 	s.GossipKey, err = r.readFile(t.dir + "/" + gossipFile)
 	return s, err
@@ -47,9 +47,6 @@ func PlanOfNodes(nodes []NodeSettings) (Plan, error) {
 	for _, n := range nodes {
 		areFirstNodes = areFirstNodes && n.BootstrapExpect == fmt.Sprint(len(nodes))
 		p.Nodes = append(p.Nodes, n.Node)
-		if n.Zone != "" {
-			p.SetZone(n.Name, n.Zone)
-		}
 	}
 	if !areFirstNodes {
 		p.Nodes, p.Added = p.Nodes[:1:1], p.Nodes[1:]

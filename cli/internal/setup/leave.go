@@ -13,7 +13,6 @@ import (
 func (p *Plan) RemoveNode(name string) {
 	hasName := func(n Node) bool { return n.Name == name }
 	delete(p.Logins, name)
-	delete(p.Zones, name)
 	p.Added, p.Others = slices.DeleteFunc(p.Added, hasName), slices.DeleteFunc(p.Others, hasName)
 	if !slices.ContainsFunc(p.Nodes, hasName) {
 		return

@@ -61,6 +61,7 @@ func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error)
 	have, _ := m.readIfExists(configDir + "/" + NodeConfig) // checkConfig reports the error
 	settings := m.readSettings(NodeConfig)
 	f.Settings = cmp.Or(m.readAddedSettings(NodeConfig), f.Settings)
+	f.SetZone(cmp.Or(f.Zones[f.Name], settings["zone"].Value))
 	joinSetting, joins := settings["join"]
 	var join []string
 	for _, item := range joinSetting.Content {

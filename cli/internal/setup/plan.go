@@ -27,7 +27,8 @@ const format = 1
 // DefaultPort is that of a node whose address has none.
 const DefaultPort = "7000"
 
-// Plan describes a cluster. It has no secrets.
+// Plan describes a cluster. It has no secrets. It has no zones either, because the operator changes a zone on the
+// node, and only the cluster learns of that. The key "zones" in a plan of release 0.6.0 is ignored.
 type Plan struct {
 	Format  int    `json:"weir_setup"`
 	Nodes   []Node `json:"nodes"`
@@ -39,7 +40,6 @@ type Plan struct {
 	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams
 
 	Logins map[string]string `json:"logins,omitempty"` // by a node's name: its destination for ssh
-	Zones  map[string]string `json:"zones,omitempty"`  // by a node's name; releases up to 0.5.0 ignore and drop them
 
 	// Releases up to 0.4.0 wrote neither of these, and drop them when they extend a plan.
 	Workers  []PlannedWorker `json:"workers,omitempty"`  // those that weir setup ssh has added
@@ -128,9 +128,6 @@ func (p Plan) checkSettings() error {
 		if err := fsm.ValidateName("node", n.Name); err != nil {
 			return err
 		}
-		if err := fsm.ValidateZone(p.Zones[n.Name]); err != nil {
-			return err
-		}
 		for _, earlier := range nodes[:i] {
 			if earlier.Host == n.Host {
 				return fmt.Errorf("host %s is named twice: each node needs a machine of its own", n.Host)
@@ -148,14 +145,6 @@ func (p Plan) AllNodes() []Node { return slices.Concat(p.Nodes, p.Added) }
 
 // knownNodes also returns the members that set-up has no keys for.
 func (p Plan) knownNodes() []Node { return slices.Concat(p.AllNodes(), p.Others) }
-
-// SetZone notes the zone of a node.
-func (p *Plan) SetZone(node, zone string) {
-	if p.Zones == nil {
-		p.Zones = map[string]string{}
-	}
-	p.Zones[node] = zone
-}
 
 // SetMembers notes the members of the running cluster that the plan lacks.
 func (p *Plan) SetMembers(members []*pb.Member) {
@@ -216,6 +205,9 @@ type NodeFile struct {
 	TLS  map[string]string `json:"tls"` // the content of each of TLSFiles
 
 	Settings string `json:"settings,omitempty"` // further ones for a new node, in YAML
+
+	// Zones has the node's zone under the node's name. It is a map because release 0.6.0 reads and writes it as one.
+	Zones map[string]string `json:"zones,omitempty"`
 }
 
 // TLSFiles are the files of a node's TLS directory, in the order in which they are written.
@@ -232,6 +224,9 @@ func (f NodeFile) Node() Node {
 	nodes := f.AllNodes()
 	return nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.Name == f.Name })]
 }
+
+// SetZone sets the zone of the file's node. An empty zone means none.
+func (f *NodeFile) SetZone(zone string) { f.Zones = map[string]string{f.Name: zone} }
 
 // listPeers returns the nodes that the file's node joins: all others.
 func (f NodeFile) listPeers() []Node {
@@ -278,5 +273,5 @@ func ParseNodeFile(text []byte) (f NodeFile, err error) {
 		len(parseCertificates([]byte(f.TLS[certFile]))) == 0 {
 		return f, ErrNotSetupFile
 	}
-	return f, nil
+	return f, fsm.ValidateZone(f.Zones[f.Name])
 }

@@ -49,7 +49,7 @@ const RemoteProtocol = "weir setup protocol 1"
 // proxy, and test the work directory.
 const RemoteSettingsFlag = "takes-settings"
 
-// RemoteZonesFlag is a flag of weir setup remote in the releases after 0.5.0. These know Plan.Zones and StepMeasure.
+// RemoteZonesFlag is a flag of weir setup remote in the releases after 0.5.0. These know NodeFile.Zones and StepMeasure.
 const RemoteZonesFlag = "takes-zones"
 
 // Remote is a machine that weir setup ssh is logged in to.

@@ -23,9 +23,17 @@ func TestSetupWithZones(t *testing.T) {
 	own.await("weir raft autopilot health" + asAdmin + " | grep 'n4 *fra *standby'")
 	named["n1"].expect("cat /etc/weir/node.yaml", 0, "n4.example.org:7000")
 
+	// The machine that replaces a node gets the zone that the node had last.
+	n3 := named["n3"]
+	n3.run("sed -i 's/^zone:.*/zone: london/' /etc/weir/node.yaml; systemctl restart weir-server")
+	own.await("weir raft autopilot health" + asAdmin + " | grep 'n3 *london'")
+	n3.run("systemctl stop weir-server; rm -r /var/lib/weir/* /etc/weir/tls /etc/weir/node.yaml")
+	own.expect(replaceNode, 0, "node n3 gets zone london")
+	own.await("weir status" + asAdmin + " | grep 'survives the loss of any zone'")
+
 	for _, name := range []string{"n1", "n4"} {
 		named[name].run("systemctl kill --signal KILL weir-server; systemctl stop weir-server")
 	}
 	own.run("weir submit --connect weir-cluster/ci.cap --pool linux -- true")
-	own.await("weir status" + asAdmin + " | grep 'would not survive the loss of zone ams or lon'")
+	own.await("weir status" + asAdmin + " | grep 'would not survive the loss of zone ams or london'")
 }
