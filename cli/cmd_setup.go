@@ -14,7 +14,7 @@ const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's mac
 func newSetup(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "setup", Short: "Set up, extend and upgrade a cluster",
-		Long: "Set up a cluster on machines with systemd: in one command over ssh, or in three steps with weir's package. " +
+		Long: "Set up a cluster on machines with systemd: in one command over ssh, or in three steps without ssh. " +
 			"Each command can be repeated.",
 		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
 			"  # Or without ssh. On your machine:\n" +

@@ -20,7 +20,8 @@ func newSetupApply(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply FILE", Short: "Make this machine a node or a worker, and start it",
 		Long: "Make this machine a node or a worker: write its keys and configuration to /etc/weir, and start its service, " +
-			"now and at every boot. This needs root, systemd and weir's package.\n\n" +
+			"now and at every boot. This needs root and systemd. On a machine without weir's package, it installs this program " +
+			"as /usr/local/bin/weir.\n\n" +
 			"FILE is a node's file from `weir setup plan`, or any worker capability. A worker runs commands, and also containers " +
 			"if this machine can isolate them. The command never replaces keys, data, " +
 			"or a configuration that you have edited.\n\n" +

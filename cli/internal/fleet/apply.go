@@ -71,6 +71,10 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 		if kind != "worker" {
 			return cmdenv.UsageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
 		}
+		check := func(m setup.Machine) error { return checkWorkerMachine(ctx, m, o.Worker, true) }
+		if err := installMissingProgram(ctx, e, setup.WorkerService, check); err != nil {
+			return err
+		}
 		return applyWorker(ctx, e, o)
 	}
 	f, err := setup.ParseNodeFile([]byte(text))
@@ -84,7 +88,30 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 		e.PrintStatus("%s puts a new node into zone %s. If that is out of date, change `zone` in /etc/weir/%s", file, zone, setup.NodeConfig)
 	}
 	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
+	check := func(m setup.Machine) error {
+		return errors.Join(m.CheckNode(f), checkNodeMachine(ctx, e, m, f, o.BehindNAT))
+	}
+	if err := installMissingProgram(ctx, e, setup.NodeService, check); err != nil {
+		return err
+	}
 	return applyNode(ctx, e, f, o)
+}
+
+// installMissingProgram gives a machine without the package this program, its users and its units, as weir setup ssh
+// does. It changes nothing on a machine that fails the check.
+func installMissingProgram(ctx context.Context, e *cmdenv.Env, service setup.Service, check func(setup.Machine) error) error {
+	_, err := service.OpenMachine(ctx)
+	if !errors.Is(err, setup.ErrNoService) || hasFile(setup.PackagedProgram) { // the next step reports the error
+		return nil
+	}
+	if err := check(setup.Machine{Root: "/"}); err != nil {
+		return cmdenv.UsageError("%w", err)
+	}
+	if err := setup.InstallProgram(ctx); err != nil {
+		return fmt.Errorf("install weir: %w", err)
+	}
+	e.PrintStatus("installed this program as %s with its services, since the machine lacks weir's package", setup.PlainProgram)
+	return nil
 }
 
 func applyNode(ctx context.Context, e *cmdenv.Env, f setup.NodeFile, o ApplyOptions) error {

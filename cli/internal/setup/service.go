@@ -28,9 +28,12 @@ var (
 	WorkerService = Service{"weir-worker", BuildAccount, "/nonexistent"}
 )
 
+// ErrNoService means that neither the package nor InstallProgram has installed a service.
+var ErrNoService = errors.New("this machine has no service")
+
 // OpenMachine returns this machine, if the service can be set up on it.
 func (s Service) OpenMachine(ctx context.Context) (m Machine, err error) {
-	const install = "install weir's .deb or .rpm package first"
+	const install = "install weir's .deb or .rpm package again"
 	if os.Geteuid() != 0 {
 		return m, fmt.Errorf("only root can write to %s and start %s: run the command with sudo", configDir, s.Unit)
 	}
@@ -41,7 +44,7 @@ func (s Service) OpenMachine(ctx context.Context) (m Machine, err error) {
 	case err != nil:
 		return m, err
 	case !isInstalled:
-		return m, fmt.Errorf("this machine has no service %s: %s", s.Unit, install)
+		return m, fmt.Errorf("%w %s: %s", ErrNoService, s.Unit, install)
 	}
 	account, err := user.Lookup(s.account)
 	if err != nil {

@@ -98,7 +98,8 @@ func checkSetup(t *testing.T, program, deb string) {
 // checkRefusals runs while n1 and n2 are nodes, and n3 has only the package and its file.
 func checkRefusals(own, n3 *machine) {
 	own.expect("weir setup finish --wait 1s", 3, "n3.example.org:7000: connect: connection refused: check that")
-	own.expect("weir setup apply weir-cluster/worker.cap", 2, "install weir's .deb or .rpm package first")
+	own.expect("weir setup apply weir-cluster/n1.setup", 2, "the file is for n1.example.org")
+	own.run("[ ! -e /usr/local/bin/weir ]") // a refused file installs nothing
 	own.expect("weir setup apply weir-cluster/plan.json", 2, "not the file of one machine")
 	own.copyTo(n3, "weir-cluster/n1.setup")
 	n3.expect("weir setup apply n1.setup", 2, "the file is for n1.example.org, but this machine is n3.example.org")
