@@ -80,7 +80,7 @@ func newSetupFinish(e *cmdenv.Env) *cobra.Command {
 func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 	var o fleet.InstallOptions
 	c := &cobra.Command{
-		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",
+		Use: "ssh [NODE...]", Short: "Set up, extend or restore a cluster over ssh",
 		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
 			"in as root. The command checks all machines, installs weir, starts the nodes and workers, and runs test builds. " +
 			"Workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
@@ -90,13 +90,20 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 			"The command measures the round trips between the nodes, and warns if the profile does not suit them.\n\n" +
 			"After a failure, run the command again. Later, in or beside the cluster's directory, it adds the machines that you name, " +
 			"with the package and the settings of the others. With --pool, workers join another pool, which is created if necessary. It " +
-			"upgrades no node or worker, and changes nothing on a machine of another cluster.",
+			"upgrades no node or worker, and changes nothing on a machine of another cluster.\n\n" +
+			"If all nodes are lost, name empty machines at the old addresses, and give a snapshot with --restore. The named nodes become " +
+			"the whole cluster, and workers and clients keep their capabilities. The command refuses while an old node answers. " +
+			"It says what the restore does, and asks whether the old nodes are off.",
 		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
 			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
 			"  weir setup ssh n1 n2 n3 --zone fra=n1 --zone ams=n2 --zone lon=n3\n" +
 			"  weir setup ssh --worker w3\n" +
-			"  weir setup ssh --worker w4 --pool arm",
+			"  weir setup ssh --worker w4 --pool arm\n" +
+			"  weir setup ssh n1 n2 n3 --restore weir.snap",
 		RunE: func(c *cobra.Command, nodes []string) error {
+			if c.Flags().Changed("restore") && o.Restore == "" {
+				return cmdenv.UsageError("--restore is empty: name a snapshot")
+			}
 			return fleet.InstallOverSSH(c.Context(), e, nodes, o, c.Flags().Changed)
 		},
 	}
@@ -107,6 +114,8 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.Pool, &o.Profile)
 	addSSHUserFlag(&o.SSHUser, c)
+	c.Flags().StringVar(&o.Restore, "restore", "", "restore this `snapshot` onto empty nodes: a file, or s3://BUCKET/NAME")
+	c.Flags().BoolVar(&o.Yes, "yes", false, "with --restore: confirm that the old nodes are off")
 	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
 	c.Flags().DurationVar(&o.Wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")
 	e.AddProxyFlag(c.Flags())

@@ -102,12 +102,13 @@ func connectWith(e *cmdenv.Env, file string, retryFor time.Duration) (*client.Cl
 	return client.New(c, o)
 }
 
-// createAdmin waits for all nodes, so that a closed port shows now and not at the first failure.
-// Then it makes the admin capability.
-func (f finisher) createAdmin(ctx context.Context) error {
-	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
+// newestTLSDir returns the directory of the newest certificate among the nodes that must be ready.
+func (f finisher) newestTLSDir() string { return f.dir.tlsDir(f.nodes[len(f.nodes)-1]) }
+
+// awaitNodes waits for all nodes, so that a closed port shows now and not at the first failure.
+func (f finisher) awaitNodes(ctx context.Context) error {
 	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
-	cl, err := tlsdir.ClientAsNode(f.Env, tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
+	cl, err := tlsdir.ClientAsNode(f.Env, f.newestTLSDir(), f.plan.Addresses(), f.wait) // all, to notice a second cluster
 	if err != nil {
 		return err
 	}
@@ -119,9 +120,23 @@ func (f finisher) createAdmin(ctx context.Context) error {
 		return err
 	}
 	f.PrintStatus("the nodes are ready")
+	return nil
+}
+
+// createAdmin waits for the nodes, and makes the admin capability.
+func (f finisher) createAdmin(ctx context.Context) error {
+	if err := f.awaitNodes(ctx); err != nil {
+		return err
+	}
 	if _, err := os.Stat(f.adminFile()); err == nil {
 		return nil
 	}
+	tlsDir := f.newestTLSDir()
+	cl, err := tlsdir.ClientAsNode(f.Env, tlsDir, f.plan.Addresses(), f.wait)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
 	return capfile.Mint(f.Env, f.adminFile(), func(hash []byte) (*pb.NewCapability, error) {
 		made, err := cl.Admin().AdminInit(ctx, &pb.AdminInitRequest{TokenSha256: hash})
 		if client.Reason(err) == reason.Refused {

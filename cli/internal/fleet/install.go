@@ -30,6 +30,9 @@ type InstallOptions struct {
 	SSHUser            SSHUser
 	Teams, BehindNAT   bool
 	Wait               time.Duration
+
+	Restore string // a snapshot for empty nodes; empty: none
+	Yes     bool   // the old nodes are off
 }
 
 // InstallOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
@@ -42,6 +45,9 @@ func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o Instal
 	defer s.logOut()
 	defer explainInterrupts(e, &s.interruptNote)()
 	err := s.install(ctx, nodes, isGiven)
+	if err != nil && s.restoration != nil && s.restoration.isDone {
+		return fmt.Errorf("%w\nThe snapshot is restored, so leave out --restore and --yes from now on", err)
+	}
 	if err == nil || !s.hadNoMajority {
 		return err
 	}
@@ -49,8 +55,16 @@ func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o Instal
 }
 
 func (s *installer) install(ctx context.Context, nodes []string, isGiven func(flag string) bool) error {
+	if err := s.openSnapshot(ctx, nodes); err != nil {
+		return err
+	}
 	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
 		return cmdenv.UsageError("%w", err)
+	}
+	if s.restoration != nil {
+		if err := s.refuseAnsweringCluster(ctx); err != nil {
+			return err
+		}
 	}
 	if s.isNewPlan {
 		s.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; if that is lost, see `weir setup reclaim`", s.dir)
@@ -74,6 +88,9 @@ func (s *installer) install(ctx context.Context, nodes []string, isGiven func(fl
 	if err := s.confirmAtTerminal(wrongProfile); err != nil {
 		return err
 	}
+	if err := s.confirmRestore(); err != nil {
+		return err
+	}
 	s.noteState("the machines are partly set up\nThe services that have started keep running.")
 	return s.setUpMachines(ctx)
 }
@@ -93,6 +110,7 @@ type installer struct {
 	isClusterSilent bool         // it was finished, and no node answers
 	machines        []*sshMachine
 	password        sudoPassword
+	restoration     *restoration // nil: the command line has no --restore
 
 	// Of a cluster that exists.
 	pins          []mtls.Pin
@@ -162,6 +180,9 @@ func (s *installer) checkMachines(ctx context.Context) error {
 	}
 	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
 		warnings, err := s.prepareProgram(m)
+		if err == nil {
+			err = s.checkRestoreMachine(m)
+		}
 		if err != nil {
 			return "", err
 		}
@@ -278,10 +299,14 @@ func withRepeatAdvice(err error) error {
 // startNodes starts the named nodes and waits for them. Then the capabilities learn of those that were added.
 func (s *installer) startNodes(ctx context.Context, f finisher, files machineFiles) error {
 	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
-	if err := s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
+	start := func(m *sshMachine) (string, error) {
 		said, err := m.remote.Send(s.nodeRequest(m, setup.StepApply, files))
 		return keepNotices(said), err
-	}); err != nil {
+	}
+	if s.restoration != nil {
+		return s.startRestoredNodes(ctx, f, nodes, start)
+	}
+	if err := s.runOnMachines(nodes, start); err != nil {
 		return withRepeatAdvice(err)
 	}
 	for _, m := range nodes {
@@ -405,6 +430,9 @@ func (s *installer) logOut() {
 		}
 	}
 	closing.Wait()
+	if s.restoration != nil {
+		s.restoration.Close()
+	}
 	if s.unlock != nil {
 		s.unlock()
 	}

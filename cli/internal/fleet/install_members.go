@@ -101,5 +101,5 @@ func (s *installer) refuseSecondCluster() error {
 	}
 	return fmt.Errorf("no node of the cluster of %s answers, and the named nodes have no data, so they could begin a second cluster: "+
 		"start another node, or name a running one with `weir cap refresh %s --node HOST:PORT`. "+
-		"If all data is lost, use `weir setup apply` and restore a snapshot, or name a new directory with --dir", s.dir, s.dir.adminFile())
+		"If all data is lost, name all nodes and give a snapshot with --restore, or name a new directory with --dir", s.dir, s.dir.adminFile())
 }

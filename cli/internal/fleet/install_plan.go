@@ -104,8 +104,10 @@ func (s *installer) planNewCluster() (err error) {
 }
 
 func (s *installer) extendPlan(ctx context.Context) error {
-	if err := s.learnMembers(ctx); err != nil {
-		return err
+	if s.restoration == nil {
+		if err := s.learnMembers(ctx); err != nil {
+			return err
+		}
 	}
 	before := strings.Join(s.plan.Addresses(), ", ")
 	for i, text := range s.describeNodes() {
@@ -124,6 +126,8 @@ func (s *installer) extendPlan(ctx context.Context) error {
 	switch {
 	case !hasFile(s.dir.workerFile()):
 		return errors.New(s.dir.lostWorkerFileAdvice(s.plan.Pool))
+	case s.restoration != nil:
+		return s.dropUnnamedNodes()
 	case len(s.added) > 0 && !hasFile(s.dir.adminFile()):
 		return fmt.Errorf("the cluster of %s (%s) is not finished, so it cannot get node %s: finish it, or delete that directory and uninstall weir from its machines", s.dir, before, s.added[0].Name)
 	case len(s.added) >= 3 && len(s.added) == len(s.machines):
@@ -226,7 +230,11 @@ func (s *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 	if err := errors.Join(s.rememberPackages(), s.savePoolCapability()); err != nil {
 		return machineFiles{}, err
 	}
-	if len(s.added)+len(s.plan.Others) > 0 { // the old files of the first nodes would let them begin a cluster
+	if s.restoration != nil {
+		if err := s.rewriteNodeFiles(); err != nil {
+			return machineFiles{}, err
+		}
+	} else if len(s.added)+len(s.plan.Others) > 0 { // the old files of the first nodes would let them begin a cluster
 		if err := s.dir.writePlan(s.plan); err != nil {
 			s.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
 		}

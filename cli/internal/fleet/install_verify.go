@@ -19,12 +19,19 @@ import (
 // testCluster sees that the cluster has the named workers, which have passed their tests on their own machines.
 // Then it runs a build as a client, unless that would have to wait.
 func (s *installer) testCluster(ctx context.Context, f finisher, admin *client.Client) error {
+	if s.restoration != nil {
+		s.awaitReturningWorker(ctx, f, admin)
+	}
 	workers, err := s.awaitNamedWorkers(ctx, f, admin)
 	if err != nil {
 		return err
 	}
 	if len(s.Workers) == 0 && !slices.ContainsFunc(workers, func(w *pb.Worker) bool { return w.Connected }) {
-		fmt.Fprintf(s.Stdout, "The nodes work, but no worker is ready for a test build. Add one with --worker.\n")
+		advice := " Add one with --worker."
+		if s.restoration != nil && len(workers) > 0 {
+			advice = "\nWorkers that run reconnect by themselves; `weir worker list` shows them."
+		}
+		fmt.Fprintf(s.Stdout, "The nodes work, but no worker is ready for a test build.%s\n", advice)
 		return nil
 	}
 	if err := s.checkTeams(workers); err != nil {

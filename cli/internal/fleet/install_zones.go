@@ -90,7 +90,7 @@ func (s *installer) chooseZone(m *sshMachine) error {
 
 // listZones returns the zones that the cluster has before this run, sorted.
 func (s *installer) listZones() []string {
-	zones := slices.Collect(maps.Values(s.memberZones))
+	zones := slices.AppendSeq(s.listSnapshotZones(), maps.Values(s.memberZones))
 	for _, m := range s.machines {
 		zones = append(zones, m.identity.Zone)
 	}

@@ -54,7 +54,8 @@ const RemoteZonesFlag = "takes-zones"
 
 // Remote is a machine that weir setup ssh is logged in to.
 type Remote struct {
-	HasNodeData bool // its node's data directory is not empty
+	HasNodeData  bool // its node's data directory is not empty
+	HasNodeState bool // that directory has more than build logs and stored files
 
 	shell *sshshell.Shell
 
@@ -75,6 +76,7 @@ for path in ` + PlainProgram + " " + PackagedProgram + `; do [ ! -x $path ] || e
 [ ! -e ` + tlsDir + "/" + certFile + ` ] && [ ! -e ` + workerCap + ` ] || echo member=yes
 data=$(sed -n 's/ *#.*//; s/^data-dir: *//p' ` + configDir + "/" + NodeConfig + ` 2>/dev/null | tr -d "\"'")
 ! ls -A "${data:-` + nodeDataDir + `}" 2>/dev/null | grep -qvx lost+found || echo data=yes
+! ls "${data:-` + nodeDataDir + `}" 2>/dev/null | grep -qvx -e lost+found -e logs -e files || echo state=yes
 [ ! -x ` + PackagedProgram + ` ] || dpkg-query -W -f '${db:Status-Status}\n' weir 2>/dev/null | grep -qvx installed || echo package=yes
 for name in dnf apt-get; do ! command -v $name >/dev/null || echo manager=$name; done
 [ ! -x ` + PackagedProgram + ` ] || ! command -v rpm >/dev/null || dpkg-query -S ` + PackagedProgram + ` >/dev/null 2>&1 || ! rpm -q weir >/dev/null 2>&1 || echo manager=dnf`
@@ -98,7 +100,8 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 		shell.Close()
 		return nil, err
 	}
-	return &Remote{HasNodeData: facts["data"] != "", shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
+	return &Remote{HasNodeData: facts["data"] != "", HasNodeState: facts["state"] != "",
+		shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
 		isMember: facts["member"] != "", hostName: facts["host"], hasPackage: facts["package"] != ""}, nil
 }
 

@@ -18,7 +18,6 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/scheduler/backup"
 )
 
 type RestoreOptions struct {
@@ -36,18 +35,12 @@ func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) 
 	if source == "-" && !o.Yes {
 		return cmdenv.UsageError("the snapshot is on standard input, so weir cannot ask: use --yes")
 	}
-	f, release, err := openSnapshot(ctx, e, source, o.S3)
+	f, err := Open(ctx, e, source, o.S3)
 	if err != nil {
 		return err
 	}
-	defer release()
-	snapshot, next, err := backup.Load(f)
-	if err == nil {
-		_, err = f.Seek(0, io.SeekStart)
-	}
-	if err != nil {
-		return cmdenv.UsageError("read snapshot %s: %w", source, err)
-	}
+	defer f.Close()
+	next := f.State
 	cl, err := o.newClient(e)
 	if err != nil {
 		return err
@@ -59,12 +52,12 @@ func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) 
 		if err != nil {
 			return err
 		}
-		if err := confirmRestore(e, snapshot, header, describeLoss(now, next)+strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")); err != nil {
+		if err := confirmRestore(e, f.Header, header, describeLoss(now, next)+strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")); err != nil {
 			return err
 		}
 		o.OtherCluster = true // the question names both
 	}
-	return o.replaceState(ctx, e, cl, f, next)
+	return o.replaceState(ctx, e, cl, f.content, next)
 }
 
 // replaceState saves the cluster's state, and then restores a snapshot file whose state is next.

@@ -15,7 +15,11 @@ const (
 	reclaimSteps = `^weir: (node n[12] (trusts .|uses)|wrote [^ ]*|worker linux/n3 trusts .|revoked|the nodes use a new gossip key)`
 )
 
-// A cluster is set up over ssh, loses all its nodes' data and is restored from an agent's snapshot. Then its directory is stolen.
+// emptyMachine removes all that set-up has put on a node without the package.
+const emptyMachine = `systemctl disable --now --quiet weir-server weir-backup
+rm -r /etc/weir /var/lib/weir /var/lib/weir-backups /usr/local/bin/weir /etc/systemd/system/weir-*; systemctl daemon-reload; userdel weir`
+
+// A cluster is set up over ssh, loses its node and is restored from an agent's snapshot. Then its directory is stolen.
 func TestSetupRestoreAndReclaim(t *testing.T) {
 	t.Parallel()
 	c := bootPlainMachines(t, buildReleases(t, false), "n1", "w1")
@@ -27,9 +31,15 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 	n1.copyTo(own, "backup.snap")
 	own.run("weir client add unsaved --file unsaved.cap" + asAdmin)
 
-	n1.run("systemctl stop weir-server weir-backup; find /var/lib/weir -mindepth 1 -delete; systemctl start weir-server")
-	own.await("weir snapshot restore backup.snap --other-cluster --tls-dir weir-cluster/tls/n1 --node n1.example.org:7000 --yes")
-	n1.run("systemctl start weir-backup")
+	const restore = sshCommand + "n1 --restore backup.snap"
+	own.expect(restore+" --yes", 2, "a cluster still answers")
+	n1.run("systemctl stop weir-server")
+	own.expect(restore+" --yes", 2, "it has a node's data")
+	n1.run(emptyMachine)
+	checkSays(t, own.expect(restore, 2, "the answer was not yes"), "No job runs again", "Build logs are gone", "rotations of keys are undone")
+	n1.run("[ ! -e /etc/weir ]")
+	own.expect("echo yes | "+restore, 0, "restored the snapshot")
+	n1.run("systemctl is-active weir-backup; ! systemctl cat weir-server | grep WEIR_JOIN")
 	own.expect("weir submit --connect saved.cap --pool linux -- echo restored", 0, "\nrestored\n")
 	own.expect("weir jobs --connect unsaved.cap", 4, "")
 
