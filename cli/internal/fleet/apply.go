@@ -144,7 +144,16 @@ func applyBackups(ctx context.Context, e *cmdenv.Env, c capability.Capability) e
 	if _, err := (capfile.RefreshOptions{}).ListMembers(ctx, e, c); err != nil {
 		return fmt.Errorf("try the backup capability: %w", err)
 	}
-	said, err := setup.InstallBackupAgentHere(ctx, c)
+	options, err := e.CompleteOptions(client.Options{})
+	if err != nil {
+		return err
+	}
+	cl, err := client.New(c, options)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	said, err := installBackupAgent(ctx, cl, setup.LocalBackupAgent(ctx), c)
 	switch {
 	case err != nil:
 		return err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/capfile"
@@ -128,25 +127,19 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 		return err
 	}
 	hadBackup := hasBackup(ctx, admin)
-	var hasWorkingAgent atomic.Bool
-	err = s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
-		said, err := m.remote.InstallBackupAgent(c)
-		if err == nil && said == "" {
-			said, err = m.remote.CheckBackupAgent()
+	for _, m := range nodes {
+		err := s.runOnMachines([]*sshMachine{m}, func(m *sshMachine) (string, error) {
+			return installBackupAgent(ctx, admin, m.remote.BackupAgent(), c)
+		})
+		if err != nil {
+			return withRepeatAdvice(err)
 		}
-		if err == nil && said == "" {
-			hasWorkingAgent.Store(true)
-		}
-		return said, err
-	})
-	if err != nil || !hasWorkingAgent.Load() {
-		return withRepeatAdvice(err)
 	}
-	if hadBackup && len(newAgents) > 0 {
+	if hadBackup && len(newAgents) > 0 && s.restoration == nil {
 		s.PrintWrapped("the snapshots of %s stay on the node. If the cluster's other backups go elsewhere, such as to S3, "+
 			"copy agent.yaml and agent.env in /etc/weir/backup from such a node, and restart weir-backup", ui.AbbreviateNames(newAgents))
 	}
-	if !hadBackup || len(newAgents) > 0 {
+	if len(newAgents) > 0 {
 		fmt.Fprint(s.Stdout, adviceOnBackups)
 	}
 	return nil

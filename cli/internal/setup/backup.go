@@ -64,35 +64,41 @@ if [ -e ` + backupConfigDir + `/unfinished ]; then
 	rm ` + backupConfigDir + `/unfinished
 fi`
 
-// checkBackupAgent prints nothing if the agent has stored a snapshot or stands by. systemd calls it started in any case.
-// Every release logs these words.
-const checkBackupAgent = `grep -qs '^# From weir setup' ` + backupUnit + ` || exit 0
-if ! systemctl is-enabled --quiet weir-backup && ! systemctl is-active --quiet weir-backup; then
-	echo "its snapshot agent is turned off"
-	exit 0
-fi
-read_property() { systemctl show --property $1 --value weir-backup; }
-read_last_line() { journalctl --quiet --no-pager --output cat --lines 100 "$1" 2>/dev/null | grep -vF -e '[WARN]' -e 'removed an old' | tail -n 1; }
-for _ in $(seq 40); do
-	state=$(read_property SubState)
-	line=$(read_last_line _SYSTEMD_INVOCATION_ID="$(read_property InvocationID)")
-	case $state:$line in
-	running:*': stored a snapshot'* | running:*'standing by'*) exit 0 ;;
-	running:*'[ERROR]'*) break ;;
-	esac
-	sleep 0.5
-done
-[ "$state:$line" != running: ] || exit 0 # the journal no longer has its lines
-[ $state = running ] && problem="stores no snapshots" || problem="does not run"
-echo "warning: weir-backup $problem: read 'journalctl -u weir-backup' there"
-read_last_line _SYSTEMD_UNIT=weir-backup.service | sed 's/^.*[[]ERROR[]] backup: //; s/^weir: //' | cut -c 1-400`
+// readAgentState prints an AgentState.
+const readAgentState = `if ! grep -qs '^# From weir setup' ` + backupUnit + `; then
+	echo ` + string(AgentAbsent) + `
+elif ! systemctl is-enabled --quiet weir-backup && ! systemctl is-active --quiet weir-backup; then
+	echo ` + string(AgentOff) + `
+elif [ "$(systemctl show --property SubState --value weir-backup)" = running ]; then
+	echo ` + string(AgentRunning) + `
+else
+	echo ` + string(AgentFailing) + `
+fi`
+
+// AgentState is what systemd says of a snapshot agent. Only the cluster can tell whether a running one stores snapshots.
+type AgentState string
+
+// The states of a machine's agent.
+const (
+	AgentAbsent  AgentState = "absent" // the machine has none from set-up
+	AgentOff     AgentState = "off"    // the operator has turned it off
+	AgentRunning AgentState = "running"
+	AgentFailing AgentState = "failing" // it should run, but has no process
+)
+
+// readAgentLog prints the agent's last line, which may explain a fault.
+const readAgentLog = `journalctl --quiet --no-pager --output cat --lines 1 _SYSTEMD_UNIT=weir-backup.service 2>/dev/null | cut -c 1-500`
 
 // requestSnapshot prints "stored" when the agent has. One of release 0.5.0 or older exits at the signal, and systemd starts it again.
 const requestSnapshot = `read_property() { systemctl show --property $1 --value weir-backup; }
 id=$(read_property InvocationID)
 count_stored() { journalctl --quiet --no-pager --output cat _SYSTEMD_INVOCATION_ID="$id" | grep -c 'stored a snapshot as requested' || :; }
 is_running() { [ "$(read_property SubState):$(read_property InvocationID)" = "running:$id" ]; }
-is_running || exit 0
+for _ in $(seq 20); do # an agent dies of the signal until it has logged its first line
+	is_running || exit 0
+	[ -z "$(journalctl --quiet --no-pager --lines 1 _SYSTEMD_INVOCATION_ID="$id")" ] || break
+	sleep 0.5
+done
 before=$(count_stored)
 systemctl kill --kill-who=main --signal HUP weir-backup
 for _ in $(seq 60); do
@@ -103,49 +109,61 @@ done`
 
 // RequestSnapshot has the machine's agent store a snapshot now, if it can.
 func (r *Remote) RequestSnapshot() (isStored bool, err error) {
-	if _, err := r.CheckBackupAgent(); err != nil { // one that is just starting would die of the signal
-		return false, err
-	}
 	said, err := r.shell.Run(requestSnapshot)
 	return said == "stored", err
 }
 
-func formatBackupScript(c capability.Capability) (string, error) {
-	unit, err := units.ReadFile("units/" + BackupService.Unit + ".service")
-	return fmt.Sprintf("capability=%s settings=%s unit=%s\n%s\n",
-		sshshell.Quote(c.Reveal()+"\n"), sshshell.Quote(backupSettings), sshshell.Quote(string(unit)), installBackupAgent), err
+// BackupAgent is the snapshot agent of one machine, whether or not it is installed.
+type BackupAgent struct {
+	runScript func(script string) (said string, err error)
 }
 
-// InstallBackupAgent runs the snapshot agent beside the machine's node, or gives the one that is there this capability.
-func (r *Remote) InstallBackupAgent(c capability.Capability) (said string, err error) {
-	script, err := formatBackupScript(c)
+// BackupAgent returns the agent of the remote machine.
+func (r *Remote) BackupAgent() BackupAgent { return BackupAgent{r.shell.Run} }
+
+// LocalBackupAgent returns the agent of this machine.
+func LocalBackupAgent(ctx context.Context) BackupAgent {
+	return BackupAgent{func(script string) (string, error) {
+		shell := exec.CommandContext(ctx, "sh", "-e")
+		shell.Stdin = strings.NewReader("{\n" + script + "\n} </dev/null\n")
+		out, err := shell.CombinedOutput()
+		said := string(bytes.TrimSpace(out))
+		if err != nil {
+			return "", fmt.Errorf("%w: %s", err, said)
+		}
+		return said, nil
+	}}
+}
+
+// Install runs the agent beside the machine's node, or gives the agent that is there this capability.
+func (a BackupAgent) Install(c capability.Capability) (said string, err error) {
+	unit, err := units.ReadFile("units/" + BackupService.Unit + ".service")
 	if err != nil {
 		return "", err
 	}
-	said, err = r.shell.Run(script)
+	said, err = a.runScript(fmt.Sprintf("capability=%s settings=%s unit=%s\n%s\n",
+		sshshell.Quote(c.Reveal()+"\n"), sshshell.Quote(backupSettings), sshshell.Quote(string(unit)), installBackupAgent))
 	if err != nil {
 		return "", fmt.Errorf("install %s: %w", BackupService.Unit, err)
 	}
 	return said, nil
 }
 
-// CheckBackupAgent waits until the machine's agent works, if it has one. Otherwise it says what is wrong.
-func (r *Remote) CheckBackupAgent() (said string, err error) { return r.shell.Run(checkBackupAgent) }
+// ReadState asks systemd about the agent.
+func (a BackupAgent) ReadState() (AgentState, error) {
+	said, err := a.runScript(readAgentState)
+	return AgentState(said[strings.LastIndex(said, "\n")+1:]), err // systemctl may warn first
+}
 
-// InstallBackupAgentHere is Remote.InstallBackupAgent and Remote.CheckBackupAgent for this machine.
-func InstallBackupAgentHere(ctx context.Context, c capability.Capability) (said string, err error) {
-	script, err := formatBackupScript(c)
-	if err != nil {
-		return "", err
-	}
-	shell := exec.CommandContext(ctx, "sh", "-e")
-	shell.Stdin = strings.NewReader("{\n" + script + checkBackupAgent + "\n} </dev/null\n")
-	out, err := shell.CombinedOutput()
-	said = string(bytes.TrimSpace(out))
-	if err != nil {
-		return "", fmt.Errorf("install %s: %w: %s", BackupService.Unit, err, said)
-	}
-	return said, nil
+// ReadLastLogLine returns "" if the journal has no line of the agent.
+func (a BackupAgent) ReadLastLogLine() string {
+	line, _ := a.runScript(readAgentLog) // the line only adds to a warning
+	return line
+}
+
+// InstallBackupAgent is BackupAgent.Install.
+func (r *Remote) InstallBackupAgent(c capability.Capability) (said string, err error) {
+	return r.BackupAgent().Install(c)
 }
 
 // ReadBackupCapability returns the capability of the agent that set-up has installed on the machine, if there is one.

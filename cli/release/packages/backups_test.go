@@ -18,7 +18,7 @@ func TestSetupChecksEachBackupAgent(t *testing.T) {
 	writeDropIn(n2, "weir-backup", "Environment=WEIR_KEEP=0")
 	n3.run("mkdir /var/lib/weir-backups; mount -t tmpfs -o size=10m tmpfs /var/lib/weir-backups")
 	checkSays(t, c.own.run(command), "n2: warning: weir-backup does not run", "--keep 0 is too few",
-		"n3: warning: weir-backup stores no snapshots", "which the node needs", "hourly snapshots")
+		"n3: warning: the cluster has recorded no snapshot of this weir-backup", "which the node needs", "hourly snapshots")
 
 	writeDropIn(n2, "weir-backup", "")
 	n3.run("mount -o remount,size=1g /var/lib/weir-backups; systemctl restart weir-backup")
