@@ -122,7 +122,14 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 	if err != nil {
 		return err
 	}
-	c, err = c.At(s.plan.Addresses(), c.Pins()) // the operator's machine may know the nodes by other names
+	pins, err := listClusterPins(ctx, admin)
+	if err != nil {
+		return err
+	}
+	if len(pins) == 0 { // the nodes of an early release do not tell
+		pins = c.Pins()
+	}
+	c, err = c.At(s.plan.Addresses(), pins) // the operator's machine may know the nodes by other names
 	if err != nil {
 		return err
 	}
@@ -143,6 +150,23 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 		fmt.Fprint(s.Stdout, adviceOnBackups)
 	}
 	return nil
+}
+
+// listClusterPins returns the CAs that the nodes trust. A directory may lack a new one, as the old directory does
+// during weir setup reclaim.
+func listClusterPins(ctx context.Context, admin *client.Client) (pins []mtls.Pin, err error) {
+	list, err := admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err != nil {
+		return nil, err
+	}
+	for _, text := range list.CaPins {
+		pin, err := mtls.ParsePin(text)
+		if err != nil {
+			return nil, fmt.Errorf("CA pin from the cluster: %w", err)
+		}
+		pins = append(pins, pin)
+	}
+	return pins, nil
 }
 
 // adoptAgents gives the directory the capability of the nodes' agents, and returns the names of the nodes that have none.

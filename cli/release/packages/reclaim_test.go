@@ -157,6 +157,8 @@ func (c *oldCluster) checkLostDirectory() {
 	own.expect("weir setup reclaim n1 n2 --dir second --wait 10s", 7, "node n3 at n3.example.org:7000 does not trust the new CA: name it too")
 	checkSays(c.t, c.interruptAtEachStep(command, reclaimSteps, func(string) {}), "worker linux/w1 trusts 2 CAs", "Nobody is shut out yet")
 	own.expectAt80Columns(command, 0, "Nobody is shut out yet")
+	own.run(sshCommand + "admin@n1 --dir found-again") // must not take the new CA from the node's agent
+	c.named["n1"].run("grep -F " + strings.TrimSpace(own.run("grep -o 'ca=[^&]*' second/admin.cap")) + " /etc/weir/backup/agent.cap")
 	own.expect("for file in weir-cluster/*.cap; do weir cap refresh $file; done", 0, "trusts 2 CAs")
 	own.expect("weir setup renew --dir second --yes", 0, "All nodes use their new certificates")
 	own.expect(command, 0, "The nodes trust only the CA in second")
