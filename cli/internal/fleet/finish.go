@@ -105,6 +105,10 @@ func connectWith(e *cmdenv.Env, file string, retryFor time.Duration) (*client.Cl
 // newestTLSDir returns the directory of the newest certificate among the nodes that must be ready.
 func (f finisher) newestTLSDir() string { return f.dir.tlsDir(f.nodes[len(f.nodes)-1]) }
 
+// nodeStartTime is how long nodes may need to find each other after the last one has begun to answer. Until then,
+// a node that the others have not reached yet looks like one behind a closed port.
+const nodeStartTime = 30 * time.Second
+
 // awaitNodes waits for all nodes, so that a closed port shows now and not at the first failure.
 func (f finisher) awaitNodes(ctx context.Context) error {
 	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
@@ -116,7 +120,15 @@ func (f finisher) awaitNodes(ctx context.Context) error {
 	isOtherAndAway := func(r client.NodeReport) bool { // a new node may be there to replace it
 		return (r.Err != nil || !r.Status.Ready) && !slices.Contains(addresses, r.Address)
 	}
-	if err := f.awaitStep(ctx, "the nodes", func() []string { return listNodeProblems(slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)) }); err != nil {
+	startsUntil := f.Now().Add(min(nodeStartTime, f.wait/2))
+	err = f.awaitStep(ctx, "the nodes", func() []string {
+		reports := slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)
+		if slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil }) {
+			startsUntil = f.Now().Add(min(nodeStartTime, f.wait/2))
+		}
+		return listNodeProblems(reports, f.Now().Before(startsUntil))
+	})
+	if err != nil {
 		return err
 	}
 	f.PrintStatus("the nodes are ready")
@@ -172,18 +184,20 @@ func (f finisher) awaitStep(ctx context.Context, what string, problems func() []
 
 // listNodeProblems lists the nodes that do not answer, or else those that are not ready: a new cluster
 // begins only when all its nodes are there.
-func listNodeProblems(reports []client.NodeReport) (problems []string) {
+func listNodeProblems(reports []client.NodeReport, mayBeStarting bool) (problems []string) {
 	if split := describeSplit(reports); split != "" {
 		return []string{split}
 	}
 	allAnswer := !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil })
-	if blocked := listBlockedNodes(reports); allAnswer && len(blocked) > 0 {
+	if blocked := listBlockedNodes(reports); allAnswer && !mayBeStarting && len(blocked) > 0 {
 		return blocked
 	}
 	for _, r := range reports {
 		switch {
 		case r.Err != nil:
 			problems = append(problems, r.Address+": "+explainUnreachable(r))
+		case allAnswer && !r.Status.Ready && mayBeStarting:
+			problems = append(problems, r.Address+" is still starting")
 		case allAnswer && !r.Status.Ready:
 			problem := r.Address + " is not ready: " + ui.Clean(r.Status.Why)
 			if r.Status.LeaderName == "" && len(reports) > 1 {

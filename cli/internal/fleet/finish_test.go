@@ -27,8 +27,11 @@ func TestFinishNamesTheBlockedNode(t *testing.T) {
 		for _, s := range states {
 			reports = append(reports, client.NodeReport{Address: s.Name + ":7100", Status: s})
 		}
-		if got := listNodeProblems(reports); !slices.Equal(got, []string{want}) {
+		if got := listNodeProblems(reports, false); !slices.Equal(got, []string{want}) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+		if got := listNodeProblems(reports, true); len(got) == 0 || strings.Contains(strings.Join(got, " "), "port") {
+			t.Errorf("while the nodes may be starting: %q", got)
 		}
 	}
 }
@@ -38,10 +41,10 @@ func TestFinishNoticesASecondCluster(t *testing.T) {
 	for _, n := range [][2]string{{"n1", "new"}, {"n2", "old"}, {"n3", "old"}} {
 		reports = append(reports, client.NodeReport{Status: &pb.NodeStatus{Name: n[0], ClusterId: n[1], Ready: true}})
 	}
-	if got := listNodeProblems(reports); len(got) != 1 || !strings.Contains(got[0], "2 separate clusters, (n1) and (n2, n3)") {
+	if got := listNodeProblems(reports, false); len(got) != 1 || !strings.Contains(got[0], "2 separate clusters, (n1) and (n2, n3)") {
 		t.Errorf("got %q", got)
 	}
-	if got := listNodeProblems(reports[1:]); len(got) > 0 {
+	if got := listNodeProblems(reports[1:], false); len(got) > 0 {
 		t.Errorf("one cluster has the problems %q", got)
 	}
 }
