@@ -204,8 +204,8 @@ func logState(a *pb.Attempt) string {
 		return "growing"
 	case a.Log == nil:
 		return "incomplete: see weir logs"
-	case a.Log.Expired:
-		return "expired"
+	case a.Log.Expired: // also a log that was lost, or that a restore has not brought back
+		return "gone: see weir logs"
 	}
 	return ui.Size(a.Log.Bytes)
 }

@@ -58,11 +58,11 @@ func isEmpty(state *fsm.State) bool {
 
 // RestoreIntoEmpty restores the snapshot into a new cluster. It refuses any other, so it saves no state for an undo.
 func (f *File) RestoreIntoEmpty(ctx context.Context, e *cmdenv.Env, cl *client.Client) error {
-	isEmpty, err := IsClusterEmpty(ctx, cl)
+	wasEmpty, err := IsClusterEmpty(ctx, cl)
 	if err != nil {
 		return err
 	}
-	if !isEmpty {
+	if !wasEmpty {
 		return errors.New("the nodes have joined a cluster that has data, so nothing was restored: see `weir status`")
 	}
 	defer e.EndProgress()

@@ -117,6 +117,9 @@ func describeLoss(now, snapshot *fsm.State) string {
 		text += fmt.Sprintf(" A snapshot does not contain build logs: those that the cluster no longer lists (%d) "+
 			"come back only if they are still on the nodes' disks.", n)
 	}
+	if isEmpty(now) && !isEmpty(snapshot) { // there is nothing to compare the snapshot's keys with
+		text += " Revocations and rotations of keys since the snapshot are undone: repeat them."
+	}
 	return text + describeKeyChanges(now, snapshot)
 }
 
