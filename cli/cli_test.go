@@ -88,7 +88,7 @@ func TestHelpOfEveryCommand(t *testing.T) {
 			n := 0
 			s.Flags.VisitAll(func(*pflag.Flag) { n++ })
 			if n > 12 && !c.Hidden {
-				t.Errorf("%s: %d flags under %q: give them headings with flagSections", c.CommandPath(), n, s.Title)
+				t.Errorf("%s: %d flags under %q: give them headings with setFlagSections", c.CommandPath(), n, s.Title)
 			}
 		}
 		for _, sub := range c.Commands() {

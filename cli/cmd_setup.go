@@ -119,5 +119,6 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 	c.Flags().BoolVar(&o.BehindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
 	c.Flags().DurationVar(&o.Wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")
 	e.AddProxyFlag(c.Flags())
+	setFlagSections(c, "The cluster", "worker zone teams package dir pool profile", "Restoring", "restore yes")
 	return c
 }
