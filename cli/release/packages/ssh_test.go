@@ -39,7 +39,7 @@ func TestManualShowsTheTestedSSHCommands(t *testing.T) {
 	for _, page := range pages {
 		shown = append(shown, regexp.MustCompile("weir setup (ssh|remove) [^`\n]*").FindAllString(readText(t, page), -1)...)
 	}
-	tested := []string{createCluster, createSmall, addWorker, addToPool, removeWorker, addNode, replaceNode, removeNode, replaceNode, createSites, addToZone}
+	tested := []string{restoreCluster, createForLost, createCluster, createSmall, addWorker, addToPool, removeWorker, addNode, replaceNode, removeNode, replaceNode, createSites, addToZone}
 	if !slices.Equal(shown, tested) {
 		t.Errorf("the manual has %q, and the tests run %q", shown, tested)
 	}
