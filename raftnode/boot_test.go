@@ -17,6 +17,15 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
+func TestNewNodeIsNotToldToReset(t *testing.T) {
+	if why := new(Node).notReadyReason(Status{}, false); !strings.Contains(why, "waits for a leader") {
+		t.Errorf("a node that knows no members says %q", why)
+	}
+	if why := new(Node).notReadyReason(Status{Members: make([]Member, 2)}, false); why != notMember {
+		t.Errorf("a removed node says %q", why)
+	}
+}
+
 func TestDecideBootstrap(t *testing.T) {
 	a, b, c := Peer{ID: "a", Name: "na", Address: "h:1"}, Peer{ID: "b", Name: "nb", Address: "h:2"}, Peer{ID: "c", Name: "nc", Address: "h:3"}
 	d, e := Peer{ID: "d", Name: "nd", Address: "h:4"}, Peer{ID: "e", Name: "ne", Address: "h:5"}

@@ -93,6 +93,8 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 	switch {
 	case !member && boot != "":
 		return boot
+	case len(s.Members) == 0: // it is new, and a removed node would still list the others
+		return "this node waits for a leader to send it the list of members"
 	case !member:
 		return notMember
 	case boot != "" && !slices.ContainsFunc(s.Members, func(m Member) bool { return m.ID == s.Self.ID && m.Voter }):
