@@ -80,8 +80,9 @@ func (s *Service) ListCaches(ctx context.Context, req *pb.ListCachesRequest) (*p
 	}
 	after := append(strings.SplitN(req.After, "\n", 3), "", "")
 	reply := &pb.ListCachesReply{}
+	isLost := s.health.currentShortfall().lostCaches
 	for b := range st.SavedCaches(after[0], after[1], after[2]) {
-		if !id.InPool(b.Pool) || (req.Pool != "" && b.Pool != req.Pool) || (scope != "" && b.CacheScope != scope) {
+		if isLost[b.Id] || !id.InPool(b.Pool) || (req.Pool != "" && b.Pool != req.Pool) || (scope != "" && b.CacheScope != scope) {
 			continue
 		}
 		if len(reply.Caches) == cachesPage {

@@ -73,6 +73,26 @@ func TestUnreadablePieceIsNoCopy(t *testing.T) {
 	n.wantUndurable(p.bundle)
 }
 
+func TestListLeavesOutCachesThatNoNodeHas(t *testing.T) {
+	n := startNode(t, nil)
+	n.apply(fsmtest.RegisterWorker("p", "w", 1))
+	job, holder := n.apply(fsmtest.Submit("ci", "p", "", func(c *pb.SubmitJob) { c.GrantTo = "w" })), fsmtest.Holder("p", "w")
+	for _, name := range []string{"kept", "lost"} {
+		cache := &pb.Bundle{Id: fsmtest.BundleID(name), Kind: cacheKind, CacheName: name, Lease: uint64(job.Lease), Manifest: fsmtest.Manifest(name, 4)}
+		n.apply(fsmtest.BeginBundle(cache, holder, 0))
+		if b, _ := n.Store.Copy(nil).Bundle(cache.Id); name == "kept" {
+			n.writePiece(pieceID{b, 0}, name)
+		}
+		n.apply(fsmtest.CommitBundle(cache.Id, holder))
+	}
+	_, found := n.findGaps(t.Context())
+	n.noteShortfall(found)
+	list, err := n.ListCaches(auth.With(t.Context(), auth.Identity{Kind: auth.Admin}), &pb.ListCachesRequest{})
+	if err != nil || len(list.Caches) != 1 || list.Caches[0].Name != "kept" {
+		t.Errorf("got %v, %v", list, err)
+	}
+}
+
 func TestJobWaitsWhileItsSourceIsUploadedAgain(t *testing.T) {
 	n := startNode(t, nil)
 	source := &pb.Bundle{Id: fsmtest.BundleID("s"), Kind: sourceKind, Pool: "p", Client: "ci", Manifest: fsmtest.Manifest("s", 1), InBucket: true}

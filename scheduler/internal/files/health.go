@@ -24,6 +24,7 @@ type shortfall struct {
 
 	lost        map[string]bool   // no member has them
 	awaited     map[string]string // says why no running node can read them now, although they may come back
+	lostCaches  map[string]bool   // no member has all their pieces, as after a restore onto new nodes
 	inBucket    int               // in a bucket, while this node has none
 	behindBytes int64             // of the pieces that other nodes have had for some seconds
 	neededBytes int64             // of all artifacts and sources

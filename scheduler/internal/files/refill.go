@@ -123,7 +123,7 @@ func (s *Service) findLacking(ctx context.Context, st *fsm.State, found *shortfa
 // findGaps returns the pieces that this node can copy, the most urgent first, and counts what it lacks.
 func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
 	st, wasLost := s.Store.Copy(nil), s.health.currentShortfall().lost
-	found = shortfall{lost: map[string]bool{}, awaited: map[string]string{}}
+	found = shortfall{lost: map[string]bool{}, awaited: map[string]string{}, lostCaches: map[string]bool{}}
 	lacking, hasAnswered := s.findLacking(ctx, st, &found)
 	if len(lacking) == 0 {
 		return nil, found
@@ -153,6 +153,8 @@ func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
 		}
 		if b.Kind != cacheKind {
 			found.countBundle(b, fewest, majority, wasLost[b.Id], explainReturn(st, b, s.Store.Now()))
+		} else if fewest == 0 && len(found.silent) == 0 {
+			found.lostCaches[b.Id] = true
 		}
 	}
 	slices.SortStableFunc(gaps, func(a, b gap) int { return cmp.Compare(a.urgency, b.urgency) })
