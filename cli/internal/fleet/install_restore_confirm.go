@@ -64,7 +64,7 @@ func describeUnfinishedJobs(state *fsm.State) string {
 		}
 		count++
 		if count <= maxListedJobs {
-			listed = append(listed, fmt.Sprintf("%d of client %s", j.ID, j.Client))
+			listed = append(listed, fmt.Sprintf("job %d of client %s", j.ID, j.Client))
 		}
 	}
 	if count == 0 {
