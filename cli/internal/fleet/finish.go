@@ -120,13 +120,15 @@ func (f finisher) awaitNodes(ctx context.Context) error {
 	isOtherAndAway := func(r client.NodeReport) bool { // a new node may be there to replace it
 		return (r.Err != nil || !r.Status.Ready) && !slices.Contains(addresses, r.Address)
 	}
-	startsUntil := f.Now().Add(min(nodeStartTime, f.wait/2))
+	began := f.Now()
+	lastSilence := began
 	err = f.awaitStep(ctx, "the nodes", func() []string {
 		reports := slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)
 		if slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil }) {
-			startsUntil = f.Now().Add(min(nodeStartTime, f.wait/2))
+			lastSilence = f.Now()
 		}
-		return listNodeProblems(reports, f.Now().Before(startsUntil))
+		isEarly := f.Now().Sub(began) < f.wait/2 // the error at the end of the wait must name the likely cause
+		return listNodeProblems(reports, isEarly && f.Now().Sub(lastSilence) < nodeStartTime)
 	})
 	if err != nil {
 		return err
