@@ -140,7 +140,8 @@ func newSnapshotRestore(e *cmdenv.Env) *cobra.Command {
 			"The nodes keep the build logs and stored files that the snapshot lacks for a day. A snapshot on standard input (-) needs --yes.\n\n" +
 			"Builds that are running are stopped. Jobs that were waiting or running at the time of the snapshot run again, by the rules of " +
 			"their pool for lost workers.\n\n" +
-			"To replace a lost cluster that weir setup has made, use `weir setup ssh --restore`. Otherwise start a new one whose nodes have certificates of the same CA, and restore the snapshot with " +
+			"To replace a lost cluster that weir setup has made, use `weir setup ssh --restore`. " +
+			"Otherwise start a new one whose nodes have certificates of the same CA, and restore the snapshot with " +
 			"--tls-dir and --node: that needs no capability. If the nodes also have their old addresses, workers and clients " +
 			"continue with the capabilities they have. Stop the nodes of the old cluster first.\n\n" +
 			"The cluster's own admin and backup capabilities keep working; those of another cluster are removed when its snapshot is undone. " +

@@ -150,6 +150,7 @@ func (o *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) 
 	}
 	return cmdenv.UsageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
 		"Either the key was rotated or a node is compromised. Ask the pool's operator, "+
-		"who must rotate the key again if a restore has brought an old one back. If the cluster's key is right, add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW",
+		"who must rotate the key again if a restore has brought an old one back. If the cluster's key is right, add it: "+
+		"weir cap derive CAPABILITY --pool-key %s=%s --file NEW",
 		key, pool, strings.Join(known, ", "), pool, key)
 }
