@@ -85,13 +85,12 @@ func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, err
 	ctx, cancel := context.WithCancelCause(withCallMetadata(ctx, l.session.identity.currentCapability(), l.cluster))
 	stop := context.AfterFunc(l.ctx, func() { cancel(errEnded) })
 	context.AfterFunc(ctx, func() { stop() })
-	places := l.session.cfg.Dials.at(l.Addr)
-	if err := places.Acquire(ctx, 1); err != nil {
+	if err := l.session.cfg.Dials.acquire(ctx, l.Addr); err != nil {
 		cancel(err)
 		return nil, nil, err
 	}
 	c, err := l.session.dial(ctx, l.Addr, dialTimeout)
-	places.Release(1)
+	l.session.cfg.Dials.release(l.Addr)
 	if err != nil {
 		cancel(err)
 		return nil, nil, err

@@ -135,7 +135,7 @@ func (s *Session) startAttempt(addr string) *attempt {
 			a.err = dial.Probe(r.ctx, a.conn)
 		case !a.isProbe:
 			a.conn, a.err = s.dial(r.ctx, addr, dialTimeout)
-			s.cfg.Dials.at(addr).Release(1)
+			s.cfg.Dials.release(addr)
 		}
 		select {
 		case r.results <- a:

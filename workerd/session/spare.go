@@ -52,9 +52,9 @@ func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack 
 		return
 	}
 	for _, addr := range wanted {
-		if s.conns[addr] == nil && plan.isDue(addr, time.Now()) && s.cfg.Dials.at(addr).TryAcquire(1) {
+		if s.conns[addr] == nil && plan.isDue(addr, time.Now()) && s.cfg.Dials.tryAcquire(addr) {
 			s.dialSpare(ctx, addr, plan)
-			s.cfg.Dials.at(addr).Release(1)
+			s.cfg.Dials.release(addr)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (s *Session) claimHandshake(addr string) bool {
 	if time.Now().Before(s.spread.turn) {
 		return false
 	}
-	if !s.cfg.Dials.at(addr).TryAcquire(1) {
+	if !s.cfg.Dials.tryAcquire(addr) {
 		s.drawTurn(dialLimitDelay)
 		return false
 	}

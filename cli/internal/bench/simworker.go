@@ -49,7 +49,7 @@ type simWorker struct {
 }
 
 // simDials are enough to keep the processors busy with handshakes.
-var simDials = &session.DialLimit{PerAddress: 32}
+var simDials = session.NewDialLimit(64)
 
 func newSimWorker(c capability.Capability, pool, name string, slots uint32, logBytes int) *simWorker {
 	w := &simWorker{
