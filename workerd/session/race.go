@@ -166,6 +166,9 @@ func (s *Session) finishAttempt(a *attempt) bool {
 		s.closeConn(a.addr)
 		s.conns[a.addr] = a.conn
 	}
+	if took := time.Since(a.started); a.err == nil && took > minAttemptDelay {
+		s.recordSlowAnswer(took)
+	}
 	isTrusted := a.err == nil && slices.Equal(a.conn.pins, s.Capability().Pins()) // the capability may have been reloaded meanwhile
 	if !isTrusted || s.conns[a.addr] != a.conn {
 		return false

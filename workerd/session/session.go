@@ -161,6 +161,7 @@ func (s *Session) Run(ctx context.Context) error {
 		}
 		if errors.Is(err, errNoAnswer) {
 			s.conns[addr].missedHello = true
+			s.recordSlowAnswer(s.timing.welcomeTimeout)
 		}
 		pause, err := s.handleDisconnect(st, err)
 		if err != nil {

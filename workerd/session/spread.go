@@ -45,6 +45,16 @@ func (c *reconnectSpread) recordBusy(isHandshake bool, now time.Time) time.Durat
 	return max(c.busyDelay, c.window/earlyTurnShare)
 }
 
+// recordSlowAnswer makes an idle worker more patient after a node has taken this long to answer, or has not
+// answered a hello. The nodes may be overloaded by a large pool that is starting, and further attempts would add to
+// that. A worker with leases keeps its short delays. The next heartbeat restores the leader's window.
+func (s *Session) recordSlowAnswer(took time.Duration) {
+	if !s.hasLeases() {
+		attemptDelay := min(2*took, maxExtraTimeout)
+		s.spread.window = max(s.spread.window, spareSpeedup*attemptDelay)
+	}
+}
+
 // limitDelay shortens a delay for a worker with leases, and most while a renewal can still save its builds.
 func (c *reconnectSpread) limitDelay(delay time.Duration, leases bool, unrenewed time.Duration) time.Duration {
 	switch {
