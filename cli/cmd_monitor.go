@@ -159,14 +159,14 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *cmdenv.Env, n *pb.Stat
 	}
 	last, told := int64(0), false
 	for {
-		recent := true
+		recent, lastBeforeBreak := true, last
 		err := o.readNodeLog(ctx, e, n.Address, func(l *pb.NodeLog) {
 			told = false
 			if l.Lost > 0 {
 				note("%s missing here, because they came faster than they were read", ui.Count(int(l.Lost), "line is", "lines are"))
 			}
 			for _, line := range l.Lines {
-				if !recent || line.AtMs > last { // else it came before the connection broke
+				if !recent || line.AtMs > lastBeforeBreak { // else it came before the connection broke
 					line.Node, last = health.NodeName(n), line.AtMs
 					to <- nodeLogEvent{line: line}
 				}
