@@ -27,6 +27,8 @@ inputs:
     description: In place of steps, one script for bash. It gets neither the run's variables nor its token.
   env:
     description: Names of the workflow's variables that the build gets. Everyone who sees weir's job can read them.
+  runner-env:
+    description: Names of the workflow's variables that the build does not need. Steps refuse to run if a variable is named nowhere.
   flags:
     description: Flags of weir submit, quoted as in bash. They replace the defaults below.
   secrets:
@@ -244,6 +246,7 @@ runs:
         STEP_RUN: ${{ inputs.run }}
         STEP_STEPS: ${{ inputs.steps }}
         STEP_ENV: ${{ inputs.env }}
+        STEP_RUNNER_ENV: ${{ inputs.runner-env }}
         STEP_CACHE_KEY: ${{ inputs.cache-key }}
         STEP_WORKER_LOGIN: ${{ inputs.worker-login }}
         STEP_PRIVATE: ${{ github.event.repository.private || github.event.repository.internal }}
@@ -265,6 +268,7 @@ runs:
         }
 
         # The workflow's variables are read first, because this script's own may have the same names.
+        weir_exported=$(compgen -e)
         weir_variables=() weir_secret_flags=() weir_env_text='' weir_secrets_text=''
         # GITHUB_RUN_ATTEMPT is left out: with a new value, a retry would not find its build.
         for weir_name in CI GITHUB_{SHA,REF,REF_NAME,REF_TYPE,HEAD_REF,BASE_REF,SERVER_URL,REPOSITORY,REPOSITORY_OWNER} \
@@ -319,6 +323,12 @@ runs:
             [ ! -e "$checkout_dir/${setting#*$'\n'}/.git" ] || return 1
           done < <(run_git config -z -f .gitmodules --get-regexp '^submodule\..*\.path$' 2>/dev/null)
         }
+        # A variable is a workflow's if its name is a key in a workflow file. toJSON(env) would tell too, but prints secrets.
+        list_unnamed_variables() {
+          local named="WEIR_CAPABILITY ${weir_variables[*]%%=*} $STEP_SECRETS $STEP_FLAGS ${STEP_RUNNER_ENV:-}"
+          grep -hsoE "(^|[{,]) *[\"']?\w+[\"']? *:(\s|$)" "$checkout_dir"/.[!.]*/workflows/*.y*ml | grep -oE '\w+' | sort -u |
+            grep -Fx "$weir_exported" | grep -Fxv "$(grep -oE '\w+' <<<"$named")" || true
+        }
 
         for variable in "${weir_variables[@]}"; do
           has_variable "${variable%%=*}" || flags+=(--env "$variable")
@@ -339,6 +349,9 @@ runs:
           if [[ ! -e .git && ${GITHUB_ACTION_PATH:-} == "$PWD"/*/.github/* ]]; then # actions/checkout has a path
             checkout_dir=${GITHUB_ACTION_PATH%/.github/*}
           fi
+          unnamed=$(list_unnamed_variables)
+          [ -z "$unnamed" ] || refuse "a workflow sets ${unnamed//$'\n'/ }, which the build would not get:" \
+            "list each name in the input env, in secrets, or, if the build does not need it, in runner-env"
           if ! has_flag --repo && has_only_empty_submodules; then
             add_default --no-submodules
           fi

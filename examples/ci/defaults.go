@@ -5,7 +5,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -52,9 +54,36 @@ func checkDefaults(s step) error {
 	return errors.Join(errors.Join(errs...),
 		private.with("STEP_ENV=MISSING").check(try{code: 1, words: []string{"the input env names MISSING"}}),
 		private.with("STEP_ENV=GH_TOKEN", "GH_TOKEN=the-runs-token").check(try{code: 1, words: []string{"everyone could read"}}),
+		checkUnnamedVariables(private),
 		checkReusableWorkflow(private),
 		checkFlagDiffers("--cache-key", s, s.with(`STEP_MATRIX={"cc": "gcc"}`), s.with(`STEP_MATRIX={"cc": "clang"}`), s.with("GITHUB_WORKFLOW=nightly"),
 			s.with("STEP_CACHE_KEY=a"), s.with("STEP_CACHE_KEY=a", `STEP_MATRIX={"cc": "gcc"}`)))
+}
+
+// checkUnnamedVariables checks that the action refuses to build without a variable that the workflow sets.
+func checkUnnamedVariables(s step) (err error) {
+	const text = `env: {CI: true, "CC": gcc}
+jobs:
+  build:
+    env:
+      RUSTFLAGS: -Dwarnings
+      TOKEN: ${{ secrets.TOKEN }}
+    steps:
+      - run: echo ${PATH:-none}
+  other:
+    env:
+      OF_ANOTHER_JOB: 1
+`
+	dir := filepath.Join(s.dir, ".github", "workflows")
+	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "ci.yaml"), []byte(text), 0o644)); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	s = s.with("CI=true", "CC=gcc", "RUSTFLAGS=-Dwarnings", "TOKEN=swordfish")
+	_, namedErr := s.with("STEP_ENV=RUSTFLAGS", "STEP_RUNNER_ENV=TOKEN", `STEP_FLAGS=--env "COMPILER=$CC"`).submitArguments()
+	return errors.Join(namedErr,
+		s.check(try{code: 1, words: []string{"a workflow sets CC RUSTFLAGS TOKEN, which"}}),
+		s.with("STEP_ENV=CC", "STEP_SECRETS=TOKEN").check(try{code: 1, words: []string{"a workflow sets RUSTFLAGS, which"}}))
 }
 
 // checkCacheKeyCoversFlags checks that entries of a matrix which differ only in --env have separate caches.

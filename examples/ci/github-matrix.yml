@@ -18,6 +18,6 @@ jobs:
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
           flags: --cache '~/.cache'
-          env: DB # without this line, both entries would test the same
+          env: DB # the build gets only the variables that are named
           steps: |
             - run: make test

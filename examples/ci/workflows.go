@@ -80,7 +80,11 @@ var workflows = []workflow{
 		again: &result{"failure success", []string{"tests sqlite", "tests broken", "Nothing runs again"}, "the same build"},
 	},
 	{
-		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", ""},
+		repository: "forgotten-env", file: "github-matrix.yml", edits: []string{"env: DB", ""},
+		first: result{"failure failure", []string{"Z nothing was built: a workflow sets DB,"}, "tests default"},
+	},
+	{
+		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", "runner-env: DB"},
 		first: result{"success success", []string{"reach the job only with --env", `with the name "matrix / test (db: `}, "Nothing runs again"},
 	},
 	{repository: "private", file: "github-private.yml", isPrivate: true, first: result{"success", []string{"tests default"}, warningInLog}},
