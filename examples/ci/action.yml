@@ -81,7 +81,7 @@ runs:
         trap 'exit 143' TERM # lets a cancelled step clean up before the job ends
         weir_variables=()
         for weir_name in $(compgen -e); do
-          weir_variables+=("$weir_name=${!weir_name}")
+          weir_variables+=("$weir_name=${!weir_name//@WEIR_CHECKOUT@/"$WEIR_CHECKOUT"}")
         done
         files=$(mktemp -d)
         mkdir "$files/temp"
@@ -140,8 +140,8 @@ runs:
           step=$files/$number code=0
           mkdir "$step"
           touch "$step/env" "$step/path" "$step/output"
-          printf '%s\n' "$6" >"$step/script"
-          (start_shell "$4" "$5") || code=$?
+          printf '%s\n' "${6//@WEIR_CHECKOUT@/"$WEIR_CHECKOUT"}" >"$step/script"
+          (start_shell "$4" "${5//@WEIR_CHECKOUT@/"$WEIR_CHECKOUT"}") || code=$?
           read_github_env "$step/env" || code=1
           read_github_path "$step/path"
           [ ! -s "$step/output" ] || echo "warning: the outputs and the summary of this step do not reach the runner"
@@ -202,6 +202,7 @@ runs:
           if: | continue-on-error:) value=false ;; # from an expression, such as a key that this entry of a matrix lacks
           if:* | continue-on-error:*) refuse "$1 must be true or false: write the condition as !!(CONDITION) in double braces" ;;
           env:*) refuse "move env to the action's step and name its variables in the input env or secrets, or export them in run" ;;
+          id:*) refuse "a step on weir has no id and no outputs: write NAME=VALUE to GITHUB_ENV, and read it as a variable" ;;
           *) refuse "a step on weir cannot have $1: see Moving a workflow in weir's manual" ;;
           esac
           step[$1]=$value
@@ -210,6 +211,8 @@ runs:
         for name in $STEP_SECRETS; do
           add_call add_secret "$name"
         done
+        # The runner has filled in github.workspace with its own directory. The worker puts its checkout there.
+        STEP_STEPS=${STEP_STEPS//"$GITHUB_WORKSPACE"/@WEIR_CHECKOUT@}
         declare -A step=()
         line_number=0 key_indent='' in_block=false
         while IFS= read -r line; do
@@ -277,8 +280,10 @@ runs:
         done
         for weir_name in ${STEP_ENV:-}; do
           [ -n "${!weir_name+set}" ] || refuse "the input env names $weir_name, but the step has no such variable"
-          weir_variables+=("$weir_name=${!weir_name}")
-          weir_env_text+="$weir_name=${!weir_name}"$'\n'
+          weir_value=${!weir_name}
+          [ -z "$STEP_STEPS" ] || weir_value=${weir_value//"${GITHUB_WORKSPACE:-}"/@WEIR_CHECKOUT@}
+          weir_variables+=("$weir_name=$weir_value")
+          weir_env_text+="$weir_name=$weir_value"$'\n'
         done
         for weir_name in $STEP_SECRETS; do
           : "${!weir_name:?nothing was built: the secret $weir_name is empty}"
@@ -356,7 +361,7 @@ runs:
             add_default --no-submodules
           fi
           # All calls of a reusable workflow have the same job and matrix, and differ only in what they pass to this step.
-          cache_parts+=("$STEP_STEPS" "$STEP_FLAGS" "$weir_env_text")
+          cache_parts+=("${STEP_STEPS//"${GITHUB_WORKSPACE:-}"/@WEIR_CHECKOUT@}" "$STEP_FLAGS" "$weir_env_text")
           if [ -n "$weir_secrets_text" ]; then # the capability keeps the checksum from revealing a secret
             step_id+=/$(checksum "$WEIR_CAPABILITY" "$weir_secrets_text")
           fi

@@ -140,7 +140,10 @@ func checkStepsOnWorker(s step) error {
 - name: last
   run: exit 3`
 	const cancelled = `STEP_STEPS=- run: trap 'echo "cleans $((1 + 1))"' EXIT; ` + lasting
+	const inWorkspace = `STEP_STEPS=- run: test "$LIB /runner/app" = "$WEIR_CHECKOUT/lib $WEIR_CHECKOUT"
+  working-directory: /runner/app`
 	return errors.Join(
+		s.with(inWorkspace, "GITHUB_WORKSPACE=/runner/app", "STEP_ENV=LIB", "LIB=/runner/app/lib").check(try{}),
 		s.with(`STEP_STEPS=- run: test "$command $flags" = 'a b'`, "STEP_ENV=command flags", "command=a", "flags=b").check(try{}),
 		s.with(list, "STEP_ENV=files OTHER GITHUB_SHA", `files=a "b"`, "OTHER=input", "UNNAMED=1", "STEP_FLAGS=--env OTHER=flag").
 			check(try{code: 1, words: []string{"error: Step 3 (last) failed with exit code 3"}}),

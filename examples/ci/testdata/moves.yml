@@ -147,3 +147,10 @@
     - run: echo runs only with coverage; exit 2
       if: ${{ matrix.coverage }}
     - run: exit 1
+- name: workspace-in-an-expression
+  needsWorker: true
+  failedStep: 2
+  steps: |
+    - run: mkdir out; echo TODO >out/notes
+    - run: |
+        ! grep -r TODO '${{ github.workspace }}/out'
