@@ -184,8 +184,8 @@ runs:
         set_key() { # KEY VALUE
           local value=$2 single="^'(([^']|'')*)'( +#.*)?$" double='^"([^"\]*)"( +#.*)?$'
           [ -z "${step[$1]+set}" ] || refuse "the step has $1 twice"
-          if [[ $1 == run && $value =~ ^\|[-+]?( +#.*)?$ ]]; then
-            value='' in_block=true block_indent=''
+          if [[ $1 == run && $value =~ ^([|>])[-+]?( +#.*)?$ ]]; then
+            value='' in_block=true block_indent='' block_style=${BASH_REMATCH[1]}
           elif [[ $value =~ $single ]]; then
             value=${BASH_REMATCH[1]//\'\'/\'}
           elif [[ $value =~ $double ]]; then
@@ -207,6 +207,12 @@ runs:
           esac
           step[$1]=$value
         }
+        add_folded_line() { # TEXT
+          [[ $1 != [[:space:]]* ]] || refuse "indent all lines below run: > alike, or write run: |"
+          [[ -z $1 || -z ${step[run]} || ${step[run]} == *$'\n' ]] || step[run]+=' '
+          step[run]+=${1:-$'\n'}
+        }
+        add_line() { if [ "$block_style" = '>' ]; then add_folded_line "$1"; else step[run]+=$1$'\n'; fi; }
 
         for name in $STEP_SECRETS; do
           add_call add_secret "$name"
@@ -219,11 +225,11 @@ runs:
           line_number=$((line_number + 1))
           indent=${line%%[! ]*}
           if $in_block && [ "$line" = "$indent" ]; then
-            [ -z "$block_indent" ] || step[run]+=${line:${#block_indent}}$'\n'
+            [ -z "$block_indent" ] || add_line "${line:${#block_indent}}"
             continue
           elif $in_block && [[ $indent == "${block_indent:-$key_indent }"* ]]; then
             block_indent=${block_indent:-$indent}
-            step[run]+=${line#"$block_indent"}$'\n'
+            add_line "${line#"$block_indent"}"
             continue
           fi
           in_block=false

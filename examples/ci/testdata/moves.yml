@@ -154,3 +154,17 @@
     - run: mkdir out; echo TODO >out/notes
     - run: |
         ! grep -r TODO '${{ github.workspace }}/out'
+- name: folded-lines
+  failedStep: 2
+  exitCode: 3
+  steps: |
+    - run: >
+        test a
+        = a
+
+        touch
+        made
+    - run: >-
+        test -e made &&
+        exit
+        3
