@@ -35,6 +35,8 @@ HTTP_PORT = %d
 ROOT_URL = http://127.0.0.1:%[2]d/
 DISABLE_SSH = true
 OFFLINE_MODE = true
+[api]
+MAX_RESPONSE_ITEMS = 1000
 [database]
 DB_TYPE = sqlite3
 [security]

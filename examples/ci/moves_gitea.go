@@ -85,12 +85,13 @@ func checkMovedWorkflows(g *gitea) error {
 	if err := g.pushFiles(repository, "main", files); err != nil {
 		return err
 	}
+	jobs, err := g.waitForEndedJobs(repository, len(want))
+	if err != nil {
+		return err
+	}
 	var errs []error
 	for name, conclusion := range want {
-		job, err := g.waitForJob(repository, name)
-		if err != nil {
-			return err
-		}
+		job := jobs[name]
 		if job.Conclusion != conclusion {
 			var log string
 			err := g.callAPI("GET", fmt.Sprintf("/repos/%s/actions/jobs/%d/logs", repository, job.ID), nil, &log)
@@ -110,7 +111,7 @@ type giteaJob struct {
 func (g *gitea) waitForJob(repository, name string) (job giteaJob, err error) {
 	err = waitFor("the job "+name+" to end", func() error {
 		var list struct{ Jobs []giteaJob }
-		err := g.callAPI("GET", "/repos/"+repository+"/actions/jobs?limit=50", nil, &list)
+		err := g.callAPI("GET", "/repos/"+repository+"/actions/jobs?limit=1000", nil, &list)
 		for _, job = range list.Jobs {
 			if job.Name == name && job.Conclusion != "" {
 				return nil
@@ -119,4 +120,29 @@ func (g *gitea) waitForJob(repository, name string) (job giteaJob, err error) {
 		return errors.Join(err, fmt.Errorf("the jobs are %v", list.Jobs))
 	})
 	return job, err
+}
+
+// waitForEndedJobs waits until that many jobs have ended, and returns them by name. Each ended job renews the time limit.
+func (g *gitea) waitForEndedJobs(repository string, count int) (map[string]giteaJob, error) {
+	ended := map[string]giteaJob{}
+	for len(ended) < count {
+		before := len(ended)
+		err := waitFor("another job to end", func() error {
+			var list struct{ Jobs []giteaJob }
+			err := g.callAPI("GET", "/repos/"+repository+"/actions/jobs?limit=1000", nil, &list)
+			for _, job := range list.Jobs {
+				if job.Conclusion != "" {
+					ended[job.Name] = job
+				}
+			}
+			if len(ended) == before {
+				return errors.Join(err, fmt.Errorf("the jobs are %v", list.Jobs))
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return ended, nil
 }
