@@ -60,12 +60,16 @@ func (w *watchdog) runCall(timeout time.Duration, op func() error) error {
 
 // startCall starts op even if the disk hangs. The channel is closed when op has returned.
 func (w *watchdog) startCall(timeout time.Duration, op func()) <-chan struct{} {
-	done := make(chan struct{})
-	overdue := time.AfterFunc(timeout, func() { w.setHanging(true, +1) })
+	done, marked := make(chan struct{}), make(chan struct{})
+	overdue := time.AfterFunc(timeout, func() {
+		w.setHanging(true, +1)
+		close(marked)
+	})
 	go func() {
 		defer close(done)
 		op()
 		if !overdue.Stop() {
+			<-marked // the timer has fired, but its function may not have run yet
 			w.setHanging(false, -1)
 		}
 	}()

@@ -34,6 +34,19 @@ func TestWatchdogFailsCallsWhileOneIsStuck(t *testing.T) {
 	})
 }
 
+func TestWatchdogForgetsACallThatEndsAtItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWatchdog()
+		for range 500 {
+			<-w.startCall(w.timeout, func() { time.Sleep(w.timeout) })
+			synctest.Wait()
+			if w.isHanging() {
+				t.Fatal("the disk counts as hanging, although the call has returned")
+			}
+		}
+	})
+}
+
 func TestHangingDiskIsReportedAndLosesNothing(t *testing.T) {
 	n := startNode(t, nil)
 	p := n.storeSource("source")
