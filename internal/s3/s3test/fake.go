@@ -22,6 +22,7 @@ type Faults struct {
 	NoConditions bool // it answers If-None-Match with 501
 	NoListing    bool // listings lag so far behind that they are empty
 	NoCopies     bool // it refuses to copy objects
+	NoAccess     bool // it refuses every request, as for wrong keys
 }
 
 // Fake is one bucket in memory, of any name, that checks no signature. Its zero value is ready for use.
@@ -82,6 +83,8 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	key, query := objectKey(r.URL.Path), r.URL.Query()
 	switch data, exists := f.objects[key]; {
+	case f.faults.NoAccess:
+		writeError(w, http.StatusForbidden, "AccessDenied")
 	case query.Has("location"):
 		fmt.Fprint(w, "<LocationConstraint/>")
 	case query.Has("list-type"):

@@ -36,6 +36,15 @@ func TestBucketThatRefusesWritesIsReported(t *testing.T) {
 	testenv.WaitUntil(t, "the warning to end", func() bool { return len(n.Warnings()) == 0 })
 }
 
+func TestBucketThatRefusesAFollowerIsReported(t *testing.T) {
+	n := startNode(t, new(s3test.Fake))
+	n.fake.SetFaults(s3test.Faults{NoAccess: true})
+	n.runInBackground(n.Run)
+	n.awaitWarning("the bucket for files does not work")
+	n.fake.SetFaults(s3test.Faults{})
+	testenv.WaitUntil(t, "the error to end", func() bool { return n.BucketError() == "" })
+}
+
 func TestBucketWithoutConditionsGetsNone(t *testing.T) {
 	for _, lacks := range []bool{false, true} {
 		n := startNode(t, new(s3test.Fake))

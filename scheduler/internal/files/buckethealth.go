@@ -33,6 +33,7 @@ const (
 type bucketHealth struct {
 	transferErr error
 	transferAt  time.Time
+	accessErr   error // of the last listing by watchBucketAccess
 
 	// The rest is known only on the leader.
 	probeErr, sweepErr error
@@ -75,7 +76,7 @@ func (s *Service) BucketError() string {
 	if time.Since(h.transferAt) > failureTimeout {
 		h.transferErr = nil
 	}
-	if err := cmp.Or(h.probeErr, h.transferErr, h.sweepErr); err != nil {
+	if err := cmp.Or(h.probeErr, h.transferErr, h.sweepErr, h.accessErr); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -122,6 +123,27 @@ func (s *Service) probeBucket(ctx context.Context) {
 		failed = err != nil
 		if retry.Sleep(ctx, max(interval, minProbeInterval)) != nil {
 			return
+		}
+	}
+}
+
+// watchBucketAccess lists an empty part of the bucket again and again, until ctx ends. Only the leader writes probes,
+// so wrong keys on another node would otherwise show only when that node is needed.
+func (s *Service) watchBucketAccess(ctx context.Context) error {
+	if s.bucket == nil {
+		return nil
+	}
+	for {
+		timed, cancel := context.WithTimeout(ctx, probeTimeout)
+		_, listErr := s.bucket.listObjects(timed, ".access")
+		cancel()
+		s.health.changeBucket(func(h *bucketHealth) { h.accessErr = listErr })
+		interval := s.SweepInterval
+		if listErr != nil {
+			interval /= 5 * probesPerSweep // as often as a failing probe
+		}
+		if err := retry.Sleep(ctx, max(interval, minProbeInterval)); err != nil {
+			return err
 		}
 	}
 }

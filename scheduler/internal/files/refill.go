@@ -39,6 +39,7 @@ func (s *Service) Run(ctx context.Context) error {
 		g.Go(func() error { return s.sweepDisk(ctx) })
 		g.Go(func() error { return s.scrubDisk(ctx) })
 		g.Go(func() error { return s.recheckObjects(ctx) })
+		g.Go(func() error { return s.watchBucketAccess(ctx) })
 		return s.refillDisk(ctx)
 	})
 	return g.Wait()
