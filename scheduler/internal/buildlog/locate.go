@@ -2,9 +2,10 @@ package buildlog
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,6 +27,8 @@ const (
 	// searchTimeout limits the search for further copies. Afterwards only the confirmed holders count, so an answer
 	// about very many logs comes in time, and errs on the safe side.
 	searchTimeout = 2 * time.Second
+	// searchPagesAtOnce keeps the round trips between distant nodes from using up searchTimeout.
+	searchPagesAtOnce = 8
 )
 
 // locatedLog is a log and the members that have it.
@@ -49,32 +52,43 @@ func (s *Service) LocateLogs(ctx context.Context, running []raftnode.NodeID) ([]
 	exposed := s.sortOutLogs(st, s.askForMissingLogs(ctx, running), groups)
 	peers := slices.DeleteFunc(slices.Clone(running), func(id raftnode.NodeID) bool { return id == s.Self })
 	until := time.Now().Add(searchTimeout)
-	for some := range slices.Chunk(exposed, refillPage) {
-		if time.Now().After(until) {
-			for _, l := range some {
-				groups.add(l.describeWith(0, nil))
+	for round := range slices.Chunk(exposed, searchPagesAtOnce*refillPage) {
+		pages := slices.Collect(slices.Chunk(round, refillPage))
+		answers := make([]statuses, len(pages))
+		if time.Now().Before(until) {
+			var asking sync.WaitGroup
+			for n, page := range pages {
+				asking.Go(func() { answers[n] = s.searchForCopies(ctx, peers, page) })
 			}
-			continue
+			asking.Wait()
+			peers = slices.DeleteFunc(peers, func(id raftnode.NodeID) bool { return answers[0][id] == nil })
 		}
-		keys := make([]store.Key, len(some))
-		for i, l := range some {
-			keys[i] = l.key
-		}
-		answers := s.queryLogStatuses(ctx, peers, keys)
-		peers = slices.DeleteFunc(peers, func(id raftnode.NodeID) bool { return answers[id] == nil })
-		answers[s.Self] = s.describeLogs(keys)
-		for i, l := range some {
-			groups.add(l.describeWith(i, answers))
+		for n, page := range pages {
+			for i, l := range page {
+				groups.add(l.describeWith(i, answers[n]))
+			}
 		}
 	}
 	return slices.Collect(maps.Values(groups)), context.Cause(ctx)
+}
+
+// searchForCopies returns what this node and the peers that answer have of some logs.
+func (s *Service) searchForCopies(ctx context.Context, peers []raftnode.NodeID, logs []locatedLog) statuses {
+	keys := make([]store.Key, len(logs))
+	for i, l := range logs {
+		keys[i] = l.key
+	}
+	answers := s.queryLogStatuses(ctx, peers, keys)
+	answers[s.Self] = s.describeLogs(keys)
+	return answers
 }
 
 // logGroups has the groups by a text that describes them.
 type logGroups map[string]stopcheck.LogGroup
 
 func (groups logGroups) add(g stopcheck.LogGroup) {
-	key := fmt.Sprint(g.Stage, g.Holders, g.Away, g.Evictors)
+	// This runs for up to every log, and fmt.Sprint is several times slower.
+	key := strconv.Itoa(int(g.Stage)) + strings.Join(g.Holders, " ") + "/" + strings.Join(g.Away, " ") + "/" + strings.Join(g.Evictors, " ")
 	g.Count += groups[key].Count
 	groups[key] = g
 }
