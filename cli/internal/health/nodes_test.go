@@ -31,6 +31,17 @@ func statusText(t *testing.T, all *pb.StatusOfNodes, width int) string {
 	return out.String()
 }
 
+func TestStatusWarnsOfASmallerLogBudget(t *testing.T) {
+	var nodes []*pb.StatusOfNode
+	for i, storage := range []*pb.NodeStorage{{LogBudgetBytes: 20 << 30}, {LogBudgetBytes: 1 << 30}, {LogBudgetBytes: 20 << 30}, nil} {
+		nodes = append(nodes, &pb.StatusOfNode{Status: &pb.NodeStatus{Name: fmt.Sprint("n", i+1), Ready: true, Storage: storage}})
+	}
+	text := nodesText(t, nodes, 500)
+	if strings.Count(text, "--log-budget") != 1 || !strings.Contains(text, "n2: its --log-budget is smaller than that of n1 (1 GiB instead of 20 GiB)") {
+		t.Errorf("the status is\n%s", text)
+	}
+}
+
 // One table has everything about each node; below it stands what is wrong, and what to do.
 func TestStatusReportsProblems(t *testing.T) {
 	members := []*pb.Member{{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "4", Name: "n4", Suffrage: "nonvoter"}}

@@ -104,7 +104,7 @@ func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 	}
 	var remarks []string
 	for _, n := range nodes {
-		for _, text := range append(nodeRemarks(n, newest, all.Quorum), keyRemarks(n, nodes)...) {
+		for _, text := range slices.Concat(nodeRemarks(n, newest, all.Quorum), keyRemarks(n, nodes), logBudgetRemarks(n, nodes)) {
 			remarks = append(remarks, NodeName(n)+": "+text)
 		}
 	}
