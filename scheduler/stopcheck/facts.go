@@ -50,12 +50,13 @@ type LogGroup struct {
 	Evictors []string // that have removed the logs to stay within their log budget, and still have no room for them
 }
 
-// FileCopies says where the artifacts and uploaded directories are. It leaves out lost files, and those in a bucket.
+// FileCopies says where the artifacts and uploaded directories are. Its groups leave out lost files, and those in a bucket.
 type FileCopies struct {
 	Groups       []FileGroup
 	Silent       []string         // members that have not said which files they have
 	LackingBytes map[string]int64 // what each member still has to copy, with the saved caches
 	LargestBytes int64            // of one artifact or upload
+	SomeInBucket bool             // some artifacts or uploads are in a bucket
 }
 
 // FileGroup counts artifacts and uploads whose pieces are on the same members.

@@ -23,6 +23,8 @@ type loss struct {
 	brokenLink  string   // set if the votes suffice, but no majority of the voters reach each other
 	noRoom      []string // set if the votes suffice, but no majority can store a new file: why each voter cannot
 
+	lastBucketUsers []string // names of the lost members, if files are in a bucket and no remaining member can use it
+
 	onlyLogs       int      // complete logs that no remaining member has
 	evictors       []string // names of the members that have removed some of those for want of budget
 	unfinishedLogs int      // logs without a worker, of which no remaining member has as much
@@ -38,7 +40,7 @@ func (l loss) keepsLeader() bool { return l.votesLeft >= l.votesNeeded && l.brok
 
 // keepsStorage reports whether all logs and files could still be read, and new files be stored.
 func (l loss) keepsStorage() bool {
-	return len(l.noRoom) == 0 && l.onlyLogs == 0 && l.unfinishedLogs == 0 && l.onlyFiles == 0
+	return len(l.noRoom) == 0 && l.onlyLogs == 0 && l.unfinishedLogs == 0 && l.onlyFiles == 0 && len(l.lastBucketUsers) == 0
 }
 
 // memberSet has node ids.
@@ -90,7 +92,36 @@ func (f StopFacts) assessLoss(lost memberSet) loss {
 	}
 	f.countLostLogs(&l, lost)
 	f.countLostFiles(&l, lost)
+	l.lastBucketUsers = f.findLastBucketUsers(lost)
 	return l
+}
+
+// findLastBucketUsers returns the names of the lost members without which no node could read the files in the bucket.
+func (f StopFacts) findLastBucketUsers(lost memberSet) (names []string) {
+	if !f.Copies.Files.SomeInBucket {
+		return nil
+	}
+	for _, m := range f.selectMembers(f.mayReachBucket) {
+		if !lost[m.NodeId] {
+			return nil
+		}
+		names = append(names, m.Name)
+	}
+	return names
+}
+
+// mayReachBucket reports whether a member runs, and neither lacks a bucket nor fails to use it. An older release does not say if it has one.
+func (f StopFacts) mayReachBucket(m *pb.Member) bool {
+	status := f.Statuses[m.NodeId]
+	return status != nil && status.BucketError == "" && (status.Storage == nil || status.Storage.UsesBucket)
+}
+
+// mayStoreOnNodes reports whether a remaining voter has no bucket. While that voter leads, new files go to the disks of all nodes.
+func (f StopFacts) mayStoreOnNodes(lost memberSet) bool {
+	return slices.ContainsFunc(f.Members, func(m *pb.Member) bool {
+		storage := f.Statuses[m.NodeId].GetStorage()
+		return isVoter(m) && !lost[m.NodeId] && storage != nil && !storage.UsesBucket
+	})
 }
 
 // findBrokenLink returns "" if one of the voters reaches enough of them to be elected.
@@ -116,7 +147,7 @@ func (f StopFacts) findBrokenLink(voters []*pb.Member, needed int) (text string)
 
 // findLackOfRoom returns nil if enough of the voters can store a new file.
 func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSet) (reasons []string) {
-	lacksRoom := func(m *pb.Member) bool { return f.explainNoRoom(m) != "" }
+	lacksRoom := func(m *pb.Member) bool { return f.explainNoRoom(m, lost) != "" }
 	full := slices.DeleteFunc(slices.Clone(voters), func(m *pb.Member) bool { return !lacksRoom(m) })
 	withRoom := len(voters) - len(full)
 	fullStandbys := f.selectMembers(func(m *pb.Member) bool {
@@ -130,19 +161,21 @@ func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSe
 		return nil
 	}
 	for _, m := range full {
-		reasons = append(reasons, m.Name+" "+f.explainNoRoom(m))
+		reasons = append(reasons, m.Name+" "+f.explainNoRoom(m, lost))
 	}
 	return reasons
 }
 
 // explainNoRoom returns "" if a member has room for the files that it still has to copy, and for one more
 // that is as large as the largest so far.
-func (f StopFacts) explainNoRoom(m *pb.Member) string {
+func (f StopFacts) explainNoRoom(m *pb.Member, lost memberSet) string {
 	storage, files := f.Statuses[m.NodeId].GetStorage(), f.Copies.Files
 	lacking := files.LackingBytes[m.NodeId]
 	needed := lacking + max(files.LargestBytes, minRoomBytes)
 	switch {
-	case storage.GetUsesBucket():
+	case f.Statuses[m.NodeId].GetBucketError() != "":
+		return "cannot use the bucket"
+	case storage.GetUsesBucket() && !f.mayStoreOnNodes(lost):
 		return ""
 	case storage == nil && lacking > 0:
 		return fmt.Sprintf("still has %s to copy, and its release does not report its room", bytesize.Rounded(lacking))

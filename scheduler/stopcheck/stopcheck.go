@@ -84,18 +84,24 @@ func (f StopFacts) explainStorage(m *pb.Member, l loss) (reasons []string) {
 	if l.onlyFiles > 0 {
 		reasons = append(reasons, fmt.Sprintf("no other running node has some of its artifacts and uploaded directories (%d): %s", l.onlyFiles, copyAdvice))
 	}
+	if len(l.lastBucketUsers) > 0 {
+		reasons = append(reasons, "no other running node can read the files in the bucket: "+bucketAdvice)
+	}
 	if l.scarceFiles > 0 {
 		reasons = append(reasons, f.describeCopying(l))
 	}
 	// A node that stores no files now is not missed for that, and may have to stop to get a larger disk.
-	storesFiles := isVoter(m) && f.isWorking(m) && f.explainNoRoom(m) == ""
+	storesFiles := isVoter(m) && f.isWorking(m) && f.explainNoRoom(m, nil) == ""
 	if len(l.noRoom) > 0 && storesFiles {
 		reasons = append(reasons, "too few of the other voters could store new files ("+strings.Join(l.noRoom, ", ")+"): "+roomAdvice)
 	}
 	return reasons
 }
 
-const roomAdvice = "make room there, or repair or enlarge the disk"
+const (
+	roomAdvice   = "make room there, or repair or enlarge the storage"
+	bucketAdvice = "give all nodes the same --files-bucket, and keys that work"
+)
 
 func adviseOnLogs(evictors []string) string {
 	if len(evictors) == 0 {

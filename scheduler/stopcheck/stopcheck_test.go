@@ -34,6 +34,20 @@ func withLogs(g LogGroup) func(*StopFacts) {
 	return func(f *StopFacts) { f.Copies.Logs = append(f.Copies.Logs, g) }
 }
 
+// withBucket puts files into a bucket. It has a letter for each member: b uses the bucket, w has wrong keys, - has no bucket.
+func withBucket(letters string) func(*StopFacts) {
+	return func(f *StopFacts) {
+		f.Copies.Files.SomeInBucket = true
+		for i, letter := range letters {
+			status := f.Statuses[f.Members[i].NodeId]
+			status.Storage.UsesBucket = letter != '-'
+			if letter == 'w' {
+				status.BucketError = "access denied"
+			}
+		}
+	}
+}
+
 func TestCheckStops(t *testing.T) {
 	evictedByN3 := withLogs(LogGroup{Count: 1, Holders: []string{"n1"}, Evictors: []string{"n3"}})
 	for _, c := range []struct {
@@ -59,7 +73,11 @@ func TestCheckStops(t *testing.T) {
 		{"vvv", "no yes yes", "the same budget and release", func(f *StopFacts) { evictedByN3(f); f.Statuses["n3"].Storage = nil }},
 		{"vvf", "no no yes", "n3 has room for 0", nil},
 		{"vvf", "yes yes yes", "", func(f *StopFacts) { f.VotesOnly = true }},
-		{"vvf", "yes yes yes", "", func(f *StopFacts) { f.Statuses["n3"].Storage.UsesBucket = true }},
+		{"vvf", "yes yes yes", "", withBucket("bbb")},
+		{"vvf", "no yes yes", "n3 has room for 0", withBucket("b-b")},
+		{"vvv", "no yes yes", "can read the files in the bucket", withBucket("b--")},
+		{"vvv", "no yes yes", "n2 cannot use the bucket", withBucket("bww")},
+		{"vvv", "yes yes yes", "", withBucket("www")},
 		{"fff", "yes yes yes", "", nil},
 		{"vvvvf", "yes yes yes yes yes", "", nil},
 		{"vvv", "no no yes", "n3 has room for 1", func(f *StopFacts) { f.Copies.Files.LackingBytes = map[string]int64{"n3": 1 << 30} }},
@@ -111,6 +129,10 @@ func TestCheckZones(t *testing.T) {
 		{"vvvn", "aabc", "a", "about to move votes", nil},
 		{"vvv", "aAb", "A a", "A and a differ only in case", nil},
 		{"vvf", "abc", "a b", "n3 has room for 0", nil},
+		{"vvv", "abc", "", "", withBucket("bbb")},
+		{"vvv", "abc", "a b", "n3 cannot use the bucket", withBucket("bbw")},
+		{"vvv", "abc", "a", "Only n1 can read the files in the bucket", withBucket("b--")},
+		{"vvv", "abc", "a b", "Upgrade n3", func(f *StopFacts) { f.Statuses["n3"].Storage = nil }},
 		{"vvvff", "abcab", "c", "n4 has room for 0", func(f *StopFacts) { f.Members[3].Suffrage, f.Members[4].Suffrage = "nonvoter", "nonvoter" }},
 		{"vnvv", "aabc", "a", "build logs are only there (2)", withLogs(LogGroup{Count: 2, Holders: []string{"n1", "n2"}})},
 		{"vnvv", "aabc", "a", "have copied them", func(f *StopFacts) {

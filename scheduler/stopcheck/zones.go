@@ -37,11 +37,17 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 	}
 	t, twins := &pb.ZoneTolerance{}, FindTwinZones(zones)
 	var losses []loss
+	// An older release does not report its room, and deletes caches to fit its own budget when it leads.
+	oldVoters := f.selectMembers(func(m *pb.Member) bool {
+		status := f.Statuses[m.NodeId]
+		return isVoter(m) && status != nil && status.Storage == nil
+	})
 	for _, zone := range zones {
 		// A member without a zone may be in any.
 		lost := f.selectMembers(func(m *pb.Member) bool { return f.zoneOf(m) == zone || f.zoneOf(m) == "" })
 		l := f.assessLoss(setOf(lost...))
-		if l.keepsLeader() && l.keepsStorage() && !slices.Contains(twins, zone) {
+		leavesOldVoter := slices.ContainsFunc(oldVoters, func(m *pb.Member) bool { return !slices.Contains(lost, m) })
+		if l.keepsLeader() && l.keepsStorage() && !leavesOldVoter && !slices.Contains(twins, zone) {
 			t.Survived = append(t.Survived, zone)
 		} else {
 			t.NotSurvived = append(t.NotSurvived, zone)
@@ -53,6 +59,9 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 		t.Advice = fmt.Sprintf("The zones %s differ only in case, so they may be one site. Give each site one name.", strings.Join(twins, " and "))
 	case slices.ContainsFunc(losses, func(l loss) bool { return !l.keepsLeader() }):
 		t.Advice = f.adviseOnVotes(losses)
+	case len(oldVoters) > 0 && len(losses) > 0:
+		t.Advice = fmt.Sprintf("Upgrade %s: an older release does not report its room for files, and may delete saved caches when it leads.",
+			listNames(oldVoters))
 	default:
 		t.Advice = adviseOnStorage(losses)
 	}
@@ -114,6 +123,7 @@ func adviseOnStorage(losses []loss) string {
 	for _, l := range losses {
 		all.noRoom = append(all.noRoom, l.noRoom...)
 		all.evictors = append(all.evictors, l.evictors...)
+		all.lastBucketUsers = append(all.lastBucketUsers, l.lastBucketUsers...)
 		all.onlyFiles += l.onlyFiles
 		all.onlyLogs += l.onlyLogs
 		all.unfinishedLogs += l.unfinishedLogs
@@ -122,6 +132,9 @@ func adviseOnStorage(losses []loss) string {
 	add := func(format string, args ...any) { sentences = append(sentences, fmt.Sprintf(format, args...)) }
 	if len(all.noRoom) > 0 {
 		add("Too few of the other voters could store new files (%s): %s.", strings.Join(sortedUnique(all.noRoom), ", "), roomAdvice)
+	}
+	if len(all.lastBucketUsers) > 0 {
+		add("Only %s can read the files in the bucket: %s.", strings.Join(sortedUnique(all.lastBucketUsers), ", "), bucketAdvice)
 	}
 	if all.onlyFiles > 0 {
 		add("Some artifacts or uploads are only there (%d). Wait until the other zones have copied them.", all.onlyFiles)

@@ -17,8 +17,9 @@ const recountDelay = 200 * time.Millisecond
 // LocateFiles asks the members in running which stored files they have.
 func (s *Service) LocateFiles(ctx context.Context, running []raftnode.NodeID) (stopcheck.FileCopies, error) {
 	st := s.Store.Copy(nil)
+	usesBucket := hasFilesInBucket(st)
 	if st.NodeStorage().Bundles == 0 {
-		return stopcheck.FileCopies{}, nil
+		return stopcheck.FileCopies{SomeInBucket: usesBucket}, nil
 	}
 	if err := s.counting.Acquire(ctx, 1); err != nil { // any capability may ask, and each count reads all records
 		return stopcheck.FileCopies{}, err
@@ -31,7 +32,19 @@ func (s *Service) LocateFiles(ctx context.Context, running []raftnode.NodeID) (s
 	if answers.lacksOnlyNewBundles(st) && retry.Sleep(ctx, recountDelay) == nil {
 		answers = s.surveyMembers(ctx, asked)
 	}
-	return answers.locateBundles(bundles, members, lost), context.Cause(ctx)
+	copies := answers.locateBundles(bundles, members, lost)
+	copies.SomeInBucket = usesBucket
+	return copies, context.Cause(ctx)
+}
+
+// hasFilesInBucket reports whether any artifact or upload is in a bucket.
+func hasFilesInBucket(st *fsm.State) bool {
+	for b := range st.Bundles("") {
+		if b.InBucket && b.Committed && b.Kind != cacheKind {
+			return true
+		}
+	}
+	return false
 }
 
 // lacksOnlyNewBundles reports whether all members have answered, and lack only pieces that are still on their way.
