@@ -102,6 +102,21 @@ func TestUnignoredFiles(t *testing.T) {
 			}
 			w.expect("echo 2 >a; rm -r d; weir exec -- ls", result{Out: "b\n"})
 		},
+		"are named in a later shell if the user edits them after git has begun to ignore them": func(w *world) {
+			w = w.inNewTree("mkdir d; echo 1 | tee d/a d/b >d/c; ln -s a d/link")
+			s := w.startPipedShell("shell")
+			w.saveFile(".gitignore", "d/\n")
+			s.expectLine("true", "")
+			s.expectEnd("git now ignores it")
+			w.editTree("ln -sfn b d/link; touch -r d/c -d '-1 second' d/c")
+			s = w.startPipedShell("shell")
+			w.editTree("rm d/b")
+			s.expectLine("ls d", "a\n")
+			w.saveFile("d/a", "2\n")
+			s.expectRepeated("weir holds your newer version")
+			w.editTree("git add -f d/a")
+			s.expectLine("cat d/a", "2\n")
+		},
 		"are sent after a change of rules between sessions": func(w *world) {
 			w = w.inNewTree("echo a >.gitignore; echo 1 >a")
 			w.startPipedShell("shell").expectEnd()

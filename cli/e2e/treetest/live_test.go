@@ -49,7 +49,7 @@ type liveCommand struct {
 	follower *upload.Follower
 
 	arrived   files           // the user's versions that the workspace has got last
-	kept      files           // an earlier command's versions, which give way to the user's next
+	kept      files           // an earlier command's versions, and sources that git now ignores, which give way to the user's next
 	isWarned  map[string]bool // in the last delivery
 	isTouched map[string]bool // by the command
 	isDeleted map[string]bool // by the user, and so in the workspace
@@ -70,7 +70,10 @@ func (h *history) playLiveCommand(last *liveCommand, polls bool) *liveCommand {
 	c.arrived = h.readFiles(h.workspace.Checkout())
 	c.checkBeginning(last, said)
 	c.kept = maps.Clone(c.arrived)
-	maps.DeleteFunc(c.kept, func(name string, _ node) bool { return !c.sent[name].isFile() && !c.isSkipped[name] })
+	maps.DeleteFunc(c.kept, func(name string, n node) bool {
+		isIgnoredSource := last != nil && (last.arrived[name].hasSameContent(n) || last.kept[name].hasSameContent(n))
+		return !c.sent[name].isFile() && !c.isSkipped[name] && !isIgnoredSource
+	})
 	maps.DeleteFunc(c.arrived, func(name string, n node) bool { return !c.sent[name].hasSameContent(n) })
 
 	stop := c.startFollowing(polls)

@@ -98,6 +98,9 @@ func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{},
 	}
 	f.monitor = newMonitor(f.view, o)
+	for name := range r.keptTimes {
+		f.view.unlisted[name] = true
+	}
 	for _, s := range r.skipped {
 		f.isSkipped[s] = true
 	}
@@ -196,6 +199,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 		hints.retried = f.listRetried()
 		hints.names = append(hints.names, hints.retried...)
 	}
+	hints.needsListing = hints.needsListing || f.hasOutdatedUnlisted(isThorough)
 	if err == nil && (hints.needsListing || len(hints.names) > 0) {
 		err = f.deliverFiles(ctx, hints)
 	}
@@ -286,19 +290,30 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 	}
 }
 
+// hasOutdatedUnlisted reports whether the user has changed a file that no save reaches any more. The monitor passes over
+// ignored files. Only a thorough delivery looks again at a file that the user has been warned of.
+func (f *Follower) hasOutdatedUnlisted(isThorough bool) bool {
+	for name := range f.view.unlisted {
+		if (isThorough || f.refusals[name] == nil) && f.result.isOutdated(name) {
+			return true
+		}
+	}
+	return false
+}
+
 // reportUnlisted names the files that the job has got, and that no save reaches any more. Their conflicts are over.
 func (f *Follower) reportUnlisted() {
-	const heldReason = "git has ignored it for a while, so weir holds your newer version; git add it to send that"
+	const heldReason = "git ignores it or has done so, and weir holds your newer version; git add -f sends that"
 	var ignored []bundle.Skipped
 	for _, name := range slices.Sorted(maps.Keys(f.view.unlisted)) {
 		last := f.refusals[name]
 		delete(f.refusals, name)
 		switch {
-		case !isFileOrLink(f.result.findSent(name)) || f.result.isIncluded(name):
-		case f.view.wasIgnoredInTree(name):
-			ignored = append(ignored, bundle.Skipped{Name: name, Reason: "git now ignores it, so your later saves stay here"})
-		case f.isSkipped[bundle.Skipped{Name: name, Reason: tree.HeldReason}]:
+		case f.result.isIncluded(name):
+		case f.result.isOutdated(name):
 			f.refusals[name] = &refusal{reason: heldReason, isRepeated: true, isTold: last != nil && last.isTold}
+		case isFileOrLink(f.result.findSent(name)) && f.view.wasIgnoredInTree(name):
+			ignored = append(ignored, bundle.Skipped{Name: name, Reason: "git now ignores it, so your later saves stay here"})
 		}
 	}
 	f.reportSkipped(ignored)

@@ -75,19 +75,19 @@ func (s *workspaceState) rememberFiles(latest []writtenFile, areSources bool) {
 	s.Written = append(latest, older...)
 }
 
-// makeReport returns the layers.Report of the working tree at top, whose upload has some entries.
-func makeReport(top string, entries []bundle.Entry) ([]byte, error) {
+// makeReport returns the layers.Report for an upload that has some entries. It also fills in r.keptTimes.
+func (r *Result) makeReport(entries []bundle.Entry) ([]byte, error) {
 	var s workspaceState
-	if text, err := os.ReadFile(FindWorkspace(top).file); err == nil && json.Unmarshal(text, &s) != nil {
+	if text, err := os.ReadFile(FindWorkspace(r.dir).file); err == nil && json.Unmarshal(text, &s) != nil {
 		s = workspaceState{} // the tree then gets a new workspace
 	}
-	report := layers.Report{DirName: []byte(filepath.Base(top))}
+	report := layers.Report{DirName: []byte(filepath.Base(r.dir))}
 	for _, place := range slices.Sorted(maps.Keys(s.Places)) {
 		if p := s.Places[place]; p != nil && p.Receipt != nil {
 			report.Receipts = append(report.Receipts, *p.Receipt)
 		}
 	}
-	root, err := os.OpenRoot(top)
+	root, err := os.OpenRoot(r.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +95,7 @@ func makeReport(top string, entries []bundle.Entry) ([]byte, error) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	isIgnored := map[string]bool{}
+	r.keptTimes = map[string]int64{}
 	for _, f := range s.Written {
 		name := string(f.Name)
 		if hasEntry(entries, name) {
@@ -104,9 +105,10 @@ func makeReport(top string, entries []bundle.Entry) ([]byte, error) {
 		isAsWritten := (stat.Mode.IsRegular() && layers.IsTimeOfWriteBack(stat.Modified, f.At)) || tree.TypeOf(stat.Mode) == tree.Symlink
 		switch {
 		case err != nil:
-		case isAsWritten && f.IsSource:
+		case f.IsSource && stat.Modified == f.At:
 			report.Kept = append(report.Kept, layers.KeptFile{Name: f.Name, Time: f.At})
-		case isAsWritten:
+			r.keptTimes[name] = f.At
+		case !f.IsSource && isAsWritten:
 			isIgnored[name] = true
 		case stat.Mode.IsRegular():
 			report.Edited = append(report.Edited, f.Name)

@@ -32,6 +32,8 @@ type Result struct {
 	skipped  []bundle.Skipped
 	hasEdits bool // a Follower has sent some
 
+	keptTimes map[string]int64 // the sources of layers.Report.Kept, which the workspace may have from an earlier session
+
 	isFollowed bool            // until Follower.Close
 	rules      ruleTexts       // at BeginSession
 	inclusions []inclusion     // this command's, and then those of the others in the workspace
@@ -46,6 +48,16 @@ func (r *Result) findSent(name string) *tree.File {
 		return nil
 	}
 	return f
+}
+
+// isOutdated reports whether the user has saved or deleted a file since the workspace got it.
+func (r *Result) isOutdated(name string) bool {
+	sentTime, isKnown := r.keptTimes[name]
+	if sent := r.findSent(name); sent != nil {
+		sentTime, isKnown = sent.Time, isFileOrLink(sent)
+	}
+	info, err := r.options.statName(name)
+	return isKnown && (err != nil || info.ModTime().UnixNano() != sentTime)
 }
 
 // readLocal describes what has a name in the tree now, as it would be sent.

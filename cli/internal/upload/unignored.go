@@ -127,12 +127,7 @@ func (r *Result) selectStillHeld(ctx context.Context, repo *repository, held, ig
 
 // isKnownToJob reports whether the job has got a file as it is now, and not through --include.
 func (r *Result) isKnownToJob(name string) bool {
-	sent := r.findSent(name)
-	if sent == nil || r.isIncluded(name) || r.options.mayInclude(name) {
-		return false
-	}
-	info, err := r.options.statName(name)
-	return err == nil && info.ModTime().UnixNano() == sent.Time
+	return isFileOrLink(r.findSent(name)) && !r.isIncluded(name) && !r.options.mayInclude(name) && !r.isOutdated(name)
 }
 
 // BeginSession is called as early as possible for a job that follows edits. Call endSession after Follower.Close.

@@ -111,7 +111,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	}
 	var report []byte
 	if o.WithReport {
-		if report, err = makeReport(o.Dir, selection.Entries); err != nil {
+		if report, err = r.makeReport(selection.Entries); err != nil {
 			return err
 		}
 	}

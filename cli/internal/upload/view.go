@@ -46,7 +46,7 @@ type listing struct {
 func (r *Result) newView() *view {
 	return &view{
 		options: &r.options, repositories: r.repositories, files: tree.Patch(r.files, nil), topTime: r.topTime, seenAt: r.startedAt,
-		rules: r.rules, parsedRules: map[string]*tree.IgnoreRules{},
+		rules: r.rules, parsedRules: map[string]*tree.IgnoreRules{}, unlisted: map[string]bool{},
 	}
 }
 
