@@ -114,6 +114,7 @@ func TestUnignoredFiles(t *testing.T) {
 			s.expectLine("ls d", "a\n")
 			w.saveFile("d/a", "2\n")
 			s.expectRepeated("weir holds your newer version")
+			w.expect("weir exec -- cat d/a", result{Out: "1\n", Err: "weir holds your newer version"})
 			w.editTree("git add -f d/a")
 			s.expectLine("cat d/a", "2\n")
 		},

@@ -98,16 +98,22 @@ func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[bundle.Skipped]bool{}, refusals: map[string]*refusal{},
 	}
 	f.monitor = newMonitor(f.view, o)
-	for name := range r.keptTimes {
-		f.view.unlisted[name] = true
-	}
+	f.noteKept(r.keptTimes)
 	for _, s := range r.skipped {
 		f.isSkipped[s] = true
 	}
 	if !o.Joins {
-		o.Journal.addEntry(journalEntry{IsComplete: true, Files: r.files, GitFiles: r.gitFiles})
+		o.Journal.addEntry(journalEntry{IsComplete: true, Files: r.files, GitFiles: r.gitFiles, KeptTimes: r.keptTimes})
 	}
 	return f
+}
+
+// noteKept records the ignored sources that the workspace has kept from an earlier session.
+func (f *Follower) noteKept(times map[string]int64) {
+	f.result.keptTimes = times
+	for name := range times {
+		f.view.unlisted[name] = true
+	}
 }
 
 // Run delivers edits as they are made, until ctx ends.
@@ -179,6 +185,11 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 		f.failure = nil
 		f.options.Note("your edits reach the command again")
 	}
+	f.reportRefusals(ctx)
+}
+
+// reportRefusals names the files that the worker has left alone, unless the user has been told.
+func (f *Follower) reportRefusals(ctx context.Context) {
 	untold := f.listRefused(func(r *refusal) bool { return !r.isTold })
 	for _, s := range untold {
 		f.refusals[s.Name].isTold = true

@@ -37,7 +37,9 @@ func (f *Follower) Join(ctx context.Context) error {
 		}
 		f.endHook = endHook
 	}
-	return f.deliverWithRetries(ctx, true)
+	err := f.deliverWithRetries(ctx, true)
+	f.reportRefusals(ctx)
+	return err
 }
 
 // catchUp counts what other followers have delivered as sent.
@@ -46,6 +48,7 @@ func (f *Follower) catchUp() {
 	for _, entry := range f.options.Journal.readEntries() {
 		if entry.IsComplete { // the worker has never got this follower's upload
 			f.knowsWorkspace = true
+			f.noteKept(entry.KeptTimes)
 			markAbsent(files, f.result.files)
 			markAbsent(gitFiles, f.result.gitFiles)
 		}

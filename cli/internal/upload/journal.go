@@ -31,6 +31,8 @@ type journalEntry struct {
 	IsComplete      bool // it is the first, and lists all files
 	Files, GitFiles []tree.File
 	Inclusions      []inclusion // release 0.6.0 neither writes nor reads these
+
+	KeptTimes map[string]int64 // in the first entry, see Result.keptTimes; 0.6.0 passes over these too
 }
 
 // CreateJournal is for the first command in a workspace. It returns nil if it cannot make the file. The journal stays
