@@ -136,10 +136,20 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	if isVoter && working < majority {
 		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
 			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
-
+	}
+	zoneWarning := r.describeLastThirdZone(ctx, m)
+	if zoneWarning != "" {
+		r.PrintWrapped("warning: %s", zoneWarning)
 	}
 	// The cluster refuses this unless it is forced, and then it skips its checks of logs and files. may-stop makes the same checks.
 	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
+	hasNonvoter := slices.ContainsFunc(list.Members, func(other *pb.Member) bool { return other.Suffrage != "voter" })
+	if losesSpare && hasNonvoter && zoneWarning == "" {
+		isRemoved, err := r.tryRemovalWithStandby(ctx, m)
+		if isRemoved || err != nil {
+			return err
+		}
+	}
 	if losesSpare {
 		question := fmt.Sprintf("Without node %s, the cluster stops if any other voter fails.\nTo avoid that, add a node first.", m.Name)
 		if err := r.AskConfirmation(r.Yes, question); err != nil {
@@ -147,19 +157,11 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 		}
 	}
 	if voters > 1 { // may-stop says no to each of two voters, although one may leave
-		check, err := (&health.MayStopOptions{Wait: r.Wait}).AwaitYes(ctx, r.Env, r.admin, m.NodeId)
-		if check == nil {
+		if err := r.awaitLeaveCheck(ctx, m, losesSpare); err != nil {
 			return err
 		}
-		if check.Answer == stopcheck.StopNo || (check.Answer != stopcheck.StopYes && losesSpare) {
-			return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; "))))
-		}
 	}
-	r.noteState("node %s still runs, and may have left the cluster\nSee `weir raft list`.", m.Name)
-	err = r.repeatWhileRefused(ctx, func() error {
-		_, err := r.admin.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: m.NodeId, Force: losesSpare})
-		return err
-	})
+	err = r.repeatWhileRefused(ctx, func() error { return r.requestRemoval(ctx, m, losesSpare) })
 	if err != nil {
 		return withRepeatAdvice(fmt.Errorf("remove node %s: %w", m.Name, err))
 	}
@@ -168,6 +170,50 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 		r.PrintStatus("warning: the cluster now stops if any voter fails: add a node with `weir setup ssh`")
 	}
 	return nil
+}
+
+// tryRemovalWithStandby removes a voter without force. The cluster allows that if a standby is ready to take the vote.
+func (r *hostRemoval) tryRemovalWithStandby(ctx context.Context, m *pb.Member) (isRemoved bool, _ error) {
+	if err := r.awaitLeaveCheck(ctx, m, false); err != nil {
+		return false, err
+	}
+	err := r.requestRemoval(ctx, m, false)
+	if client.Reason(err) == reason.Refused {
+		r.noteState("nothing has been changed")
+		return false, nil
+	}
+	if err != nil && client.Reason(err) != reason.NotFound {
+		return false, withRepeatAdvice(fmt.Errorf("remove node %s: %w", m.Name, err))
+	}
+	r.PrintStatus("removed node %s from the cluster; a standby has taken its vote", m.Name)
+	return true, nil
+}
+
+// awaitLeaveCheck waits until may-stop says yes. Any other answer than no is enough if the cluster checks the removal itself.
+func (r *hostRemoval) awaitLeaveCheck(ctx context.Context, m *pb.Member, isForced bool) error {
+	check, err := (&health.MayStopOptions{Wait: r.Wait}).AwaitYes(ctx, r.Env, r.admin, m.NodeId)
+	if check == nil {
+		return err
+	}
+	if check.Answer == stopcheck.StopNo || (check.Answer != stopcheck.StopYes && isForced) {
+		reasons := ui.Clean(strings.Join(check.Reasons, "; "))
+		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, reasons))
+	}
+	return nil
+}
+
+func (r *hostRemoval) requestRemoval(ctx context.Context, m *pb.Member, isForced bool) error {
+	r.noteState("node %s still runs, and may have left the cluster\nSee `weir raft list`.", m.Name)
+	_, err := r.admin.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: m.NodeId, Force: isForced})
+	return err
+}
+
+// describeLastThirdZone returns a warning if a member is the only node of one of three zones.
+func (r *hostRemoval) describeLastThirdZone(ctx context.Context, m *pb.Member) string {
+	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
+	defer cancel()
+	report, _ := r.admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // the removal says why no leader answers
+	return health.WarnOfLastThirdZone(report, m.NodeId)
 }
 
 // repeatWhileRefused repeats a removal for as long as --wait allows. What is gone already counts as removed.

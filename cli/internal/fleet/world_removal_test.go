@@ -47,6 +47,11 @@ func (m fakeMembers) RemoveMember(_ context.Context, req *pb.RemoveMemberRequest
 	return &pb.RemoveMemberReply{}, m.o.changeService("remove member", m.o.nodes, req.Member, func(s *fakeService) { s.hasLeft = true })
 }
 
+// GetAutopilot reports no zones.
+func (fakeMembers) GetAutopilot(context.Context, *pb.GetAutopilotRequest, ...grpc.CallOption) (*pb.AutopilotStatus, error) {
+	return &pb.AutopilotStatus{}, nil
+}
+
 func (c fakeCluster) PauseWorkers(_ context.Context, req *pb.PauseWorkersRequest, _ ...grpc.CallOption) (*pb.PauseWorkersReply, error) {
 	c.o.expect(req.Reason == removalReason, "something other than a removal pauses %v", req.Names)
 	return &pb.PauseWorkersReply{}, c.o.changeService("pause", c.o.workers, req.Names[0], func(s *fakeService) {

@@ -36,4 +36,14 @@ func TestSetupWithZones(t *testing.T) {
 	}
 	own.run("weir submit --connect weir-cluster/ci.cap --pool linux -- true")
 	own.await("weir status" + asAdmin + " | grep 'would not survive the loss of zone ams or london'")
+
+	// A third zone's only node leaves after a warning and a question. A voter with a standby needs neither.
+	for _, name := range []string{"n1", "n4"} {
+		named[name].run("systemctl start weir-server")
+	}
+	own.await("weir raft autopilot health" + asAdmin + " | grep 'fra *standby'")
+	own.expect("weir setup remove n2", 2, "n2 is the only node of zone ams")
+	voter := "$(weir raft autopilot health" + asAdmin + " | grep -E 'fra +(voter|leader)' | grep -o 'n[14]')"
+	own.expect("weir setup remove "+voter, 0, "a standby has taken its vote")
+	own.await("weir status" + asAdmin + " | grep 'survives the loss of any zone'")
 }
