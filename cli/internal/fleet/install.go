@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 type InstallOptions struct {
@@ -47,6 +48,10 @@ func InstallOverSSH(ctx context.Context, e *cmdenv.Env, nodes []string, o Instal
 	err := s.install(ctx, nodes, isGiven)
 	if err != nil && s.restoration != nil && s.restoration.isDone {
 		return fmt.Errorf("%w\nThe snapshot is restored, so leave out --restore and --yes from now on", err)
+	}
+	if s.restoration == nil && !s.hadNoMajority && client.Reason(err) == reason.Empty {
+		advice := "If a run with --restore was interrupted, it has not restored the snapshot yet: repeat it with --restore"
+		return cmdenv.WithExitCode(cmdenv.ExitCode(err), fmt.Errorf("%s\n%s", cmdenv.ErrorMessage(err), advice))
 	}
 	if err == nil || !s.hadNoMajority {
 		return err
