@@ -250,6 +250,7 @@ func (s *installer) setUpMachines(ctx context.Context) error {
 	if err := s.updateOtherNodes(ctx); err != nil {
 		return err
 	}
+	s.removeDroppedFromJoin()
 	files, err := s.saveFiles(ctx)
 	if err != nil {
 		return err

@@ -85,6 +85,25 @@ func (s *installer) dropUnnamedNodes() error {
 	return nil
 }
 
+// removeDroppedFromJoin takes the dropped nodes out of the configurations that the named machines still have, since
+// other machines may get their addresses. It comes before the plan is saved, so that a repeat does it again.
+func (s *installer) removeDroppedFromJoin() {
+	if s.restoration == nil {
+		return
+	}
+	for _, m := range s.machines {
+		if m.node == nil || m.becomesNode() {
+			continue
+		}
+		peers := slices.DeleteFunc(s.plan.Addresses(), func(address string) bool { return address == m.node.Address() })
+		for _, dropped := range s.restoration.dropped {
+			if err := m.remote.RemoveFromJoin(s.pins, m.node.Name, dropped.Address(), peers); err != nil {
+				s.PrintStatus("warning: %v\n  Take %s out of join in its /etc/weir/node.yaml yourself", m.describeError(err), dropped.Address())
+			}
+		}
+	}
+}
+
 // rewriteNodeFiles brings the files for weir setup apply up to date with the nodes that were dropped.
 func (s *installer) rewriteNodeFiles() error {
 	for _, n := range s.restoration.dropped {

@@ -48,6 +48,7 @@ func TestSetupRestore(t *testing.T) {
 	onNodes(emptyData, "n1", "n2", "n3", "n4")
 	checkSays(t, own.expect(restoreCluster+" --yes", 0, "restored the snapshot"), "you have not named: n4")
 	own.run("weir worker unpause linux w1" + asAdmin + "; " + submit + "-- true; ! grep n4 weir-cluster/plan.json weir-cluster/admin.cap")
+	onNodes("! grep n4 /etc/weir/node.yaml", "n1", "n2", "n3")
 
 	onNodes(emptyMachine, "n1", "n2", "n3")
 	own.run("rm -r weir-cluster; " + createForLost)
