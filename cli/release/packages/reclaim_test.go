@@ -158,7 +158,9 @@ func (c *oldCluster) checkLostDirectory() {
 	checkSays(c.t, c.interruptAtEachStep(command, reclaimSteps, func(string) {}), "worker linux/w1 trusts 2 CAs", "Nobody is shut out yet")
 	own.expectAt80Columns(command, 0, "Nobody is shut out yet")
 	own.run(sshCommand + "admin@n1 --dir found-again") // must not take the new CA from the node's agent
-	c.named["n1"].run("grep -F " + strings.TrimSpace(own.run("grep -o 'ca=[^&]*' second/admin.cap")) + " /etc/weir/backup/agent.cap")
+	for pin := range strings.FieldsSeq(own.run("grep -o 'ca=[^&]*' second/admin.cap")) {
+		c.named["n1"].run("grep -qF " + pin + " /etc/weir/backup/agent.cap")
+	}
 	own.expect("for file in weir-cluster/*.cap; do weir cap refresh $file; done", 0, "trusts 2 CAs")
 	own.expect("weir setup renew --dir second --yes", 0, "All nodes use their new certificates")
 	own.expect(command, 0, "The nodes trust only the CA in second")
