@@ -17,7 +17,7 @@ const (
 	StopUnknown = "unknown"
 )
 
-const copyAdvice = "start the nodes that are down, and give the others time to copy them"
+const copyAdvice = "start any nodes that are down, and give the others time to copy them"
 
 // CheckStops decides for each member whether it may be stopped or replaced now. The cluster must survive its loss,
 // and keep two copies of all artifacts and uploaded directories. The member must also be able to start again.

@@ -181,7 +181,8 @@ func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 	case slices.ContainsFunc(nodes, hasCertificateError):
 		return nil
 	}
-	return []string{"No node in the capability answers. If all nodes have moved, run 'weir cap refresh --node HOST:PORT FILE' with a new address."}
+	return []string{"No node in the capability answers. If all nodes have moved, run 'weir cap refresh --node HOST:PORT FILE' with a new address. " +
+		"If the nodes are lost, see docs/operate/recover.md."}
 }
 
 // nodeRemarks say what is wrong with a node.
