@@ -152,7 +152,7 @@ func (c *oldCluster) interruptAtEachStep(command, stepPattern string, atStep fun
 		step := strings.TrimSpace(c.own.run(`: >log; ` + command + ` >log 2>&1 &
 			while kill -0 $! 2>/dev/null; do
 				step=$(grep -oE '` + stepPattern + `' log | grep -vxFf seen | head -n 1)
-				if [ -n "$step" ]; then echo "$step" | tee -a seen; kill -9 $! 2>/dev/null || :; wait; exit; fi
+				if [ -n "$step" ]; then kill -9 $! 2>/dev/null || :; wait $! 2>/dev/null || echo "$step" | tee -a seen; exit; fi
 				sleep 0.1
 			done
 			wait $! || { cat log; exit 1; }`))
