@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Limits of what a job says about itself, in bytes.
+// Maximum lengths of a job's name, ref and link, in bytes.
 const (
 	MaxJobNameLen = 200
 	MaxRefLen     = 256
@@ -34,7 +34,8 @@ func validateAboutText(what, text string, limit int) error {
 	return validateText("the job's "+what, text)
 }
 
-// validateLink does not quote a link that may contain a password.
+// validateLink checks that a link is empty, or an http or https URL without credentials. The error
+// does not quote a link that may contain a password.
 func validateLink(link string) error {
 	if link == "" {
 		return nil

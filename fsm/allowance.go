@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Allowance is what a client may use in a pool. Where it has 0, the pool's own limit applies.
+// Allowance is what a client may use in a pool. If a limit is 0, the pool's limit applies.
 type Allowance struct {
 	Rate             float64 // jobs that the client should be able to run at once
 	MaxQueued        int
@@ -16,14 +16,15 @@ type Allowance struct {
 	MaxUrgentPerHour int64
 }
 
-// PoolAllowance is a client's allowance in one pool. Where it has 0, the client's general
-// allowance applies.
+// PoolAllowance is a client's allowance in one pool. If a field is 0, the value from the client's
+// general allowance applies.
 type PoolAllowance struct {
 	Pool string
 	Allowance
 }
 
-// In returns what a client may use in a pool.
+// In returns the client's allowance in a pool: the general allowance, overridden by any values that
+// are set for that pool.
 func (c *Client) In(pool string) Allowance {
 	a := c.Allowance
 	if i, ok := c.poolIndex(pool); ok {
@@ -63,8 +64,8 @@ func (c *Client) limitsIn(p *Pool) Allowance {
 	return a
 }
 
-// setAllowance changes what a client may use. Waiting jobs keep their places. The new limit on
-// running jobs applies to them too.
+// setAllowance changes a client's rate and limits, in general or for one pool. Waiting jobs keep
+// their places in the queue, but a new limit on running jobs applies to them too.
 func (s *State) setAllowance(c *pb.SetAllowance) Result {
 	old, ok := s.Client(c.GetClient())
 	if !ok {

@@ -13,7 +13,8 @@ const (
 	eventSliceSize = 256
 )
 
-// maxTime keeps sums of times and durations far from overflow.
+// maxTime is the latest time that the state accepts, in ms. It keeps sums of times and durations
+// far from overflow.
 const maxTime = 1 << 52
 
 // Apply applies a command or refuses it, and returns what happened. The state keeps parts of the
@@ -49,7 +50,8 @@ func (s *State) cutEvents() {
 // ApplyNext is like Apply, for the next command of a batch.
 func (s *State) ApplyNext(c *pb.Command) Result {
 	mustUnderstand(c)
-	if s.events == nil || len(s.events) > eventSliceSize-minFreeEvents { // even if a large command has made the slice longer
+	if s.events == nil || len(s.events) > eventSliceSize-minFreeEvents {
+		// The test uses len, not cap, because a command with many events may have grown the slice.
 		s.cutEvents()
 		s.events, s.uncutFrom = make([]Event, 0, eventSliceSize), 0
 	}
@@ -171,8 +173,9 @@ func (s *State) dispatchCommand(c *pb.Command) Result {
 	}
 }
 
-// advanceTime moves time forward and makes the changes that are due. Each command makes a limited
-// number of them, so that none takes long. A Tick at Due makes the rest.
+// advanceTime moves the state's time forward to the command's, and makes the changes that have
+// become due. Each command makes a limited number of these changes, so that no command takes long.
+// A Tick command at the time that Due returns makes the rest.
 func (s *State) advanceTime(c *pb.Command) {
 	if c.GetTimeEpoch() == s.timeEpoch {
 		s.now = max(s.now, min(c.GetIssuedAtMs(), maxTime))

@@ -13,9 +13,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The audit contains the newest MaxChanges administrative changes, with who made each and from
+// The audit log contains the newest MaxChanges administrative changes, with who made each and from
 // where. The command that makes a change also makes its entry, so neither exists without the other.
-// The audit leaves out clients that submit or cancel their own jobs, and the leader's own decisions.
+// The audit log leaves out clients that submit or cancel their own jobs, and the leader's own
+// decisions.
 
 // draftAuditEntry prepares the audit entry for a command, before the command is applied. It returns
 // nil for commands that are not audited.
@@ -38,7 +39,7 @@ func (s *State) draftAuditEntry(c *pb.Command) *pb.Change {
 	return d
 }
 
-// recordAuditEntry adds a draft to the audit if its command changed something.
+// recordAuditEntry adds the draft entry d to the audit log if its command changed something.
 func (s *State) recordAuditEntry(d *pb.Change, r Result) {
 	if d == nil || r.Refusal != nil || r.Repeat {
 		return
@@ -224,7 +225,8 @@ func fieldText(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
 	return m.Get(f).String()
 }
 
-// recordChange accepts a change made outside the state, which only the audit records.
+// recordChange accepts the report of a change made outside the state. The command's only effect is
+// its entry in the audit log.
 func (s *State) recordChange(c *pb.RecordChange) Result {
 	if c.GetAction() == "" {
 		return refuse(Invalid, "record change: no action is named")
@@ -259,21 +261,21 @@ func happeningKind(k pb.HappeningKind) EventKind {
 	return 0
 }
 
-// Changes returns the audit's entries after a number, oldest first.
+// Changes returns the audit log's entries whose numbers are greater than after, oldest first.
 func (s *State) Changes(after uint64) iter.Seq[*pb.Change] {
 	return func(yield func(*pb.Change) bool) {
 		s.changes.m.Ascend(after+1, func(_ uint64, c *pb.Change) bool { return yield(c) })
 	}
 }
 
-// LastChanges returns the audit's entries, newest first.
+// LastChanges returns the audit log's entries, newest first.
 func (s *State) LastChanges() iter.Seq[*pb.Change] {
 	return func(yield func(*pb.Change) bool) {
 		s.changes.m.Reverse(func(_ uint64, c *pb.Change) bool { return yield(c) })
 	}
 }
 
-// ForgottenChanges returns the number of the last entry that the audit has dropped.
+// ForgottenChanges returns the number of the newest entry that has been dropped from the audit log.
 func (s *State) ForgottenChanges() uint64 {
 	if first, _, ok := s.changes.m.Min(); ok {
 		return first - 1
@@ -281,7 +283,7 @@ func (s *State) ForgottenChanges() uint64 {
 	return s.lastChange
 }
 
-// addAuditEntry adds an entry of the audit.
+// addAuditEntry checks an entry of the audit log and adds it to the state being built.
 func (b *builder) addAuditEntry(c *pb.Change) error {
 	what := fmt.Sprintf("change %d", c.GetNumber())
 	last, _, some := b.s.changes.m.Max()

@@ -31,8 +31,8 @@ func auditLines(s *fsm.State) (lines []string) {
 	return lines
 }
 
-// The audit has every change with who made it, and nothing that was refused,
-// repeated, or done by the leader or by a client for itself.
+// The audit log records every change and who made it. It leaves out commands that were refused or
+// repeated, the leader's own decisions, and what a client does with its own jobs.
 func TestAudit(t *testing.T) {
 	s := fsm.New()
 	must := func(c *pb.Command) fsm.Result {

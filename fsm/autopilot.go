@@ -11,7 +11,7 @@ import (
 
 // Limits of the autopilot's settings.
 const (
-	MinVoters          = 3 // fewer cannot survive a failure
+	MinVoters          = 3 // fewer voters cannot survive a failure
 	maxMinVoters       = 9
 	maxLeaderZones     = 16
 	maxRoles           = 256
@@ -31,7 +31,8 @@ func (s *State) setAutopilot(c *pb.Autopilot) Result {
 	return Result{}
 }
 
-// keepAutopilot carries the members' roles over a restore, and also the settings if the cluster had any.
+// keepAutopilot copies the members' roles from the old state into a restored state. It also copies
+// the autopilot's settings if the old state had any.
 func (s *State) keepAutopilot(old *State) {
 	if s.autopilot != nil || old.autopilot != nil {
 		s.autopilot = &pb.Autopilot{Settings: cmp.Or(old.autopilot.GetSettings(), s.autopilot.GetSettings()), Roles: old.autopilot.GetRoles()}

@@ -18,9 +18,9 @@ import (
 const restoredMessage = "the cluster was restored from a snapshot"
 
 const (
-	MaxUpload         = 1 << 30        // bytes of a snapshot that is about to be restored, packed
-	uploadTimeout     = 10 * 60 * 1000 // ms after which it is dropped
-	maxFormerClusters = 16             // former clusters that are remembered
+	MaxUpload         = 1 << 30        // maximum packed size of a snapshot uploaded for a restore, in bytes
+	uploadTimeout     = 10 * 60 * 1000 // ms after its last part at which an unfinished upload is dropped
+	maxFormerClusters = 16             // how many ids of former clusters are remembered
 )
 
 // upload is a snapshot file that is being uploaded. It is immutable.
@@ -69,7 +69,7 @@ func (s *State) stagedUpload() *upload {
 	return s.upload
 }
 
-// Staged reports whether the state has parts of an upload.
+// Staged reports whether the state holds parts of the snapshot upload with this id.
 func (s *State) Staged(id uint64) bool { return s.upload != nil && s.upload.id == id }
 
 // newReader returns a reader over all parts.
@@ -81,7 +81,7 @@ func (u *upload) newReader() io.Reader {
 	return io.MultiReader(readers...)
 }
 
-// partReader unpacks its part when it is read.
+// partReader reads one part of an uploaded snapshot. It unpacks the part on the first Read.
 type partReader struct {
 	part *pb.StagedPart
 	rest []byte
@@ -107,7 +107,7 @@ func (r *partReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// restoreSnapshot replaces the state with the staged one.
+// restoreSnapshot replaces the state with the snapshot that stageSnapshot has stored.
 func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	if !s.Staged(c.GetUpload()) || uint64(len(s.upload.parts)) != c.GetParts() {
 		return refuse(Refused, "restore a snapshot: not all of its parts are here: another restore has begun, or this one took too long; start it again")
@@ -191,7 +191,8 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	}
 }
 
-// keepAudit keeps the current audit if it is a continuation of the snapshot's.
+// keepAudit keeps the old state's audit log after a restore, if that log continues the one in the
+// snapshot.
 func (s *State) keepAudit(old *State) {
 	last, _ := s.changes.get(s.lastChange)
 	same, known := old.changes.get(s.lastChange)
@@ -200,10 +201,13 @@ func (s *State) keepAudit(old *State) {
 	}
 }
 
-// keepCapabilities carries capabilities over a restore. Admin and backup capabilities stay valid, and
-// revoked ones stay revoked, unless they were revoked because their client or pool was removed.
-// Restoring this cluster's own snapshot undoes the restore of another cluster's: that cluster's admins
-// stay valid only if the snapshot has capabilities from it too.
+// keepCapabilities carries capabilities from the old state into a restored state. Admin and backup
+// capabilities stay valid. Revoked capabilities stay revoked, unless they were revoked because
+// their client or pool was removed.
+//
+// Restoring this cluster's own snapshot undoes an earlier restore from another cluster. The admin
+// capabilities of that other cluster then stay valid only if the snapshot also has capabilities
+// from that cluster.
 func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 	related := []string{""}
 	for c := range s.caps.values() {
@@ -227,7 +231,8 @@ func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 	}
 }
 
-// addFormerCluster remembers a cluster whose workers belong to this one now.
+// addFormerCluster remembers the id of a cluster whose snapshot was restored here. Its workers now
+// belong to this cluster.
 func (s *State) addFormerCluster(id string) {
 	if id == "" || s.FormerCluster(id) {
 		return
@@ -256,7 +261,8 @@ func (s *State) noteBackup(c *pb.Backup) Result {
 	return Result{}
 }
 
-// rewindBackups adjusts the times of the last backup and of an upload in progress.
+// rewindBackups is called when the cluster's time is set back. It adjusts the times of the undo
+// records, the last backup and an upload in progress.
 func (s *State) rewindBackups(t timeChange) {
 	s.rewindUndo(t)
 	if s.lastBackup.GetSavedMs() > t.to {

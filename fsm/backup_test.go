@@ -29,8 +29,8 @@ func restoreCommands(data []byte, upload uint64) (all []*pb.Command) {
 	}}})
 }
 
-// TestRestoredState restores old states over newer ones and over empty ones, with snapshots of
-// the state between the parts.
+// TestRestoredState restores old snapshots over newer states and over empty states. It also takes
+// snapshots of the state while an upload is only partly staged.
 func TestRestoredState(t *testing.T) {
 	restores := 0
 seeds:

@@ -2,13 +2,17 @@ package fsm
 
 import "slices"
 
-// A job that shares the workspace of a running one must not wait for the slot that this one holds: a hook may be
-// what its user waits for. It takes slots like any job, so its worker may have more in use than it has.
+// A job that shares the workspace of a running job starts on the same worker without waiting for a
+// free slot. The running job holds a slot, and its user may be waiting for the new job, for example
+// if that is a hook. The new job's slots are counted as usual, so the worker may have more slots in
+// use than its capacity.
 
-// MaxJobsBeside is how many jobs of one workspace may run on a worker before the next has to wait for a slot.
+// MaxJobsBeside is how many jobs of one workspace may run on a worker before the next job has to
+// wait for a free slot.
 const MaxJobsBeside = 16
 
-// findWorkerBeside returns the worker of a running job if a new job may start there at once, or nil.
+// findWorkerBeside returns the worker that runs the job with the given id, if the new job j shares
+// that job's workspace and may start there at once. Otherwise it returns nil.
 func (s *State) findWorkerBeside(j *Job, id JobID) *Worker {
 	if id == 0 || !j.Interactive || j.Hint == "" || j.Concurrency != "" {
 		return nil

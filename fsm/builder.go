@@ -4,9 +4,9 @@ import (
 	"fmt"
 )
 
-// builder makes a state from its primary records. They must come in the order of a snapshot: by
-// section, then by key. It checks each record, alone and against earlier ones, and computes all
-// indexes and counts. Restore uses it for snapshots, and Check for a state.
+// builder makes a state from its primary records, which must come in the order of a snapshot: by
+// section, then by key. It checks each record, alone and against earlier records, and computes all
+// indexes and counts. Restore uses it to load a snapshot, and Check uses it to verify a state.
 type builder struct {
 	s       *State
 	lastKey *requestKey

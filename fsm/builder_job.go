@@ -7,7 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// addJob adds a job with its attempts and leases, and counts it.
+// addJob adds a job with its attempts and leases, and updates the counts of its pool, share and
+// worker.
 func (b *builder) addJob(j *Job) error {
 	if err := j.validateRecord(b.s); err != nil {
 		return fmt.Errorf("job %d: %w", j.ID, err)
@@ -46,7 +47,7 @@ func (b *builder) addJob(j *Job) error {
 	return b.countAtWorker(j)
 }
 
-// countAtWorker counts a running job at its worker.
+// countAtWorker adds a running job to its worker's counts of leases and used slots.
 func (b *builder) countAtWorker(j *Job) error {
 	a := j.Last()
 	w, ok := b.s.Worker(j.Pool, a.Worker)
@@ -135,7 +136,7 @@ func (j *Job) validateAttempts(s *State) error {
 	return nil
 }
 
-// validateState checks that a job has exactly what its state requires.
+// validateState checks that exactly those fields are set that the job's state requires.
 func (j *Job) validateState() error {
 	var good bool
 	switch j.State {

@@ -25,11 +25,11 @@ const (
 // stored outside the state. It must not be modified.
 type Bundle struct {
 	*pb.Bundle
-	Stored int64  // bytes of all its pieces
-	Digest string // of its content; JobSpec.upload names a source by it
+	Stored int64  // total stored size of the pieces, in bytes
+	Digest string // hash of the content; JobSpec.upload refers to a source by this digest
 
 	key     bundleKey
-	expires int64 // 0: a job needs it
+	expires int64 // when the bundle expires, or 0 while a job needs it
 }
 
 // bundleKey is what a bundle is looked up by. A cache can have several versions, one for each lease.
@@ -81,7 +81,8 @@ func (b *Bundle) String() string {
 	return "the uploaded directory"
 }
 
-// beginBundle reserves room for a bundle. If the same one exists, the result names that one.
+// beginBundle reserves room for a bundle. If an identical bundle already exists, the result has the
+// id of that bundle.
 func (s *State) beginBundle(c *pb.BeginBundle) Result {
 	b, r := s.admitBundle(c)
 	if r != nil {
@@ -111,8 +112,9 @@ func (s *State) beginBundle(c *pb.BeginBundle) Result {
 	return Result{ID: b.Id}
 }
 
-// moveToNodes keeps the id of a bundle that is sent again after the cluster has left its bucket, because
-// jobs may need it. The sender then supplies the pieces that the nodes lack.
+// moveToNodes handles a bundle that is uploaded again after the cluster has stopped using its
+// storage bucket. It marks the old record as stored on the nodes and keeps its id, because jobs may
+// refer to it. The sender then supplies the pieces that the nodes lack.
 func (s *State) moveToNodes(old, again *Bundle, budget int64) Result {
 	evicted, r := s.findRoom(again, old, budget)
 	if r != nil {
@@ -208,7 +210,7 @@ func (s *State) commitBundle(c *pb.CommitBundle) Result {
 	return Result{ID: b.Id}
 }
 
-// useBundle puts off the expiry of a cache.
+// useBundle marks a cache as used now, which postpones its expiry.
 func (s *State) useBundle(c *pb.UseBundle) Result {
 	b, ok := s.bundles.get(c.GetId())
 	if !ok || b.Kind != cacheKind || b.Replaced {
@@ -246,7 +248,8 @@ func (s *State) unlinkBundle(b *Bundle) {
 	s.countBundle(b, -1)
 }
 
-// removeBundle removes a bundle that no job needs. The job that made it remembers that it had artifacts.
+// removeBundle removes a bundle that no job needs. If the bundle holds a job's artifacts, the job's
+// record keeps their file count and size.
 func (s *State) removeBundle(b *Bundle) {
 	s.unlinkBundle(b)
 	if j, ok := s.jobs.get(JobID(b.Job)); ok && j.Artifacts().GetBundle() == b.Id {
@@ -266,7 +269,8 @@ func (s *State) Bundles(after string) iter.Seq[*Bundle] {
 	}
 }
 
-// bundlesFrom returns the bundles from a key on, for as long as their keys match.
+// bundlesFrom returns the bundles in key order, starting at first and stopping at the first key for
+// which matches returns false.
 func (s *State) bundlesFrom(first bundleKey, matches func(bundleKey) bool) iter.Seq[*Bundle] {
 	return takeWhile(s.bundlesByKey.ascendFrom(&Bundle{key: first}), func(b *Bundle) bool { return matches(b.key) })
 }
@@ -324,7 +328,8 @@ func validateManifest(m *pb.Manifest) error {
 	return nil
 }
 
-// addBundle adds a bundle. The jobs come first, because they decide when it expires.
+// addBundle adds a bundle. All jobs must have been added before, because a bundle's expiry depends
+// on them.
 func (b *builder) addBundle(m *pb.Bundle) error {
 	if err := validateBundle(m); err != nil {
 		return fmt.Errorf("bundle %s: %w", quote(m.GetId()), err)

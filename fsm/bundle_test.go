@@ -78,7 +78,7 @@ func (s *bundleState) passTime(ms int64) {
 	s.mustApply(fsmtest.At(s.Now()+ms, fsmtest.Tick()))
 }
 
-// beginCommand begins a bundle. A cache is named after its content's first word.
+// beginCommand returns a BeginBundle command. A cache is named after the first word of content.
 func (s *bundleState) beginCommand(kind pb.BundleKind, lease fsm.LeaseID, content string, size int64) *pb.Command {
 	s.ids++
 	return fsmtest.BeginBundle(&pb.Bundle{
@@ -130,7 +130,7 @@ func TestArtifactsOutliveTheirTimeAndJobWhileAnotherNeedsThem(t *testing.T) {
 	s := newBundleState(t, &pb.PoolConfig{KeepFilesForMs: minuteMs, KeepForMs: dayMs})
 	job := s.startJob("ci")
 	id := s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "a", 10)
-	s.passTime(2 * minuteMs) // the time counts from the result
+	s.passTime(2 * minuteMs) // the retention period starts when the job finishes
 	s.finishJob(job, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	user := s.startJob("ci", withInput(job.Job))
 	s.passTime(2 * dayMs)
@@ -270,7 +270,8 @@ func TestTinyPiecesCannotFillTheState(t *testing.T) {
 	}
 }
 
-// Random commands keep the state sound, and a node that restores a snapshot goes on like the others.
+// Random commands keep the state's invariants, and a node that restores a snapshot then behaves
+// like the other nodes.
 func TestBundlesUnderRandomCommands(t *testing.T) {
 	reached := map[string]bool{}
 	for seed := range testenv.Shrink(t, uint64(12), 3) {

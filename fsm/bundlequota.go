@@ -9,13 +9,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// How long bundles stay after their last use, in ms. Pools decide about artifacts and caches.
+// How long bundles are kept after their last use, in ms. For artifacts and caches, the pool's
+// settings decide.
 const (
-	sourceRetention = 24 * 3600 * 1000 // also of uploads that were never committed
-	transferGrace   = 10 * 60 * 1000   // of a replaced cache; also the age from which an upload that still awaits its job may be evicted
+	sourceRetention = 24 * 3600 * 1000 // applies to sources, and to uploads that were never committed
+	// How long a replaced cache is kept. Also the age from which an upload may be evicted although
+	// its job has not been submitted yet.
+	transferGrace = 10 * 60 * 1000
 )
 
-// StorageUse counts bundles, their pieces and the bytes of those.
+// StorageUse counts bundles, their pieces, and the stored bytes of the pieces.
 type StorageUse struct {
 	Bundles int
 	Pieces  int
@@ -32,7 +35,7 @@ func (s *State) StorageOf(pool, client string) StorageUse {
 	return use
 }
 
-// NodeStorage returns what each node has to store: all bundles outside the bucket.
+// NodeStorage returns what each node has to store: all bundles that are not in the storage bucket.
 func (s *State) NodeStorage() StorageUse { return s.nodeStorage }
 
 func (s *State) countBundle(b *Bundle, delta int) {
@@ -60,8 +63,8 @@ func (s *State) checkBundleSize(b *Bundle) *Refusal {
 	return nil
 }
 
-// findRoom returns the bundles that must go so that b fits into its client's quota and the nodes'
-// budget. b takes the place of unfinished, if that is not nil.
+// findRoom returns the bundles that must be evicted so that b fits into its client's quota and the
+// nodes' budget. If unfinished is not nil, b replaces that bundle.
 func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle, r *Refusal) {
 	p, _ := s.Pool(b.Pool)
 	quota := p.Limits().MaxStoredPerClientBytes
@@ -109,8 +112,8 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 	return evicted, nil
 }
 
-// evictableBundles returns the bundles that can be made again, in the order in which they should go:
-// replaced caches, then the least recently used.
+// evictableBundles returns the bundles that can be recreated, in eviction order: replaced caches
+// first, then the least recently used.
 func (s *State) evictableBundles() (evictable []*Bundle) {
 	for b := range s.bundlesByExpiry.all() {
 		if (b.Kind == cacheKind && b.Committed) || b.Submitted || (b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace) {
@@ -148,7 +151,7 @@ func (s *State) expiryOf(b *Bundle) int64 {
 	case b.Kind == artifactsKind && hasJob && j.Lease == LeaseID(b.Lease):
 		return 0
 	case b.Kind == artifactsKind && !hasJob, !hasPool:
-		return 1 // at once
+		return 1 // a time in the past, so the bundle expires at once
 	case b.Kind == sourceKind, !b.Committed:
 		return b.UsedMs + sourceRetention
 	case b.Replaced:
@@ -157,14 +160,15 @@ func (s *State) expiryOf(b *Bundle) int64 {
 	return b.UsedMs + p.Limits().KeepFilesForMs
 }
 
-// updateExpiry follows a change of what expiryOf reads outside the bundle's own record.
+// updateExpiry recomputes when a bundle expires. Call it after a change to the pins, job or pool
+// that expiryOf reads.
 func (s *State) updateExpiry(b *Bundle) {
 	if s.expiryOf(b) != b.expires {
 		s.replaceBundle(b, func(*pb.Bundle) {})
 	}
 }
 
-// expireBundles removes the bundles that are due.
+// expireBundles removes up to dueBatch bundles that have expired.
 func (s *State) expireBundles() {
 	for range dueBatch {
 		b, ok := s.bundlesByExpiry.min()
@@ -175,14 +179,16 @@ func (s *State) expireBundles() {
 	}
 }
 
-// updatePoolBundles follows a change of a pool's settings.
+// updatePoolBundles recomputes when a pool's artifacts and caches expire, after its settings have
+// changed.
 func (s *State) updatePoolBundles(pool string) {
 	for _, b := range s.poolBundles(pool, artifactsKind, cacheKind) {
 		s.updateExpiry(b)
 	}
 }
 
-// rewindBundles adjusts the times of bundles. It does not update the indexes.
+// rewindBundles adjusts the times of bundles when the cluster's time is set back. It does not
+// update the indexes.
 func (s *State) rewindBundles(t timeChange) {
 	for _, b := range slices.Collect(s.bundles.values()) {
 		if b.UsedMs > t.to {

@@ -38,7 +38,7 @@ func TestUploadsOfFinishedJobsGiveWay(t *testing.T) {
 	}
 	for range 2 {
 		s.mustApply(s.beginCommand(pb.BundleKind_BUNDLE_SOURCE, 0, "tree", 60))
-		wantNoRoom() // its job is about to be submitted
+		wantNoRoom() // the upload is kept, because its job is about to be submitted
 		user := s.startJob("ci", func(c *pb.SubmitJob) { c.Upload = source.Digest })
 		wantNoRoom()
 		s.finishJob(user, pb.OutcomeKind_OUTCOME_SUCCEEDED)

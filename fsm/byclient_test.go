@@ -31,7 +31,7 @@ func TestClientJobsListNewestFirst(t *testing.T) {
 		t.Errorf("the copy has %v", got)
 	}
 	trimOldest(100)
-	testenv.Must(t, s.Check()) // it compares the index with one that it builds from the jobs
+	testenv.Must(t, s.Check()) // Check compares the index with one rebuilt from the jobs
 	if len(listJobsOfCI(s, 1000)) != 0 || len(listJobsOfCI(c, 1000)) != 67 {
 		t.Error("a client without jobs is still there, or the copy has changed")
 	}

@@ -116,8 +116,9 @@ func (s *State) makeRoomForCapability() *Refusal {
 	return nil
 }
 
-// revokeCapability revokes a capability. The record is kept for a while, so that its holder can be
-// told why. The last admin capability cannot be revoked, because nobody could create another.
+// revokeCapability revokes a capability. The record is kept for a while, so that the holder can be
+// told that the capability was revoked. The last admin capability cannot be revoked, because nobody
+// could create another.
 func (s *State) revokeCapability(c *pb.RevokeCapability) Result {
 	cp, ok := s.Capability(c.GetId())
 	switch {
@@ -146,7 +147,8 @@ func capabilityID(number uint64) string {
 	return capabilityPrefix + strconv.FormatUint(number, 10)
 }
 
-// isValidAdmin reports whether the holder can create capabilities.
+// isValidAdmin reports whether this is an admin capability that has not been revoked. Its holder
+// can create capabilities.
 func (c *Capability) isValidAdmin() bool {
 	return c.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && c.Revoked == 0
 }

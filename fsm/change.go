@@ -1,9 +1,9 @@
 package fsm
 
-// Pools, workers, shares and measured costs change with almost every command. Their records
-// must not change once a query has returned them. But nobody can have seen a record that was
-// made in the current batch, so it is changed in place. Other records are copied, once in each
-// batch.
+// Pools, workers, shares and measured costs change with almost every command. A record must not
+// change once a query has returned it, so it is copied before its first change in each batch. No
+// query can have seen a record that was made in the current batch, so that record is changed in
+// place.
 
 // changePool returns a pool's record, which the caller may modify.
 func (s *State) changePool(name string) *Pool {
@@ -29,7 +29,8 @@ func (s *State) changeWorker(pool, name string) *Worker {
 	return &next
 }
 
-// changeShare returns a client's share, which the caller may modify. It creates a missing one.
+// changeShare returns a client's share of a pool, which the caller may modify. It creates the share
+// if there is none.
 func (s *State) changeShare(pool, client string) *Share {
 	h, ok := s.lookupShare(pool, client)
 	if ok && h.batch == s.batch {

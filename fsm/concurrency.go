@@ -18,7 +18,7 @@ type ConcurrencyLimit struct {
 	Running int
 	Held    int // ended leases whose workers may not have killed the job yet
 
-	batch uint64 // see Pool
+	batch uint64 // the batch that made this copy of the record; see change.go
 }
 
 // Free returns how many more jobs with the key may start.
@@ -29,8 +29,8 @@ func (s *State) ConcurrencyLimit(pool, key string) (*ConcurrencyLimit, bool) {
 	return s.concurrency.get(&ConcurrencyLimit{Pool: pool, Key: key})
 }
 
-// Holds returns the attempts that still hold a concurrency key after their lease has ended, by
-// lease.
+// Holds returns the attempts that still hold a concurrency key after their lease has ended, sorted
+// by lease.
 func (s *State) Holds() iter.Seq2[*Job, *Attempt] {
 	return func(yield func(*Job, *Attempt) bool) {
 		for lease := range s.holds.all() {
@@ -114,8 +114,8 @@ func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 	return nil
 }
 
-// holdConcurrencyKey makes an ended attempt hold its concurrency key if its worker may not have
-// killed the build yet. a is part of the job's next record.
+// holdConcurrencyKey makes an ended attempt keep its concurrency key if its worker may not have
+// killed the build yet. next is the job's new record, and a must point into next.Attempts.
 func (s *State) holdConcurrencyKey(next *Job, a *Attempt) {
 	if next.Concurrency == "" || !mayStillRun(a.Outcome.GetKind()) {
 		return

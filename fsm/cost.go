@@ -12,8 +12,9 @@ const (
 	slowAverageDivisor = 16
 )
 
-// learnDuration records how long an ended attempt took, for its cache hint and for its client. A
-// client's average is the estimate for new hints. It uses only integers, so that all nodes agree.
+// learnDuration records how long an ended attempt took, for its cache hint and for its client. The
+// client's average serves as the estimate for hints that have not been measured. The calculation
+// uses only integers, so that all nodes agree.
 func (s *State) learnDuration(j *Job, a *Attempt) {
 	if !isRepresentative(a.Outcome.GetKind()) || !s.isLearning(j.Pool) {
 		return
@@ -31,8 +32,9 @@ func isRepresentative(kind pb.OutcomeKind) bool {
 		kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
 }
 
-// overstatesSaving reports whether an attempt would make its cache look better than it is. A build may
-// fail long before its end, and one that timed out may have hung.
+// overstatesSaving reports whether an attempt's duration would exaggerate the time that its cache
+// saves. A cached build that failed may have stopped early, and an uncached build that timed out
+// may have hung.
 func overstatesSaving(a *Attempt) bool {
 	if a.Cached {
 		return a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
@@ -40,8 +42,9 @@ func overstatesSaving(a *Attempt) bool {
 	return a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT
 }
 
-// measuresCacheWorth reports whether a pool's jobs wait for a cache only as long as it was measured to
-// save. Pools that do not both learn and steal keep the rules from before CacheWorthLevel.
+// measuresCacheWorth reports whether a pool limits a job's wait for a cache to the time that the
+// cache was measured to save. Pools that do not have both learning and stealing enabled keep the
+// rules from before CacheWorthLevel.
 func (s *State) measuresCacheWorth(pool string) bool {
 	p, ok := s.pools.get(pool)
 	return ok && s.level >= CacheWorthLevel && p.Limits().Learn == pb.Switch_SWITCH_ON && p.Limits().Steal == pb.Switch_SWITCH_ON
@@ -58,8 +61,8 @@ func (s *State) isLearning(pool string) bool {
 	return ok && p.Limits().Learn == pb.Switch_SWITCH_ON
 }
 
-// recordMeasurement updates the averages of key. If the pool has too many, it removes the least
-// recently measured one.
+// recordMeasurement updates the average durations stored under key. If the pool then has more than
+// MaxCosts records, it removes the least recently measured record.
 func (s *State) recordMeasurement(key Cost, took int64, cached bool) {
 	c, known := s.changeCost(key)
 	if cached {

@@ -8,7 +8,7 @@ import (
 // cpuTime returns the processor time that this process has used.
 func cpuTime() time.Duration {
 	var created, exited, kernel, user syscall.Filetime
-	self, _ := syscall.GetCurrentProcess() // it cannot fail
+	self, _ := syscall.GetCurrentProcess() // GetCurrentProcess cannot fail
 	if err := syscall.GetProcessTimes(self, &created, &exited, &kernel, &user); err != nil {
 		panic(err)
 	}

@@ -10,8 +10,9 @@ import (
 // hours since 1970, so even a lying worker needs decades to exhaust them.
 const msPerEpoch = 3600 * 1000
 
-// bumpEpoch starts a new epoch after a restore from a backup. Later leases then have higher numbers
-// than any in the lost part of the log, and than c.Above, a lease that a worker reported.
+// bumpEpoch starts a new lease epoch after a restore from a backup. The epoch forms the high bits
+// of a lease's number. Later leases then have higher numbers than all leases in the lost part of
+// the log, and than c.Above, which is a lease that a worker reported.
 func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 	next := s.epoch + 1
 	if above := LeaseID(c.GetAbove()); above != 0 && s.level >= EpochLevel {
@@ -26,9 +27,9 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 	return Result{}
 }
 
-// JobsToSkip returns how many job ids to skip when the end of the log is lost, and the feature
-// level that skipping requires. If a new job got the id of a lost one, a client waiting for the
-// lost job would get the wrong result.
+// JobsToSkip returns how many job ids to skip when the end of the Raft log has been lost, and the
+// feature level that skipping requires. If a new job got the id of a lost job, a client waiting for
+// the lost job would get the wrong result.
 func (s *State) JobsToSkip() (jobs, level uint32) {
 	if s.level < SkipJobsLevel {
 		return 0, 0
@@ -41,8 +42,8 @@ func (s *State) skipJobs(n uint32) {
 	s.skipped += uint64(n)
 }
 
-// Lost reports whether a lease that a worker knows comes from a lost part of the log. It
-// refuses a number that cannot come from this cluster.
+// Lost reports whether a lease that a worker knows was granted in a lost part of the Raft log. It
+// returns a refusal if the lease's number is too high to come from this cluster.
 func (s *State) Lost(id LeaseID) (bool, *Refusal) {
 	if s.wasGranted(id) {
 		return false, nil
@@ -65,8 +66,8 @@ func (s *State) nextLease() LeaseID {
 	return LeaseID(s.epoch<<leaseCounterBits | s.lastLease)
 }
 
-// noteBegun records the highest lease that each worker has started. If a worker returns with an
-// old copy of its state directory, it does not run that lease again.
+// noteBegun records the highest lease that each worker has started. This keeps a worker that
+// returns with an old copy of its state directory from running such a lease again.
 func (s *State) noteBegun(c *pb.NoteBegun) Result {
 	for _, id := range c.GetLeases() {
 		j, a, ok := s.Attempt(LeaseID(id))
@@ -83,8 +84,9 @@ func (s *State) noteBegun(c *pb.NoteBegun) Result {
 // msPerSkippedJob assumes that a cluster gets no more than 100 jobs a second over long periods.
 const msPerSkippedJob = 10
 
-// JobsToSkipAfter is JobsToSkip for a state that is ageMs old. The older it is, the more ids are skipped. So a second
-// recovery or restore from the same state also passes the ids that were given after the first, of which it knows nothing.
+// JobsToSkipAfter is like JobsToSkip, for a state that is ageMs old. The older the state, the more
+// ids are skipped. A second recovery or restore from the same state therefore also skips the ids
+// that were assigned after the first recovery, although the state has no record of them.
 func (s *State) JobsToSkipAfter(ageMs int64) (jobs, level uint32) {
 	jobs, level = s.JobsToSkip()
 	if jobs == 0 {

@@ -19,40 +19,40 @@ const (
 	MaxHintLen     = 256
 	MaxKeyLen      = 128 // request key ids
 	MaxNoteLen     = 200
-	MaxURLLen      = 500     // of the web pages
+	MaxURLLen      = 500     // base URL of the web pages
 	MaxReasonLen   = 1 << 10 // message of an outcome, reason of a cancellation
 	MaxOutputLen   = 4 << 10 // output of an outcome
-	MaxLabels      = 32      // of a job or worker
-	MaxSlots       = 4096    // of a worker
+	MaxLabels      = 32      // labels of a job or worker
+	MaxSlots       = 4096    // slots of a worker
 	MaxPriority    = 100
-	MaxConcurrency = 10_000 // of a concurrency key
+	MaxConcurrency = 10_000 // highest limit that a concurrency key may have
 	MaxRetryExits  = 32     // exit codes after which a job is tried again
-	MaxAttempts    = 32     // kept for a job, and the most that a pool may allow
+	MaxAttempts    = 32     // attempts kept for a job, and the most that a pool may allow
 	MaxLogHolders  = 15
-	MaxChanges     = 10_000 // entries of the audit
-	MaxChangeText  = 512    // each text of an entry
-	MaxHappenings  = 1000   // in one Tell
+	MaxChanges     = 10_000 // entries of the audit log
+	MaxChangeText  = 512    // each text field of an audit entry
+	MaxHappenings  = 1000   // happenings in one Tell command
 	MaxTrim        = 1000   // jobs in one Trim
 	MaxForget      = 1000   // cache hints in one ForgetHints
 	MaxPools       = 256
-	MaxWorkers     = 10_000 // of a pool
+	MaxWorkers     = 10_000 // workers in a pool
 	MaxClients     = 10_000
-	MaxCapability  = 10_000    // beyond it, the oldest revoked ones are removed
+	MaxCapability  = 10_000    // capabilities; beyond this, the oldest revoked ones are removed
 	MaxKeys        = 1_000_000 // request keys remembered for a client
 	MaxHints       = 100_000   // (hint, worker) pairs of a pool; beyond it, the least recently used are removed
 	MaxCosts       = 20_000    // measured durations of a pool; beyond it, the least recently measured are removed
 	MaxQueued      = 10_000_000
 	MaxKeepJobs    = 10_000_000
-	MaxDuration    = 366 * 24 * 3600 * 1000 // ms, for any setting of a pool
+	MaxDuration    = 366 * 24 * 3600 * 1000 // longest duration in any setting of a pool, in ms
 	MaxLogBytes    = 1 << 40
 	MinRate        = 0.001
 	MaxRate        = 1_000_000
 	MinLeaseTTL    = 1000           // ms
 	KeyWindow      = 3600 * 1000    // ms for which a request key is remembered
-	MaxKeySkew     = 3600 * 1000    // ms that a request key's time may be ahead
-	MinKeep        = 10 * 60 * 1000 // ms for which a finished job is kept, unless
-	HardKeepMargin = 100_000        // the pool has this many more than it should keep
-	dueBatch       = 1000           // back-offs that end, and keys that expire, with one command
+	MaxKeySkew     = 3600 * 1000    // ms that a request key's time may be ahead of the cluster's
+	MinKeep        = 10 * 60 * 1000 // minimum ms for which a finished job is kept; see HardKeepMargin
+	HardKeepMargin = 100_000        // MinKeep is ignored once a pool has this many more finished jobs than it should keep
+	dueBatch       = 1000           // most items of each kind (back-offs, keys, bundles) that one command expires
 )
 
 // The grammar, in one place:
@@ -214,7 +214,8 @@ func ValidateRetryExits(exits []int32) error {
 	return nil
 }
 
-// validateRecipient only limits the length. Clients check that it is an age recipient.
+// validateRecipient checks only the prefix, length and alphabet of a pool's age recipient (public
+// key). Clients check that the key is valid.
 func validateRecipient(text string) error {
 	rest, ok := strings.CutPrefix(text, "age1")
 	if text == "" || (ok && rest != "" && len(text) <= 128 && strings.Trim(rest, "abcdefghijklmnopqrstuvwxyz0123456789") == "") {
@@ -311,11 +312,13 @@ func sortedUnique(names []string) []string {
 
 // Limits of bundles. Pools set the limits on their sizes.
 const (
-	MaxInputs       = 64       // of a job
-	MaxPieces       = 8192     // of a bundle
-	MaxPieceBytes   = 17 << 20 // as stored
+	MaxInputs       = 64       // inputs of a job
+	MaxPieces       = 8192     // pieces of a bundle
+	MaxPieceBytes   = 17 << 20 // stored size of a piece
 	MaxCacheNameLen = 1 << 10
-	MaxStoredPieces = 500_000   // of a client in a pool; each takes memory on every node, however small it is
-	MaxUploadBytes  = 100 << 30 // the most that a pool may allow in one bundle
+	// Pieces that a client may store in a pool. Each piece takes memory on every node, however
+	// small it is.
+	MaxStoredPieces = 500_000
+	MaxUploadBytes  = 100 << 30 // the highest limit on a bundle's size that a pool may set
 	MaxUploadFiles  = 2_000_000
 )

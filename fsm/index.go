@@ -69,7 +69,8 @@ func (s *State) unlinkJob(j *Job) {
 
 func runningOf(j *Job) runningJob { return runningJob{j.Pool, j.Worker(), j.Lease, j.ID} }
 
-// noState is the state of a missing job.
+// noState stands for the state of a job that does not exist, before it is added or after it is
+// removed.
 const noState = pb.JobState_JOB_STATE_UNSPECIFIED
 
 // countTransition updates the counts of the job's pool, share and hint when its state changes.

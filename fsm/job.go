@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// submitJob accepts a job, once for each request key. If the leader knows a worker for it, the
-// same command grants it.
+// submitJob accepts a job, at most once for each request key. If the leader has already chosen a
+// worker, the same command also grants the job to that worker.
 func (s *State) submitJob(c *pb.SubmitJob) Result {
 	j, err := newJob(c)
 	if err != nil {
@@ -132,7 +132,7 @@ func (s *State) admitJob(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 func (s *State) acceptJob(j *Job, p *Pool, client *Client, sliding bool) {
 	s.lastJob++
 	j.ID = s.lastJob
-	j.Pool, j.Client = p.Name, client.Name // all their jobs share these strings
+	j.Pool, j.Client = p.Name, client.Name // all jobs of the pool and client share these strings
 	j.Hint = s.internHint(j.Pool, j.Hint)
 	j.Submitted = s.now
 	j.WaitLimit = cmp.Or(j.WaitLimit, p.Limits().WaitLimitMs)
@@ -172,7 +172,8 @@ func (s *State) cancelJob(c *pb.CancelJob) Result {
 	}
 }
 
-// finishJob records a job's outcome, and gives up its secrets and inputs. next is a copy of j.
+// finishJob records a job's outcome, drops its secrets and unpins its input bundles. next is a copy
+// of j.
 func (s *State) finishJob(j, next *Job, out *pb.Outcome) {
 	next.State = pb.JobState_JOB_STATE_SETTLED
 	next.Outcome = out

@@ -8,14 +8,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// JobFiles names the bundles of a job. An unfinished job pins its source and its inputs: they are
-// not removed, even if the job that made them is.
+// JobFiles holds the ids of a job's bundles. An unfinished job pins its source and its inputs: they
+// are not removed, even if the job that made them is.
 type JobFiles struct {
-	Source    string        // until the job is finished
-	Details   string        // likewise: the UploadDetails of Source, if it has any
-	Layers    []string      // likewise: those that follow Source
-	Inputs    []string      // likewise
-	Artifacts *pb.Artifacts // once it is finished
+	Source    string        // the uploaded directory; set until the job finishes
+	Details   string        // the UploadDetails of Source, if it has any; set until the job finishes
+	Layers    []string      // the layers that are applied on top of Source; set until the job finishes
+	Inputs    []string      // artifacts of other jobs; set until the job finishes
+	Artifacts *pb.Artifacts // set once the job has finished
 }
 
 // MaxLayers is how many uploads may make up a job's source.
@@ -85,8 +85,9 @@ func (s *State) findJobFiles(c *pb.SubmitJob) (*JobFiles, *Refusal) {
 	return files, nil
 }
 
-// findUpload returns the id of the upload with a digest, or "" for no digest. It is the submitter's, or that
-// of the shared job that the new one looks into.
+// findUpload returns the id of the uploaded bundle with this digest, or "" if digest is empty. The
+// upload must belong to the submitting client or, if the new job uses the source of another
+// client's shared job, to that client.
 func (s *State) findUpload(c *pb.SubmitJob, digest string) (string, *Refusal) {
 	if digest == "" {
 		return "", nil
@@ -145,7 +146,8 @@ func (s *State) deleteArtifacts(c *pb.DeleteArtifacts) Result {
 	return Result{}
 }
 
-// findUser returns an unfinished job that needs a bundle. It reads all jobs if there is one.
+// findUser returns an unfinished job that needs a bundle. If the bundle is pinned, this takes a
+// scan of all jobs.
 func (s *State) findUser(b *Bundle) (JobID, bool) {
 	if _, isPinned := s.pins.get(b.Id); isPinned {
 		for j := range s.jobs.values() {
@@ -157,8 +159,9 @@ func (s *State) findUser(b *Bundle) (JobID, bool) {
 	return 0, false
 }
 
-// countPins adds or removes the pins of a job. A bundle counts as used when its pins change, except
-// that artifacts expire by the age of their job.
+// countPins adds delta to the pin counts of the bundles that a job needs. A source counts as used
+// when its pin count changes. Artifacts do not, because they expire by the age of the job that made
+// them.
 func (s *State) countPins(j *Job, delta int) {
 	for _, id := range j.Needs() {
 		n, _ := s.pins.get(id)
@@ -180,8 +183,8 @@ func (s *State) countPins(j *Job, delta int) {
 	}
 }
 
-// settleArtifacts follows the end of an attempt. Its artifacts become the job's if the attempt gave
-// the job its result, and are removed otherwise.
+// settleArtifacts is called when an attempt has ended. The attempt's artifacts become the job's if
+// the attempt gave the job its result, and are removed otherwise.
 func (s *State) settleArtifacts(j *Job, a *Attempt) {
 	if s.bundles.len() == 0 {
 		return
@@ -200,7 +203,7 @@ func (s *State) settleArtifacts(j *Job, a *Attempt) {
 	s.renewBundle(b)
 }
 
-// releaseArtifacts follows the removal of a job.
+// releaseArtifacts recomputes when a job's artifacts expire, after the job has been removed.
 func (s *State) releaseArtifacts(j *Job) {
 	if b, ok := s.bundles.get(j.Artifacts().GetBundle()); ok {
 		s.updateExpiry(b)

@@ -9,11 +9,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// successorMark joins a request key and the job that a new job replaces.
+// successorMark separates the two parts of a SuccessorKey: the original request key and the id of
+// the replaced job.
 const successorMark = "/after-job-"
 
-// SuccessorKey returns the request key for a job that replaces a finished job with the key id. All
-// who replace that job get the same new one, and id then names it too.
+// SuccessorKey returns the request key for a new job that replaces the finished job with the
+// request key id. Every caller that replaces the same job computes the same key, and so gets the
+// same new job. The original key then refers to the new job too.
 func SuccessorKey(id string, replaced JobID) string {
 	return id + successorMark + strconv.FormatUint(uint64(replaced), 10)
 }
@@ -72,8 +74,8 @@ func (s *State) rememberKey(j *Job, key *pb.RequestKey) {
 	}
 }
 
-// passKeyOn makes the key from which a SuccessorKey was made name the new job, so that it lasts as
-// long as that job.
+// passKeyOn points the original request key of a SuccessorKey at the new job, so that the original
+// key is remembered as long as that job's key.
 func (s *State) passKeyOn(successor *requestKey) {
 	cut := strings.LastIndex(successor.id, successorMark)
 	if cut < 0 {
@@ -106,7 +108,8 @@ func (s *State) linkKey(k *requestKey) {
 	s.keyCounts.set(k.client, n+1)
 }
 
-// forgetKeys removes keys that are too old to be used, and renews those of unfinished jobs.
+// forgetKeys removes request keys that are too old to be used. It renews the keys of unfinished
+// jobs instead.
 func (s *State) forgetKeys() {
 	for range dueBatch {
 		k, ok := s.keysByAge.min()

@@ -34,7 +34,7 @@ const (
 
 	RefundLevel = 6 // a cancelled job refunds only the part of its charge that is in the future
 
-	CacheGroupLevel = 7 // clients can share caches
+	CacheGroupLevel = 7 // clients in a cache group share their caches
 	OwnerLevel      = 7 // a new client does not own the jobs of a removed one with the same name
 	EpochLevel      = 7 // a restored cluster numbers its leases above any that workers know
 	BegunLevel      = 7 // the state records which leases workers have started
@@ -48,32 +48,32 @@ const (
 
 	UndoLevel             = 10 // restoring the previous state undoes all of a restore
 	BackupCapabilityLevel = 10 // backup capabilities
-	LastingKeyLevel       = 10 // a request key lasts while its job is unfinished, and passes on to its successor
+	LastingKeyLevel       = 10 // a request key lasts while its job is unfinished, and passes on to the job that replaces it
 
 	BundleLevel     = 11 // artifacts, uploaded sources and saved caches
-	CacheWorthLevel = 11 // builds that were cut short make no cache, and do not overstate its worth
-	PhasesLevel     = 11 // attempts record where their time went
+	CacheWorthLevel = 11 // builds that were cut short record no cache, and do not inflate the time that a cache saves
+	PhasesLevel     = 11 // attempts record how long each of their phases took
 
 	AboutLevel    = 12 // jobs have a name, a ref and a link
 	LogTimesLevel = 12 // complete logs record when their parts were written
 
 	LeaveBucketLevel     = 13 // uploading a bundle again moves it from the bucket to the nodes
 	DeleteArtifactsLevel = 13 // a job's artifacts can be deleted
-	SpentUploadLevel     = 13 // an upload whose jobs have finished gives way at once
+	SpentUploadLevel     = 13 // an upload whose jobs have finished can be evicted at once
 	UndoBundlesLevel     = 13 // a restore records which bundles its undo needs
-	UploadDetailsLevel   = 13 // a job names the times of its uploaded files
+	UploadDetailsLevel   = 13 // a job can refer to a bundle with the times of its uploaded files
 	WorkspaceLevel       = 13 // an upload may have layers, and a cancelled job leaves its workspace
 	ClearCacheLevel      = 13 // one cache can be cleared by itself
 	CorrectChargeLevel   = 13 // a client whose jobs were shorter than estimated gets the difference back
 	TerminalsLevel       = 13 // a pool can forbid terminals
 
-	ShareRuleLevel   = 14 // a pool can share its slots by load
+	ShareRuleLevel   = 14 // a pool can divide its slots between clients by their current load
 	InteractiveLevel = 14 // interactive jobs go first, and workers have extra slots for them
 	SharedJobsLevel  = 14 // clients can see each other's jobs
 
 	MemoryLevel      = 15 // workers report their resources, and a lease can reserve memory
 	LeaderZonesLevel = 15 // several zones can be preferred for the leader
-	HoldBackLevel    = 15 // a pool can hold back workers that keep failing
+	HoldBackLevel    = 15 // a pool can hold back jobs from workers that keep failing
 	UsageLevel       = 15 // attempts record their peak memory and processor time, and why they were killed for memory
 
 	FilesBudgetLevel = 16 // the cluster has one budget for stored files, whichever node leads

@@ -83,7 +83,8 @@ func TestAttemptsAreBounded(t *testing.T) {
 	}
 }
 
-// TestCapabilitiesAreBounded makes room by dropping revoked ones, the oldest first.
+// TestCapabilitiesAreBounded checks that the state makes room for new capabilities by dropping
+// revoked ones, the oldest first.
 func TestCapabilitiesAreBounded(t *testing.T) {
 	s := fsm.New()
 	create := func(n int) fsm.Result {

@@ -8,12 +8,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// MaxLogTimesBytes limits the times of a log. The state does not look into them.
+// MaxLogTimesBytes limits the size of a log's encoded timestamps. The state does not decode them.
 const MaxLogTimesBytes = 4 << 10
 
 // completeLog records that an attempt's log is complete, and which nodes have it. The worker may
-// do so as long as the attempt is kept. If the worker is gone, the leader may declare the bytes
-// that it has complete, once the attempt has ended.
+// send this command as long as the attempt is kept. If the worker is gone and the attempt has
+// ended, the leader may send it instead, for the bytes that it has received.
 func (s *State) completeLog(c *pb.SealLog) Result {
 	info, err := s.completeLogInfo(c)
 	if err != nil {
@@ -49,19 +49,21 @@ func (s *State) completeLogInfo(c *pb.SealLog) (*pb.LogInfo, error) {
 	if err := validateSize("log", int(c.GetBytes()), MaxLogBytes); err != nil {
 		return nil, err
 	}
-	log := new(struct { // one allocation
+	log := new(struct { // The LogInfo and its digest share one allocation.
 		info pb.LogInfo
 		sum  Digest
 	})
 	log.sum = sum
 	log.info.Bytes, log.info.Sha256, log.info.Holders = c.GetBytes(), log.sum[:], holders
 	if times := c.GetTimes(); s.level >= LogTimesLevel && len(times) > 0 && len(times) <= MaxLogTimesBytes {
-		log.info.Times = bytes.Clone(times) // a log is worth keeping without them
+		// Timestamps that are too large are left out, because the log is still worth keeping.
+		log.info.Times = bytes.Clone(times)
 	}
 	return &log.info, nil
 }
 
-// internHolders checks a log's holders. Consecutive logs with the same holders share one list.
+// internHolders checks the ids of the nodes that hold a log. Consecutive logs with the same holders
+// share one list.
 func (s *State) internHolders(ids []string) ([]string, error) {
 	if len(ids) > 0 && slices.Equal(s.holders, ids) {
 		return s.holders, nil
@@ -91,7 +93,7 @@ func (s *State) loggedAttempt(c *pb.SealLog) (*Job, *Attempt, *Refusal) {
 	return j, a, nil
 }
 
-// moveLog records the new holders of a complete log.
+// moveLog records which nodes now hold a complete log.
 func (s *State) moveLog(c *pb.MoveLog) Result {
 	if err := validateHolders(c.GetHolders()); err != nil {
 		return refuse(Invalid, "move log of job %d: %v", c.GetJob(), err)
@@ -153,7 +155,8 @@ func (s *State) setLog(j *Job, no AttemptNo, info *pb.LogInfo, kind EventKind) {
 	s.emitEvent(Event{Kind: kind, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
 }
 
-// withoutTimes returns a log as replies show it. Only ReadLog returns its times.
+// withoutTimes returns a log's record without its timestamps, as API replies show it. Only ReadLog
+// returns the timestamps.
 func withoutTimes(log *pb.LogInfo) *pb.LogInfo {
 	if len(log.GetTimes()) == 0 {
 		return log

@@ -15,11 +15,14 @@ const (
 	maxPhaseMs      = 1 << 40 // 34 years
 )
 
-// Phases says where an attempt's time went, and also what it used. It is a marshalled pb.Outcome with
-// nothing else, which takes a fifth of the messages' memory and lets successful attempts share their outcome.
+// Phases holds the durations of an attempt's phases, and its resource usage. It is a marshalled
+// pb.Outcome in which only those fields are set. That takes a fifth of the memory of the decoded
+// messages, and lets all successful attempts share one outcome.
 type Phases string
 
-// ValidPhases copies the first phases that are within the limits and named in lowercase letters and spaces.
+// ValidPhases returns copies of the valid phases among the first maxPhases that were reported. A
+// phase is valid if its name and duration are within the limits, and its name has only lowercase
+// letters and spaces.
 func ValidPhases(reported []*pb.Phase) (valid []*pb.Phase) {
 	for _, p := range reported[:min(len(reported), maxPhases)] {
 		name, ms := p.GetName(), p.GetDurationMs()
@@ -30,7 +33,7 @@ func ValidPhases(reported []*pb.Phase) (valid []*pb.Phase) {
 	return valid
 }
 
-// ValidUsage copies the known fields of a reported usage. It returns nil if they say nothing.
+// ValidUsage copies the known fields of a reported usage. It returns nil if none is positive.
 func ValidUsage(reported *pb.Usage) *pb.Usage {
 	memory, cpu := max(0, reported.GetPeakMemoryBytes()), max(0, reported.GetCpuMs())
 	if memory == 0 && cpu == 0 {
@@ -67,7 +70,7 @@ func (m Phases) addTo(o *pb.Outcome) *pb.Outcome {
 		return o
 	}
 	whole := new(pb.Outcome)
-	_ = proto.Unmarshal([]byte(m), whole) // measurementsOf has marshalled it
+	_ = proto.Unmarshal([]byte(m), whole) // cannot fail: measurementsOf marshalled the data
 	proto.Merge(whole, o)
 	return whole
 }
@@ -75,11 +78,12 @@ func (m Phases) addTo(o *pb.Outcome) *pb.Outcome {
 // Usage returns what the attempt's processes have used, or nil if that is unknown.
 func (a *Attempt) Usage() *pb.Usage {
 	var measured pb.Outcome
-	_ = proto.Unmarshal([]byte(a.Phases), &measured) // measurementsOf has marshalled it
+	_ = proto.Unmarshal([]byte(a.Phases), &measured) // cannot fail: measurementsOf marshalled the data
 	return measured.GetUsage()
 }
 
-// withoutMeasurements returns a snapshot's outcome as the state stores it.
+// withoutMeasurements returns an outcome from a snapshot without its phases and usage, which the
+// state stores separately.
 func withoutMeasurements(o *pb.Outcome) *pb.Outcome {
 	if !hasMeasurements(o) {
 		return o
@@ -87,7 +91,8 @@ func withoutMeasurements(o *pb.Outcome) *pb.Outcome {
 	return outcomeOf(o)
 }
 
-// WaitedMs returns how long the job waited for its last attempt, since the submit or the attempt before.
+// WaitedMs returns how long the job waited before its last attempt, counted from the submit or from
+// the end of the previous attempt.
 func (j *Job) WaitedMs() int64 {
 	since := j.Submitted
 	switch n := len(j.Attempts); {

@@ -27,7 +27,8 @@ func filledState(t testing.TB, jobs int) (s *fsm.State, bytesPerJob float64) {
 	}
 	before := heapBytes()
 	for n := range jobs {
-		// Through the wire format, as a node gets it, so that nothing is shared.
+		// Marshal and unmarshal each command, as a node would receive it, so that the jobs share no
+		// memory.
 		data, err := proto.Marshal(fsmtest.At(int64(1000+n), smallJob(n)))
 		if err != nil {
 			t.Fatal(err)
@@ -81,8 +82,8 @@ func TestMemoryPerJob(t *testing.T) {
 	}
 }
 
-// TestTrimsStayCheap: a trim's cost must not grow with those before it. Their events
-// once piled up, and a hundred thousand were copied whenever there was no room for more.
+// TestTrimsStayCheap checks that the cost of a Trim does not grow with the number of earlier ones.
+// If their events piled up in one slice, all would be copied whenever the slice had to grow.
 func TestTrimsStayCheap(t *testing.T) {
 	const jobs, each = 60_000, 500
 	s := fsmtest.State(t, fsmtest.CreatePool("linux", &pb.PoolConfig{KeepJobs: 1}), fsmtest.AddClient("alice", 0),
@@ -150,8 +151,8 @@ func runLifecycles(t testing.TB, s *fsm.State, n int) float64 {
 	return float64((cpuTime() - start).Microseconds()) / float64(n)
 }
 
-// BenchmarkTrim trims a million finished jobs, 1,000 a command, and reports the
-// processor time that one of those took.
+// BenchmarkTrim trims a million finished jobs, 1,000 in each command, and reports the processor
+// time per command.
 func BenchmarkTrim(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()

@@ -1,6 +1,7 @@
 package fsm
 
-// Orders of the tables. Each is strict and total for the items of its table.
+// This file defines the sort orders of the state's tables. Each is a strict total order on the
+// items of its table.
 
 // queueLess is the order of the queue: urgent jobs first, then by fair start time, then by id.
 func queueLess(a, b *Job) bool {

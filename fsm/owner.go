@@ -10,9 +10,9 @@ import (
 // name.
 func (c *Client) Owns(j *Job) bool { return j.Client == c.Name && j.ID >= c.FirstJob }
 
-// CacheScope returns whose caches the job's builds may use. Builds with equal scopes share
-// caches that builds can write to. Clients of one group share them; jobs of a removed client
-// share with nobody.
+// CacheScope returns the name of the set of caches that the job's builds may use. Builds with the
+// same scope share writable caches. All clients of a cache group have the same scope. A job of a
+// removed client has a scope of its own.
 func (s *State) CacheScope(j *Job) string {
 	c, ok := s.Client(j.Client)
 	if !ok || !c.Owns(j) {
@@ -21,7 +21,8 @@ func (s *State) CacheScope(j *Job) string {
 	return c.CacheScope()
 }
 
-// CacheScope returns the scope of the client's jobs.
+// CacheScope returns the cache scope of the client's jobs: its cache group's if it has one, and
+// otherwise its own.
 func (c *Client) CacheScope() string {
 	if c.CacheGroup != "" {
 		return "group/" + c.CacheGroup

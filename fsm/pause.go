@@ -44,8 +44,9 @@ func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 	return Result{Repeat: repeat}
 }
 
-// unknownWorkers returns the names that no worker has. With create, it checks that they can be
-// created as entries without an instance key, which the first worker with that name then claims.
+// unknownWorkers returns the names that no worker in the pool has. Without create, an unknown name
+// is refused. With create, it checks that the names can be added as workers without an instance
+// key. The first worker to register under such a name then claims the entry.
 func (s *State) unknownWorkers(p *Pool, names []string, create bool) (unknown []string, r *Refusal) {
 	for _, name := range names {
 		if _, ok := s.lookupWorker(p.Name, name); ok {

@@ -8,11 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Limits returns the pool's configuration with all defaults. It must not be changed.
-// TimeLimitMs, LogLimitBytes and WaitLimitMs also limit what a job may ask for, if the
-// configuration itself sets them.
+// Limits returns the pool's configuration with all defaults filled in. The caller must not change
+// it. TimeLimitMs, LogLimitBytes and WaitLimitMs are also the most that a job may ask for, but only
+// if the operator has set them in Config.
 func (p *Pool) Limits() *pb.PoolConfig {
-	if p.limits == nil { // not part of a state
+	if p.limits == nil { // the Pool was built by hand, and is not part of a State
 		return withDefaults(p.Config)
 	}
 	return p.limits
@@ -27,7 +27,8 @@ func orDefault[N uint32 | int64](value, otherwise N) N {
 	return value
 }
 
-// createPool creates a pool. A deleted pool that still has finished jobs comes back with them.
+// createPool creates a pool. If a deleted pool of that name still has finished jobs, the new pool
+// takes them over.
 func (s *State) createPool(c *pb.CreatePool) Result {
 	if err := ValidateName("pool", c.GetName()); err != nil {
 		return refuse(Invalid, "create pool: %v", err)

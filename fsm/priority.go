@@ -1,11 +1,12 @@
 package fsm
 
-// Priorities order the jobs of one client. A job that overtakes others of its client swaps
-// places with the first of them. The client's positions in the queue stay the same, so it never
-// gets more than its share.
+// Priorities order the jobs of one client. A job that overtakes other jobs of its client swaps
+// queue positions with the first of them. The client keeps the same set of positions in the queue,
+// so it never gets more than its share.
 
-// Rank orders the waiting jobs of one client, the highest first. A job that goes first stands between
-// those of its own priority and the next.
+// Rank orders the waiting jobs of one client: the job with the highest rank starts first. A job
+// with goesFirst ranks above other jobs of the same priority, and below jobs of the next higher
+// priority.
 func Rank(priority uint32, goesFirst bool) uint32 {
 	if goesFirst {
 		return 2*priority + 1
@@ -13,8 +14,9 @@ func Rank(priority uint32, goesFirst bool) uint32 {
 	return 2 * priority
 }
 
-// tradePlaces swaps the queue positions of next, a copy of j that is about to start, and another
-// job of its client. It does nothing if the planner's decision is outdated.
+// tradePlaces swaps the queue positions of the job j, which is about to start, and another job of
+// the same client. next is the modifiable copy of j. It does nothing if the planner's decision is
+// outdated.
 func (s *State) tradePlaces(j, next *Job, with JobID) {
 	other, ok := s.jobs.get(with)
 	if !ok || !canTradePlaces(j, other) {

@@ -98,8 +98,8 @@ func restore(t testing.TB, data []byte) *fsm.State {
 	return s
 }
 
-// TestReplay applies the same log twice, and the tail of it to snapshots taken on
-// the way: results and bytes must be the same.
+// TestReplay applies the same log twice. It also restores snapshots taken along the way, and
+// applies the rest of the log to them. Results and snapshot bytes must always be the same.
 func TestReplay(t *testing.T) {
 	log, results, end := recordLog(t, 42, 3000)
 	want := snapshot(t, end)

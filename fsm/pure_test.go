@@ -21,8 +21,8 @@ var allowedImports = []string{
 	"github.com/weirbuild/weir/proto/logpack", "github.com/weirbuild/weir/proto/pb", "github.com/weirbuild/weir/proto/reason",
 }
 
-// TestPure reads the package's own source: no goroutine, no clock, no built-in map
-// whose order could show, and nothing imported that could bring one in.
+// TestPure checks the package's own source for nondeterminism: goroutines, clocks, built-in maps
+// (whose iteration order is random), and imports that could bring in any of these.
 func TestPure(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {

@@ -40,8 +40,8 @@ type Job struct {
 	State     pb.JobState
 	Failures  uint32  // attempts that count towards the pool's limit
 	FairStart int64   // ms, like all times here
-	Charge    int64   // how far the job moved its client's share
-	ChargedTo int64   // the share's end then, plus its Returned; 0: from before RefundLevel
+	Charge    int64   // how far the job's expected cost advanced its client's Share.Next
+	ChargedTo int64   // Share.Next plus Share.Returned just after the job was charged; 0: charged before RefundLevel
 	NotBefore int64   // in back-off: when the job returns to the backlog
 	Lease     LeaseID // running: the lease of the last attempt; otherwise 0
 	Attempts  []Attempt
@@ -63,20 +63,20 @@ type Submission struct {
 	WaitLimit     int64         // ms, applied to each wait separately; 0: none
 	Slots         uint32        // at least 1
 	About         *pb.JobAbout  // nil: it has no name, ref or link
-	UploadDetails string        // as in pb.SubmitRequest
-	SharedUse     *pb.SharedUse // nil: it takes nothing from shared jobs
+	UploadDetails string        // digest of the upload with the times of the source's files; see pb.SubmitRequest
+	SharedUse     *pb.SharedUse // what the job uses from other clients' shared jobs; nil: nothing
 	Terms
 }
 
 // Terms are a job's optional conditions for starting and retrying it.
 type Terms struct {
 	Labels      []Label
-	Priority    uint32  // among the waiting jobs of its client
+	Priority    uint32  // orders the job among the waiting jobs of its client
 	AtMost      uint32  // how many jobs with the concurrency key may run at once
 	Concurrency string  // concurrency key; empty: none
-	RetryExits  []int32 // exit codes after which it is tried again; sorted
-	Interactive bool    // a person waits for it, so it may use extra slots
-	GoesFirst   bool    // before its client's jobs that have no priority
+	RetryExits  []int32 // exit codes after which the job is tried again; sorted
+	Interactive bool    // a person is waiting for the job, so it may use a worker's extra slots
+	GoesFirst   bool    // the job starts before its client's other jobs of the same priority; see Rank
 }
 
 // Label is a property of a worker that a job may require.
@@ -94,12 +94,12 @@ type Attempt struct {
 	Worker         string
 	Key            *Digest // hash of the worker's instance key
 	Started        int64
-	Ended          int64        // 0: it runs
-	Outcome        *pb.Outcome  // nil: it runs
-	Phases         Phases       // and the usage of the outcome, which itself has neither
+	Ended          int64        // 0 while the attempt runs
+	Outcome        *pb.Outcome  // nil while the attempt runs
+	Phases         Phases       // phase durations and resource usage; kept here and not in Outcome
 	Log            *pb.LogInfo  // nil: not complete yet
-	RenewalTimeout int64        // ms without an acknowledged renewal until the worker kills it; 0: never
-	Reservation    *Reservation // nil: it takes the job's slots, and no memory is set aside
+	RenewalTimeout int64        // ms without an acknowledged renewal after which the worker kills the build; 0: never
+	Reservation    *Reservation // nil: the attempt takes the job's slots, and no memory is reserved
 }
 
 // Running reports whether a worker holds the job.
@@ -155,15 +155,15 @@ type Pool struct {
 	Workers int    // registered
 	Hints   int    // known (hint, worker) pairs
 	Costs   int    // stored measurements
-	Pause   *Pause // nil: its jobs may start
+	Pause   *Pause // nil: the pool is not paused
 
 	limits *pb.PoolConfig // Config with the defaults
 
 	hour *urgentHour // urgent jobs of all clients; nil: unknown, or not limited
 
-	deleted bool // kept only for its finished jobs
+	deleted bool // the pool was deleted, and is kept only for its finished jobs
 
-	batch uint64 // the batch that made this record and may still change it
+	batch uint64 // the batch of commands that made this copy of the record and may still change it; see change.go
 }
 
 // Worker is a registered worker: a name in a pool that belongs to an instance key.
@@ -171,24 +171,26 @@ type Worker struct {
 	Pool      string
 	Name      string
 	Key       Digest  // SHA-256 of the instance key
-	key       *Digest // the same, shared with the attempts
+	key       *Digest // a copy of Key that the worker's attempts share
 	Slots     uint32
 	Used      uint32 // slots in use by its leases
 	Leases    int
 	Labels    []Label // sorted by name
 	Version   string
 	FirstSeen int64
-	Pause     *Pause // nil: it may get new jobs
+	Pause     *Pause // nil: the worker is not paused
 
-	ExtraSlots      uint32 // further slots, only for interactive jobs
-	UsedInteractive uint32 // the part of Used that interactive jobs hold without a reservation; they fill the extra slots first
+	ExtraSlots uint32 // further slots, only for interactive jobs
+	// The slots in Used that interactive jobs without a reservation hold. These jobs fill the extra
+	// slots first.
+	UsedInteractive uint32
 
 	Resources Resources
 
-	Capability string  // id of the one that it last used; empty: unknown
-	Begun      LeaseID // the highest lease that it is known to have started
+	Capability string  // id of the capability that the worker last used; empty: unknown
+	Begun      LeaseID // the highest lease that the worker is known to have started
 
-	batch uint64 // see Pool
+	batch uint64 // the batch that made this copy of the record; see change.go
 }
 
 // Free returns the number of unused slots, without the extra ones.
@@ -209,35 +211,39 @@ func (w *Worker) freeFor(j *Job) uint32 {
 type Client struct {
 	Name      string
 	Created   int64
-	Allowance                 // in every pool
-	Pools     []PoolAllowance // where it differs; sorted
+	Allowance                 // the general allowance, which applies in every pool
+	Pools     []PoolAllowance // overrides for single pools; sorted by pool
 
-	CacheGroup string // clients with the same group share caches; empty: it shares with nobody
-	FirstJob   JobID  // earlier jobs with its name belong to a removed client; 0: there are none
+	CacheGroup string // clients with the same group share caches; empty: no sharing
+	FirstJob   JobID  // Jobs with this client's name and a lower id belong to a removed client. 0: there are none.
 
-	ReadsCachesOf string       // a client whose caches it may read; empty: none
-	Sees          []SharedJobs // the clients that share their jobs with it; sorted
+	ReadsCachesOf string       // another client whose caches this client may read; empty: none
+	Sees          []SharedJobs // the clients that share their jobs with this client; sorted
 }
 
-// Share is a client's part of a pool.
+// Share is a client's fair-share account in one pool. It decides the queue position of the client's
+// next job, and counts the client's jobs.
 type Share struct {
 	Pool    string
 	Client  string
-	Next    int64 // fair start time of its next job, if that is in the future
+	Next    int64 // fair start time of the client's next job, if that is in the future
 	Waiting int   // jobs in the backlog and in back-off
 	Running int
 
-	Returned int64 // total refunds for cancelled jobs that had later jobs charged after them; only differences matter
+	// Returned sums the refunds for cancelled jobs that were not the last to be charged. Only
+	// differences between its values matter; see Job.ChargedTo.
+	Returned int64
 	Used     int64 // what Next would be if jobs were charged when they start, and corrected when they end
 
 	UrgentSince int64 // start of the fixed hour in which urgent jobs are counted, if they are limited
 	Urgents     int64
 	Hour        *urgentHour // urgent jobs in the sliding hour; nil: unknown
 
-	batch uint64 // see Pool
+	batch uint64 // the batch that made this copy of the record; see change.go
 }
 
-// Capability is a capability, with only the hash of its secret.
+// Capability is a credential for a client, worker or operator. The state keeps only the hash of its
+// secret.
 type Capability struct {
 	ID      string
 	Kind    pb.CapabilityKind
@@ -246,10 +252,12 @@ type Capability struct {
 	Note    string
 	Token   Digest
 	Created int64
-	Revoked int64 // 0: it is valid
+	Revoked int64 // time of revocation; 0: the capability is valid
 
-	number      uint64
-	fromCluster string // the other cluster whose snapshot brought this capability or its creator
+	number uint64
+	// Id of the other cluster whose restored snapshot contained this capability, or the capability
+	// that created it.
+	fromCluster string
 }
 
 // Hint records that a worker has built with a cache hint.
@@ -258,7 +266,7 @@ type Hint struct {
 	Hint   string
 	Worker string
 	Used   int64
-	Lease  LeaseID // the latest; 0: from before HintLevel
+	Lease  LeaseID // the worker's latest lease with this hint; 0: recorded before HintLevel
 }
 
 // Cost is the measured duration of the builds with one hint, or of one client. With Plain, it
@@ -272,7 +280,7 @@ type Cost struct {
 	Uncached int64
 	Used     int64
 
-	batch uint64 // see Pool
+	batch uint64 // the batch that made this copy of the record; see change.go
 }
 
 // requestKey remembers a submit, even after its job is removed.

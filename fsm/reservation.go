@@ -13,7 +13,7 @@ const MaxMemory = 1 << 50
 type Resources struct {
 	Memory int64 // bytes, for all its jobs together; 0: the worker has not reported its resources
 
-	// The most that one command, step or service gets; 0: no limit.
+	// The most that one command, step or service may use; 0: no limit.
 	StepMemory    int64
 	StepCPUMillis int64
 	StepPIDs      int64
@@ -45,10 +45,11 @@ func (r Resources) validate() error {
 	return nil
 }
 
-// Reservation is the part of its worker that an attempt holds because the job asks for memory. Each of
-// a worker's slots stands for an equal part of its memory. Extra slots stand for none.
+// Reservation is the part of a worker that an attempt holds because its job asks for memory. Each
+// of a worker's regular slots represents an equal part of the worker's memory. Extra slots
+// represent no memory.
 type Reservation struct {
-	Slots  uint32 // in place of the job's own
+	Slots  uint32 // slots taken, instead of the job's own Slots
 	Memory int64  // bytes; less than the job asks for if no worker was large enough
 }
 
@@ -72,8 +73,9 @@ func (r *Reservation) isValidFor(j *Job) bool {
 	return r.Slots >= j.Slots && r.Slots <= MaxSlots && r.Memory > 0 && r.Memory <= MaxMemory
 }
 
-// checkSlots refuses a job for which the worker has too few free slots. It also refuses a reservation whose
-// slots stand for less than its memory, as when the worker has changed since the leader decided.
+// checkSlots refuses a job for which the worker has too few free slots. It also refuses a
+// reservation that has more memory than its slots represent, which happens if the worker has
+// changed since the leader decided.
 func (w *Worker) checkSlots(j *Job, r *Reservation) *Refusal {
 	needed, free := j.Slots, w.freeFor(j)
 	if r != nil {

@@ -51,7 +51,7 @@ type jobMessages struct {
 	view   pb.Job
 }
 
-// clear empties the messages and links them again.
+// clear resets the messages, nests them inside each other again, and returns the outermost.
 func (m *jobMessages) clear() *pb.SnapshotRecord {
 	proto.Reset(&m.view)
 	proto.Reset(&m.record)

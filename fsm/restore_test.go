@@ -62,7 +62,8 @@ func joinRecords(t testing.TB, all []*pb.SnapshotRecord) []byte {
 // Restore refuses damaged snapshots, says what is wrong and where, and leaves the state unchanged.
 func TestRestoreRefuses(t *testing.T) {
 	good := snapshot(t, busyState(t, 1100))
-	// spoil changes the first record of a section; all is renumbered afterwards.
+	// spoil returns a copy of the snapshot with change applied to its records. It then corrects the
+	// record count in the header.
 	spoil := func(change func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord) []byte {
 		all := change(splitRecords(t, good))
 		if h := all[0].GetHeader(); h != nil && h.GetRecords() != 1<<40 {
@@ -175,8 +176,8 @@ type failingWriter struct{ err error }
 
 func (f failingWriter) Write([]byte) (int, error) { return 0, f.err }
 
-// FuzzRestore feeds damaged snapshots: an error, or a sound state that writes
-// itself as it was read; never a panic.
+// FuzzRestore restores damaged snapshots. Restore must never panic: it returns an error, or a valid
+// state that writes the same snapshot again.
 func FuzzRestore(f *testing.F) {
 	f.Add(snapshot(f, fsm.New()))
 	for _, commands := range []int{20, 60, 150} {

@@ -16,11 +16,11 @@ type Result struct {
 	Lease    LeaseID
 	Attempt  AttemptNo
 	Worker   string
-	ID       string      // of the capability or the bundle
+	ID       string      // id of the capability or bundle that the command concerns
 	Repeat   bool        // the command was applied before, with this result
-	Recorded bool        // FinishAttempt: the attempt has this lease's own outcome
+	Recorded bool        // FinishAttempt: the attempt's outcome is the one that the lease's holder reported
 	Outcome  *pb.Outcome // recorded for the attempt or the job
-	Events   []Event     // in order; time alone may cause some, even with a refusal
+	Events   []Event     // In order. The passing of time may cause events even if the command is refused.
 }
 
 // Refusal explains why a command or a query was refused.
@@ -37,8 +37,8 @@ type Kind string
 
 // Kinds of refusals.
 const (
-	NotFound Kind = reason.NotFound // it never existed
-	Expired  Kind = reason.Expired  // it existed, and was removed after its time
+	NotFound Kind = reason.NotFound // the object never existed
+	Expired  Kind = reason.Expired  // the object existed, and was removed after its retention time
 	Conflict Kind = reason.Conflict // the name or key is already used for something else
 	Fenced   Kind = reason.Fenced   // the lease is over, or belongs to another worker
 	Full     Kind = reason.Full     // a documented limit is reached
@@ -62,14 +62,14 @@ func countWithNoun[N ~int | ~uint32](n N, noun string) string { return plural.Co
 type Event struct {
 	Kind       EventKind
 	Attempt    AttemptNo
-	Outcome    pb.OutcomeKind // AttemptEnded, JobSettled
+	Outcome    pb.OutcomeKind // set for AttemptEnded and JobSettled
 	Job        JobID
 	Lease      LeaseID
 	Pool       string
 	Worker     string
 	Client     string
 	Capability string
-	Message    string // CancelRequested: the reason
+	Message    string // detail for some kinds, such as the reason of a CancelRequested
 }
 
 // EventKind is the kind of an event.
@@ -77,32 +77,33 @@ type EventKind uint8
 
 // Kinds of events.
 const (
-	JobQueued          EventKind = iota + 1 // it is in the backlog: new, after back-off, or after its lease was revoked
-	JobBackoff                              // it waits for its next attempt
-	LeaseGranted                            // a worker holds it
-	CancelRequested                         // it runs, and its worker should stop it
-	AttemptEnded                            // its lease is over
-	JobSettled                              // it is finished
-	LogSealed                               // the log of an attempt is complete
-	LogMoved                                // a complete log has new holders
-	LogExpired                              // no node has the log any more
-	JobTrimmed                              // it was removed
-	WorkerRegistered                        // it is new, or has changed
-	WorkerForgotten                         // its name is free again
-	PoolChanged                             // it is new, or its configuration changed
-	PoolDeleted                             // it takes no more jobs or workers
-	ClientChanged                           // it was added, removed or changed
-	CapabilityCreated                       //
-	CapabilityRevoked                       //
-	WorkerPaused                            // it was paused or resumed
-	LeaderChanged                           // Message is the node that leads now
-	WorkerConnected                         // its session has begun
-	WorkerDisconnected                      // its session has ended; its leases may continue
-	JobMoved                                // its position in the backlog changed
-	ConcurrencyFreed                        // an ended attempt no longer holds its concurrency key
-	HintsForgotten                          // the worker has pruned the caches of some hints
-	TimeSet                                 // the cluster's time was set back
-	StateRestored                           // everything may have changed: Message says where the snapshot is from
+	// the job entered the backlog: it is new, its back-off ended, or its lease was revoked
+	JobQueued          EventKind = iota + 1
+	JobBackoff                   // the job waits in back-off for its next attempt
+	LeaseGranted                 // the job was granted to a worker
+	CancelRequested              // the worker should stop the running job
+	AttemptEnded                 // an attempt's lease has ended
+	JobSettled                   // the job has finished
+	LogSealed                    // the log of an attempt is complete
+	LogMoved                     // a complete log is now held by other nodes
+	LogExpired                   // no node has the log any more
+	JobTrimmed                   // the finished job was removed from the state
+	WorkerRegistered             // the worker is new, or its registration has changed
+	WorkerForgotten              // the worker was removed, and its name is free again
+	PoolChanged                  // the pool is new, or its configuration changed
+	PoolDeleted                  // the pool was deleted, and takes no more jobs or workers
+	ClientChanged                // the client was added, removed or changed
+	CapabilityCreated            //
+	CapabilityRevoked            //
+	WorkerPaused                 // the worker was paused or resumed
+	LeaderChanged                // Message is the node that leads now
+	WorkerConnected              // the worker's session has begun
+	WorkerDisconnected           // the worker's session has ended; its leases may continue
+	JobMoved                     // the job's position in the backlog changed
+	ConcurrencyFreed             // an ended attempt no longer holds its concurrency key
+	HintsForgotten               // the worker has pruned the caches of some hints
+	TimeSet                      // the cluster's time was set back
+	StateRestored                // everything may have changed: Message says where the snapshot is from
 )
 
 var eventNames = [...]string{

@@ -12,11 +12,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// clearedCaches says that the caches that a lease or an earlier one has filled are void. Workers learn
-// it with each grant.
+// clearedCaches records that caches were cleared: whatever was written to them under this lease or
+// an earlier one is invalid. Each grant passes these records on to the worker.
 type clearedCaches struct {
 	pool, scope string
-	name        string // as in pb.ClearCachesRequest; "": all
+	name        string // the cache's name, as in pb.ClearCachesRequest; "": all caches
 	lease       LeaseID
 }
 
@@ -29,10 +29,12 @@ func (s *State) clearedAt(pool, scope string) LeaseID {
 	return c.lease
 }
 
-// maxClearedNames limits the single caches of a scope that are cleared, since each grant lists them.
+// maxClearedNames limits how many caches of a scope may be cleared by name, because each grant
+// lists them all.
 const maxClearedNames = 64
 
-// clearedByName returns the single caches of a scope that were cleared since all were.
+// clearedByName returns the caches of a scope that were cleared by name since the whole scope was
+// last cleared.
 func (s *State) clearedByName(pool, scope string) []clearedCaches {
 	first := clearedCaches{pool: pool, scope: scope, name: "\x00"}
 	return slices.Collect(takeWhile(s.cleared.ascendFrom(first), func(c clearedCaches) bool { return c.pool == pool && c.scope == scope }))
@@ -68,8 +70,8 @@ func (s *State) SavedCache(pool, scope, name string) (*Bundle, bool) {
 	return nil, false
 }
 
-// SavedCaches returns the newest version of each cache, sorted by pool, scope and name. It begins
-// after the given ones.
+// SavedCaches returns the newest version of each saved cache, sorted by pool, scope and name. It
+// begins after the cache with the given pool, scope and name.
 func (s *State) SavedCaches(pool, scope, name string) iter.Seq[*Bundle] {
 	after := bundleKey{kind: cacheKind, pool: pool, owner: scope, name: name, lease: ^LeaseID(0)}
 	return func(yield func(*Bundle) bool) {
@@ -103,8 +105,9 @@ func (s *State) checkCacheWanted(b *Bundle, p *Pool) *Refusal {
 	return nil
 }
 
-// replaceOlderCaches makes way for a cache that is being committed. The version before it stays for a
-// while, since a worker may be downloading it. Any others go, so that a busy project keeps two at most.
+// replaceOlderCaches retires the older versions of the cache b, which is being committed. The
+// previous version stays for a while, since a worker may be downloading it. All other older
+// versions are removed, so that a busy project keeps two at most.
 func (s *State) replaceOlderCaches(b *Bundle) {
 	for _, old := range slices.Collect(s.cacheVersions(b.Pool, b.CacheScope, b.CacheName)) {
 		switch {
@@ -117,7 +120,7 @@ func (s *State) replaceOlderCaches(b *Bundle) {
 	}
 }
 
-// clearCaches removes the saved caches of a client's scope, and voids the workers' own copies.
+// clearCaches removes the saved caches of a client's scope, and invalidates the copies on workers.
 func (s *State) clearCaches(c *pb.ClearCaches) Result {
 	p, ok := s.Pool(c.GetPool())
 	if !ok {
@@ -153,7 +156,8 @@ func (s *State) dropCaches(pool, scope, name string) {
 	}
 }
 
-// dropPoolFiles removes what only the jobs of a deleted pool could use. Artifacts go with their jobs.
+// dropPoolFiles removes the uploaded sources and caches of a deleted pool. Artifacts stay until
+// their jobs are removed.
 func (s *State) dropPoolFiles(pool string) {
 	for _, b := range s.poolBundles(pool, sourceKind, cacheKind) {
 		s.removeBundle(b)

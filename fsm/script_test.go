@@ -19,8 +19,9 @@ var update = flag.Bool("update", false, "rewrite the expected output of testdata
 
 const divider = "----"
 
-// TestScripts runs testdata/*.txt: blocks of commands, each followed by ---- and
-// what they print, up to an empty line. After every command the state is checked.
+// TestScripts runs the scripts in testdata/*.txt. Each block of commands is followed by a line
+// "----" and the expected output, which ends at an empty line. The state is checked after every
+// command.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {

@@ -120,8 +120,9 @@ func (s *State) rewindAdminRecords(t timeChange) {
 	}
 }
 
-// rewindJobs adjusts the records of jobs, hints, measurements and request keys. A request key is
-// remembered until a repeat would be refused as too old, whatever the client's clock says.
+// rewindJobs adjusts the times in the records of jobs, hints, measurements and request keys. A
+// request key must stay until a repeated submit would be refused as too old, even if the client's
+// clock is ahead.
 func (s *State) rewindJobs(t timeChange) {
 	for _, old := range slices.Collect(s.jobs.values()) {
 		if old.Settled == 0 || old.Settled > t.to {

@@ -48,7 +48,8 @@ func TestSetTimeBack(t *testing.T) {
 		t.Fatalf("a submit while the time is ahead: %v", r.Refusal)
 	}
 	fsmtest.Apply(t, s, setTime(now))
-	fsmtest.Apply(t, s, fsmtest.At(noon+2*hour+5, fsmtest.Tick())) // it was on its way
+	// a late command, issued before the time was set back
+	fsmtest.Apply(t, s, fsmtest.At(noon+2*hour+5, fsmtest.Tick()))
 	if s.Now() != now || s.TimeEpoch() != 1 {
 		t.Errorf("the time is %d ms after noon, and was set back %d times", s.Now()-noon, s.TimeEpoch())
 	}

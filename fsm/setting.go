@@ -12,25 +12,26 @@ import (
 // Setting describes a setting of a pool. Validation, defaults, feature levels, flags, `weir
 // pool show` and the table of limits all use it.
 type Setting struct {
-	Field   protoreflect.Name // in pb.PoolConfig; the flag's name has no suffix _ms or _bytes
+	Field   protoreflect.Name // Name of the field in pb.PoolConfig. The flag's name leaves out the suffix _ms or _bytes.
 	Section string            // section of the help
 	Help    string            // help of the flag, with its value's name in backquotes
 
 	// Default applies if the configuration has 0; 0: no limit. It must never change, because
 	// old commands are replayed with it.
 	Default int64
-	// Initial is what the API stores instead of 0; 0: nothing. A new default for new pools goes
-	// here. If the setting's level is gated, existing pools keep Default until it is set or reset.
+	// Initial is the value that the API stores when it is given 0; 0: the API stores no value. To
+	// change the default for new pools, set Initial. If the setting needs a gated feature level,
+	// existing pools keep Default until the setting is set or reset.
 	Initial int64
 	// DefaultIs describes the default if another setting or the node decides it.
 	DefaultIs string
 
-	Min, Max int64  // 0 is always allowed too
-	Level    uint32 // nodes know the setting from this feature level on; 0: all do
+	Min, Max int64  // range of valid values; 0 is always allowed too
+	Level    uint32 // the feature level that introduced the setting; 0: all nodes know it
 }
 
-// Settings lists all settings of a pool in display order, except the recipient for secrets,
-// which belongs to a key.
+// Settings lists the settings of a pool in display order. It leaves out the recipient for secrets,
+// which is the public half of the pool's key.
 var Settings = []Setting{
 	{
 		Field: "max_queued", Section: "The queue", Default: 100_000, Max: MaxQueued,
@@ -207,8 +208,9 @@ func configOf(c *pb.PoolConfig) *pb.PoolConfig {
 	return known
 }
 
-// configAtLevel is configOf without the settings that the cluster's level lacks. A leader of an older
-// release passes on fields that it does not know, and all nodes must ignore them as it does.
+// configAtLevel is like configOf, but also drops the settings that are newer than the cluster's
+// feature level. A leader of an older release passes on fields that it does not know and ignores
+// them, so all other nodes must ignore them too.
 func (s *State) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
 	known := configOf(c)
 	if s.level < ShareRuleLevel {

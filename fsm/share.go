@@ -26,13 +26,13 @@ func (s *State) refundCharge(j *Job) {
 		h.Next = max(h.Next-j.Charge, 0)
 		return
 	}
-	end := j.ChargedTo - h.Returned // on the current share, or before it
+	end := j.ChargedTo - h.Returned // where the job's charge now ends, or an earlier time
 	back := max(min(j.Charge, end-s.now, h.Next-s.now), 0)
-	if end != h.Next { // later charges move forward
+	if end != h.Next { // jobs were charged after this one, and their charges now end earlier
 		h.Returned += back
 	}
 	h.Next -= back
-	if h.Waiting == 1 { // nothing else waits, so only started jobs count
+	if h.Waiting == 1 { // no other job of the client waits, so only started jobs count
 		h.Next = min(h.Next, max(h.Used, s.now))
 	}
 }
@@ -54,9 +54,10 @@ func (s *State) markChargeUsed(j *Job) {
 	}
 }
 
-// correctCharge replaces the estimate of a job with the time that its first attempt took. The client's next
-// start time follows only when none of its jobs waits: those keep their places, and new ones must not overtake them.
-// Pools that do not both learn and steal keep OCluster's rule.
+// correctCharge replaces a job's estimated charge with the time that its first attempt took. The
+// client's next fair start time is corrected only if none of its jobs is waiting, because waiting
+// jobs keep their places and new jobs must not overtake them. Pools that do not have both learning
+// and stealing enabled keep OCluster's rule, which never corrects a charge.
 func (s *State) correctCharge(j *Job, a *Attempt) {
 	client, ok := s.Client(j.Client)
 	if !ok || s.level < CorrectChargeLevel || len(j.Attempts) != 1 || j.ChargedTo == 0 || !s.measuresCacheWorth(j.Pool) {
@@ -80,7 +81,8 @@ func (s *State) estimateCost(j *Job, p *Pool) int64 {
 	return uncached
 }
 
-// dropShareIfOrphaned removes a removed client's share once it has no more jobs there.
+// dropShareIfOrphaned removes the share of a removed client once the client has no waiting or
+// running jobs in the pool.
 func (s *State) dropShareIfOrphaned(h *Share) {
 	if h.Waiting > 0 || h.Running > 0 {
 		return

@@ -19,7 +19,7 @@ func TestShareGainsNothingFromCancelledJobs(t *testing.T) {
 		parks, honest := learningState(t), learningState(t)
 		both := func(c *pb.Command) { fsmtest.Apply(t, parks, c); fsmtest.Apply(t, honest, c) }
 		var parked []fsm.JobID
-		var stay [][2]fsm.JobID // in the one state and the other
+		var stay [][2]fsm.JobID // ids of each remaining job in the two states
 		now := int64(1_000_000)
 		for range 40 {
 			now += int64(r.IntN(3) / 2 * r.IntN(30_000))
@@ -70,8 +70,8 @@ func TestShareRefundsCancelledJobs(t *testing.T) {
 	}
 }
 
-// Four jobs that are estimated at 10 s run side by side. Afterwards the client owes what they took, but never more
-// than it was charged.
+// Four jobs that are estimated at 10 s each run in parallel. Afterwards the client is charged the
+// time that they really took, but never more than the estimate.
 func TestShareIsCorrectedAfterShortJobs(t *testing.T) {
 	for took, want := range map[int64]int64{1_000: 4_000, 10_000: 40_000, 20_000: 40_000} {
 		s := learningState(t)
@@ -90,7 +90,7 @@ func TestShareIsCorrectedAfterShortJobs(t *testing.T) {
 	}
 }
 
-// A correction never lets a new job overtake one that waits.
+// Correcting a charge never lets a new job overtake a waiting job.
 func TestShareIsNotCorrectedWhileJobsWait(t *testing.T) {
 	s := learningState(t)
 	first, waiting := submitJob(t, s, fsmtest.At(1_000_000, fsmtest.Submit("c", "p", ""))), submitJob(t, s, fsmtest.Submit("c", "p", ""))

@@ -18,9 +18,9 @@ const (
 // MaxSharedClients is how many clients may share their jobs with one client.
 const MaxSharedClients = 100
 
-// SharedJobs is a client's right to the jobs of another.
+// SharedJobs is the access that a client has to the jobs of another client.
 type SharedJobs struct {
-	Client string // whose jobs
+	Client string // the client that owns the jobs
 	Access pb.JobAccess
 }
 
@@ -28,7 +28,7 @@ func (c *Client) searchShared(owner string) (position int, found bool) {
 	return slices.BinarySearchFunc(c.Sees, owner, func(s SharedJobs, name string) int { return strings.Compare(s.Client, name) })
 }
 
-// AccessTo returns how much of its jobs another client shares with this one.
+// AccessTo returns the access that c has to the jobs of the client owner.
 func (c *Client) AccessTo(owner string) pb.JobAccess {
 	if i, ok := c.searchShared(owner); ok {
 		return c.Sees[i].Access
@@ -36,8 +36,8 @@ func (c *Client) AccessTo(owner string) pb.JobAccess {
 	return noAccess
 }
 
-// SharedAccess returns how much of a job its client shares with another. A client does not share the jobs
-// of a removed one with the same name.
+// SharedAccess returns the access that the client viewer has to another client's job. Sharing does
+// not cover the jobs of a removed client that had the same name as the owner.
 func (s *State) SharedAccess(viewer string, j *Job) pb.JobAccess {
 	c, hasViewer := s.Client(viewer)
 	owner, hasOwner := s.Client(j.Client)
@@ -47,7 +47,8 @@ func (s *State) SharedAccess(viewer string, j *Job) pb.JobAccess {
 	return c.AccessTo(owner.Name)
 }
 
-// ShareCommand returns the command with which an admin grants a right, for refusals.
+// ShareCommand returns the command line with which an admin gives viewer access to the jobs of
+// owner. Refusals quote it.
 func ShareCommand(owner, viewer string, access pb.JobAccess) string {
 	command := fmt.Sprintf("weir client share %s --with %s", owner, viewer)
 	if access == keptAccess {
@@ -85,7 +86,8 @@ func (s *State) shareJobs(c *pb.ShareJobs) Result {
 	return Result{Repeat: len(changed) == 0}
 }
 
-// setAccess changes one right of a client, and cancels its jobs that needed more.
+// setAccess changes viewer's access to the jobs of owner, and cancels viewer's jobs that need more
+// access than is left.
 func (s *State) setAccess(viewer *Client, owner string, access pb.JobAccess) {
 	next := *viewer
 	next.Sees = slices.DeleteFunc(slices.Clone(viewer.Sees), func(s SharedJobs) bool { return s.Client == owner })
@@ -99,7 +101,7 @@ func (s *State) setAccess(viewer *Client, owner string, access pb.JobAccess) {
 	}
 }
 
-// dropSharing ends the rights that a removed client had, and those that others had to its jobs.
+// dropSharing ends a removed client's access to other clients' jobs, and their access to its jobs.
 func (s *State) dropSharing(removed *Client) {
 	if len(removed.Sees) > 0 {
 		s.cancelJobsWithoutAccess(&Client{Name: removed.Name})
@@ -149,20 +151,21 @@ func (c *Client) checkSharedUse(j *Job) *Refusal {
 	return nil
 }
 
-// keptOwner returns whose kept directory a job gets a copy of, or nil.
+// keptOwner describes the client whose kept directory (workspace) the job gets a copy of. It
+// returns nil if the job gets no copy.
 func (s *State) keptOwner(j *Job) *pb.KeptOwner {
 	if !j.SharedUse.GetCopiesKept() {
 		return nil
 	}
 	owner, ok := s.Client(j.SharedUse.SourceOf)
-	if !ok || j.Cancel != nil { // as it is once the right is lost
+	if !ok || j.Cancel != nil { // a job is cancelled when its client loses the access
 		return nil
 	}
 	scope := owner.CacheScope()
 	return &pb.KeptOwner{Client: owner.Name, CacheScope: scope, ClearedAtLease: uint64(s.clearedAt(j.Pool, scope)), Cleared: clearedPB(s.clearedByName(j.Pool, scope))}
 }
 
-// checkSees verifies the rights of a client in a snapshot.
+// checkSees verifies a restored client's access to other clients' jobs.
 func (s *State) checkSees(c *Client) error {
 	for i, shared := range c.Sees {
 		_, exists := s.Client(shared.Client)
@@ -176,7 +179,7 @@ func (s *State) checkSees(c *Client) error {
 	return nil
 }
 
-// accessText names a right in the audit.
+// accessText returns the name of an access level in the audit log.
 func accessText(access pb.JobAccess) string {
 	switch access {
 	case jobsAccess:

@@ -86,7 +86,7 @@ func (s *State) writeAdminRecords(e *encoder) {
 func (s *State) writeWorkers(e *encoder) {
 	for w := range s.workers.all() {
 		m := WorkerPB(w)
-		m.Running, m.UsedSlots = 0, 0 // derived
+		m.Running, m.UsedSlots = 0, 0 // these counts are derived, and Restore computes them again
 		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Worker{Worker: &pb.WorkerRecord{
 			Worker: m, KeySha256: w.Key[:], Capability: w.Capability, Begun: uint64(w.Begun),
 		}}})

@@ -6,7 +6,7 @@ import "github.com/weirbuild/weir/proto/pb"
 type State struct {
 	now        int64  // ms; only moves forward, except in setTime
 	timeEpoch  uint64 // how often time was set back
-	keysFrom   int64  // older request keys may be missing, because time was set back
+	keysFrom   int64  // request keys from before this time may be missing, because time was set back
 	level      uint32
 	lastJob    JobID
 	skipped    uint64 // number of job ids that were skipped
@@ -36,42 +36,42 @@ type State struct {
 	hints   table[*Hint]
 	keys    table[*requestKey]
 	costs   table[*Cost]
-	changes dict[uint64, *pb.Change] // the audit, by number
+	changes dict[uint64, *pb.Change] // the audit log, by entry number
 	bundles dict[string, *Bundle]
 	cleared table[clearedCaches]
 
 	// The fields below are derived from those above. Restore builds them again.
 
-	backlog       table[*Job]              // queued, in the order of the queues
-	backoff       table[*Job]              // by the time at which they return to the queue
+	backlog       table[*Job]              // queued jobs, in queue order
+	backoff       table[*Job]              // jobs in back-off, by the time at which they return to the queue
 	waitLimits    table[*Job]              // waiting jobs with a wait limit, by the time at which it ends
-	running       table[runningJob]        // by pool, worker and lease
-	leases        dict[LeaseID, JobID]     // of all attempts in the state
-	finished      table[finishedJob]       // by pool and age
-	byClient      table[clientJobs]        // by client and id
-	pending       table[*pendingHint]      // by pool and hint
+	running       table[runningJob]        // running jobs, by pool, worker and lease
+	leases        dict[LeaseID, JobID]     // the job of every attempt's lease
+	finished      table[finishedJob]       // finished jobs, by pool and age
+	byClient      table[clientJobs]        // job ids, by client
+	pending       table[*pendingHint]      // counts of waiting jobs, by pool and hint
 	hintsByUse    table[*Hint]             // by pool, least recently used first
 	hintsByWorker table[*Hint]             // by pool and worker
 	hintsLatest   table[*Hint]             // by pool and hint, the most recently used first
 	costsByUse    table[*Cost]             // by pool, least recently measured first
-	capsByToken   dict[string, uint64]     // by the hash of the secret
+	capsByToken   dict[string, uint64]     // capability numbers, by the hash of the secret
 	revoked       table[revokedCapability] // by the time of revocation
-	keysByAge     table[*requestKey]       // oldest first
-	keyCounts     dict[string, int]        // by client
+	keysByAge     table[*requestKey]       // request keys, oldest first
+	keyCounts     dict[string, int]        // number of request keys, by client
 	concurrency   table[*ConcurrencyLimit] // by pool and concurrency key
 	holds         dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
 
 	bundlesByKey    table[*Bundle]
-	bundlesByExpiry table[*Bundle]           // those that no job needs
-	pins            dict[string, int]        // by bundle: how often unfinished jobs name it
+	bundlesByExpiry table[*Bundle]           // bundles that no job needs, by expiry time
+	pins            dict[string, int]        // by bundle id: the number of references from unfinished jobs
 	storageUse      dict[string, StorageUse] // by pool and client
 	nodeStorage     StorageUse
 
 	batch   uint64     // number of the current batch; see Begin
-	probe   lookupKeys // keys of Apply's lookups
-	holders []string   // holders of the log that was completed last
+	probe   lookupKeys // reusable keys for Apply's lookups
+	holders []string   // nodes that hold the most recently completed log; see internHolders
 
-	events      []Event   // of the latest commands; its elements never change
+	events      []Event   // events of the latest commands; the elements never change
 	batchEvents [][]Event // events of the batch
 	uncutFrom   int       // index of the first event that is not in batchEvents
 }
@@ -200,7 +200,7 @@ func (s *State) TimeEpoch() uint64 { return s.timeEpoch }
 // FeatureLevel is the feature level that the cluster uses.
 func (s *State) FeatureLevel() uint32 { return s.level }
 
-// Epoch counts the restores from backup.
+// Epoch returns the lease epoch, which increases with each restore from a backup.
 func (s *State) Epoch() uint64 { return s.epoch }
 
 // Submitted returns how many jobs the cluster has accepted.

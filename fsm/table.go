@@ -8,9 +8,9 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// table is an ordered set of items that contain their keys. copy takes O(1): afterwards, both
-// sides copy the nodes that they change. The trees need no locks, because readers never write
-// to nodes, and only one goroutine writes.
+// table is an ordered set of items that contain their keys, stored in a B-tree. copy takes O(1):
+// afterwards, the original and the copy each duplicate the tree nodes that they change. The trees
+// need no locks, because readers never write to nodes, and only one goroutine writes.
 type table[T any] struct{ t itemTree[T] }
 
 // itemTree and keyTree hide btree's types from the packages that import fsm. Otherwise each of them would
@@ -43,7 +43,7 @@ func (t table[T]) copy() table[T]      { return table[T]{t.t.clone()} }
 func (t table[T]) len() int            { return t.t.Len() }
 func (t table[T]) get(key T) (T, bool) { return t.t.Get(key) }
 func (t table[T]) set(item T)          { t.t.Set(item) }
-func (t table[T]) load(item T)         { t.t.Load(item) } // set, but faster for the highest key
+func (t table[T]) load(item T)         { t.t.Load(item) } // like set, but faster if the item has the highest key
 func (t table[T]) del(key T)           { t.t.Delete(key) }
 func (t table[T]) min() (T, bool)      { return t.t.Min() }
 func (t table[T]) all() iter.Seq[T]    { return t.t.Scan }

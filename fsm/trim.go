@@ -43,7 +43,7 @@ func (s *State) Trimmable(now int64, pool string, most int) []JobID {
 			break
 		}
 		if j, _ := s.jobs.get(e.id); j.holdsConcurrencyKey() {
-			continue // it still holds its concurrency key
+			continue
 		}
 		ids = append(ids, e.id)
 		rule.finished--

@@ -7,21 +7,23 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// displacedLogRetention is how long nodes keep the logs that a restore has displaced, in ms.
+// displacedLogRetention is how long nodes keep the build logs of a state that a restore has
+// replaced, so that the restore can be undone. It is in ms.
 const displacedLogRetention = 24 * 3600 * 1000
 
-// KeepsDisplacedLogs reports whether the state was restored so recently that nodes must keep
-// logs that it does not refer to.
+// KeepsDisplacedLogs reports whether the state was restored so recently that nodes must keep build
+// logs that the state does not refer to. Undoing the restore would need them.
 func (s *State) KeepsDisplacedLogs() bool { return s.now < s.keepLogsUntil }
 
-// MayBeBroughtBack reports whether a bundle came with a recent restore of another cluster's state. An
-// operator copies the pieces of such bundles afterwards.
+// MayBeBroughtBack reports whether a bundle came with a recent restore of another cluster's state.
+// Its pieces may still arrive, because an operator copies them after the restore.
 func (s *State) MayBeBroughtBack(b *Bundle) bool {
 	return s.HasFormerCluster() && s.KeepsDisplacedLogs() && b.CreatedMs <= s.keepLogsUntil-displacedLogRetention
 }
 
 // markForeignAdmins marks the admin and backup capabilities of a restored state that come from
-// another cluster. It leaves unmarked any that the replaced state has as its own.
+// another cluster. A capability stays unmarked if the replaced state, old, has it as one of this
+// cluster's own.
 func (s *State) markForeignAdmins(old *State, cluster string) {
 	for _, c := range slices.Collect(s.caps.values()) {
 		if !c.survivesRestore() {
@@ -36,11 +38,13 @@ func (s *State) markForeignAdmins(old *State, cluster string) {
 	}
 }
 
-// maxUndoRecordBundles keeps a record of the snapshot well below maxRecord.
+// maxUndoRecordBundles limits the bundle ids in one undo record, so that its snapshot record stays
+// well below maxRecord.
 const maxUndoRecordBundles = 10_000
 
-// UndoNeedsBundle reports whether nodes must keep the pieces of a bundle even if the state does not know it.
-// A restore below UndoBundlesLevel has left no records, and so may need any.
+// UndoNeedsBundle reports whether undoing a recent restore would need a bundle. Nodes must then
+// keep its pieces even if the state does not know the bundle. A restore below UndoBundlesLevel
+// leaves no undo records, so its undo may need any bundle.
 func (s *State) UndoNeedsBundle(id string) bool {
 	return (s.KeepsDisplacedLogs() && len(s.undo) == 0) || slices.ContainsFunc(s.undo, func(r *pb.UndoRecord) bool {
 		_, isListed := slices.BinarySearch(r.Bundles, id)
@@ -48,7 +52,8 @@ func (s *State) UndoNeedsBundle(id string) bool {
 	})
 }
 
-// recordUndoBundles lists the bundles of the state that s replaces, after those of earlier restores.
+// recordUndoBundles records the ids of the bundles in old, the state that s replaces, so that the
+// restore can be undone. It keeps the records of earlier restores.
 func (s *State) recordUndoBundles(old *State) {
 	s.undo = slices.Clone(old.undo)
 	if old.level < UndoBundlesLevel || (old.KeepsDisplacedLogs() && len(old.undo) == 0) {
@@ -61,7 +66,8 @@ func (s *State) recordUndoBundles(old *State) {
 		}
 		record.Bundles = append(record.Bundles, b.Id)
 	}
-	s.undo = append(s.undo, record) // even if it is empty
+	// Append the record even if it is empty: without any record, UndoNeedsBundle keeps all bundles.
+	s.undo = append(s.undo, record)
 }
 
 func (s *State) expireUndoRecords() {
@@ -70,7 +76,8 @@ func (s *State) expireUndoRecords() {
 	}
 }
 
-// rewindUndo shortens the time for which nodes keep what a restore has displaced.
+// rewindUndo is called when the time is set back. It limits how long nodes keep the logs and
+// bundles of a replaced state to displacedLogRetention from the new time.
 func (s *State) rewindUndo(t timeChange) {
 	latest := t.to + displacedLogRetention
 	s.keepLogsUntil, s.undo = min(s.keepLogsUntil, latest), slices.Clone(s.undo)
@@ -79,7 +86,7 @@ func (s *State) rewindUndo(t timeChange) {
 	}
 }
 
-// addUndoRecord adds a list of the bundles that an undo needs.
+// addUndoRecord adds a list of the bundles that are needed to undo a restore.
 func (b *builder) addUndoRecord(r *pb.UndoRecord) error {
 	if !slices.IsSorted(r.GetBundles()) {
 		return misplacedError("a bundle that an undo needs")

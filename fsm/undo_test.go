@@ -66,7 +66,8 @@ func TestUndoDropsForeignAdmins(t *testing.T) {
 		}
 	}
 
-	// A cluster that was rebuilt from a snapshot keeps those admins when a third one's is restored.
+	// A cluster that was rebuilt from another cluster's snapshot keeps that cluster's admins when a
+	// third cluster's snapshot is restored and then undone.
 	third := fsm.New()
 	addAdmin(third, "third", "")
 	restoreFrom(snapshot(t, other), "other", map[string]bool{"foreign": true})

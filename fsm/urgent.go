@@ -7,11 +7,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A client's urgent jobs are counted by the minute. A minute counts until all of it is an hour
-// ago, so no hour ever has more jobs than the limit.
+// A client's urgent jobs are counted per minute. A minute's jobs count until the end of that minute
+// is an hour ago, so no period of an hour ever has more jobs than the limit.
 //
-// Jobs from before ConcurrencyLevel are counted in an hour that begins with the first of them,
-// in a Share's UrgentSince and Urgents.
+// Jobs from before ConcurrencyLevel are instead counted in a fixed hour that begins with the first
+// job. Share.UrgentSince and Share.Urgents hold that count.
 const (
 	urgentWindow  = 3600 * 1000 // ms
 	urgentMinute  = 60 * 1000   // ms
@@ -113,7 +113,7 @@ func (s *State) countUrgent(j *Job, p *Pool, client *Client, sliding bool) {
 		h.Urgents, h.UrgentSince = n+1, since
 		return
 	}
-	h.Hour = h.Hour.withJobsAdded(s.now, n+1) // includes jobs that were counted the old way
+	h.Hour = h.Hour.withJobsAdded(s.now, n+1) // n carries over the jobs that were counted in the fixed hour
 	h.Urgents, h.UrgentSince = 0, 0
 }
 

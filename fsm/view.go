@@ -38,8 +38,8 @@ type Filter struct {
 	States []pb.JobState // empty: all states
 	Hint   string        // empty: all cache hints
 	Since  int64         // submitted at this time or later; 0: at any time
-	// Also selects jobs among those that match the other fields. It may be nil, and must be
-	// fast.
+	// Also is an additional condition for jobs that match the other fields. It may be nil, and must
+	// be fast.
 	Also   func(*Job) bool
 	Before JobID // only lower ids; 0: begin with the newest
 	Limit  int   // maximum number of jobs; 0: 50
@@ -48,9 +48,9 @@ type Filter struct {
 // maxScan limits how many records one call of Jobs looks at.
 const maxScan = 20_000
 
-// Jobs returns jobs, the newest first, and the Before of the next page, or 0 at the end. It
-// looks at a limited number of records, so a page may be short or empty although there is a
-// next one.
+// Jobs returns a page of the jobs that match f, the newest first. next is the value of f.Before for
+// the next page, or 0 at the end. Jobs looks at a limited number of records, so a page may be short
+// or empty although more pages follow.
 func (s *State) Jobs(f Filter) (page []*Job, next JobID) {
 	limit := f.Limit
 	if limit <= 0 {
@@ -62,7 +62,7 @@ func (s *State) Jobs(f Filter) (page []*Job, next JobID) {
 			return page, next
 		}
 		if j.Submitted < f.Since {
-			break // all others are older
+			break // all remaining jobs are older
 		}
 		scanned++
 		next = j.ID
@@ -131,7 +131,7 @@ func (s *State) InBackoff(pool string) iter.Seq[*Job] {
 		if !ok {
 			return
 		}
-		left := p.Backoff // jobs of other pools may be between them
+		left := p.Backoff // the back-off index mixes the jobs of all pools
 		for j := range s.backoff.all() {
 			if left == 0 {
 				return

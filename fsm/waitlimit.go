@@ -20,7 +20,8 @@ func (j *Job) WaitsUntil() int64 {
 	return since + j.WaitLimit
 }
 
-// Due returns when time alone will change the job, in ms; 0: never.
+// Due returns when the job's back-off ends or its wait limit is reached, whichever is first, in ms.
+// It returns 0 if neither applies.
 func (j *Job) Due() int64 {
 	until := j.WaitsUntil()
 	if j.NotBefore != 0 && (until == 0 || j.NotBefore < until) {
@@ -41,8 +42,8 @@ func (s *State) expireWaitLimits() {
 	}
 }
 
-// waitLimitReached returns the outcome of such a job. The text is stored, so it must never change:
-// see shownOutcome.
+// waitLimitReached returns the outcome of a job that has reached its wait limit. The text is
+// stored, so it must never change: see shownOutcome.
 func waitLimitReached(j *Job) *pb.Outcome {
 	limit := time.Duration(j.WaitLimit) * time.Millisecond
 	message := fmt.Sprintf("no worker took it within %v, its limit on waiting", limit)

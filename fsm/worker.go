@@ -84,7 +84,7 @@ func (s *State) addWorker(p *Pool, w *Worker) {
 	s.setWorker(w)
 }
 
-// setWorker stores a worker that is new under its name.
+// setWorker stores a newly registered worker, replacing any earlier worker with the same name.
 func (s *State) setWorker(w *Worker) {
 	w.FirstSeen = s.now
 	s.workers.set(w)

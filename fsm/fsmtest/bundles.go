@@ -8,15 +8,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// BundleID returns a valid id that stands for a name.
+// BundleID returns a valid bundle id that is derived from name.
 func BundleID(name string) string { return fmt.Sprintf("%x", Sum(name)[:16]) }
 
-// Manifest describes one file in one piece. Equal contents give equal digests.
+// Manifest returns the manifest of a bundle with one file in one piece. Equal contents give equal
+// digests.
 func Manifest(content string, bytes int64) *pb.Manifest {
 	return &pb.Manifest{Pieces: []*pb.Piece{{Sha256: Sum(content), StoredBytes: bytes, PlainBytes: bytes}}, IndexPieces: 1, Files: 1, Bytes: bytes}
 }
 
-// BeginBundle reserves room for a bundle. Sources have no holder.
+// BeginBundle returns a command that reserves room for a bundle. For an uploaded source, holder is
+// nil.
 func BeginBundle(b *pb.Bundle, holder *pb.Holder, budget int64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_BeginBundle{BeginBundle: &pb.BeginBundle{Bundle: b, Holder: holder, BudgetBytes: budget}}}
 }
@@ -46,7 +48,8 @@ func SetCacheReader(client, reads string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetCacheReader{SetCacheReader: &pb.SetCacheReader{Client: client, Reads: reads}}}
 }
 
-// NextWithBundles is like Next, but half of the commands are about bundles, which the model does not know.
+// NextWithBundles is like Next, but half of the commands are about bundles. Package model does not
+// implement bundles.
 func (g *Generator) NextWithBundles(s *fsm.State) *pb.Command {
 	if g.oneIn(2) {
 		c := g.Next(s)

@@ -55,7 +55,8 @@ func RegisterWorker(pool, name string, slots uint32, labels ...*pb.Label) *pb.Co
 // Key is the hash of the instance key that RegisterWorker and Holder use.
 func Key(pool, worker string) []byte { return Sum("key of " + pool + "/" + worker) }
 
-// Holder identifies a worker that was registered with RegisterWorker.
+// Holder returns the identity of a worker that was registered with RegisterWorker, for commands
+// about its leases.
 func Holder(pool, worker string) *pb.Holder {
 	return &pb.Holder{Pool: pool, Worker: worker, KeySha256: Key(pool, worker)}
 }
@@ -135,7 +136,8 @@ func SetAutopilot(minVoters uint32, zone string) *pb.Command {
 	}}}
 }
 
-// NoteBackup records a backup by an agent that stores one every everyMs.
+// NoteBackup returns a command that records a backup. everyMs is the interval at which backups are
+// made.
 func NoteBackup(savedMs, everyMs int64) *pb.Command {
 	return &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}}}
 }

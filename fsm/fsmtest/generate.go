@@ -15,7 +15,7 @@ import (
 type Generator struct {
 	r        *rand.Rand
 	now      int64
-	epoch    uint64 // of the state's time
+	epoch    uint64 // the state's time epoch at the previous call of Next
 	total    int
 	commands []weightedCommand
 }
@@ -47,7 +47,9 @@ func NewGenerator(seed uint64) *Generator {
 func (g *Generator) Next(s *fsm.State) *pb.Command {
 	late := g.epoch
 	g.epoch = s.TimeEpoch()
-	if g.epoch != late { // the first command was on its way
+	if g.epoch != late {
+		// The time has just been set back. Simulate a command that was issued before that and
+		// arrives late.
 		g.now = s.Now()
 		c := At(s.Now()+5000, g.pickCommand()(s))
 		c.TimeEpoch = late
@@ -210,7 +212,8 @@ func (g *Generator) submitJob(s *fsm.State) *pb.Command {
 	})
 }
 
-// randomSharedUse usually returns nil, or names a client that shares its jobs with the viewer.
+// randomSharedUse returns a random use of another client's jobs, or nil. If the chosen owner does
+// not share its jobs with viewer, the result is nearly always nil.
 func (g *Generator) randomSharedUse(s *fsm.State, viewer string) *pb.SharedUse {
 	owner := g.clientName()
 	c, ok := s.Client(viewer)

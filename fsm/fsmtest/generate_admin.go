@@ -199,7 +199,7 @@ func (g *Generator) noteBegun(s *fsm.State) *pb.Command {
 func (g *Generator) changeEpochOrLevel(s *fsm.State) *pb.Command {
 	if g.oneIn(2) {
 		c := &pb.BumpEpoch{}
-		if g.oneIn(2) { // a lease that was given, was lost, or cannot be
+		if g.oneIn(2) { // pick a lease number that was granted, was lost, or is impossibly high
 			c.Above = (s.Epoch()+uint64(g.r.IntN(3)))<<44 | uint64(g.r.IntN(300))
 			if g.oneIn(4) {
 				c.Above = 1<<64 - 1
@@ -235,7 +235,8 @@ func (g *Generator) stageSnapshot(*fsm.State) *pb.Command {
 	}}}
 }
 
-// restoreSnapshot is always refused.
+// restoreSnapshot returns a command that is always refused, because the generator never stages a
+// valid snapshot.
 func (g *Generator) restoreSnapshot(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
 		Upload: uint64(1 + g.r.IntN(2)), Parts: uint64(1 + g.r.IntN(2)),

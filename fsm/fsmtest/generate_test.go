@@ -32,7 +32,7 @@ func TestGeneratorReaches(t *testing.T) {
 		}
 	}
 	ops := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().Get(0).Fields().Len()
-	const restores = 1 // fsm/backup_test.go has it
+	const restores = 1 // RestoreSnapshot never succeeds here; fsm/backup_test.go covers it
 	if len(done) != ops-restores {
 		t.Errorf("%d of %d commands succeed: %v", len(done), ops-restores, done)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// words are the parts of a script line. Taking one removes it, so any words left at the end were
-// not understood.
+// words holds the parts of a script line. Reading a word removes it, so any words left at the end
+// were not understood.
 type words struct {
 	verb  string
 	args  []string

@@ -5,7 +5,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// stagedUpload is a snapshot file that is being uploaded. In the model it is never a valid one.
+// stagedUpload is a snapshot file that is being uploaded. The model never treats the file as a
+// valid snapshot.
 type stagedUpload struct {
 	upload, parts uint64
 	at            int64

@@ -79,8 +79,9 @@ func (m *Model) tradePlaces(j *fsm.Job, with uint64) {
 	m.emitEvent(fsm.Event{Kind: fsm.JobMoved, Job: o.ID, Pool: o.Pool, Client: o.Client})
 }
 
-// countedUrgentTimes returns the times of the urgent jobs that count now: those in the fixed hour
-// that began with the first and, with sliding, those of the last hour, in whole minutes.
+// countedUrgentTimes returns the submit times of the urgent jobs that count towards a client's
+// hourly limit now. These are the jobs in the fixed one-hour window that began with the first of
+// them. If sliding is true, they also include the jobs of the last hour, measured in whole minutes.
 func (m *Model) countedUrgentTimes(pool, client string, sliding bool) (times []int64) {
 	u := m.urgents[[2]string{pool, client}]
 	if u == nil {

@@ -9,11 +9,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// noHint is the hint in the key of a client's builds without one. It is not a valid hint, so it
-// cannot collide with a real one.
+// noHint stands in for the hint in the cost key of a client's builds that have no hint. It is not a
+// valid hint, so it cannot collide with a real hint.
 const noHint = "\x7f"
 
-// averages are decayed averages of measured durations in ms; 0: not measured.
+// averages holds the moving averages of measured durations, in ms. 0 means not measured.
 type averages struct{ cached, uncached, used int64 }
 
 func (m *Model) learnDuration(j *fsm.Job, a *fsm.Attempt) {

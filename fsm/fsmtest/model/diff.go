@@ -100,7 +100,7 @@ func (m *Model) diffHints(s *fsm.State, name string) error {
 	return nil
 }
 
-// diffPages reads some listings page by page.
+// diffPages reads several filtered job listings page by page, and compares them with the model.
 func (m *Model) diffPages(s *fsm.State) error {
 	for _, f := range []fsm.Filter{
 		{Limit: 7}, {Client: "client1", Limit: 3}, {Pool: "pool2", Limit: 5},

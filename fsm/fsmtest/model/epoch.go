@@ -2,7 +2,8 @@ package model
 
 import "github.com/weirbuild/weir/fsm"
 
-// bumpEpoch makes later leases higher than a lost one, or than all earlier ones.
+// bumpEpoch starts a new lease epoch. Later leases are then numbered higher than the lost lease
+// above or, if above is 0, higher than all earlier leases.
 func (m *Model) bumpEpoch(above uint64) fsm.Result {
 	next := m.epoch + 1
 	if above != 0 && m.level >= fsm.EpochLevel {

@@ -259,7 +259,8 @@ func (m *Model) trimJobs(c *pb.Trim) fsm.Result {
 	return fsm.Result{}
 }
 
-// canTrim applies the retention rule, for a pool with have finished jobs.
+// canTrim reports whether the pool's retention rule allows the job to be removed. have is the
+// number of finished jobs in the pool.
 func (m *Model) canTrim(j *fsm.Job, now int64, have int) bool {
 	keep, keepFor := 0, int64(0)
 	if !m.pools[j.Pool].deleted {

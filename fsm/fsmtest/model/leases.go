@@ -15,7 +15,8 @@ var workerOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 }
 
-// heldAttempt finds the attempt of a lease for its holder.
+// heldAttempt returns the job and attempt of a lease, or nil if the lease was not granted to the
+// worker h.
 func (m *Model) heldAttempt(lease uint64, h *pb.Holder) (*fsm.Job, *fsm.Attempt) {
 	j, a := m.findAttempt(lease)
 	if a == nil || j.Pool != h.GetPool() || a.Worker != h.GetWorker() || !bytes.Equal(a.Key[:], h.GetKeySha256()) {

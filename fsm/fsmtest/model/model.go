@@ -16,7 +16,7 @@ import (
 type Model struct {
 	now       int64
 	timeEpoch uint64
-	keysFrom  int64 // older request keys may be forgotten, since the time was set back
+	keysFrom  int64 // request keys from before this time may have been forgotten before the time was set back
 	level     uint32
 	epoch     uint64
 	lastLease uint64
@@ -36,11 +36,11 @@ type Model struct {
 	allowances  map[[2]string]fsm.Allowance // by client and pool; an empty pool means all pools
 	shared      map[[2]string]pb.JobAccess  // by owner and viewer
 	next        map[[2]string]int64
-	ends        map[fsm.JobID]int64        // where a job's charge ends on its client's share
-	used        map[[2]string]int64        // next, if jobs were charged when they start
+	ends        map[fsm.JobID]int64        // by job: the value of next just after the job was charged
+	used        map[[2]string]int64        // what next would be if jobs were charged when they start, not when they are submitted
 	urgents     map[[2]string]*urgentTimes // by pool and client
 	workers     map[[2]string]*fsm.Worker
-	hints       map[[3]string]hintUse // pool, hint, worker
+	hints       map[[3]string]hintUse // by pool, hint and worker
 	keys        map[[2]string]*requestKey
 	costs       map[[3]string]*averages // by pool, client and hint; see noHint
 	caps        []*fsm.Capability
@@ -53,7 +53,7 @@ type pool struct {
 	created int64
 	deleted bool
 	pause   *fsm.Pause
-	urgents []int64 // the times of all clients' urgent jobs, where those are limited
+	urgents []int64 // submit times of all clients' urgent jobs, if the pool limits their total
 }
 
 // hintUse records when a worker was last granted a job with a hint, and under which lease.

@@ -65,7 +65,8 @@ func (m *Model) cancelJobsWithoutAccess(viewer string) {
 	}
 }
 
-// explainLackingRight returns why a job with this use is cancelled, or "" if its client has all rights.
+// explainLackingRight returns the reason for cancelling a job of viewer that uses other clients'
+// jobs as use describes. It returns "" if viewer has all the access that the job needs.
 func (m *Model) explainLackingRight(viewer string, use *pb.SharedUse) string {
 	for i, owner := range append([]string{use.GetSourceOf()}, use.GetInputsOf()...) {
 		switch access := m.shared[[2]string{owner, viewer}]; {

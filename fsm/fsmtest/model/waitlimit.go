@@ -38,9 +38,10 @@ func (m *Model) expireWaitLimits() {
 	}
 }
 
-// refundCharge takes a cancelled job's charge off its client's share; since RefundLevel, only the
-// part that is in the future. If later jobs were charged after it, the charges of all the client's jobs
-// then end that much earlier. Once the last waiting job is cancelled, only started jobs count.
+// refundCharge takes a cancelled job's charge off its client's share. Since RefundLevel, it refunds
+// only the part of the charge that lies in the future. If later jobs were charged after this job,
+// the charges of all the client's jobs end that much earlier. Once the client's last waiting job is
+// cancelled, only its started jobs count.
 func (m *Model) refundCharge(j *fsm.Job) {
 	if len(j.Attempts) > 0 || m.poolLimits(j.Pool).Learn != pb.Switch_SWITCH_ON {
 		return
@@ -64,8 +65,9 @@ func (m *Model) refundCharge(j *fsm.Job) {
 	}
 }
 
-// correctCharge counts what a job's first attempt took instead of its estimate. A client without waiting jobs
-// is then no further ahead than that.
+// correctCharge replaces a job's estimated charge with the real duration of its first attempt. If
+// the client has no waiting jobs, its next fair start time is then capped at what it has really
+// used.
 func (m *Model) correctCharge(j *fsm.Job, a *fsm.Attempt) {
 	_, charged := m.ends[j.ID]
 	if m.level < fsm.CorrectChargeLevel || !charged || len(j.Attempts) > 1 || !m.clients[j.Client] || !m.measuresCacheWorth(j.Pool) {
