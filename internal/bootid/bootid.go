@@ -1,5 +1,5 @@
-// Package bootid tells one run of this machine from the next. What was written without a sync can be trusted only
-// in the run that has written it.
+// Package bootid identifies the current boot of this machine. Data that was written without a sync
+// can be trusted only until the next reboot.
 package bootid
 
 import (
@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Read returns a text that is different after each start of the machine. Where the system does not tell, it is
-// different in each process.
+// Read returns an id that is different after each boot of the machine. If the operating system
+// provides none, the id is random and different in each process.
 var Read = sync.OnceValue(func() string {
 	id, err := askSystem()
 	if err != nil || id == "" {

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// askSystem falls back on the time of the start, which also moves when the clock is set.
+// askSystem returns the kernel's boot session UUID. Without one, it falls back on the boot time,
+// which also changes when the clock is set.
 func askSystem() (string, error) {
 	if id, err := unix.Sysctl("kern.bootsessionuuid"); err == nil {
 		return id, nil

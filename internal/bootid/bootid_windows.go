@@ -11,7 +11,7 @@ func askSystem() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = key.Close() }() // it was only read
+	defer func() { _ = key.Close() }() // the key was only read
 	count, _, err := key.GetIntegerValue("BootId")
 	return fmt.Sprint(count), err
 }

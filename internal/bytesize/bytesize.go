@@ -25,7 +25,7 @@ func (s Size) String() string {
 			return strconv.FormatInt(int64(s)/u.bytes, 10) + u.suffix
 		}
 	}
-	return "0" // so that help does not show it as a default
+	return "0" // with a unit, a flag's help would show zero as a default value
 }
 
 // sizePattern is a number, and a unit: its prefix, "i" and "B", each optional.
@@ -52,14 +52,14 @@ func (s *Size) Set(text string) error {
 	switch {
 	case n.Cmp(big.NewInt(1<<62)) > 0:
 		return fmt.Errorf("%q is too large for a size", text)
-	case n.Sign() == 0 && size.Sign() != 0: // 0 often means "no limit"
+	case n.Sign() == 0 && size.Sign() != 0: // do not round down to 0, which often means "no limit"
 		return fmt.Errorf("%q is less than a byte", text)
 	}
 	*s = Size(n.Int64())
 	return nil
 }
 
-// Type names the value in help.
+// Type returns the name of the value's type in a flag's help.
 func (s *Size) Type() string { return "size" }
 
 // Rounded writes a measured number of bytes for people, as in 812 B, 1.5 MiB or 20 GiB.

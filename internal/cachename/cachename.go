@@ -1,7 +1,8 @@
 // Package cachename selects caches by name, in the same way on nodes and on workers.
 //
-// A cache's name is a system, a kind of job, a path, and words that set it apart from others at the
-// same path, as in "linux/amd64 host ./build of example.org/app at /var/lib/weir/job/checkout".
+// A cache's name consists of a platform, a kind of job, a path, and words that distinguish it from
+// other caches at the same path, as in "linux/amd64 host ./build of example.org/app at
+// /var/lib/weir/job/checkout".
 package cachename
 
 import (
@@ -9,9 +10,10 @@ import (
 	"strings"
 )
 
-// Matches reports whether a cache is among those that "weir cache clear" means by a text: all
-// for "", and otherwise those with that path, or whose name begins with it. The replicated state uses it,
-// so its answers never change.
+// Matches reports whether the argument text of "weir cache clear" selects the cache with this name.
+// An empty text selects all caches. Any other text selects the caches that have it as their path,
+// or as the beginning of their name. The replicated state uses Matches, so its results must never
+// change.
 func Matches(name, text string) bool {
 	if text == "" || beginsCacheName(name, text) {
 		return true

@@ -8,7 +8,7 @@ import "context"
 func Await[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	var value, none T
 	done := make(chan error, 1)
-	go func() { // ends with the call
+	go func() { // this goroutine ends when call returns
 		var err error
 		value, err = call()
 		done <- err

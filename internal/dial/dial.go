@@ -1,7 +1,7 @@
 // Package dial opens the TCP connections to a cluster's nodes. A failing name server delays them
-// little or not at all: names are resolved concurrently with the dial, outside its deadline, and the process
-// caches each name's last addresses. TLS shows whether an old address still has a node.
-// The package never reads HTTPS_PROXY.
+// little or not at all: names are resolved in the background, independently of a dial's deadline,
+// and the process caches each name's last addresses. The TLS handshake shows whether a cached
+// address still belongs to a node. The package never reads HTTPS_PROXY.
 package dial
 
 import (
@@ -18,7 +18,7 @@ const addressDelay = 150 * time.Millisecond
 // Dialer opens connections. The zero value dials directly.
 type Dialer struct {
 	Proxy  *url.URL   // from ParseProxy; nil: none
-	Socket net.Dialer // has the options of the socket
+	Socket net.Dialer // holds the socket options
 
 	// Connect replaces the network, for tests on a fake clock.
 	Connect func(ctx context.Context, address string) (net.Conn, error)
@@ -60,7 +60,7 @@ func (d Dialer) dialAny(ctx context.Context, ips []string, port string) (net.Con
 	}
 	for i, conn := range conns {
 		if i != winner && conn != nil {
-			_ = conn.Close() // nothing was sent
+			_ = conn.Close() // the unused connection has sent nothing, so the error does not matter
 		}
 	}
 	return conns[winner], nil

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// lookupTimeout ends a look-up, which outlives the call that began it.
+	// lookupTimeout limits a DNS look-up, which continues in the background after the call that
+	// began it has returned.
 	lookupTimeout = time.Minute
 	// freshLookupTimeout is how long a look-up may take before the last good addresses are used.
 	freshLookupTimeout = 50 * time.Millisecond
@@ -30,8 +31,8 @@ const (
 
 // hostState is what the process knows about a host name.
 type hostState struct {
-	ips           []string // of the last look-up that succeeded
-	err           error    // of the last look-up
+	ips           []string // result of the last look-up that succeeded
+	err           error    // error of the last look-up
 	first, latest *lookup
 }
 
@@ -48,9 +49,9 @@ var (
 	owners  int
 )
 
-// OwnLookups makes the caller an owner of the process's look-ups, which outlive the calls that
-// begin them. When the last owner calls release, that ends the look-ups and waits for them. Known
-// addresses stay. Further calls of release do nothing.
+// OwnLookups registers the caller as an owner of the process's background DNS look-ups, which
+// outlive the calls that begin them. When the last owner calls release, release cancels the running
+// look-ups and waits for them. Cached addresses are kept. Further calls of release do nothing.
 func OwnLookups() (release func()) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -63,7 +64,8 @@ func OwnLookups() (release func()) {
 	})
 }
 
-// dropOwner returns the look-ups that no longer have an owner.
+// dropOwner removes one owner. If that was the last, it returns the running look-ups for the caller
+// to cancel.
 func dropOwner() []*lookup {
 	mu.Lock()
 	defer mu.Unlock()
@@ -71,7 +73,9 @@ func dropOwner() []*lookup {
 	if owners > 0 {
 		return nil
 	}
-	maps.DeleteFunc(names, func(_ string, n *hostState) bool { return n.ips == nil }) // the next owner waits for a first answer again
+	// Forget names that were never resolved, so that the next owner waits for their first answer
+	// again.
+	maps.DeleteFunc(names, func(_ string, n *hostState) bool { return n.ips == nil })
 	return slices.Collect(maps.Keys(running))
 }
 
@@ -80,8 +84,9 @@ func isName(host string) bool {
 	return err != nil && host != ""
 }
 
-// LookUp returns the IP addresses of a host: the present ones if a name server answers at once,
-// otherwise the last good ones. It waits only for a name that has never had any.
+// LookUp returns the IP addresses of a host. These are the current addresses if a name server
+// answers promptly, and otherwise the last known ones. It waits longer only for a name that has
+// never been resolved.
 func LookUp(ctx context.Context, host string) ([]string, error) {
 	if !isName(host) {
 		return []string{host}, nil
@@ -138,14 +143,15 @@ func (d Dialer) AwaitNames(ctx context.Context, addresses ...string) {
 		}
 		select {
 		case <-pending.done:
-		case <-time.After(freshLookupTimeout): // another name may be quicker
+		case <-time.After(freshLookupTimeout): // check again: another name may be resolved sooner
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// pendingLookup returns a first look-up that is worth waiting for, or nil.
+// pendingLookup returns a running first look-up for AwaitNames to wait for. It returns nil if one
+// of the addresses can already be dialed, or if no first look-up is still worth waiting for.
 func pendingLookup(addresses []string) (pending *lookup) {
 	mu.Lock()
 	defer mu.Unlock()
@@ -188,14 +194,14 @@ func startLookup(host string) *hostState {
 	running[l] = true
 	if n == nil {
 		if len(names) >= maxNames {
-			clear(names) // no cluster has that many
+			clear(names) // no real cluster has that many names
 		}
 		n = &hostState{first: l}
 		names[host] = n
 	}
 	n.latest = l
 	resolver := net.DefaultResolver
-	go func() { // the last owner waits for it
+	go func() { // the last owner's release waits for this goroutine
 		defer cancel()
 		ips, err := askServers(ctx, resolver, host)
 		mu.Lock()
@@ -209,8 +215,9 @@ func startLookup(host string) *hostState {
 	return n
 }
 
-// askServers asks the system's resolver. While that does not answer, it also asks the second name
-// server, and then the third. Their errors are ignored, because they may know fewer names.
+// askServers resolves host with the system's resolver. If that is slow to answer, it also asks the
+// second name server directly, and then the third. Errors from these two are ignored, because they
+// may know fewer names.
 func askServers(ctx context.Context, system *net.Resolver, host string) ([]string, error) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -235,7 +242,7 @@ func askServers(ctx context.Context, system *net.Resolver, host string) ([]strin
 	return ips, err
 }
 
-// lookUpHost is like LookupHost, which does not return when ctx is cancelled.
+// lookUpHost is like r.LookupHost, but returns when ctx is cancelled, which LookupHost does not.
 func lookUpHost(ctx context.Context, r *net.Resolver, host string) (ips []string, err error) {
 	found, err := r.LookupIPAddr(ctx, host)
 	for _, ip := range found {

@@ -56,7 +56,7 @@ func ParseProxy(text string) (*url.URL, error) {
 func (d Dialer) dialThroughProxy(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := d.dialDirectly(ctx, d.Proxy.Host)
 	if op, ok := errors.AsType[*net.OpError](err); ok {
-		err = op.Err // without the proxy's address a second time
+		err = op.Err // unwrap, so that the message does not repeat the proxy's address
 	}
 	if err != nil {
 		return nil, fmt.Errorf("proxy %s: %w", d.Proxy.Host, err)
@@ -67,14 +67,14 @@ func (d Dialer) dialThroughProxy(ctx context.Context, address string) (net.Conn,
 		err = fmt.Errorf("no answer: %w", ctx.Err())
 	}
 	if err != nil {
-		_ = conn.Close() // err says what matters
+		_ = conn.Close() // err is the error to report
 		return nil, fmt.Errorf("proxy %s: %w", d.Proxy.Host, err)
 	}
 	return conn, nil
 }
 
-// requestTunnel sends HTTP CONNECT. No byte of the tunnel is read with the answer, since a node
-// waits for the client to begin.
+// requestTunnel sends an HTTP CONNECT request and reads the proxy's answer. The buffered read
+// cannot consume bytes of the tunnel, because a node sends nothing until the client has begun.
 func requestTunnel(conn net.Conn, address string, user *url.Userinfo) error {
 	req := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: address}, Host: address, Header: http.Header{"User-Agent": {"weir"}}}
 	if user != nil {

@@ -10,8 +10,10 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// Race starts attempts 0 to count-1 in order: the next when one has failed, or after delay without giving up the earlier ones.
-// The first success cancels the others. Race waits for them, and returns the winner, or -1 if all have failed.
+// Race runs attempts 0 to count-1 concurrently, with staggered starts. It starts the next attempt
+// when one has failed or delay has passed, and lets the earlier attempts continue. The first
+// success cancels the others. Race waits for all started attempts, and returns the index of the
+// winner, or -1 if all have failed.
 func Race(ctx context.Context, count int, delay time.Duration, attempt func(ctx context.Context, i int) bool) (winner int) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -42,8 +44,9 @@ func Race(ctx context.Context, count int, delay time.Duration, attempt func(ctx 
 	return winner
 }
 
-// Probe returns nil once a node has answered on an open connection. gRPC lets no caller send a ping, so Probe
-// calls a method that does not exist. That changes nothing, and costs a node of any release next to nothing.
+// Probe returns nil once a node has answered on an open connection. gRPC has no API for sending a
+// ping, so Probe calls a method that does not exist. That has no effect, and is cheap for a node of
+// any release.
 func Probe(ctx context.Context, conn grpc.ClientConnInterface) error {
 	err := conn.Invoke(ctx, "/weir.NoSuchService/Ping", &emptypb.Empty{}, &emptypb.Empty{})
 	if status.Code(err) == codes.Unimplemented {

@@ -10,8 +10,9 @@ import (
 	"sync"
 )
 
-// The ports are below the range for outgoing connections, which could take the port of a server
-// that is down, and above those in the stored data of release 0.1.0 that tests start.
+// The range of ports to choose from. It lies below the ephemeral ports, because an outgoing
+// connection could take the port of a server that is down. It lies above the ports in the stored
+// data of release 0.1.0, from which some tests start.
 const low, high = 18_000, 32_000
 
 // claimHost is a local address on which a listener marks a port as reserved, so that no other process
@@ -34,10 +35,10 @@ func Find(host string) (string, error) {
 		}
 		address := net.JoinHostPort(host, port)
 		if server, err = net.Listen("tcp", address); err != nil {
-			_ = claim.Close() // nothing has come in
+			_ = claim.Close() // the listener was never used
 			continue
 		}
-		_ = server.Close() // nothing has come in
+		_ = server.Close() // the listener was never used
 		mu.Lock()
 		claims = append(claims, claim)
 		mu.Unlock()

@@ -11,8 +11,9 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// SetDirMode makes a directory private, unless the mode lets others read it. A private directory
-// inherits no rights from its parent. One that is private already keeps its list.
+// SetDirMode makes a directory private, unless mode lets others read it. A private directory
+// inherits no rights from its parent. A directory that is already private keeps its access control
+// list.
 func SetDirMode(dir string, mode fs.FileMode) error {
 	if mode&0o044 != 0 {
 		return nil
@@ -54,7 +55,8 @@ func setAccessList(path string, descriptor *windows.SECURITY_DESCRIPTOR) error {
 	if err := windows.SetNamedSecurityInfo(extendPath(path), windows.SE_FILE_OBJECT, what, nil, nil, list, nil); err != nil {
 		return err
 	}
-	// Wine has added the parent's entries all the same. On Windows, the rest changes nothing.
+	// Wine adds the parent's entries although the list is protected, so set the list again through
+	// a handle. On real Windows, this changes nothing.
 	name, err := windows.UTF16PtrFromString(extendPath(path))
 	if err != nil {
 		return err
@@ -66,8 +68,8 @@ func setAccessList(path string, descriptor *windows.SECURITY_DESCRIPTOR) error {
 	return errors.Join(windows.SetKernelObjectSecurity(handle, what, descriptor), windows.CloseHandle(handle))
 }
 
-// FindStranger names an account that owns a file or has any right to it, and is not this process's, the
-// system or the administrators. It returns "" if there is none.
+// FindStranger returns the name of an account that owns a file or has any right to it, other than
+// this process's account, the system and the administrators. It returns "" if there is none.
 func FindStranger(path string) (string, error) {
 	me, err := windows.GetCurrentProcessToken().GetTokenUser()
 	if err != nil {
@@ -94,7 +96,8 @@ var trustedAccounts = []windows.WELL_KNOWN_SID_TYPE{
 	windows.WinLocalSystemSid, windows.WinBuiltinAdministratorsSid, windows.WinCreatorOwnerSid, windows.WinCreatorOwnerRightsSid,
 }
 
-// listAccounts returns a file's owner and everybody whom its list allows something.
+// listAccounts returns a file's owner and all accounts to which its access control list grants a
+// right.
 func listAccounts(path string) ([]*windows.SID, error) {
 	descriptor, err := windows.GetNamedSecurityInfo(extendPath(path), windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION|windows.OWNER_SECURITY_INFORMATION)
 	if err != nil {

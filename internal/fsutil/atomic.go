@@ -15,7 +15,7 @@ type WriteFlags int
 const (
 	// Durable returns only when the file and its name would survive a crash.
 	Durable WriteFlags = 1 << iota
-	// MustBeNew replaces nothing. If the name is taken, the error wraps fs.ErrExist.
+	// MustBeNew makes the write fail if the file exists. The error then wraps fs.ErrExist.
 	MustBeNew
 	// SoleWriter promises that nobody else writes the path at the same time. The temporary file is then
 	// path+TempSuffix, so that the next write removes what a crash has left.
@@ -39,8 +39,9 @@ func WriteFile(path string, data []byte, mode fs.FileMode, flags WriteFlags) err
 	})
 }
 
-// WriteWith lets write fill a temporary file, and then names it path. Readers see the old content or all of
-// the new. A link at path is replaced, not followed: pass a path that the user named through FindTarget first.
+// WriteWith writes a file atomically: write fills a temporary file, which is then renamed to path.
+// Readers see either the old content or all of the new. A symbolic link at path is replaced, not
+// followed, so resolve a user-supplied path with FindTarget first.
 func WriteWith(path string, mode fs.FileMode, flags WriteFlags, write func(*os.File) error) (err error) {
 	if info, err := os.Lstat(path); err == nil && flags&MustBeNew == 0 && info.Mode().Type()&^fs.ModeSymlink != 0 {
 		return &fs.PathError{Op: "replace", Path: path, Err: ErrNotRegular}
@@ -64,7 +65,7 @@ func WriteWith(path string, mode fs.FileMode, flags WriteFlags, write func(*os.F
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // err says more
+		_ = os.Remove(f.Name()) // err is the error to report
 		return err
 	}
 	if flags&Durable != 0 {
@@ -73,7 +74,7 @@ func WriteWith(path string, mode fs.FileMode, flags WriteFlags, write func(*os.F
 	return nil
 }
 
-// createTemp makes a new private file beside path.
+// createTemp creates a private temporary file in the directory of path.
 func createTemp(path string, flags WriteFlags) (*os.File, error) {
 	if flags&SoleWriter == 0 {
 		return os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
@@ -86,9 +87,10 @@ func createTemp(path string, flags WriteFlags) (*os.File, error) {
 	return f, err
 }
 
-// renameToNew gives a file a name that is not taken. Unlike a rename, a link replaces nothing; but many
-// shared file systems have no links. There, two writers may both find the name free, and one whole
-// file replaces another.
+// renameToNew renames file to name, and fails if name exists. It uses a hard link, which unlike a
+// rename never replaces a file. On file systems without hard links, as many shared ones are, it
+// checks and then renames. There, two writers may both find the name free, and one complete file
+// replaces the other.
 func renameToNew(file, name string, link func(file, name string) error) error {
 	if link(file, name) == nil {
 		return os.Remove(file)
@@ -102,7 +104,8 @@ func renameToNew(file, name string, link func(file, name string) error) error {
 	return os.Rename(file, name)
 }
 
-// syncDirIfPossible accepts file systems that cannot sync a directory, and directories that may only be written.
+// syncDirIfPossible is like SyncDir, but ignores the error if the file system cannot sync a
+// directory or the directory is not readable.
 func syncDirIfPossible(dir string) error {
 	err := SyncDir(dir)
 	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, fs.ErrPermission) {
@@ -114,7 +117,8 @@ func syncDirIfPossible(dir string) error {
 // FindTarget returns the file to write for a path that the user named: the path itself, or where its links
 // lead. That file need not exist. If it does, it must be a regular file.
 func FindTarget(path string) (string, error) {
-	// The system follows the links first: it knows which of them this user may follow, and it ends loops.
+	// Let the operating system follow the links first: it knows which links this user may follow,
+	// and it detects loops.
 	named, err := os.Stat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
@@ -126,7 +130,8 @@ func FindTarget(path string) (string, error) {
 	if err != nil || named == nil {
 		return target, err
 	}
-	if found, err := os.Lstat(target); err != nil || !os.SameFile(named, found) { // such as an open file that was deleted
+	if found, err := os.Lstat(target); err != nil || !os.SameFile(named, found) {
+		// for example, a link to an open file that was deleted
 		return "", fmt.Errorf("%s leads to a file without a name: %w", path, ErrNotRegular)
 	}
 	return target, nil
@@ -138,7 +143,7 @@ func followLinks(path string) (string, error) {
 	for range maxLinks {
 		target, err := os.Readlink(path)
 		if err != nil {
-			return path, nil // it is no link; writing reports any other trouble
+			return path, nil // not a link; the write reports any other problem
 		}
 		if dir, _ := filepath.Split(path); !filepath.IsAbs(target) {
 			target = dir + target // not cleaned, because a ".." may follow a link

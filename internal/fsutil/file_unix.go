@@ -13,7 +13,8 @@ import (
 
 const noFollow = unix.O_NOFOLLOW
 
-// OpenFile is os.OpenFile for a file that is renamed or removed while it is open.
+// OpenFile is like os.OpenFile. Use it for a file that may be renamed or removed while it is open,
+// which needs special flags on Windows.
 func OpenFile(path string, flag int, mode fs.FileMode) (*os.File, error) {
 	return os.OpenFile(path, flag, mode)
 }

@@ -17,8 +17,9 @@ const (
 	shareAll = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 )
 
-// OpenFile is os.OpenFile for a file that is renamed or removed while it is open, which Windows allows
-// only if everybody who has opened it agrees. With os.O_APPEND, the file must have no other writer.
+// OpenFile is like os.OpenFile, but the file may be renamed or removed while it is open. Windows
+// allows that only if every open handle permits it. With os.O_APPEND, the file must have no other
+// writer.
 func OpenFile(path string, flag int, _ fs.FileMode) (*os.File, error) {
 	access, create := uint32(windows.GENERIC_READ), uint32(windows.OPEN_EXISTING)
 	if flag&(os.O_WRONLY|os.O_RDWR) != 0 {
@@ -64,7 +65,7 @@ func extendPath(path string) string {
 
 // SyncFile returns once the file at path is on disk.
 func SyncFile(path string) error {
-	f, err := OpenFile(path, os.O_RDWR, 0) // Windows syncs only for writers
+	f, err := OpenFile(path, os.O_RDWR, 0) // Windows syncs only files that are open for writing
 	if err != nil {
 		return err
 	}
@@ -82,7 +83,8 @@ func SpaceOf(info fs.FileInfo) int64 {
 	return (info.Size() + cluster - 1) / cluster * cluster
 }
 
-// tryLock locks a byte far behind the file's end, because nobody else can read what is locked.
+// tryLock locks one byte far beyond the end of the file, because on Windows other processes cannot
+// read a locked range.
 func tryLock(f *os.File, how int) error {
 	flags := uint32(windows.LOCKFILE_FAIL_IMMEDIATELY)
 	if how == Exclusive {

@@ -33,9 +33,9 @@ func TryLockFile(f *os.File) error {
 // pollInterval is how often a taken lock is tried again.
 const pollInterval = 20 * time.Millisecond
 
-// Lock waits for a lock until ctx ends. If it is taken, Lock first calls waits once, and
-// gives up if that returns an error. A lock is released when its process exits. The holder
-// of an exclusive lock may delete the file.
+// Lock locks the file at path, waiting until ctx ends. If the lock is taken, Lock calls waits once
+// before it waits, and gives up if waits returns an error. A lock is released when its process
+// exits. The holder of an exclusive lock may delete the file.
 func Lock(ctx context.Context, path string, how int, waits func() error) (unlock func(), err error) {
 	for {
 		f, err := openAndLock(ctx, path, how, waits)

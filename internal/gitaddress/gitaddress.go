@@ -31,8 +31,8 @@ type Address struct {
 	Host      string // without brackets
 	Port      string // may be empty
 	Path      string
-	// Extended reports whether workers up to 0.2.0 refuse this form: HOST:PATH, git+ssh://, ssh+git://,
-	// or a URL without a path.
+	// Extended is true for the forms that workers up to release 0.2.0 refuse: HOST:PATH,
+	// git+ssh://, ssh+git://, or a URL without a path.
 	Extended bool
 }
 
@@ -69,8 +69,8 @@ func Parse(text string) (Address, error) {
 // webUser matches the user of an HTTP address that has no password.
 var webUser = lazyregexp.New(`^(https?://)[^/:@]*@`)
 
-// WithoutWebUser removes the user from an HTTP address, where forges often put one and Parse refuses
-// it. The worker uses its own credentials instead.
+// WithoutWebUser removes the user name from an HTTP address. Git hosting sites often include one,
+// but Parse refuses it. The worker uses its own credentials instead.
 func WithoutWebUser(text string) string { return webUser.ReplaceAllString(text, "$1") }
 
 func parseURL(text string) (Address, error) {
@@ -96,7 +96,7 @@ func parseURL(text string) (Address, error) {
 		return a, errors.New("the repository's address has a query (what follows '?'), which everyone who sees the job could read: leave it out, and give the worker access instead")
 	case u.Fragment != "":
 		return a, errors.New("the repository's address has a fragment (what follows '#'): leave it out, and name the commit instead")
-	case a.Path == "" && !strings.HasPrefix(a.Transport, "http"): // a web server may have one at its root
+	case a.Path == "" && !strings.HasPrefix(a.Transport, "http"): // only a web server may have a repository at its root
 		return a, errors.New("the repository's address names no repository on its host: write SCHEME://HOST/PATH")
 	}
 	a.Extended = a.Extended || strings.Trim(a.Path, "/") == ""

@@ -28,8 +28,8 @@ func New(ctx context.Context, dir string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// findOwnIndex returns the path of $GIT_INDEX_FILE if that is meant for the repository of dir, and "" otherwise. There a
-// pre-commit hook finds what is being committed.
+// findOwnIndex returns the path in $GIT_INDEX_FILE if that index belongs to the repository of dir,
+// and "" otherwise. In a pre-commit hook, that index holds what is being committed.
 func findOwnIndex(dir string) string {
 	index := os.Getenv("GIT_INDEX_FILE")
 	if index == "" {
@@ -53,7 +53,8 @@ func findOwnIndex(dir string) string {
 	return index
 }
 
-// FindTopAndPrefix returns the nearest directory with a .git from dir upwards, without links, or "". prefix leads from there
+// FindTopAndPrefix returns the top of the working tree: the nearest directory at or above dir that
+// contains .git, with symbolic links resolved, or "" if there is none. prefix is the path from top
 // to dir, and is empty or ends with a slash.
 func FindTopAndPrefix(dir string) (top, prefix string) {
 	dir, err := filepath.Abs(dir)
@@ -85,7 +86,8 @@ func FindGitDir(top string) string {
 	if err != nil {
 		return gitDir
 	}
-	gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:")) // of a submodule, or one of several working trees
+	// In a submodule or a linked worktree, .git is a file that points to the git directory.
+	gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:"))
 	if filepath.IsAbs(gitDir) {
 		return gitDir
 	}

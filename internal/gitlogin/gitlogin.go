@@ -17,10 +17,11 @@ import (
 // Login is a user and password for HTTP, or a key for ssh.
 type Login struct {
 	User, Password string
-	Key            string // as ssh wants it in a file
+	Key            string // private ssh key, in the form that ssh expects in a file
 }
 
-// tokenUser goes with a token alone. GitHub wants this name, and GitLab and Gitea take any.
+// tokenUser is the user name for credentials that consist only of a token. GitHub requires this
+// name, and GitLab and Gitea accept any.
 const tokenUser = "x-access-token"
 
 // Parse reads TOKEN, USER:PASSWORD or a private ssh key, and checks that it suits the repository's address.
@@ -61,7 +62,8 @@ func parseKey(text string) (Login, error) {
 	return Login{Key: text}, nil
 }
 
-// Forms returns the forms in which a server or a program may repeat the login, besides the secret itself.
+// Forms returns the forms in which a server or a program may print the credentials, other than the
+// text that was given: the bare password or token, and the base64 of HTTP basic authentication.
 func (l Login) Forms() (forms [][]byte) {
 	if l.Key != "" || l.User+l.Password == "" {
 		return nil

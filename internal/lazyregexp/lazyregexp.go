@@ -1,5 +1,6 @@
-// Package lazyregexp compiles regular expressions at their first use. Patterns in package variables would
-// otherwise cost every start of the program, also that of each job's supervisor.
+// Package lazyregexp compiles regular expressions at their first use. Patterns in package variables
+// would otherwise slow down every start of the program, including the start of each job's
+// supervisor.
 package lazyregexp
 
 import (
@@ -10,7 +11,8 @@ import (
 	"sync"
 )
 
-// isTest makes tests compile every pattern at once, so that a mistake in one cannot wait for a user.
+// isTest is true in test binaries. They compile every pattern at once, so that tests find an
+// invalid pattern before a user does.
 var isTest = len(os.Args) > 0 && strings.HasSuffix(strings.TrimSuffix(os.Args[0], ".exe"), ".test")
 
 // Regexp has those methods of regexp.Regexp that weir uses.

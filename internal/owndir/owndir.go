@@ -23,7 +23,8 @@ const Mark = ".weir-owned"
 // Layout describes one kind of directory.
 type Layout struct {
 	Mode fs.FileMode
-	// Holds reports whether an entry looks like one that weir makes there.
+	// Holds reports whether a directory entry looks like one that weir creates in this kind of
+	// directory.
 	Holds func(path string) bool
 	// Shared reports whether weir has used the directory before, and can keep using it without harming
 	// the other files in it. It may be nil.
@@ -41,20 +42,20 @@ type RefusedError struct{ text string }
 
 func (e *RefusedError) Error() string { return e.text }
 
-// Unwrap makes it a kind of fs.ErrPermission: only the operator can help.
+// Unwrap returns fs.ErrPermission, because only the operator can resolve the problem.
 func (e *RefusedError) Unwrap() error { return fs.ErrPermission }
 
 // Refuse returns a *RefusedError.
 func Refuse(format string, args ...any) error { return &RefusedError{fmt.Sprintf(format, args...)} }
 
-// Claim is like Prepare, and marks the directory.
+// Claim is like Prepare, but also writes the Mark file that identifies the directory as weir's.
 func (l Layout) Claim(dir string) error {
 	if err := l.Prepare(dir); err != nil || isMarked(dir) {
 		return err
 	}
 	f, err := os.OpenFile(filepath.Join(dir, Mark), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if syserr.IsDiskFull(err) {
-		return nil // a full disk must not prevent a restart; the next one writes the mark
+		return nil // a full disk must not prevent a restart; the next start writes the mark
 	}
 	if err != nil {
 		return err
@@ -80,7 +81,7 @@ func (l Layout) Prepare(dir string) error {
 	return Refuse("%s contains files that weir did not make (%s), and weir deletes files there: move them away, or choose a new or empty directory", dir, List(foreign))
 }
 
-// Foreign returns the names in a directory that weir does not make there.
+// Foreign returns the names of the entries in dir that weir would not have created there.
 func (l Layout) Foreign(dir string) (names []string, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -91,7 +92,7 @@ func (l Layout) Foreign(dir string) (names []string, err error) {
 	return names, err
 }
 
-// List writes the first few names for a message.
+// List formats the first three names, and the number of the rest, for a message.
 func List(names []string) string {
 	const most = 3
 	text := strings.Trim(fmt.Sprintf("%q", names[:min(most, len(names))]), "[]")
@@ -112,7 +113,7 @@ func Make(dir string, mode fs.FileMode) error {
 	if err := Make(filepath.Dir(dir), 0o755); err != nil {
 		return err
 	}
-	if err := os.Mkdir(dir, mode); errors.Is(err, fs.ErrExist) { // made just now, or a link to nothing
+	if err := os.Mkdir(dir, mode); errors.Is(err, fs.ErrExist) { // created concurrently, or a dangling link
 		_, err = os.Stat(dir)
 		return err
 	} else if err != nil {

@@ -13,10 +13,11 @@ import (
 // symbolic links, and removes nothing while a file system is mounted in the directory.
 func RemoveAll(dir string) error { return RemoveWhile(dir, nil) }
 
-// ErrInterrupted means that RemoveWhile has left a part of the directory.
+// ErrInterrupted means that RemoveWhile was stopped before it had removed the whole directory.
 var ErrInterrupted = errors.New("the removal was interrupted")
 
-// RemoveWhile is like RemoveAll, but asks before each file whether to go on, unless goOn is nil.
+// RemoveWhile is like RemoveAll, but calls goOn before each file and stops if it returns false.
+// goOn may be nil.
 func RemoveWhile(dir string, goOn func() bool) error {
 	info, err := os.Lstat(dir)
 	switch {
@@ -55,11 +56,12 @@ func RemoveWhile(dir string, goOn func() bool) error {
 	return os.RemoveAll(dir)
 }
 
-// maxDepth limits the directories that emptyAndClose has open.
+// maxDepth limits the recursion of emptyAndClose, and so the number of directories that it has
+// open.
 const maxDepth = 100
 
-// emptyAndClose removes what it can from a directory, and reports whether goOn let it finish. Errors are
-// left to the removal that follows.
+// emptyAndClose removes what it can from a directory, and reports whether goOn let it finish. It
+// ignores errors, because the caller's os.RemoveAll reports them afterwards.
 func emptyAndClose(dir *os.Root, depth int, goOn func() bool) (finished bool) {
 	defer dir.Close()
 	f, err := dir.Open(".")
@@ -99,9 +101,9 @@ func findMount(dir string) string {
 	if target, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = target
 	}
-	runtime.LockOSThread() // the file is gone if its thread ends
+	runtime.LockOSThread() // /proc/thread-self becomes invalid if the thread exits
 	defer runtime.UnlockOSThread()
-	table, _ := os.ReadFile("/proc/thread-self/mountinfo") // only Linux has it
+	table, _ := os.ReadFile("/proc/thread-self/mountinfo") // only Linux has this file
 	for line := range strings.Lines(string(table)) {
 		if fields := strings.SplitN(line, " ", 6); len(fields) == 6 {
 			if point := unescapeMountPoint.Replace(fields[4]); strings.HasPrefix(point+"/", dir+"/") {

@@ -14,7 +14,7 @@ type Limiter struct {
 	BytesPerSecond int64
 
 	mu     sync.Mutex
-	freeAt time.Time // when all transfers so far have had their time
+	freeAt time.Time // when all transfers so far would have finished at the allowed rate
 }
 
 // Wait counts a transfer that has just begun, and returns when the caller may begin its next one. If ctx

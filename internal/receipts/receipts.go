@@ -1,7 +1,11 @@
-// Package receipts keeps gRPC connections alive on slow lines. There a ping waits behind the sender's own data, and gRPC
-// confirms data only after half a megabyte, so the sender takes a peer that is busy receiving for dead. A connection
-// of this package answers a steady flow of data with a receipt: one more byte for the connection's flow-control
-// window. Every HTTP/2 peer takes that without an answer, whereas Node.js hangs up on an acknowledgement of no ping.
+// Package receipts keeps gRPC connections alive on slow links. On such a link, a keepalive ping is
+// queued behind the sender's own data, and the receiver's gRPC acknowledges data only after half a
+// megabyte. The sender therefore considers a peer dead although it is busy receiving.
+//
+// A connection of this package answers a steady flow of data with a receipt: a WINDOW_UPDATE frame
+// that adds one byte to the connection's flow-control window. Every HTTP/2 peer accepts that frame
+// without a reply. An unsolicited ping acknowledgement would not work, because Node.js then closes
+// the connection.
 package receipts
 
 import (
@@ -10,13 +14,13 @@ import (
 	"time"
 )
 
-// interval is how long data may arrive before the sender hears from us.
+// interval is how long data may keep arriving unanswered before a receipt is sent.
 const interval = 500 * time.Millisecond
 
 // Parts of HTTP/2, from RFC 9113.
 const (
-	prefaceBytes     = 24 // of a client
-	headerBytes      = 9  // of a frame: three of length, the type, the flags, and four of stream
+	prefaceBytes     = 24 // size of the client's connection preface
+	headerBytes      = 9  // size of a frame header: length (3), type (1), flags (1) and stream (4)
 	typeHeaders      = 1
 	typeWindowUpdate = 8
 	typeContinuation = 9
@@ -35,12 +39,14 @@ func WrapServer(c net.Conn) net.Conn { return &conn{Conn: c, writing: make(chan 
 
 type conn struct {
 	net.Conn
-	unansweredSince atomic.Pointer[time.Time] // the first read since the last write; nil: there was none
+	unansweredSince atomic.Pointer[time.Time] // time of the first read since the last write; nil: there was none
 
-	writing     chan struct{} // has a value while somebody writes, and guards the rest
-	header      []byte        // of the frame that is being written, while it is incomplete
+	writing     chan struct{} // a lock: holds a value during a write, and guards the fields below
+	header      []byte        // the incomplete header of the frame that is being written
 	payloadLeft int
-	mayInsert   bool // after that frame; not before the first, and not within a block of headers
+	// whether a receipt may follow the current frame: not before the first frame, or within a
+	// header block
+	mayInsert bool
 }
 
 func (c *conn) Read(p []byte) (int, error) {
@@ -52,19 +58,22 @@ func (c *conn) Read(p []byte) (int, error) {
 	case time.Since(*since) >= interval:
 		select {
 		case c.writing <- struct{}{}:
-			go c.sendReceipt() // so that reading never waits for the peer; it ends with the connection at the latest
+			// Send in a goroutine, so that reading never waits for the peer. The goroutine ends
+			// when the connection does, at the latest.
+			go c.sendReceipt()
 		default:
 		}
 	}
 	return n, err
 }
 
-// sendReceipt ends the write that its caller has begun.
+// sendReceipt writes a receipt if the output is between two frames. The caller has taken the
+// c.writing lock, and sendReceipt releases it.
 func (c *conn) sendReceipt() {
 	defer func() { <-c.writing }()
 	if c.mayInsert && len(c.header) == 0 && c.payloadLeft == 0 {
 		c.unansweredSince.Store(new(time.Now()))
-		_, _ = c.Conn.Write(receipt) // gRPC's own calls fail too
+		_, _ = c.Conn.Write(receipt) // if this fails, gRPC's own reads and writes fail too
 	}
 }
 
@@ -76,7 +85,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// followFrames notes where in a frame the written bytes end.
+// followFrames parses the written bytes to track the current position within an HTTP/2 frame.
 func (c *conn) followFrames(written []byte) {
 	for len(written) > 0 {
 		if c.payloadLeft > 0 {

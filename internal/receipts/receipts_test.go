@@ -29,7 +29,7 @@ func makeFrame(kind, flags byte, size int) []byte {
 }
 
 func TestReceiptsStandOnlyBetweenFrames(t *testing.T) {
-	// A receipt may follow each of these, and nothing else.
+	// A receipt may be sent after each of these units, but never inside one.
 	units := [][]byte{
 		slices.Concat(make([]byte, prefaceBytes), makeFrame(4, 0, 6)),
 		makeFrame(0, 0, 0),
@@ -61,7 +61,8 @@ func TestReceiptsStandOnlyBetweenFrames(t *testing.T) {
 	}
 }
 
-// The gRPC library of Node.js is built on this client, which is stricter than Go's.
+// Node.js's HTTP/2 client must accept receipts. It is stricter than Go's, and the gRPC library of
+// Node.js is built on it.
 func TestNodeTakesReceipts(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil {
 		t.Skip("needs Node.js")

@@ -22,7 +22,7 @@ const roleTimeout = 10 * time.Second
 
 // awsConfig has the settings of AWS's own tools: the environment, and then a profile in ~/.aws/config.
 type awsConfig struct {
-	profile string            // the name of its section
+	profile string            // name of the profile's section in the file
 	values  map[string]string // by SECTION/KEY, or SECTION/KEY/NESTED-KEY
 }
 
@@ -33,7 +33,8 @@ func loadAWSConfig() (awsConfig, error) {
 		file = filepath.Join(home, ".aws", "config")
 	}
 	text, err := os.ReadFile(file)
-	hidden := errors.Is(err, fs.ErrPermission) && os.Getenv("AWS_CONFIG_FILE") == "" // as a service's home directory often is
+	// a service's home directory is often unreadable
+	hidden := errors.Is(err, fs.ErrPermission) && os.Getenv("AWS_CONFIG_FILE") == ""
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !hidden {
 		return c, fmt.Errorf("read the AWS settings: %w", err)
 	}
@@ -111,15 +112,16 @@ func storedKeys() (*credentials.Credentials, error) {
 	return keys, nil
 }
 
-// keysTimeout is how long a profile's credential_process or SSO portal may take. It is below a minute, after which callers give up,
-// so that the error names the cause.
+// keysTimeout is how long a profile's credential_process or SSO portal may take. Callers give up
+// after a minute. This timeout is shorter, so that the error names the real cause.
 const keysTimeout = 45 * time.Second
 
-// timedKeys is a provider that limits the wait for keys, because the library cannot stop a
-// credential_process. No second one starts while the first hangs.
+// timedKeys is a credentials provider that limits the wait for keys, because the library cannot
+// stop a credential_process. No second process starts while the first hangs.
 type timedKeys struct{ source *credentials.Credentials }
 
-// IsExpired implements credentials.Provider. The source caches the keys, and asking it could block.
+// IsExpired implements credentials.Provider. It always returns true, because k.source caches the
+// keys itself, and asking k.source could block.
 func (timedKeys) IsExpired() bool { return true }
 
 // Retrieve implements credentials.Provider.

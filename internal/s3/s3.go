@@ -1,4 +1,5 @@
-// Package s3 opens a place in an S3 bucket, with the settings and keys that AWS's own tools would use.
+// Package s3 opens a prefix in an S3 bucket, with the settings and keys that AWS's own tools would
+// use.
 package s3
 
 import (
@@ -13,13 +14,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Scheme begins the name of a place in a bucket.
+// Scheme is the beginning of an S3 URL such as s3://BUCKET/PREFIX.
 const Scheme = "s3://"
 
 // Place is a prefix in a bucket, and a client for its server.
 type Place struct {
 	Client  *minio.Client
-	Options minio.Options // of the client
+	Options minio.Options // the options that Client was created with
 	Host    string
 	Bucket  string
 	Prefix  string // empty, or ends with a slash

@@ -1,5 +1,5 @@
-// Package shellcmd says how to start a shell for a person, on a machine or in an image about which nothing
-// is known.
+// Package shellcmd provides the command that starts an interactive shell on a machine or in an
+// image whose installed shells are unknown.
 package shellcmd
 
 import "slices"
@@ -9,5 +9,5 @@ func Unix() []string {
 	return []string{"/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec /bin/sh"}
 }
 
-// IsShell reports whether a command is that of Unix.
+// IsShell reports whether argv is the command that the function Unix returns.
 func IsShell(argv []string) bool { return slices.Equal(argv, Unix()) }

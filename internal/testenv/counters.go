@@ -15,15 +15,16 @@ var (
 	labelMatcher = regexp.MustCompile(`(\w+)="([^"$]*)"`)
 )
 
-// CheckCounters checks that a new registry has a value for each of its labelled counters whose growth
-// the alerts and dashboards in a directory use. Prometheus sees no increase in a series' first value.
+// CheckCounters checks that a new registry already has a value for each labelled counter that the
+// alerts and dashboards in dir pass to increase or rate. Prometheus does not count the first value
+// of a series as an increase, so such a series must start at 0.
 func CheckCounters(t testing.TB, registry *prometheus.Registry, dir string) {
 	t.Helper()
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
-	exists := map[string]bool{} // NAME, and NAME LABEL=VALUE
+	exists := map[string]bool{} // keys are "NAME" and "NAME LABEL=VALUE"
 	for _, f := range families {
 		exists[f.GetName()] = true
 		for _, m := range f.Metric {
@@ -45,7 +46,8 @@ func CheckCounters(t testing.TB, registry *prometheus.Registry, dir string) {
 			for _, label := range labelMatcher.FindAllStringSubmatch(query[2], -1) {
 				ok = ok && exists[name+" "+label[1]+"="+label[2]]
 			}
-			// A counter without labels has a value as soon as it counts, for example on the leader.
+			// A counter without labels needs no check: it has a value as soon as it is in use, for
+			// example on the leader.
 			hasLabels := regexp.MustCompile("`" + name + "` \\| \\w").MatchString(registered)
 			if !ok && hasLabels {
 				t.Errorf("%s misses the first step of %s%s: create the series with the value 0", file, name, query[2])

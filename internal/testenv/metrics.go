@@ -65,7 +65,7 @@ func metricsTable(registry *prometheus.Registry) string {
 		}
 		name, help := mustUnquote(m[1]), mustUnquote(m[2])
 		if !strings.HasPrefix(name, "weir_") {
-			continue // the runtime's own
+			continue // skip the Go runtime's metrics
 		}
 		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", name, strings.ReplaceAll(m[3], ",", ", "), help))
 	}

@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// Slow skips a test under -short, which is how make test runs. It is for tests that take more than about a
-// second, or that change the machine. Skipped tests are counted by why, so reuse a reason where one fits.
+// Slow skips a test under -short, which is how make test runs. It is for tests that take more than
+// about a second, or that change the machine. The test report groups skipped tests by the text of
+// why, so reuse an existing reason where one fits.
 func Slow(t testing.TB, why string) {
 	t.Helper()
 	if testing.Short() {
@@ -26,8 +27,8 @@ func NeedRoot(t testing.TB) {
 	}
 }
 
-// Need returns the path of a program, and skips the test if it is missing.
-// Under -short, only git may be used.
+// Need returns the path of a program, and skips the test if the program is missing. Under -short,
+// it skips the test for any program other than git.
 func Need(t testing.TB, program, pkg string) string {
 	t.Helper()
 	if program != "git" {

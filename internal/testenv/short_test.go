@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// A search for this package's functions must find every test that does less under -short.
+// Only this package may call testing.Short, so that a search for its functions finds every test
+// that does less under -short.
 func TestOnlyThisPackageReadsShort(t *testing.T) {
 	project := os.DirFS("../..")
 	err := fs.WalkDir(project, ".", func(name string, _ fs.DirEntry, err error) error {

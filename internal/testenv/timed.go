@@ -10,7 +10,8 @@ import (
 
 var isTimed = flag.Bool("timed", false, "fail if something is slower than promised; make bench does so, on an idle machine")
 
-// CheckTimeIfTimed checks a promise about real time. A busy machine cannot keep it, so only -timed enforces it.
+// CheckTimeIfTimed fails the test if took exceeds limit, but only with the -timed flag. A busy
+// machine cannot meet limits on real time.
 func CheckTimeIfTimed(t testing.TB, what string, took, limit time.Duration) {
 	t.Helper()
 	if *isTimed && took > limit {
@@ -18,8 +19,9 @@ func CheckTimeIfTimed(t testing.TB, what string, took, limit time.Duration) {
 	}
 }
 
-// CheckFastestTry measures until one try keeps a limit. Code that waits for a timeout is slow in every try,
-// but a busy machine is not. With -timed, the median of five tries must keep the limit.
+// CheckFastestTry repeats a measurement until one try is faster than limit. Code that wrongly waits
+// for a timeout is slow in every try, whereas a busy machine slows down only some. With -timed, the
+// median of five tries must be within the limit.
 func CheckFastestTry(t testing.TB, what string, limit time.Duration, measure func() time.Duration) {
 	t.Helper()
 	if *isTimed {

@@ -41,6 +41,7 @@ func WaitForSuccess(t testing.TB, what string, check func() error) time.Duration
 		if waited > waitTimeout {
 			t.Fatalf("waited %v for %s: %v", waitTimeout, what, err)
 		}
-		<-time.After(min(5*time.Millisecond+waited/100, 100*time.Millisecond)) // some checks start a process
+		// poll less often over time, because some checks start a process
+		<-time.After(min(5*time.Millisecond+waited/100, 100*time.Millisecond))
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// Answer is how a name server treats every question.
+// Answer describes how the name server responds to every query.
 type Answer struct {
 	IPs    []string          // IPv4 addresses
 	Hosts  map[string]string // instead of IPs: an address for the first label of each name
@@ -39,7 +39,7 @@ var Loopback = Answer{IPs: []string{"127.0.0.1"}}
 type NameServer struct {
 	conn   net.PacketConn
 	answer atomic.Pointer[Answer]
-	asked  sync.Map // has the first label of each name
+	asked  sync.Map // set of the first labels of all queried names
 }
 
 // StartNameServer starts a name server that answers with Loopback until the test ends.
@@ -64,7 +64,7 @@ func StartNameServer(t testing.TB, address string) *NameServer {
 	})
 	t.Cleanup(func() {
 		cancel()
-		_ = conn.Close() // ends the reader
+		_ = conn.Close() // closing ends the reading goroutine
 		serving.Wait()
 	})
 	return s
@@ -103,7 +103,7 @@ func (s *NameServer) answerQuery(ctx context.Context, packet []byte, to net.Addr
 	if ip, ok := a.Hosts[label]; ok {
 		ips = []string{ip}
 	}
-	end := header + bytes.IndexByte(packet[header:], 0) + 5 // of the question: its name, type and class
+	end := header + bytes.IndexByte(packet[header:], 0) + 5 // end of the question section: name, type and class
 	reply := append([]byte{packet[0], packet[1], 0x85, 0x80 | a.Code, 0, 1, 0, 0, 0, 0, 0, 0}, packet[header:end]...)
 	if typeA := packet[end-3] == 1; typeA {
 		reply[7] = byte(len(ips))
@@ -115,17 +115,17 @@ func (s *NameServer) answerQuery(ctx context.Context, packet []byte, to net.Addr
 	select {
 	case <-ctx.Done():
 	case <-time.After(a.Delay):
-		_, _ = s.conn.WriteTo(reply, to) // like a lost packet
+		_, _ = s.conn.WriteTo(reply, to) // a failed write is like a lost packet
 	}
 }
 
 // NewName returns a host name that this process has never looked up.
 func NewName() string { return strings.ToLower(rand.Text()) + ".weir.test" }
 
-// Proxy is an HTTP proxy that takes every host for 127.0.0.1.
+// Proxy is an HTTP proxy that connects to 127.0.0.1, whichever host is requested.
 type Proxy struct {
 	Address string
-	Tunnels atomic.Int32 // how many it has opened
+	Tunnels atomic.Int32 // number of tunnels opened so far
 }
 
 // StartProxy starts a proxy that requires this value of Proxy-Authorization.
@@ -165,7 +165,8 @@ func (p *Proxy) serveTunnel(ctx context.Context, w http.ResponseWriter, port str
 	p.Tunnels.Add(1)
 	ctx, end := context.WithCancel(ctx)
 	defer end()
-	_, _ = io.WriteString(near, "HTTP/1.1 200 Connection established\r\n\r\n") // the copies notice an error
+	// the copying below notices a broken connection
+	_, _ = io.WriteString(near, "HTTP/1.1 200 Connection established\r\n\r\n")
 	var copying sync.WaitGroup
 	copying.Go(func() { _, _ = io.Copy(far, near); end() })
 	copying.Go(func() { _, _ = io.Copy(near, far); end() })

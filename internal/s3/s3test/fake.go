@@ -18,14 +18,15 @@ import (
 
 // Faults are ways in which a Fake misbehaves.
 type Faults struct {
-	WriteStatus  int  // the answer to every write; 0: writes work
+	WriteStatus  int  // HTTP status returned for every write; 0: writes work
 	NoConditions bool // it answers If-None-Match with 501
 	NoListing    bool // listings lag so far behind that they are empty
 	NoCopies     bool // it refuses to copy objects
 	NoAccess     bool // it refuses every request, as for wrong keys
 }
 
-// Fake is one bucket in memory, of any name, that checks no signature. Its zero value is ready for use.
+// Fake is an in-memory S3 server with a single bucket. It accepts any bucket name and checks no
+// signatures. Its zero value is ready for use.
 type Fake struct {
 	mu      sync.Mutex
 	faults  Faults
@@ -107,7 +108,7 @@ func objectKey(path string) string {
 }
 
 func (f *Fake) putLocked(w http.ResponseWriter, header http.Header, key string, body []byte) {
-	source, _ := url.PathUnescape(header.Get("X-Amz-Copy-Source")) // a bad name is not found
+	source, _ := url.PathUnescape(header.Get("X-Amz-Copy-Source")) // a malformed name is treated as not found
 	if source != "" {
 		body = f.objects[objectKey(source)]
 	}
@@ -151,7 +152,7 @@ func (f *Fake) listLocked(w http.ResponseWriter, prefix, delimiter string) {
 			list.Contents = append(list.Contents, object{key, len(f.objects[key])})
 		}
 	}
-	_ = xml.NewEncoder(w).Encode(list) // the client has gone
+	_ = xml.NewEncoder(w).Encode(list) // fails only if the client has gone
 }
 
 func writeError(w http.ResponseWriter, status int, code string) {

@@ -38,7 +38,7 @@ func Start(t *testing.T) (endpoint, dir string) {
 	testenv.Slow(t, "needs an S3 server")
 	cache, err := os.UserCacheDir()
 	testenv.Must(t, err)
-	program := filepath.Join(cache, "weir", "versitygw-v1.8.0", "versitygw") // as in .ci/s3
+	program := filepath.Join(cache, "weir", "versitygw-v1.8.0", "versitygw") // the path where .ci/s3 installs it
 	if _, err := os.Stat(program); err != nil {
 		testenv.Missing(t, "an S3 server: run make test-deps")
 	}

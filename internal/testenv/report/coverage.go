@@ -34,7 +34,8 @@ func (c coverage) checkHasRun(tests map[string][]string) error {
 	return errors.Join(missing...)
 }
 
-// printLongTests only warns, since a busy machine makes any test long.
+// printLongTests lists the tests that took longer than maxQuickSeconds. This is only a warning,
+// because a busy machine can make any test slow.
 func (r *report) printLongTests() {
 	for _, pkg := range slices.Sorted(maps.Keys(r.ran)) {
 		for _, name := range slices.Sorted(maps.Keys(r.ran[pkg])) {

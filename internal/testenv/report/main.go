@@ -52,10 +52,10 @@ type report struct {
 	out      io.Writer
 	running  map[string]map[string][]string // the output so far, by package and test
 	skipped  map[string]int                 // by reason
-	failed   []string                       // packages and tests
+	failed   []string                       // names of the failed packages and tests
 	causes   []string                       // the last messages of the failed tests
-	passed   int                            // tests
-	packages int                            // that have ended
+	passed   int                            // number of tests that passed
+	packages int                            // number of packages that have ended
 	ran      coverage
 }
 
@@ -75,7 +75,7 @@ func (r *report) readEvents(in io.Reader) error {
 		}
 		r.handleEvent(e)
 	}
-	for _, pkg := range slices.Sorted(maps.Keys(r.running)) { // the stream was cut off
+	for _, pkg := range slices.Sorted(maps.Keys(r.running)) { // packages that are still running: the stream was cut off
 		r.handleEvent(event{Action: "fail", Package: pkg})
 	}
 	r.printSummary()
@@ -91,7 +91,7 @@ func (r *report) readEvents(in io.Reader) error {
 }
 
 func (r *report) handleEvent(e event) {
-	if e.Package == "" { // from the compiler
+	if e.Package == "" { // output of the compiler
 		r.printf("%s", e.Output)
 		if e.Action == "build-fail" {
 			r.failed = append(r.failed, "a package does not compile")
@@ -156,8 +156,9 @@ var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
 // causeLine matches the first line of a test's message, or of a crash.
 var causeLine = regexp.MustCompile(`^(\s+\S+\.go:\d+: |panic: |fatal error: )`)
 
-// noteCauses keeps a failed test's last messages for the very end, since CI may show only that. The output
-// does not tell t.Error from t.Log, so tests write the logs that they dump after a failure to t.Output.
+// noteCauses keeps a failed test's last messages, to print them at the end of the report, since CI
+// may show only the end. The output does not distinguish t.Error from t.Log, so tests that dump
+// logs after a failure write them to t.Output instead.
 func (r *report) noteCauses(test string, output []string) {
 	const maxMessages, maxLength = 3, 400
 	var messages []string

@@ -12,7 +12,7 @@ import (
 func TestReportOfRealRuns(t *testing.T) {
 	for name, c := range map[string]struct {
 		body, want string
-		ending     string // of the error; empty: none
+		ending     string // expected end of the error; empty: no error
 	}{
 		"pass":        {`t.Log("hidden")`, "ok  \texample", ""},
 		"skip":        {`for range 2 { t.Run("", func(t *testing.T) { t.Log("hidden"); t.Skip("needs root") }) }`, "    2  needs root\n", ""},

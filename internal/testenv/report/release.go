@@ -45,7 +45,7 @@ func (r *report) runTests(tests map[string][]string, goTest []string) error {
 		return err
 	}
 	err = r.readEvents(events)
-	_ = events.Close() // in case it was not read to its end
+	_ = events.Close() // in case the output was not read to its end
 	return cmp.Or(err, cmd.Wait(), r.ran.checkHasRun(tests))
 }
 
