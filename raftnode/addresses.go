@@ -5,19 +5,20 @@ import (
 	"sync"
 )
 
-// maxHints limits how many addresses wait to be checked.
+// maxHints limits how many reported member addresses may wait to be verified.
 const maxHints = 64
 
-// addressBook has the addresses of members that have moved, until Raft's configuration has them:
-// only a leader can change that, and an election needs the new addresses first.
+// addressBook holds the new addresses of members that have moved, until Raft's configuration has
+// them. Only a leader can change the configuration, but electing a leader may need the new
+// addresses.
 type addressBook struct {
 	mu    sync.Mutex
 	moved map[NodeID]relocation
-	hints []string // where a member is said to be; not checked yet
+	hints []string // addresses at which members were reported to be; not verified yet
 }
 
-// relocation is a member's verified new address. It is valid only while the configuration still lists
-// the member as stored, because any later change by a leader is newer.
+// relocation is a member's verified new address. It applies only while the member's entry in Raft's
+// configuration still equals stored, because any later change by a leader is newer.
 type relocation struct {
 	stored  Peer
 	address string
@@ -33,7 +34,7 @@ func (b *addressBook) withCurrentAddress(stored Peer) Peer {
 	return stored
 }
 
-// hasFound reports whether p's address comes from the book.
+// hasFound reports whether the address book has verified that the member p moved to p.Address.
 func (b *addressBook) hasFound(p Peer) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -55,7 +56,8 @@ func (b *addressBook) recordMove(stored Peer, address string) {
 	b.moved[stored.ID] = relocation{stored, address}
 }
 
-// dropOutdated forgets the members that the configuration has changed or removed.
+// dropOutdated forgets the new addresses of members whose entry in Raft's configuration has since
+// changed or been removed.
 func (b *addressBook) dropOutdated(stored []Peer) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

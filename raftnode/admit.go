@@ -22,7 +22,9 @@ func (n *Node) admitPeer(ctx context.Context, p Peer) (voter bool, err error) {
 		return false, n.admitNew(ctx, members, p)
 	}
 	m := members[i]
-	m.Peer, _ = n.storedPeer(p.ID) // the node asks until the configuration has its address
+	// compare with Raft's configuration, so that the node keeps asking until its address is stored
+	// there
+	m.Peer, _ = n.storedPeer(p.ID)
 	switch {
 	case m.Peer != p:
 		err := n.moveMember(ctx, m, p)
@@ -34,8 +36,9 @@ func (n *Node) admitPeer(ctx context.Context, p Peer) (voter bool, err error) {
 	return err == nil, err
 }
 
-// admitNew adds a node that is not a member. It replaces one member at most: if one has its name and
-// another its address, the second has probably moved, and still has its data.
+// admitNew adds a node that is not a member, replacing at most one member that has lost its data.
+// If one member has the node's name and another has its address, admitNew refuses: the second
+// member has probably moved, and still has its data.
 func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
 	members = slices.DeleteFunc(members, func(m Member) bool { return m.Name != p.Name && m.Address != p.Address })
 	if len(members) > 1 {
@@ -49,8 +52,9 @@ func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
 	return n.AddNonvoter(ctx, p)
 }
 
-// hasNameOrAddressOf reports whether another member has p's name or address. If p was verified to be at the
-// address, the other member has left it, as when two nodes swap addresses.
+// hasNameOrAddressOf reports whether the member other has p's name or address. If p was verified to
+// be at that address, other must have left it, so the address is no conflict. This happens when two
+// nodes swap addresses.
 func (n *Node) hasNameOrAddressOf(other, p Peer) bool {
 	isVerified := n.addresses.hasFound(p) || (p == n.self && !n.isAlive(other.ID))
 	other = n.addresses.withCurrentAddress(other)
@@ -60,7 +64,7 @@ func (n *Node) hasNameOrAddressOf(other, p Peer) bool {
 	return other.Name == p.Name || (other.Address == p.Address && !isVerified)
 }
 
-// ErrNoVote is Config.MayVote's answer for a member that is to serve without a vote.
+// ErrNoVote is returned by Config.MayVote for a member that should stay a non-voter.
 var ErrNoVote = errors.New("the member gets no vote")
 
 func (n *Node) promoteJoiner(ctx context.Context, id NodeID) error {

@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
-// queryTimeout bounds one question to one node.
+// queryTimeout limits one membership call to one node.
 const queryTimeout = 2 * time.Second
 
 // callMembership runs f with a client of the membership service at an address. A node of another cluster
@@ -47,8 +47,9 @@ func (n *Node) callAny(ctx context.Context, address string, f func(context.Conte
 	return f(ctx, pb.NewMembershipClient(conn))
 }
 
-// queryJoinAddresses sends Hello to every join address and to every address that gossip has found, all at
-// once. It drops the errors of the latter.
+// queryJoinAddresses sends Hello concurrently to every join address and to every address that
+// gossip has found. It returns the answers, including errors, but leaves out failed calls to
+// addresses from gossip.
 func (n *Node) queryJoinAddresses(ctx context.Context) []helloAnswer {
 	listed := slices.DeleteFunc(slices.Clone(n.config.Join), func(a string) bool { return a == n.self.Address })
 	found := n.foundAddresses(listed)
@@ -99,9 +100,9 @@ func (n *Node) queryIdentity(ctx context.Context, address string) helloAnswer {
 // announceInterval is how often a node asks to become a voter.
 const announceInterval = 250 * time.Millisecond
 
-// announceUntilVoter asks the leader to make this node a voter, or to change its address, until that is
-// done. A node that was removed does not ask. A node that was added by hand waits until it is a
-// member; an operator decides whether it votes.
+// announceUntilVoter keeps asking the leader to make this node a voter, or to update its address,
+// until that is done. A node that was removed does not ask. A node that an operator added with
+// "weir raft add" only waits until it is a member; the operator decides whether it votes.
 func (n *Node) announceUntilVoter(ctx context.Context) {
 	said := repeatFilter{after: time.Minute}
 	for {
@@ -132,11 +133,14 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 	}
 }
 
-// mustAnnounce reports whether this node has to ask, and whether that is known yet.
+// mustAnnounce reports whether this node has to ask the leader to add it, promote it or update its
+// address. known is false while the node cannot tell yet.
 func (n *Node) mustAnnounce() (must, known bool) {
 	byHand := n.store.WasAddedByHand()
 	if identity.PrecedesRecovery(n.currentClusterID(), n.raft.Load().LastIndex()) {
-		return !byHand, false // a survivor that copies the log meets the vote that the recovery took from it
+		// The node is still copying entries from before the last recovery. Their configuration may
+		// list it as a voter, although the recovery took that vote away.
+		return !byHand, false
 	}
 	for _, s := range configuredServers(n.raft.Load()) {
 		if s.ID == raft.ServerID(n.self.ID) {
@@ -147,10 +151,11 @@ func (n *Node) mustAnnounce() (must, known bool) {
 	return !n.hasState && !byHand, n.hasState || !byHand
 }
 
-// askToJoin asks one address after the other, the leader's first, until one has done what was
-// asked. It returns the answers, or "" on success, and whether this node is to stay without a vote.
+// askToJoin sends a Join request to one address after the other, the leader's first, until one
+// accepts it. report is "" on success, and otherwise describes the answers. noVote is true if this
+// node should stay a non-voter.
 func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
-	if n.term.Load() != nil { // it leads, and its address has changed
+	if n.term.Load() != nil { // this node is the leader, and its own address has changed
 		if _, err := n.admitPeer(ctx, n.self); err != nil {
 			return fmt.Sprintf("changing this node's own address: %v", err), false
 		}
@@ -193,8 +198,8 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 // removalCheckInterval is how often a node without a leader asks whether it was removed.
 const removalCheckInterval = 2 * time.Second
 
-// watchForRemoval finds out whether this node was removed while it was down: nobody sends it the
-// entry that removed it.
+// watchForRemoval finds out whether this node was removed from the cluster while it was down. The
+// node has to ask, because nobody sends it the log entry that removed it.
 func (n *Node) watchForRemoval(ctx context.Context) {
 	look := time.NewTimer(removalCheckInterval)
 	defer look.Stop()

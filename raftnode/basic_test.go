@@ -87,7 +87,7 @@ func TestGracefulStopHandsOver(t *testing.T) {
 	first := c.leader()
 	term, number := <-first.terms, first.node.Status().Term
 	must(t, first.shutdown())
-	if term.Err() == nil { // by the handover or by the stop, whichever is noticed first
+	if term.Err() == nil { // the handover or the stop ends the term, whichever is noticed first
 		t.Fatal("the term has not ended")
 	}
 	// The next leader started its election at once, before any timeout. The old leader may have stepped down
@@ -118,7 +118,7 @@ func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	node := func(m Member) *testNode {
 		return c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.name == m.Name })]
 	}
-	node(candidates[0]).faults.Stall() // it answers, and cannot stand for election
+	node(candidates[0]).faults.Stall() // the node still answers, but cannot write and so cannot stand for election
 	must(t, leader.node.Transfer(t.Context(), ""))
 	eventually(t, candidates[1].Name+" to lead", func() error {
 		if s := node(candidates[1]).node.Status(); !s.Leads {
@@ -266,7 +266,8 @@ func TestTransfer(t *testing.T) {
 	})
 }
 
-// A follower learns of a commit a moment after the leader, unless it asks.
+// A follower learns of a commit slightly later than the leader. CatchUp waits until the follower
+// has applied it.
 func TestFollowersCatchUp(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

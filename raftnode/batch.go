@@ -9,8 +9,8 @@ import (
 // an unsigned varint, then the command.
 const entryVersion = 1
 
-// maxEntry is the size at which an entry is closed: a command that would exceed it goes into
-// the next one.
+// maxEntry is the size limit of a log entry, in bytes. A command that would exceed it goes into the
+// next entry.
 const maxEntry = 256 << 10
 
 // frameSize returns how many bytes a command takes in an entry.
@@ -33,7 +33,8 @@ func encodeEntry(b batch) []byte {
 	return entry
 }
 
-// decodeEntry appends the commands of an entry, which point into it, to commands.
+// decodeEntry appends the commands of a log entry to commands. The appended slices share memory
+// with entry.
 func decodeEntry(entry []byte, commands [][]byte) ([][]byte, error) {
 	if len(entry) == 0 {
 		return commands, nil

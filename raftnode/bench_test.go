@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// BenchmarkGroupCommit commits commands of 200 bytes on three nodes with real
-// disks and TLS in this process, with so many callers that each wait for their
-// result before the next.
+// BenchmarkGroupCommit commits commands of 200 bytes on three nodes in this process, with real
+// disks and TLS. It varies the number of concurrent callers, each of which waits for its result
+// before it proposes again.
 func BenchmarkGroupCommit(b *testing.B) {
 	for _, store := range []string{Bolt, WAL} {
 		for _, callers := range []int{1, 64, 1024} {

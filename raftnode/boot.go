@@ -20,25 +20,26 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
-// bootstrapPollInterval is how often an empty node asks the others.
+// bootstrapPollInterval is how often a node without data asks the other nodes for their cluster.
 const bootstrapPollInterval = 300 * time.Millisecond
 
-// claimTimeout is how long an empty node keeps its promise to join a new cluster.
+// claimTimeout is how long a node without data keeps its promise to join a new cluster.
 const claimTimeout = 10 * time.Second
 
-// helloAnswer is one node's answer to an empty node.
+// helloAnswer is another node's answer to the Hello call, which a node without data uses to find
+// its cluster.
 type helloAnswer struct {
 	address string
 	err     error
 	peer    Peer
-	cluster ClusterID // empty: that node is empty too
+	cluster ClusterID // empty: the answering node has no data either
 	expect  int
 	says    string
 	timings *timings
 }
 
-// bootstrapDecision is the next step of an empty node: join a cluster, make one with these peers, or,
-// with neither, wait for the given reason.
+// bootstrapDecision is the next step of a node without data. Either it joins the cluster in join,
+// or it creates a cluster with the peers in make, or it waits for the reason in waits.
 type bootstrapDecision struct {
 	join   ClusterID
 	make   []Peer
@@ -46,7 +47,8 @@ type bootstrapDecision struct {
 	refuse error // a mistake in the configuration: waiting does not help
 }
 
-// bootstrapOrJoin returns once the node belongs to a cluster. A node with state already does.
+// bootstrapOrJoin returns once the node belongs to a cluster. It returns at once for a node that
+// already has Raft data.
 func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 	if n.hasState || n.currentClusterID() != "" {
 		return nil
@@ -92,7 +94,9 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 	}
 }
 
-// decideBootstrap is pure: the same answers give the same decision on every node.
+// decideBootstrap decides from the other nodes' answers whether a node without data joins a
+// cluster, creates one or waits. It is a pure function, so the same answers give the same decision
+// on every node.
 func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer) bootstrapDecision {
 	known := map[ClusterID]string{}
 	empty := []Peer{self}
@@ -134,8 +138,8 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 	return decideNewCluster(self, expect, empty, silent)
 }
 
-// decideNewCluster makes a cluster only when every listed address has answered that it is empty: a
-// silent node may hold the data of a cluster whose other nodes have lost theirs.
+// decideNewCluster decides to create a cluster only when every listed node has answered that it has
+// no data. A silent node may hold the data of a cluster whose other nodes have lost theirs.
 func decideNewCluster(self Peer, expect int, empty []Peer, silent int) bootstrapDecision {
 	switch {
 	case expect == 0 && silent == 0 && len(empty) == 1:
@@ -187,8 +191,9 @@ func (n *Node) adoptCluster(cluster ClusterID) error {
 	return nil
 }
 
-// acceptClaim asks this empty node to join a cluster that is being made. It agrees to one cluster at
-// a time, so that two clusters cannot be made with the same nodes.
+// acceptClaim makes this node, which has no data, promise to join a cluster that is being created.
+// The node agrees to one cluster at a time, so that two clusters cannot be created with the same
+// nodes.
 func (n *Node) acceptClaim(cluster ClusterID) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -202,8 +207,9 @@ func (n *Node) acceptClaim(cluster ClusterID) error {
 	return nil
 }
 
-// recordInvitation records that a cluster lists this empty node as a member: an operator has added it.
-// The member that connected tries again.
+// recordInvitation records that a cluster lists this node as a member although the node has no data
+// yet, as after an operator has added it. It always returns an error, so that the member that
+// connected tries again.
 func (n *Node) recordInvitation(cluster ClusterID) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -214,8 +220,9 @@ func (n *Node) recordInvitation(cluster ClusterID) error {
 	return errors.New("this node is still joining")
 }
 
-// pendingInvitation returns the cluster that lists this node as a member, and whether an operator
-// added it. The first nodes of a cluster agreed to join it instead.
+// pendingInvitation returns the cluster that lists this node as a member, or "". byHand is true if
+// an operator added the node, and false if it is one of the cluster's first nodes and had promised
+// to join.
 func (n *Node) pendingInvitation() (cluster ClusterID, byHand bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -227,7 +234,7 @@ func (n *Node) pendingInvitation() (cluster ClusterID, byHand bool) {
 func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	begun := time.Now()
 	n.mu.Lock()
-	cluster := n.claimed // the same at each attempt
+	cluster := n.claimed // reuse the cluster id of an earlier attempt
 	n.mu.Unlock()
 	if cluster == "" {
 		cluster = ClusterID(uuid.NewString())

@@ -39,7 +39,7 @@ func TestDecideBootstrap(t *testing.T) {
 		self    Peer
 		expect  int
 		answers []helloAnswer
-		want    string // join ID, make NAMES, refuse, or a part of the reason to wait
+		want    string // "join ID", "make NAMES", "refuse", or a part of the reason to wait
 	}{
 		"the smallest id makes it":              {a, 3, []helloAnswer{empty(b), empty(c)}, "make na nb nc"},
 		"the others wait for it":                {b, 3, []helloAnswer{empty(a), empty(c)}, "waiting for na (h:1) to make the cluster"},
@@ -94,7 +94,7 @@ func TestBootstrapWarnsOfAnEvenNumberOfNodes(t *testing.T) {
 		c.propose("a")
 		c.converge("a")
 		must(t, c.nodes[0].shutdown())
-		c.nodes[0].start() // with data, the number means nothing any more
+		c.nodes[0].start() // a node with data ignores BootstrapExpect
 		c.propose("b")
 		c.converge("b")
 		if got := strings.Count(log.String(), "an even number of nodes"); got != want {
@@ -181,7 +181,7 @@ func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
 	c.nodes[0].wipe()
 	c.nodes[1].wipe()
 
-	// With the survivor away, the wiped ones know nothing and wait.
+	// While the node that kept its data is down, the wiped nodes know no cluster and wait.
 	c.nodes[2].kill()
 	c.nodes[0].start()
 	c.nodes[1].start()
@@ -195,7 +195,7 @@ func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
 		return nil
 	})
 
-	// With the survivor back they know its cluster, and wait for a leader.
+	// Once that node is back, the wiped nodes learn its cluster, and wait for a leader.
 	c.nodes[2].start()
 	eventually(t, "the report", func() error {
 		for _, n := range c.nodes[:2] {
@@ -306,7 +306,7 @@ func TestMovedNodeIsFoundAgain(t *testing.T) {
 	c.startAll()
 	moved := c.followers(c.leader())[0]
 	moved.kill()
-	spare := c.add("spare") // for its address
+	spare := c.add("spare") // added only to get a free address
 	c.nodes = c.nodes[:3]
 	moved.addr = spare.addr
 	moved.start()
@@ -346,7 +346,8 @@ func TestRemoveKeepsALiveMajority(t *testing.T) {
 	dead := c.followers(c.leader())[0]
 	dead.kill()
 	live := c.followers(dead)
-	// remove asks whoever leads, until the answer is one of a leader.
+	// remove calls Remove on the current leader, and tries again if that node has lost its
+	// leadership.
 	remove := func(who string, force bool) (err error) {
 		eventually(t, "an answer", func() error {
 			leader := c.leader()
@@ -431,7 +432,8 @@ func removedNodeSaysSo(t *testing.T, down bool) {
 	c.nodes = append(c.nodes, gone)
 }
 
-// Two nodes without a leader ask each other again and again, and each reports the other's answer.
+// Two nodes without a leader ask each other repeatedly, and each quotes the other's status in its
+// own. The texts must not grow.
 func TestReportsOfWaitingNodesDoNotGrow(t *testing.T) {
 	s := Status{ClusterID: "c1", State: "follower"}
 	var reports []string

@@ -17,21 +17,22 @@ import (
 // ask, since heartbeats carry no commit index, and an append may have been delayed for as long
 // as a partition lasted.
 type catchUp struct {
-	silence time.Duration // of the leader, after which the node may have missed entries
-	wake    chan struct{} // signals that the leader has to be asked
+	silence time.Duration // after the leader was silent for this long, the node may have missed entries
+	wake    chan struct{} // signals that the leader must be asked for its last index
 
 	mu      sync.Mutex
-	term    uint64    // of the leader that is followed
-	heard   time.Time // its last heartbeat
+	term    uint64    // term of the leader that this node follows
+	heard   time.Time // time of that leader's last heartbeat
 	follows int       // how often the node has begun to follow a leader
-	goal    uint64    // the entry to be applied; 0: not known yet
+	goal    uint64    // index that this node must have applied to be ready; 0: not known yet
 }
 
 func newCatchUp(p Profile) *catchUp {
 	return &catchUp{silence: p.Heartbeat, wake: make(chan struct{}, 1)}
 }
 
-// recordHeartbeat records a heartbeat.
+// recordHeartbeat records a heartbeat from the leader. After a new term or a long silence, it
+// discards the target index, so that the leader is asked again.
 func (c *catchUp) recordHeartbeat(term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,9 +58,9 @@ func (c *catchUp) followCount() int {
 	return c.follows
 }
 
-// targetIndex returns the entry that must be applied, or why it is not known. After a long silence
-// of the leader its last answer is outdated, even if an append arrives before the next
-// heartbeat.
+// targetIndex returns the index that this node must have applied to be ready, or why that is not
+// known. After a long silence of the leader, the leader's last answer is outdated, even if an
+// append arrives before the next heartbeat.
 func (c *catchUp) targetIndex() (goal uint64, why string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,8 +73,9 @@ func (c *catchUp) targetIndex() (goal uint64, why string) {
 	return c.goal, ""
 }
 
-// setTarget stores the leader's answer. It returns false if the node has begun to follow a leader
-// again since it asked.
+// setTarget stores the last index that the leader reported. follows is the followCount from before
+// the leader was asked. If the count has changed since, the answer is outdated and setTarget
+// returns false.
 func (c *catchUp) setTarget(follows int, last uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -159,8 +161,9 @@ func (n *Node) catchUpReason(applied uint64) string {
 	return why
 }
 
-// HasApplied reports whether the machine has applied everything up to an entry. Raft counts an entry
-// as applied once it is queued for the machine, so this looks at the machine as well.
+// HasApplied reports whether the state machine has applied all entries up to index. Raft counts an
+// entry as applied as soon as it is queued for the state machine, so HasApplied also checks the
+// state machine's own progress.
 func (n *Node) HasApplied(index uint64) bool {
 	if r := n.raft.Load(); r == nil || r.AppliedIndex() < index {
 		return false
@@ -169,9 +172,10 @@ func (n *Node) HasApplied(index uint64) bool {
 		var l raft.Log
 		err := n.store.Log().GetLog(index, &l)
 		if errors.Is(err, raft.ErrLogNotFound) {
-			return true // it came with a snapshot
+			return true // the entry was applied as part of a snapshot
 		}
-		if err != nil || (l.Type != raft.LogNoop && l.Type != raft.LogBarrier) { // the machine does not see these
+		if err != nil || (l.Type != raft.LogNoop && l.Type != raft.LogBarrier) {
+			// the state machine never sees no-op and barrier entries, so only those may be skipped
 			return false
 		}
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// readyWith waits until a node is ready, and then demands that it has all commands.
+// readyWith waits until a node reports ready, and then checks that it has applied the given number
+// of commands.
 func (n *testNode) readyWith(commands int) {
 	n.cluster.t.Helper()
 	eventually(n.cluster.t, n.name+" to be ready", func() error {
@@ -25,7 +26,8 @@ func (n *testNode) readyWith(commands int) {
 	}
 }
 
-// Over a slow link the entries come late, and the heartbeats do not.
+// On a slow link, heartbeats arrive on time but entries are late. A returning node must not report
+// ready before it has the entries.
 func TestNodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	for name, away := range map[string]func(n *testNode) (back func()){
@@ -59,7 +61,7 @@ func TestNodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
 	}
 }
 
-// A frozen process still knows its leader when it resumes.
+// A frozen process still knows its leader when it resumes, but must ask again what is committed.
 func TestFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCatchUp(Default)
@@ -74,22 +76,22 @@ func TestFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
 		}
 		c.recordHeartbeat(1)
 		answered(false)
-		for range 100 { // followed without a pause
-			<-time.After(280 * time.Millisecond) // in the bubble's own time
+		for range 100 { // heartbeats arrive without a long gap
+			<-time.After(280 * time.Millisecond) // on synctest's fake clock
 			c.recordHeartbeat(1)
 			answered(true)
 		}
-		<-time.After(Default.Heartbeat + time.Millisecond) // in the bubble's own time
-		answered(false)                                    // Raft may know its leader again, by an append
+		<-time.After(Default.Heartbeat + time.Millisecond) // on synctest's fake clock
+		answered(false)                                    // not known, even if an append has told Raft about the leader again
 		follows := c.followCount()
 		c.recordHeartbeat(1)
 		if c.setTarget(follows, 7) {
 			t.Fatal("it takes an answer from before the pause")
 		}
 		answered(false)
-		c.recordHeartbeat(2) // another leader
+		c.recordHeartbeat(2) // a new leader
 		answered(false)
-		c.recordHeartbeat(1) // the former one
+		c.recordHeartbeat(1) // a late heartbeat of the former leader
 		answered(true)
 	})
 }

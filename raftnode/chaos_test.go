@@ -14,9 +14,9 @@ import (
 
 var seed = flag.Uint64("seed", 1, "decides the random faults")
 
-// Three nodes under random cuts, deaths, stalls and store errors, with commands
-// proposed all the while: in the end every acknowledged command is there, once,
-// in the same order everywhere.
+// Three nodes suffer random partitions, crashes, disk stalls and store errors while commands are
+// proposed. In the end, every node must have every acknowledged command exactly once, in the same
+// order.
 func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	withEachStore(t, func(t *testing.T, tune func(*Config)) {

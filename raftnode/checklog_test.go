@@ -40,7 +40,7 @@ func afterASnapshot(t *testing.T, tune func(*Config)) (c *testCluster, late *tes
 	return c, late
 }
 
-// changeLog changes the log of a node that is stopped, as the disk has it.
+// changeLog lets do modify the on-disk log of a stopped node.
 func (n *testNode) changeLog(do func(store raft.LogStore, first, last uint64) error) {
 	config := n.config()
 	store, err := storage.Open(storage.Config{DataDir: n.dir, LogStore: config.LogStore, WALSegment: config.walSegment, Logger: config.Logger})
@@ -71,8 +71,8 @@ func TestNodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
 	})
 }
 
-// Earlier releases left the old entries in a bolt log, followed by a gap. They may differ from the
-// cluster's.
+// After installing a snapshot, earlier releases left the old entries in a bolt log, followed by a
+// gap. Those entries may differ from the cluster's, so they are deleted at the start.
 func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

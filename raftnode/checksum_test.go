@@ -21,7 +21,7 @@ func TestChecksumDetectsFlippedBit(t *testing.T) {
 			c.propose("after")
 			n := c.nodes[0]
 			must(t, n.shutdown())
-			must(t, n.tryStart()) // sound as it is
+			must(t, n.tryStart()) // the undamaged log starts
 			must(t, n.shutdown())
 			if turned := flipBits(t, n.dir, "recognizable"); turned == 0 {
 				t.Fatal("no file holds the payload")

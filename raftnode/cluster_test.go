@@ -63,7 +63,8 @@ func (m *tally) Restore(r io.Reader) error {
 	}
 }
 
-// fromLater is a command whose snapshots a tally cannot read.
+// fromLater is a command that simulates a later release: a tally cannot restore a snapshot that
+// contains it.
 const fromLater = "of a later release"
 
 var errUpgrade = errors.New("feature level 8, and this program has 7: upgrade this node")
@@ -98,7 +99,7 @@ type testCluster struct {
 	net   *testNet
 	nodes []*testNode
 	tune  func(*Config)
-	serve func(pb.MembershipServer) pb.MembershipServer // nil: the service as it is
+	serve func(pb.MembershipServer) pb.MembershipServer // wraps the membership service; nil: no wrapper
 }
 
 type testNode struct {
@@ -111,7 +112,7 @@ type testNode struct {
 
 	node    *Node
 	machine *tally
-	terms   chan context.Context // every term begins here
+	terms   chan context.Context // receives the context of each term that this node leads
 	stop    context.CancelFunc
 	ended   chan error
 	served  *sync.WaitGroup
@@ -243,7 +244,7 @@ func (n *testNode) kill() {
 	n.cluster.net.heal(n.addr)
 }
 
-// wipe kills the node and its disk.
+// wipe kills the node and deletes its data directory.
 func (n *testNode) wipe() {
 	n.kill()
 	must(n.cluster.t, os.RemoveAll(n.dir))
@@ -286,8 +287,8 @@ func (c *testCluster) followers(leader *testNode) []*testNode {
 	return others
 }
 
-// propose has a command committed by whoever leads. If a leader is deposed before it answers,
-// the next one may have the command already: then it is not proposed again.
+// propose commits a command through the current leader. If a leader is deposed before it answers,
+// the next leader may already have the command. In that case it is not proposed again.
 func (c *testCluster) propose(command string) {
 	c.t.Helper()
 	before := -1 // how many commands there were at the first try

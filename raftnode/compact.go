@@ -12,7 +12,7 @@ import (
 // snapshotCheckInterval is how often a node checks whether its snapshot is due.
 const snapshotCheckInterval = time.Second
 
-// keptBytes limits the size of the log that is kept behind a snapshot.
+// keptBytes limits the total size of the trailing log entries that are kept after a snapshot.
 const keptBytes = 256 << 20
 
 // snapshotWhenDue takes snapshots until ctx ends.
@@ -23,7 +23,7 @@ const keptBytes = 256 << 20
 func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
 	look := time.NewTimer(snapshotCheckInterval)
 	defer look.Stop()
-	last := n.appliedPosition() // of the newest snapshot: it has just been restored
+	last := n.appliedPosition() // position of the newest snapshot, which has just been restored
 	for ; ; look.Reset(snapshotCheckInterval) {
 		select {
 		case <-look.C:
@@ -59,7 +59,8 @@ func isSnapshotDue(last, now, every uint64, phase float64) bool {
 	return (now+shift)/every > (last+shift)/every
 }
 
-// snapshotPhase is this node's place among the members, from 0 to 1.
+// snapshotPhase returns this node's position among the members sorted by id, as a fraction from 0
+// to 1. It offsets the node's snapshots from those of the others.
 func (n *Node) snapshotPhase(r *raft.Raft) float64 {
 	ids := []string{}
 	for _, s := range configuredServers(r) {
@@ -73,10 +74,11 @@ func (n *Node) snapshotPhase(r *raft.Raft) float64 {
 	return float64(at) / float64(len(ids))
 }
 
-// minTrailing is how many entries are kept whatever their size.
+// minTrailing is how many log entries are kept after a snapshot, however large they are.
 const minTrailing = 256
 
-// limitTrailing keeps fewer entries if they are large.
+// limitTrailing lowers the number of log entries that Raft keeps after a snapshot, so that they
+// take about keptBytes at most.
 func (n *Node) limitTrailing(r *raft.Raft, last, now position) {
 	keep := n.config.TrailingLogs
 	if entries := now.entries - last.entries; entries > 0 {

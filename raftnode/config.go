@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
-// Machine is the replicated state. The node calls it from one goroutine at a
-// time, holding its lock: for writing, except in Snapshot.
+// Machine is the replicated state machine. The node calls its methods from one goroutine at a time,
+// and holds its lock: the read lock for Snapshot, and the write lock for the others.
 type Machine interface {
 	// Apply executes the commands of one log entry and returns one result for
 	// each, by position. It is never called without commands. The slices belong
@@ -41,8 +41,8 @@ type Snapshot interface {
 	Release()
 }
 
-// Profile is the timeouts between the members of a cluster. All
-// nodes of a cluster must use the same one.
+// Profile is a set of timeouts for Raft and for calls between nodes. All nodes of a cluster must
+// use the same profile.
 type Profile struct {
 	Name      string
 	Heartbeat time.Duration // how long the leader may be silent before a follower starts an election
@@ -87,7 +87,7 @@ type Config struct {
 	Name      string // the name in the node's certificate
 	Advertise string // host:port at which the other nodes reach the mux
 
-	BootstrapExpect int      // size of the cluster to make when every Join address is empty; 0: never make one
+	BootstrapExpect int      // size of the cluster to create if no node at a Join address has data; 0: never create one
 	Join            []string // host:port of nodes to ask for a cluster; may contain this node's own
 
 	Profile  Profile
@@ -97,35 +97,38 @@ type Config struct {
 	DialTLS func(protocol string) *tls.Config // presents this node's certificate and demands a node's
 	Dial    DialFunc                          // opens TCP connections; nil: package dial does
 
-	// SnapshotEntries and SnapshotBytes are how much log makes a snapshot due:
-	// 100,000 entries (SnapshotEntries) or 128 MiB, whichever is first. Nodes take turns.
+	// A snapshot is due after SnapshotEntries entries (default 100,000) or SnapshotBytes bytes of
+	// log (default 128 MiB), whichever comes first. The nodes take their snapshots at different
+	// times.
 	SnapshotEntries uint64
 	SnapshotBytes   uint64
-	// SnapshotRate bounds the writing of a snapshot in bytes per second, so that
-	// it leaves the disk to the log: 32 MiB.
+	// SnapshotRate limits how fast a snapshot is written, in bytes per second, so that the disk
+	// stays available for the log. The default is 32 MiB.
 	SnapshotRate int64
-	// TrailingLogs is how many entries stay after a snapshot for followers that
-	// lag: 10,240, fewer when they are large.
+	// TrailingLogs is how many entries are kept after a snapshot for followers that lag. The
+	// default is 10,240. Fewer are kept if they are large.
 	TrailingLogs uint64
 
-	StoreDeadline  time.Duration // a log write that takes longer is a stall: 2 s
-	ProposeTimeout time.Duration // longest wait for the outcome of a proposal: 10 s
+	StoreDeadline  time.Duration // a log write that takes longer counts as a stalled disk; default 2 s
+	ProposeTimeout time.Duration // longest wait for the outcome of a proposal; default 10 s
 	Faults         *Faults       // disk faults, for tests; nil: none
-	walSegment     int           // for tests
+	walSegment     int           // size of a WAL segment, for tests
 
 	// ApplyObserver is called after each applied entry, in order, outside the
 	// lock, on every node. It must not block, nor keep results.
 	ApplyObserver func(index uint64, results []any)
-	// MembersChanged is called for each change of the members that this node has made as the
-	// leader, in the context of the call that asked for it. An error is the caller's answer.
+	// MembersChanged is called for each membership change that this node has made as the leader,
+	// with the context of the call that asked for the change. If it returns an error, that call
+	// returns the error.
 	MembersChanged func(ctx context.Context, change MemberChange) error
 	// MayVote is called before a joining member is promoted. After ErrNoVote, the member stops asking and
 	// serves as a non-voter. After any other error, it asks again. Nil promotes every member.
 	MayVote func(NodeID) error
-	// RankSuccessor orders the voters to which a leader may hand over, the lowest rank first. Nil ranks all alike.
+	// RankSuccessor orders the voters to which a leader may hand over, the lowest rank first. If it
+	// is nil, all voters have the same rank.
 	RankSuccessor func(NodeID) int
-	// Unreadable is called with the reason why this program can never apply a log entry. If it is nil,
-	// or returns, the node panics.
+	// Unreadable is called with the reason when this program can never apply a log entry. The node
+	// panics if Unreadable is nil or returns.
 	Unreadable func(error)
 	// Audit is called for connections refused for their certificate, name or cluster.
 	Audit func(remote, what string)
@@ -135,7 +138,7 @@ type Config struct {
 	GossipListen   string   // host:port, TCP and UDP; empty: the host of Advertise, port 7946
 	GossipJoin     []string // host:port of other nodes' gossip; empty: the hosts of Join, at this node's port
 
-	Version    string       // announced to the others
+	Version    string       // this node's version, announced to the other nodes
 	Revision   *pb.Revision // reported in the status
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer

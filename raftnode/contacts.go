@@ -11,22 +11,23 @@ type contacts struct {
 	mu    sync.Mutex
 	term  uint64
 	peers map[NodeID]contact
-	more  chan struct{} // closed by the next answer; nil: nobody waits for one
+	more  chan struct{} // closed when the next answer arrives; nil: nobody is waiting
 }
 
 type contact struct {
-	at    time.Time // of the last answer
+	at    time.Time // time of the last answer
 	asked time.Time // when the latest answered request was sent
-	match uint64    // the member has the log up to here
+	match uint64    // the member has the log up to this index
 }
 
-// recordAnswer records an answer to a request that was sent in a term, at the time asked.
+// recordAnswer records a member's answer to a request. term and asked are the term in which the
+// request was sent, and the time.
 func (c *contacts) recordAnswer(id NodeID, term uint64, asked time.Time, match uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.advanceTermLocked(term)
 	if term < c.term {
-		return // of an earlier term: the member's log may have changed since
+		return // the answer is from an earlier term, and the member's log may have changed since
 	}
 	before := c.peers[id]
 	if asked.Before(before.asked) {
@@ -39,7 +40,8 @@ func (c *contacts) recordAnswer(id NodeID, term uint64, asked time.Time, match u
 	}
 }
 
-// contactOf returns the zero contact for a member that has not answered in this term.
+// contactOf returns what is known from a member's answers in this term, or the zero contact if it
+// has not answered.
 func (c *contacts) contactOf(id NodeID) contact {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -40,8 +40,8 @@ func TestDataDirRefusals(t *testing.T) {
 	}
 }
 
-// A node that is started with another log store would begin a new log, and forget what
-// it has acknowledged.
+// A node refuses to start with another kind of log store. It would begin a new log, and forget the
+// entries that it has acknowledged.
 func TestLogStoreKindCannotChange(t *testing.T) {
 	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		var other bool

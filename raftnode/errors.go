@@ -13,15 +13,15 @@ import (
 // The errors of a proposal. After all but ErrUnknownOutcome, the command was not
 // applied and never will be.
 var (
-	// ErrNotLeader: this node does not lead. Ask the leader (Node.Leader).
+	// ErrNotLeader means that this node is not the leader. Node.Leader returns the node to ask.
 	ErrNotLeader = errors.New("this node is not the leader")
-	// ErrUnknownOutcome: the command may or may not be applied, now or later.
+	// ErrUnknownOutcome means that the command may or may not be applied, now or later.
 	ErrUnknownOutcome = errors.New("outcome unknown: the command may or may not take effect")
-	// ErrBusy: too many commands are waiting.
+	// ErrBusy means that too many commands are waiting.
 	ErrBusy = errors.New("too many commands are waiting to be committed")
-	// ErrTooLarge: the command is larger than MaxCommand.
+	// ErrTooLarge means that the command is larger than MaxCommand.
 	ErrTooLarge = fmt.Errorf("the command is larger than %d bytes", MaxCommand)
-	// ErrClosed: the node has been stopped.
+	// ErrClosed means that the node has been stopped.
 	ErrClosed = storage.ErrClosed
 )
 
@@ -43,7 +43,8 @@ func configError(format string, args ...any) error {
 	return &ConfigError{Err: fmt.Errorf(format, args...)}
 }
 
-// translateProposalError translates Raft's error of a proposal.
+// translateProposalError converts the error that Raft returned for a proposal into one of this
+// package's errors.
 func translateProposalError(err error) error {
 	switch {
 	case err == nil:
@@ -53,6 +54,8 @@ func translateProposalError(err error) error {
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return fmt.Errorf("%w: timed out waiting for the log to accept a command", ErrBusy)
 	default:
-		return fmt.Errorf("%w: %v", ErrUnknownOutcome, err) // not %w: the cause alone could mean that nothing happened
+		// Do not wrap the cause with %w: a caller that matched it could conclude that the command
+		// was not applied.
+		return fmt.Errorf("%w: %v", ErrUnknownOutcome, err)
 	}
 }

@@ -106,7 +106,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 		for _, n := range c.nodes {
 			n.faults.Stall()
 		}
-		for i := range maxEntriesInFlight { // a leader that only waits for followers would not write
+		for i := range maxEntriesInFlight { // fill the pipeline: a leader that only waits for followers would not write
 			leader.node.ProposeAsync(fmt.Appendf(nil, "more%d", i), func(any, error) {})
 		}
 		eventually(t, "the notice", func() error {
@@ -115,7 +115,8 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 			}
 			return nil
 		})
-		// Now it decides again and again whether to give up, and asks the others.
+		// The leader now repeatedly asks the other nodes whether they can write, to decide whether
+		// to step down.
 		asked, committed := readCounter(t, leader.node.metrics.unheard), len(leader.applied())
 		eventually(t, "the others' silence, for 5 s in all", func() error {
 			n, long := readCounter(t, leader.node.metrics.unheard)-asked, time.Since(stalled)
@@ -187,7 +188,7 @@ func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 	old.faults.Fail(func() error { return syscall.ENOSPC })
 	old.node.ProposeAsync([]byte("lost"), func(any, error) {})
 	<-term.Done()
-	old.faults.Fail(nil) // as on a full disk, where a vote still fits
+	old.faults.Fail(nil) // as on a full disk that still has room to store a vote
 	ask := func() error {
 		return old.node.wire.RequestPreVote(raft.ServerID(other.ID), identity.RaftAddress(other), &raft.RequestPreVoteRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},

@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// hintInterval is how long a hint may wait to be checked.
+	// hintInterval is how often the reported addresses of members (hints) are verified.
 	hintInterval = 250 * time.Millisecond
 	// searchInterval is how often a node without a leader asks every address that it knows.
 	searchInterval = time.Second
 )
 
-// findMembers looks for members that have moved, until ctx ends. While there is a leader, it
-// only checks hints.
+// findMembers looks for members that have moved, until ctx ends. While there is a leader, it only
+// verifies addresses that other nodes have reported. Without a leader, it also asks every address
+// that it knows.
 func (n *Node) findMembers(ctx context.Context) {
 	look := time.NewTicker(hintInterval)
 	defer look.Stop()
@@ -49,9 +50,10 @@ func (n *Node) findMembers(ctx context.Context) {
 	}
 }
 
-// identifyNodeAt queries the identity of the node at an address. It trusts a node of this cluster that
-// advertises the address, and has a member's id and a certificate for that member's name. Without a
-// leader, the addresses that the node reports for other members are used as hints.
+// identifyNodeAt asks the node at an address who it is, and records the address if a member has
+// moved there. The node is trusted if it belongs to this cluster, advertises that address, and has
+// a member's id and a certificate for that member's name. While there is no leader, the addresses
+// that the node reports for other members are queued for verification.
 func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 	var s *pb.NodeStatus
 	var remote peer.Peer

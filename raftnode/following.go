@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// leaderWatches ends contexts that depend on a leader once this node follows another one. A leader
-// that hangs or loses power closes no connection, and its readers would wait for a keepalive to
-// fail.
+// leaderWatches cancels contexts that depend on one leader as soon as this node follows a different
+// leader. A leader that hangs or loses power closes no connection, so callers that read from it
+// would otherwise wait for a keepalive to fail.
 type leaderWatches struct {
 	mu    sync.Mutex
 	bound map[*leaderWatch]struct{}

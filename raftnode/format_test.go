@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A node that is rolled back to an earlier release says which one it needs, whatever its
-// stores look like by then, and leaves them as they are.
+// A node that was rolled back to an earlier release refuses a newer data directory and names the
+// release that it needs. It does so whatever the stores contain, and leaves them unchanged.
 func TestDataDirOfALaterReleaseIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
@@ -31,7 +31,7 @@ func TestDataDirOfALaterReleaseIsRefused(t *testing.T) {
 		}
 	}
 	must(t, os.WriteFile(log, kept, 0o600))
-	must(t, os.Remove(marker)) // as releases without it left their directories
+	must(t, os.Remove(marker)) // releases from before the format marker leave no such file
 	n.start()
 	c.converge("a")
 	if b, err := os.ReadFile(marker); err != nil || string(b) != "1\n" {

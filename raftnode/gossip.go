@@ -16,11 +16,12 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
-// WriteGossipKey makes the key that all nodes of a cluster share. It does not overwrite a file.
+// WriteGossipKey creates a file with a new gossip key, for all nodes of a cluster to share. It does
+// not overwrite a file.
 func WriteGossipKey(path string) error { return gossipkey.Create(path) }
 
-// ReadGossipKey reads a key. It refuses a file that others can read, except its group, since
-// secrets are often mounted that way.
+// ReadGossipKey reads a gossip key from a file. It refuses a file that is accessible to all users.
+// Access for the file's group is allowed, since secrets are often mounted that way.
 func ReadGossipKey(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -36,7 +37,7 @@ func ReadGossipKey(path string) ([]byte, error) {
 	return gossipkey.Parse(path, text)
 }
 
-// gossipConfig reads the key file.
+// gossipConfig returns the configuration for gossip, with the key from the key file.
 func (n *Node) gossipConfig(log hclog.Logger) (gossip.Config, error) {
 	c := &n.config
 	key, err := ReadGossipKey(c.GossipKeyFile)
@@ -75,7 +76,7 @@ func healthByGossip(g *gossip.Gossip, id NodeID) Health {
 // GossipKeyState describes a node's gossip keys by their ids.
 type GossipKeyState struct {
 	InUse   []string // the first one encrypts; empty: the node does not gossip
-	InFile  string   // the key in the key file now, with which an empty data directory would start; "": none
+	InFile  string   // id of the key now in the key file, which a node with an empty data directory would use; "": none
 	Refused string   // why the key file or the keyring cannot be used, or ""
 }
 

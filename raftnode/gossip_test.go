@@ -52,7 +52,7 @@ func TestGossipNeedsOneAddress(t *testing.T) {
 		host, _, _ := net.SplitHostPort(c.Advertise)
 		c.GossipKeyFile, c.GossipListen, c.Join = key, net.JoinHostPort(host, port), seed
 	})
-	for i, n := range c.nodes { // machines of their own, as gossip has one port on all
+	for i, n := range c.nodes { // give each node its own IP address, because gossip uses the same port on all nodes
 		n.addr = strings.Replace(n.addr, "127.0.0.1", fmt.Sprintf("127.0.0.%d", i+2), 1)
 	}
 	seed = []string{c.nodes[0].addr}

@@ -49,14 +49,16 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 // offerLeadership transfers leadership to one of the transfer candidates. If none accepts, it returns
 // the first candidate's error.
 func (n *Node) offerLeadership(ctx context.Context, r *raft.Raft) (first error) {
-	heard, cancel := context.WithTimeout(ctx, 2*n.config.Profile.Heartbeat) // a new leader has heard nobody yet
+	// a new leader has not heard from any follower yet
+	heard, cancel := context.WithTimeout(ctx, 2*n.config.Profile.Heartbeat)
 	defer cancel()
 	if n.contacts.awaitAnswers(heard, func() bool { return len(n.transferCandidates()) > 0 }) != nil {
 		return errors.New("no other voter answers")
 	}
 	for _, m := range n.transferCandidates() {
 		err := n.transferTo(ctx, r, m)
-		if err == nil || r.State() != raft.Leader { // the member tried before has won after all
+		if err == nil || r.State() != raft.Leader {
+			// if this node no longer leads, an earlier candidate has won after all
 			return nil
 		}
 		first = cmp.Or(first, err)
@@ -99,7 +101,8 @@ func (n *Node) transferTo(ctx context.Context, r *raft.Raft, m Member) error {
 	return n.sendTimeoutNow(ctx, r, m)
 }
 
-// checkFitToLead also checks the member's disk: heartbeats never touch it, and a candidate has to
+// checkFitToLead returns an error if a member does not answer, lags too far behind, or cannot write
+// to its disk. The disk needs a separate probe: heartbeats never touch it, and a candidate has to
 // write before it gets votes.
 func (n *Node) checkFitToLead(ctx context.Context, m Member) error {
 	commit := n.raft.Load().CommitIndex()
@@ -119,15 +122,16 @@ func (n *Node) checkFitToLead(ctx context.Context, m Member) error {
 			return nil
 		}
 		select {
-		case <-again.C: // its disk may have recovered
+		case <-again.C: // the member's disk may have recovered
 		case <-ctx.Done():
 			return fmt.Errorf("%s cannot lead now: %w", m.Peer, context.Cause(ctx))
 		}
 	}
 }
 
-// sendTimeoutNow returns once the member has won the election. It waits for two election timeouts,
-// since a busy machine may need one to write a vote to disk.
+// sendTimeoutNow tells a member to start an election, and returns once this node is no longer the
+// leader. It waits for up to two election timeouts, since a busy machine may need one of them just
+// to write a vote to disk.
 func (n *Node) sendTimeoutNow(ctx context.Context, r *raft.Raft, m Member) error {
 	self := raft.ServerID(n.self.ID)
 	told := make(chan error, 1)
@@ -179,8 +183,9 @@ func (n *Node) transferBeforeRemoval(ctx context.Context, self Member, force boo
 	return ErrNotLeader
 }
 
-// pollVoters returns once every voter has answered a new request or counts as silent. A voter that
-// has just died still counts as alive, and a new leader has not heard from any voter yet.
+// pollVoters returns once every voter has answered a new request or counts as silent. Without this
+// wait, a voter that has just died would count as alive, and a new leader would not have heard from
+// any voter yet.
 func (n *Node) pollVoters(ctx context.Context) error {
 	t, begun := n.term.Load(), time.Now()
 	if t == nil {
@@ -191,7 +196,7 @@ func (n *Node) pollVoters(ctx context.Context) error {
 	}
 	heard, cancel := context.WithTimeout(ctx, 2*n.silentAfter())
 	defer cancel()
-	defer context.AfterFunc(t.ctx, cancel)() // nobody answers a former leader
+	defer context.AfterFunc(t.ctx, cancel)() // stop waiting when the term ends, since nobody answers a former leader
 	_ = n.contacts.awaitAnswers(heard, func() bool { return !slices.ContainsFunc(n.otherVoters(), undecided) })
 	if t.ctx.Err() != nil {
 		return ErrNotLeader

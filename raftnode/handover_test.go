@@ -122,7 +122,8 @@ func TestTransferSkipsUnfitMembers(t *testing.T) {
 	c.converge("a")
 }
 
-// Proposals wait during a handover. Each gets exactly one answer, and it is correct.
+// Proposals wait during a leadership transfer. Each proposal gets exactly one answer, and that
+// answer is correct.
 func TestProposalsDuringTransfers(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -6,11 +6,12 @@ import "github.com/weirbuild/weir/raftnode/internal/identity"
 // directory gets a new one.
 type NodeID = identity.NodeID
 
-// ClusterID is a UUID made with the cluster, plus a mark after each recovery from a lost majority.
+// ClusterID is a UUID that is generated when the cluster is created. A recovery from a lost
+// majority adds a suffix to it.
 type ClusterID = identity.ClusterID
 
 // Peer is a node's identity and address.
 type Peer = identity.Peer
 
-// LogEnd is the last entry of a log.
+// LogEnd is the term and index of the last entry of a log.
 type LogEnd = identity.LogEnd

@@ -14,7 +14,7 @@ type term struct {
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	number uint64
-	since  time.Time // when it was won
+	since  time.Time // when this node won the election
 }
 
 var errLeadershipLost = errors.New("leadership was lost")
@@ -25,7 +25,7 @@ type terms struct {
 	lead func(context.Context) error
 
 	mu   sync.Mutex
-	next *term // won but not yet begun
+	next *term // a term that was won but whose work has not begun
 	wake chan struct{}
 }
 
@@ -33,8 +33,8 @@ func newTerms(n *Node, lead func(context.Context) error) *terms {
 	return &terms{node: n, lead: lead, wake: make(chan struct{}, 1)}
 }
 
-// watchLeadership reads every notice at once, since Raft blocks until it does, and ends a term's context
-// the moment leadership is lost.
+// watchLeadership follows Raft's leadership notices, and ends a term's context the moment
+// leadership is lost. It reads every notice at once, because Raft blocks until the notice is read.
 func (t *terms) watchLeadership(ctx context.Context, notices <-chan bool) {
 	var current *term
 	end := func() {
@@ -91,7 +91,8 @@ func (t *terms) serveTerms(ctx context.Context) {
 	}
 }
 
-// serveTerm returns when the term is over and its work has ended.
+// serveTerm runs the leader's work for one term. It returns when the term is over and the work has
+// ended.
 func (t *terms) serveTerm(won *term) {
 	defer won.end(errLeadershipLost)
 	n := t.node
@@ -114,8 +115,9 @@ func (t *terms) serveTerm(won *term) {
 // workRestartDelay is how long a leader pauses if its work ended early and no other node took over.
 const workRestartDelay = time.Second
 
-// handOver returns when the term is over, or after a pause if no other node took over: a leader
-// must not stay idle.
+// handOver tries to transfer leadership after the leader's work has ended early. It returns when
+// the term is over or, if no other node took over, after a pause. The work then starts again,
+// because a leader must not stay idle.
 func (t *terms) handOver(won *term) {
 	err := t.node.Transfer(won.ctx, "")
 	if err == nil || won.ctx.Err() != nil {
@@ -129,7 +131,8 @@ func (t *terms) handOver(won *term) {
 	}
 }
 
-// awaitBarrier waits until this node has applied everything that was committed before.
+// awaitBarrier waits until this node has applied everything that was committed before its term. It
+// returns false if the term ends first.
 func (t *terms) awaitBarrier(won *term) bool {
 	for won.ctx.Err() == nil {
 		err := t.node.awaitFuture(won.ctx, t.node.config.ProposeTimeout, t.node.raft.Load().Barrier(time.Second))

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// replica adapts the machine to Raft.
+// replica adapts a Machine to Raft's FSM interface.
 type replica struct {
 	machine Machine
 	observe func(uint64, []any)
@@ -23,9 +23,9 @@ type replica struct {
 	unreadable func(error) // see Config; may be nil
 
 	applied  atomic.Uint64 // index of the last entry that the machine has seen
-	bytes    atomic.Uint64 // of all entries since the cluster began: the same on every node
-	commands [][]byte      // reused between entries; only Raft's own goroutine applies
-	refused  error         // why the machine refused the last snapshot; at a start, Raft's own error omits the reason
+	bytes    atomic.Uint64 // total size of all entries since the cluster began; the same on every node
+	commands [][]byte      // buffer that is reused between entries; only Raft's own goroutine applies entries
+	refused  error         // why the machine refused the last snapshot; kept because Raft's error at startup omits the reason
 
 	mu sync.RWMutex // guards the machine's state
 }
@@ -52,8 +52,8 @@ func (n *Node) View(f func()) {
 	f()
 }
 
-// Applied returns the last entry of the log that the machine has applied. Within a View it
-// belongs to the state that the View shows.
+// Applied returns the index of the last log entry that the machine has applied. Inside a call of
+// View, the index matches the state that View shows.
 func (n *Node) Applied() uint64 { return n.replica.applied.Load() }
 
 // Apply executes one entry. It panics if it cannot: without the entry, this node's state would

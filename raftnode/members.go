@@ -16,9 +16,9 @@ type Member struct {
 	Peer
 	Voter   bool
 	Leader  bool
-	Health  Health        // as the leader sees it, on other nodes as gossip does; empty: unknown
-	Contact time.Duration // time since it answered this leader; negative: unknown or never
-	Match   uint64        // its log is the leader's up to here; 0: unknown
+	Health  Health        // as the leader sees it or, on other nodes, as gossip does; empty: unknown
+	Contact time.Duration // time since the member last answered this leader; negative: unknown or never
+	Match   uint64        // the member's log matches the leader's up to this index; 0: unknown
 }
 
 // Health is whether a member works.
@@ -42,8 +42,8 @@ const changeTimeout = 10 * time.Second
 // maxPromotionLag is how many entries a non-voter may be behind the leader and still become a voter.
 const maxPromotionLag = 64
 
-// Members returns the latest configuration that this node knows, with the addresses at which it has
-// found members that have moved. Only the leader knows Contact and Match.
+// Members returns the members in the latest Raft configuration that this node knows. A member that
+// was found at a new address has that address. Only the leader fills in Contact and Match.
 func (n *Node) Members() []Member {
 	r := n.raft.Load()
 	if r == nil {
@@ -107,7 +107,7 @@ func (n *Node) otherVoters() (peers []Peer) {
 // voterServers returns the other voters as servers of Raft's configuration.
 func (n *Node) voterServers() (others []raft.Server) {
 	if r := n.raft.Load(); r != nil {
-		for _, s := range configuredServers(r) { // Raft's own list: do not change it
+		for _, s := range configuredServers(r) { // this is Raft's own slice, so do not modify it
 			if s.Suffrage == raft.Voter && s.ID != raft.ServerID(n.self.ID) {
 				others = append(others, s)
 			}
@@ -127,7 +127,8 @@ func (n *Node) findMember(idOrName string) (Member, error) {
 }
 
 // changeMembership makes one membership change. The callback gets the current configuration. Only
-// lockMembership keeps that from changing, because Raft does not expose the index that it would check.
+// the lock from lockMembership keeps the configuration from changing meanwhile. Raft could check
+// the configuration's index instead, but does not expose that index.
 func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error)) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader
@@ -209,14 +210,15 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 	})
 }
 
-// PromoteAbsent gives a vote to a member that this leader cannot reach, but that other voters may need
-// after its death. It refuses unless the other voters that answer remain a majority.
+// PromoteAbsent makes a member a voter although this leader cannot reach it, because the other
+// voters may need its vote if this leader dies. It refuses unless the voters that answer would
+// still be a majority.
 func (n *Node) PromoteAbsent(ctx context.Context, id NodeID) error {
 	if err := n.pollVoters(ctx); err != nil {
 		return err
 	}
 	return n.promoteMember(ctx, id, func(_ *raft.Raft, p Peer) error {
-		voters, live := 2, 1 // this leader and the member
+		voters, live := 2, 1 // voters counts this leader and the absent member; live counts this leader
 		for _, other := range n.otherVoters() {
 			voters++
 			if n.isAlive(other.ID) {
@@ -255,8 +257,8 @@ func (n *Node) promoteMember(ctx context.Context, id NodeID, check func(*raft.Ra
 	return n.reportChange(ctx, "promote", promoted, "now a voter")
 }
 
-// Demote makes a voter a non-voter. It refuses what Remove refuses, and a leader leaves its own
-// demotion to the next one in the same way.
+// Demote makes a voter a non-voter. It refuses in the same cases as Remove. A leader that is to
+// demote itself transfers leadership and returns ErrNotLeader, so that the next leader demotes it.
 func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 	if err := n.pollVoters(ctx); err != nil {
 		return err

@@ -55,8 +55,8 @@ func (s *MembershipServer) Hello(ctx context.Context, r *pb.HelloRequest) (*pb.H
 	}, nil
 }
 
-// statusLine describes a node's state in one line. It leaves out what other nodes answered, because
-// they are asked too.
+// statusLine describes a node's state in one line. It leaves out what other nodes have answered to
+// this node, because the caller asks those nodes itself.
 func statusLine(s Status) string {
 	switch {
 	case s.ClusterID == "":
@@ -71,8 +71,8 @@ func statusLine(s Status) string {
 	}
 }
 
-// Join brings the caller one step closer to being a voter. The caller repeats it until it is
-// one.
+// Join brings the calling node one step closer to being a voter. The node repeats the call until it
+// is a voter.
 func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.JoinReply, error) {
 	if err := checkCallerName(ctx, r.Name); err != nil {
 		return nil, err
@@ -89,7 +89,9 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 	if st.Leads {
 		if err := s.node.mayJoin(NodeID(r.NodeId), r.Name, timingsOf(r.Timings)); err != nil {
 			reply.Why = err.Error()
-			return reply, nil // not an error: the node asks four times a second
+			// report the refusal in the reply, not as an error, because the node asks four times a
+			// second
+			return reply, nil
 		}
 	}
 	voter, err := s.node.admitPeer(ctx, Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address})
@@ -158,7 +160,7 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 	if err := checkHostPort(p.Address); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	m, _ := s.node.findMember(r.NodeId) // it may be new
+	m, _ := s.node.findMember(r.NodeId) // an error only means that the node is not a member yet
 	if m.Voter && !r.Voter {
 		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, run 'weir raft demote %s'", ErrRefused, m.Peer, m.Name))
 	}

@@ -17,7 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// dial returns the membership service of a node, for a caller with that identity.
+// dialMembership returns a client of the node's membership service that presents the given
+// identity.
 func (n *testNode) dialMembership(as *mtls.Node) pb.MembershipClient {
 	conn, err := grpc.NewClient("passthrough:///"+n.addr, grpc.WithTransportCredentials(as.Dialing()))
 	must(n.cluster.t, err)

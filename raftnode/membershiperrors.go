@@ -19,10 +19,12 @@ func (s *MembershipServer) wrongCluster(theirs string) error {
 		reason.WrongCluster, nil)
 }
 
-// toStatus gives each kind of error its code and reason.
+// toStatus converts an error into a gRPC status with the matching code and reason.
 func (s *MembershipServer) toStatus(err error) error {
 	switch {
-	case errors.Is(err, ErrUnknownOutcome): // first, because its cause alone could mean that nothing happened
+	case errors.Is(err, ErrUnknownOutcome):
+		// Check this first. The error may wrap a cause that would wrongly suggest that nothing
+		// happened.
 		return withReason(status.New(codes.Unavailable, err.Error()), reason.UnknownOutcome, nil)
 	case errors.Is(err, ErrNotLeader):
 		leader, _ := s.node.Leader()

@@ -5,7 +5,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics of a node. Gauges of the Raft state are read when scraped.
+// metrics holds a node's Prometheus metrics. Gauges of the Raft state are read when they are
+// scraped.
 type metrics struct {
 	commits  prometheus.Counter
 	bytes    prometheus.Counter

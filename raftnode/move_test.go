@@ -19,7 +19,8 @@ func (n *testNode) takeNewAddress() {
 	must(n.cluster.t, err)
 }
 
-// stoppedCluster returns voters that have committed "before".
+// stoppedCluster returns a cluster of voters that have committed the command "before", and were
+// then killed.
 func stoppedCluster(t *testing.T, size int) *testCluster {
 	c := newTestCluster(t, size, nil)
 	c.startAll()
@@ -85,7 +86,7 @@ func TestMovedNodesElectALeader(t *testing.T) {
 	}
 }
 
-// Two voters know only a member without a vote, which has moved too.
+// Two voters that have moved find each other through a non-voter, although that node has moved too.
 func TestMovedVotersMeetThroughANonvoter(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -116,7 +117,8 @@ func TestMovedVotersMeetThroughANonvoter(t *testing.T) {
 func TestMoveToTheAddressOfAStoppedMemberKeepsThatMember(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
-	for _, down := range []int{0, 2} { // before and after the other in the configuration
+	for _, down := range []int{0, 2} {
+		// the stopped member comes before, and then after, the moved one in Raft's configuration
 		c := stoppedCluster(t, 3)
 		stored := c.nodes[0].node.storedPeers()
 		byID := func(i int) *testNode {
@@ -142,7 +144,7 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 	stored := moved.node.self
 	seeker.takeNewAddress()
 	moved.takeNewAddress()
-	moved.name, moved.tls = "other", c.ca.Issue(t, "other") // with the data of n2
+	moved.name, moved.tls = "other", c.ca.Issue(t, "other") // the node has n2's data, but another name and certificate
 	seeker.start()
 	moved.start()
 	eventually(t, "advice that fits a move", func() error {

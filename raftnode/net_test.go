@@ -14,7 +14,8 @@ type testNet struct {
 	mu     sync.Mutex
 	rate   int // bytes per second of each connection; 0: no limit
 	broken map[string]bool
-	// holdOpen, if set, gets the connections that are closed while they are cut. Their other ends are not told.
+	// holdOpen, if set, receives the connections that are closed while their link is cut. They stay
+	// open, so the other end does not notice the close.
 	holdOpen func(net.Conn)
 	change   chan struct{} // closed, and replaced, when broken changes
 }
@@ -34,7 +35,8 @@ func (n *testNet) set(addr string, broken bool) {
 func (n *testNet) cut(addr string)  { n.set(addr, true) }
 func (n *testNet) heal(addr string) { n.set(addr, false) }
 
-// limitRate makes each connection as slow as a link between sites; 0: not at all.
+// limitRate limits each connection to rate bytes per second, like a link between sites. 0 means no
+// limit.
 func (n *testNet) limitRate(rate int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -51,15 +53,15 @@ func (n *testNet) transferTime(bytes int) time.Duration {
 	return time.Duration(bytes) * time.Second / time.Duration(n.rate)
 }
 
-// isBlocked reports whether packets between the two vanish. The channel is closed when that may have
-// changed.
+// isBlocked reports whether packets between the addresses a and b are dropped. The channel is
+// closed when that may have changed.
 func (n *testNet) isBlocked(a, b string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.broken[a] || n.broken[b], n.change
 }
 
-// dialer opens connections of the node at an address.
+// dialer returns the dial function for the node at the address from.
 func (n *testNet) dialer(from string) DialFunc {
 	return func(ctx context.Context, network, to string) (net.Conn, error) {
 		for {
@@ -81,7 +83,7 @@ func (n *testNet) dialer(from string) DialFunc {
 	}
 }
 
-// testConn stands still while its ends are cut off from each other.
+// testConn is a connection that blocks while the link between its ends is cut.
 type testConn struct {
 	net.Conn
 	net      *testNet
@@ -93,7 +95,7 @@ type testConn struct {
 	deadline time.Time
 }
 
-// awaitLink returns when packets flow.
+// awaitLink returns once the connection's link is not cut.
 func (c *testConn) awaitLink() error {
 	for {
 		blocked, change := c.net.isBlocked(c.from, c.to)

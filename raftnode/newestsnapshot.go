@@ -11,7 +11,7 @@ import (
 // SnapshotInfo describes the newest snapshot on a node's disk. The zero value means that there
 // is none.
 type SnapshotInfo struct {
-	Index uint64 // of the last entry in it
+	Index uint64 // index of the last log entry that the snapshot includes
 	At    time.Time
 }
 
@@ -25,7 +25,7 @@ type newestSnapshot struct {
 func (n *newestSnapshot) reloadInfo() {
 	list, err := n.store.List()
 	if err != nil || len(list) == 0 {
-		return // the next snapshot tries again
+		return // keep the old info; this is called again after the next snapshot
 	}
 	var term, index uint64
 	var ms int64

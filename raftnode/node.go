@@ -18,11 +18,11 @@ import (
 // take over.
 const stopTimeout = 5 * time.Second
 
-// logCache is how many recent entries stay in memory for followers. Under load an entry is 50
-// KB, and a healthy follower is a handful of entries behind.
+// logCache is how many recent log entries stay in memory for followers. Under load an entry has
+// about 50 KB, and a healthy follower is only a few entries behind.
 const logCache = 64
 
-// Node is one member of a Raft cluster. Open, then Run.
+// Node is one member of a Raft cluster. Call Open, then Run.
 type Node struct {
 	config Config
 	self   Peer
@@ -40,14 +40,14 @@ type Node struct {
 	removed   atomic.Bool // the leader says that this node is not a member
 	prober    *prober
 	stream    *transport.Stream
-	wire      *transport.Wire // Raft's messages, once it runs
+	wire      *transport.Wire // carries Raft's messages; set when Raft starts
 	transfers sync.WaitGroup
 	following leaderWatches
 	profiles  *profiles
 	catchUp   *catchUp
-	term      atomic.Pointer[term] // nil: it does not lead
+	term      atomic.Pointer[term] // the term that this node leads; nil: it is not the leader
 	raft      atomic.Pointer[raft.Raft]
-	gossip    atomic.Pointer[gossip.Gossip] // nil: there is none
+	gossip    atomic.Pointer[gossip.Gossip] // nil: gossip is not running
 	metrics   *metrics
 
 	fitness  fitness
@@ -56,9 +56,9 @@ type Node struct {
 
 	mu        sync.Mutex
 	clusterID ClusterID
-	claimed   ClusterID // a cluster being created that this empty node agreed to join
+	claimed   ClusterID // a cluster being created that this node, which has no data yet, agreed to join
 	claimedAt time.Time
-	invited   ClusterID // a cluster that has this empty node among its members
+	invited   ClusterID // a cluster that lists this node as a member although the node has no data yet
 	boot      string    // what the node is doing until Raft runs
 }
 

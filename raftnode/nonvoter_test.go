@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// byHand starts a node without join addresses and adds it.
+// byHand starts a node without join addresses, and adds it to the cluster with AddMember, as an
+// operator would.
 func (c *testCluster) byHand(name string, voter bool) *testNode {
 	c.t.Helper()
 	n := c.add(name)
@@ -25,7 +26,7 @@ func (c *testCluster) byHand(name string, voter bool) *testNode {
 	return n
 }
 
-// unjoined gives n4 no join addresses.
+// unjoined configures a test cluster in which node n4 has no join addresses.
 func unjoined(c *Config) {
 	steady(c)
 	if c.Name == "n4" {
@@ -83,7 +84,8 @@ func TestAddedNonVoterIsNotPromoted(t *testing.T) {
 	c.voters("n1", "n2", "n3", "n4")
 }
 
-// n4 has no vote. It alone answers the leader, which may have been replaced by then.
+// Only the non-voter n4 answers the leader. That must not confirm the leadership, because the
+// voters may have elected another leader.
 func TestMembersWithoutAVoteConfirmNoLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -120,7 +122,8 @@ func TestConfirmedCountsLaterQuestions(t *testing.T) {
 	c.voters("n1", "n2", "n3")
 	leader := c.leader()
 	var begun time.Time
-	eventually(t, "a moment that no answer confirms", func() error { // a heartbeat may come in between
+	eventually(t, "a moment that no answer confirms", func() error {
+		// retry, because a heartbeat may be answered between the two steps
 		begun = time.Now()
 		if leader.node.hasQuorumSince(begun) {
 			return errors.New("confirmed by answers to earlier questions")

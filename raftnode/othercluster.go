@@ -23,7 +23,7 @@ func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
 		err := n.compareOnce(ctx, first, &said)
 		if err != nil {
 			foreign <- err
-			return // and the node never leads
+			return // n.compared may stay open, so a node that has just started never leads
 		}
 		if first {
 			close(n.compared)
@@ -36,8 +36,9 @@ func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
 	}
 }
 
-// awaitClusterComparison waits until the other nodes were asked. Members from before a recovery that come back
-// together could otherwise elect a leader that accepts commands for a moment.
+// awaitClusterComparison waits until the other nodes have been asked which cluster they belong to.
+// Without this wait, members from before a recovery that come back together could elect a leader
+// that briefly accepts commands.
 func (n *Node) awaitClusterComparison(term context.Context) bool {
 	select {
 	case <-n.compared:
@@ -59,7 +60,8 @@ func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeatFilte
 	for _, a := range answers {
 		switch {
 		case a.cluster == "" || a.cluster == own:
-		case identity.IsRecoveryOf(a.cluster, own) && n.raft.Load().LastIndex() == 0: // it has waited for this
+		case identity.IsRecoveryOf(a.cluster, own) && n.raft.Load().LastIndex() == 0:
+			// this node has no log, and was only waiting for its cluster to get a leader
 			n.log.Info("the cluster was recovered; joining it", "cluster", a.cluster)
 			return n.adoptCluster(a.cluster)
 		case identity.IsRecoveryOf(a.cluster, own):

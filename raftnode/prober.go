@@ -17,13 +17,14 @@ type prober struct {
 
 	mu      sync.Mutex
 	running bool
-	last    time.Time // when a voter last confirmed
+	last    time.Time // when another voter last confirmed that its disk works
 }
 
-// probeTimeout limits one round. A disk that takes longer does not count as working.
+// probeTimeout limits one round of disk probes. A disk that takes longer does not count as working.
 const probeTimeout = 800 * time.Millisecond
 
-// startRound starts a round, unless one is under way.
+// startRound starts probing the other voters' disks in the background, unless a round is already
+// running.
 func (p *prober) startRound() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +65,8 @@ func (p *prober) recordConfirmation(at time.Time) {
 	}
 }
 
-// hasConfirmation reports whether a voter has confirmed within the given time.
+// hasConfirmation reports whether another voter has confirmed within the given time that its disk
+// works.
 func (p *prober) hasConfirmation(within time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

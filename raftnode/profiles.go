@@ -61,7 +61,8 @@ func newProfiles(own Profile, log hclog.Logger) *profiles {
 	return &profiles{own: own.sharedTimings(), log: log, seen: map[NodeID]*timings{}}
 }
 
-// recordTimings records the timings that another node sent, and logs a change.
+// recordTimings records the timings that another node sent. It logs when they begin or cease to
+// differ from this node's.
 func (p *profiles) recordTimings(id NodeID, name string, says *timings) {
 	p.mu.Lock()
 	before := p.seen[id]
@@ -75,9 +76,9 @@ func (p *profiles) recordTimings(id NodeID, name string, says *timings) {
 	}
 }
 
-// mismatchedMembers lists the members whose timings differ from this node's. The leader compares all members,
-// a follower only the leader: followers seldom connect to each other, and what they know of
-// each other gets old.
+// mismatchedMembers lists the members whose profile differs from this node's. The leader compares
+// all members. A follower compares only the leader, because followers seldom connect to each other,
+// so what they know of each other is often outdated.
 func (p *profiles) mismatchedMembers(s Status) (found []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

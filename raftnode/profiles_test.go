@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// slower differs from patient, but can run in the same cluster.
+// slower is a profile that differs from the profile patient, but can run in the same cluster.
 var slower = Profile{"slower", 400 * time.Millisecond, 400 * time.Millisecond, 400 * time.Millisecond, time.Second}
 
 // mixedCluster returns a cluster in which each node runs the profile given for its name.
@@ -82,7 +82,7 @@ func TestProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
 		}
 		eventually(t, "a warning", func() error {
 			leader := c.leader()
-			if leader == n { // then it has the others to complain of
+			if leader == n { // as the leader, the changed node warns about both other nodes
 				return leader.checkWarning("node n2 runs profile patient (300 ms), node n3 runs profile patient")
 			}
 			return leader.checkWarning("node n1 runs profile slower (400 ms), this node runs patient (300 ms): " + profileMismatchHint)

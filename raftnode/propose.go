@@ -27,7 +27,7 @@ type proposal struct {
 // batch is the commands of one entry.
 type batch struct {
 	commands []proposal
-	size     int // of their frames
+	size     int // total size of the commands' frames
 }
 
 // proposer combines waiting commands into entries: commands that arrive while earlier entries
@@ -37,11 +37,11 @@ type proposer struct {
 	metrics *metrics
 
 	mu      sync.Mutex
-	waiting []batch // the next entries, the last one still filling
-	count   int     // commands in them
+	waiting []batch // batches for the next entries; the last batch is still filling
+	count   int     // number of commands in waiting
 	bytes   int
 	spare   []proposal
-	open    bool // while commitProposals runs
+	open    bool // true while commitProposals runs
 	closed  bool
 
 	wake  chan struct{}
@@ -243,7 +243,7 @@ func (p *proposer) answerEntry(ctx context.Context, e entryInFlight) {
 	for i := range e.commands {
 		e.commands[i].done(results[i], nil)
 	}
-	clear(results) // Raft's log cache keeps the entry, and the entry its response
+	clear(results) // free the results: Raft's log cache keeps the entry, which refers to them
 }
 
 // awaitEntry returns when the entry is decided or the timeout has passed: Raft has no deadline for an

@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// repeatFilter finds log messages that were logged a short time ago: a node that tries
+// repeatFilter suppresses log messages that were logged a short time ago, so that a node that tries
 // something several times a second does not log each failure.
 type repeatFilter struct {
-	after time.Duration // log the same message again
+	after time.Duration // how long until the same message may be logged again
 
 	mu     sync.Mutex
 	logged map[string]time.Time
@@ -71,7 +71,8 @@ func (l *raftLogger) Warn(msg string, args ...any) {
 	}
 }
 
-// messageKey is a message with its first value, which names the member that it is about.
+// messageKey identifies a log message by its text and its first value, which names the member that
+// the message is about.
 func messageKey(msg string, args []any) string {
 	if len(args) < 2 {
 		return msg

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// lineCount is a log of which only the length counts.
+// lineCount is a writer that only counts the lines written to it.
 type lineCount struct{ lines atomic.Int64 }
 
 func (c *lineCount) Write(p []byte) (int, error) {
@@ -23,7 +23,8 @@ func (c *lineCount) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A resolver's error names the port from which it has asked.
+// A resolver's errors differ in the source port that they name, but count as repeats and are logged
+// once.
 func TestNameThatDoesNotResolveIsLoggedOnce(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -65,7 +66,7 @@ func TestRaftLoggerDropsRepeats(t *testing.T) {
 		if n := log.lines.Load(); n != 102 {
 			t.Errorf("%d lines, want 100 and one for each peer", n)
 		}
-		<-time.After(10 * time.Second) // in the bubble's own time
+		<-time.After(10 * time.Second) // on synctest's fake clock
 		l.Error("failed to heartbeat to", "peer", "n2")
 		if log.lines.Load() != 103 {
 			t.Error("a failure that lasts is not logged again")

@@ -103,7 +103,8 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 	snapshots := &watchedSnapshots{SnapshotStore: n.store.Snapshots}
 	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.store.Stable(), snapshots, n.wire)
 	if err != nil {
-		if n.replica.refused == nil && snapshots.tried.Load() && n.Applied() == 0 { // Raft could restore none
+		if n.replica.refused == nil && snapshots.tried.Load() && n.Applied() == 0 {
+			// Raft tried the snapshots and could restore none
 			err = storage.ExplainStore("read snapshots in", n.store.SnapshotPath(), err)
 		}
 		return nil, cmp.Or(n.replica.refused, err)
@@ -145,7 +146,7 @@ func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	p := n.config.Profile
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = p.Heartbeat, p.Election, p.Lease
 	c.CommitTimeout = 100 * time.Millisecond
-	if p == Default { // with its heartbeats, an idle leader would take over 2 % of a core
+	if p == Default { // otherwise these checks and the heartbeats would cost an idle leader over 2% of a core
 		c.CommitTimeout *= 2
 	}
 	c.LocalID = raft.ServerID(n.self.ID)

@@ -17,7 +17,7 @@ func randomCommand(size int) string {
 	return string(b)
 }
 
-// catchesUp waits until a node has so many commands.
+// catchesUp waits until the node has applied the given number of commands.
 func (n *testNode) catchesUp(commands int) {
 	n.cluster.t.Helper()
 	eventually(n.cluster.t, n.name+" to catch up", func() error {
@@ -32,7 +32,7 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Run("log", func(t *testing.T) {
 		t.Parallel()
-		c := newTestCluster(t, 3, nil) // whose calls may last for a second
+		c := newTestCluster(t, 3, nil) // in this profile, a call between nodes times out after a second
 		c.startAll()
 		late := c.followers(c.leader())[0]
 		late.kill()

@@ -13,8 +13,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// A snapshot file is a header (magic, version, index of the last entry in it,
-// bytes of all entries up to there) and the machine's state, compressed.
+// A snapshot file is a header followed by the machine's state, compressed. The header has this
+// magic with the version, the index of the last entry in the snapshot, and the total size of all
+// entries up to that index.
 var snapshotMagic = [8]byte{'W', 'E', 'I', 'R', 'S', 'N', 'P', 1}
 
 type snapshotHeader struct {
@@ -30,7 +31,7 @@ func (h snapshotHeader) encodeHeader() []byte {
 	return binary.BigEndian.AppendUint64(b, h.bytes)
 }
 
-// openSnapshot reads the header and returns the state behind it.
+// openSnapshot reads a snapshot's header, and returns it with a reader of the decompressed state.
 func openSnapshot(r io.Reader) (h snapshotHeader, state io.ReadCloser, err error) {
 	var b [headerSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -49,9 +50,9 @@ func openSnapshot(r io.Reader) (h snapshotHeader, state io.ReadCloser, err error
 
 // persistOptions describe how a snapshot is written.
 type persistOptions struct {
-	dir  string          // of the snapshot store
+	dir  string          // directory of the snapshot store
 	rate int64           // bytes per second
-	stop <-chan struct{} // closed when the node stops: the snapshot is given up
+	stop <-chan struct{} // closed when the node stops, which aborts the snapshot
 }
 
 // persister writes one snapshot in the background.
@@ -106,13 +107,13 @@ const encodeRate = 64 << 20
 // encodeChunkBytes is how many bytes are encoded between pauses: a few milliseconds of work.
 const encodeChunkBytes = 256 << 10
 
-// Slowly returns a writer that pauses like that of a snapshot, for other work on a whole state.
-// It fails once stop is closed.
+// Slowly returns a writer that is throttled like the encoding of a snapshot, for other work that
+// reads a whole state. Writes fail once stop is closed.
 func Slowly(to io.Writer, stop <-chan struct{}) io.Writer {
 	return pausingWriter{to, &pacer{rate: encodeRate, begun: time.Now(), stop: stop}}
 }
 
-// pausingWriter is a writer that pauses.
+// pausingWriter is a writer that pauses to stay within its pacer's rate.
 type pausingWriter struct {
 	to    io.Writer
 	pacer *pacer
@@ -130,12 +131,13 @@ func (s pausingWriter) Write(p []byte) (int, error) {
 type pacer struct {
 	rate  int64 // bytes per second
 	begun time.Time
-	stop  <-chan struct{} // closed: give up
+	stop  <-chan struct{} // closed to abort the work
 	done  int64
-	owed  int64 // since the last wait
+	owed  int64 // bytes since the last wait
 }
 
-// throttleBytes counts n bytes, and waits after each portion.
+// throttleBytes counts n bytes of work. Whenever portion bytes have accumulated, it waits until the
+// average is back down to the rate.
 func (p *pacer) throttleBytes(n, portion int64) error {
 	p.done += n
 	p.owed += n
@@ -152,13 +154,13 @@ func (p *pacer) throttleBytes(n, portion int64) error {
 }
 
 // syncChunkBytes is how much of a snapshot is synced at once. A single large sync at the end would
-// delay those of the Raft log.
+// delay the syncs of the Raft log.
 const syncChunkBytes = 2 << 20
 
 // pacedWriter writes no faster than its rate, and syncs small portions.
 type pacedWriter struct {
 	to       io.Writer
-	file     string // the file behind to
+	file     string // path of the file that the writer "to" writes
 	pace     pacer
 	unsynced int64
 }

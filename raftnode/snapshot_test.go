@@ -53,7 +53,7 @@ func TestNodeThatCannotReadItsSnapshotSaysWhy(t *testing.T) {
 	n.start()
 	select {
 	case err := <-n.ended:
-		n.ended <- nil // for the cleanup
+		n.ended <- nil // the test's cleanup reads this channel again
 		if !errors.Is(err, errUpgrade) {
 			t.Fatalf("it ended with: %v", err)
 		}
@@ -74,7 +74,7 @@ func TestDamagedSnapshotsAreReported(t *testing.T) {
 	must(t, os.WriteFile(state, []byte("damaged"), 0o600))
 	n.start()
 	err := <-n.ended
-	n.ended <- nil // for the cleanup
+	n.ended <- nil // the test's cleanup reads this channel again
 	if err == nil || !strings.Contains(err.Error(), filepath.Dir(filepath.Dir(state))) || !strings.Contains(err.Error(), ResetHint) {
 		t.Errorf("it ended with: %v", err)
 	}
@@ -129,7 +129,7 @@ func TestSnapshotAfterAConfigurationEntry(t *testing.T) {
 	c.propose("a")
 	c.add("n2").start()
 	c.voters("n1", "n2")
-	// A node lists a member before it has applied the change.
+	// Retry, because a node lists a new member before it has applied the change.
 	eventually(t, "a snapshot", func() error { return c.leader().node.SnapshotNow(t.Context()) })
 }
 

@@ -15,18 +15,18 @@ type Status struct {
 	ClusterID ClusterID
 
 	State       string // leader, follower, candidate; joining, waiting before Raft runs; stopped
-	Leads       bool   // leads, and has applied all entries of earlier terms
+	Leads       bool   // the node is the leader, and has applied all entries of earlier terms
 	Term        uint64
 	Leader      Peer // empty: none is known
 	LastIndex   uint64
-	Applied     uint64 // handed to the machine, which may be some microseconds behind
+	Applied     uint64 // last index handed to the machine, which may be some microseconds behind
 	Commit      uint64
 	LastContact time.Duration // time since the last contact with the leader; 0 on the leader; -1: never
 	Voters      int
 	Members     []Member
 
-	Ready bool   // it can serve: reads and, through the leader, writes
-	Why   string // why it is not ready, and what to do
+	Ready bool   // the node can serve reads and, through the leader, writes
+	Why   string // why the node is not ready, and what to do
 
 	Disk string // what is wrong with the node's disk now; empty: nothing
 

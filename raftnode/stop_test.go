@@ -16,15 +16,15 @@ import (
 type asked struct {
 	command string
 	answers atomic.Int32
-	err     error // valid when answered
+	err     error // valid once the proposal has been answered
 }
 
-// flood proposes to one node from several callers, a window of commands each,
-// until the node has been stopped.
+// flood proposes commands to one node from several goroutines, each with a limited number in
+// flight, until the node has been stopped.
 type flood struct {
 	node         *testNode
 	callers      sync.WaitGroup
-	acknowledged atomic.Int64 // acknowledged
+	acknowledged atomic.Int64 // number of proposals that succeeded
 
 	mu  sync.Mutex
 	all []*asked
@@ -55,12 +55,12 @@ func (f *flood) propose(node *Node, caller string) {
 		node.ProposeAsync([]byte(a.command), func(_ any, err error) {
 			switch {
 			case a.answers.Add(1) > 1:
-				return // reported below
+				return // verify reports the second answer
 			case err == nil:
 				f.acknowledged.Add(1)
 			case errors.Is(err, ErrClosed):
 				once.Do(func() { close(closed) })
-			case errors.Is(err, ErrNotLeader): // and so for the next million, until the node has stopped
+			case errors.Is(err, ErrNotLeader): // all further proposals get the same error until the node has stopped
 				a.err = err
 				time.AfterFunc(10*time.Millisecond, func() { <-window })
 				return

@@ -16,18 +16,20 @@ import (
 
 // Survivor is the data of a stopped node whose cluster has permanently lost its majority.
 type Survivor struct {
-	Self    Peer // the address is the one that the members know
+	Self    Peer // has the address at which the other members know this node
 	Cluster ClusterID
-	Members []Member // by the newest configuration in the log
+	Members []Member // the members in the newest configuration in the log
 
 	Last     uint64 // the last entry of the log
-	LastTerm uint64 // its term
+	LastTerm uint64 // the term of that entry
 	Snapshot uint64 // the last entry in the newest readable snapshot; 0: there is none
 	// Committed is the newest entry that is known to be committed. Commands after it may never
 	// have been acknowledged.
 	Committed uint64
 
-	lastElection uint64 // the newest entry with which a leader began its term; 0: none after the snapshot
+	// index of the newest no-op entry, with which a leader begins its term; 0: none after the
+	// snapshot
+	lastElection uint64
 
 	node  *Node
 	close func() error
@@ -37,7 +39,7 @@ type Survivor struct {
 // machine. The configuration must have DataDir; Name and Advertise are used if the
 // node is no longer a member. The caller closes the survivor.
 func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
-	c.ApplyObserver, c.Unreadable = nil, nil // they are for a running node
+	c.ApplyObserver, c.Unreadable = nil, nil // these callbacks are only for a running node
 	c.setDefaults()
 	if !storage.HasNodeID(c.DataDir) {
 		return nil, configError("%s has no node's data: check --data-dir; if a reset or recovery was interrupted here, run 'weir server reset --force'", c.DataDir)
@@ -65,7 +67,8 @@ func (s *Survivor) loadState(state *replica) (err error) {
 	}
 	defer func() {
 		p := recover()
-		if what, ok := p.(string); ok { // an entry that this program cannot apply
+		if what, ok := p.(string); ok {
+			// replica.Apply panics with a string for an entry that this program cannot apply
 			err = errors.New(what)
 		} else if p != nil {
 			panic(p)
@@ -117,7 +120,8 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 	if err != nil {
 		return storage.ExplainStore("read log store", path, err)
 	}
-	inFlight := make([]uint64, 0, maxEntriesInFlight+1) // the newest commands
+	// indexes of the newest command entries, which may not be committed
+	inFlight := make([]uint64, 0, maxEntriesInFlight+1)
 	for index := s.Snapshot + 1; index <= last; index++ {
 		var l raft.Log
 		if err := log.GetLog(index, &l); err != nil {
@@ -132,7 +136,9 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 			state.Apply(&l)
 			inFlight = append(inFlight, index)
 			if len(inFlight) > maxEntriesInFlight {
-				s.Committed = inFlight[0] // the leader proposes the next one only after that
+				// The leader has at most maxEntriesInFlight uncommitted entries, so the oldest of
+				// these was committed.
+				s.Committed = inFlight[0]
 				inFlight = append(inFlight[:0], inFlight[1:]...)
 			}
 		}
@@ -147,7 +153,8 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 // Follow. If Recover is interrupted, it can be repeated.
 func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, error) {
 	n := s.node
-	// The id comes first: with the old one, this node could lead at the same time as an old member.
+	// Store the new cluster id first. With the old id, this node could lead at the same time as an
+	// old member.
 	next := s.recoveredClusterID()
 	if err := n.store.SetClusterID(next); err != nil {
 		return "", err
@@ -169,14 +176,15 @@ func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, erro
 	for i, l := range entries {
 		l.Index, l.Term, l.AppendedAt = s.Last+1+uint64(i), term, time.Now()
 	}
-	if err := n.store.OfflineLog().StoreLogs(entries); err != nil { // all or none
+	if err := n.store.OfflineLog().StoreLogs(entries); err != nil { // stores all entries or none
 		return "", storage.ExplainStore("write log store", n.store.LogPath(), err)
 	}
 	return next, nil
 }
 
-// recoveredClusterID returns the id that a recovery gives the cluster. If the node has not led since it was last
-// recovered, this only repeats that recovery and keeps its id: the other survivors can follow one recovery, not two.
+// recoveredClusterID returns the id that a recovery gives the cluster. If the node has not led
+// since it was last recovered, the recovery is only a repeat and the id stays the same. This
+// matters because the other survivors can follow one recovery, but not two.
 func (s *Survivor) recoveredClusterID() ClusterID {
 	kept, ok := identity.RecoveredOn(s.Cluster, s.Self.ID)
 	if ok && max(s.Snapshot, s.lastElection) <= kept.Index {
@@ -185,9 +193,10 @@ func (s *Survivor) recoveredClusterID() ClusterID {
 	return identity.AfterRecovery(s.Cluster, s.Self.ID, LogEnd{Term: s.LastTerm, Index: s.Last})
 }
 
-// Follow closes the survivor and resets it for a cluster that was recovered on another node. It
-// returns where the old data is. The node keeps its id, under which that cluster waits for it:
-// that is safe, since it has neither voted nor acknowledged an entry there.
+// Follow closes the survivor and resets it, so that it joins a cluster that was recovered on
+// another node. It returns the directory with the old data. The node keeps its id, because the
+// recovered cluster expects it under that id. That is safe, since the node has neither voted nor
+// acknowledged an entry in the recovered cluster.
 func (s *Survivor) Follow(recovered ClusterID, now time.Time) (kept string, err error) {
 	if err := s.Close(); err != nil {
 		return "", err

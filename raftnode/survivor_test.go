@@ -58,7 +58,7 @@ func TestRecoverALostMajority(t *testing.T) {
 			if len(n.terms) > 0 {
 				t.Errorf("%s has led with its old data", n.name)
 			}
-			_ = n.shutdown() // the same error
+			_ = n.shutdown() // shutdown returns the error that was checked above
 			_, err = Reset(n.dir, time.Now())
 			must(t, err)
 			n.start()
@@ -141,7 +141,8 @@ func TestRepeatedRecoveryCountsOnce(t *testing.T) {
 	}
 }
 
-// A survivor that has copied the log only up to the recovery is a voter there, but must go on asking for its vote.
+// A survivor that has copied the log only up to the recovery finds itself listed as a voter. That
+// configuration is outdated, so it must keep asking to be promoted.
 func TestVoteFromBeforeARecoveryDoesNotCount(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
-// newTerms of a node that is never asked for anything but its metrics.
+// testTerms returns terms for a stub node that has only a logger, metrics and contacts.
 func testTerms(lead func(context.Context) error) *terms {
 	return newTerms(&Node{log: nodetest.Logger("t"), metrics: newMetrics(nil), contacts: &contacts{}}, lead)
 }
@@ -27,7 +27,7 @@ func TestTermWaitsForTheOneBefore(t *testing.T) {
 	first := c.leader()
 	term := <-first.terms
 
-	// Its work outlives the term: what comes next must wait for it.
+	// The leader's work outlives its term. The next term's work must wait for it.
 	var running atomic.Int32
 	release := make(chan struct{})
 	next := testTerms(nil)
@@ -124,7 +124,7 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 		end := <-works
 		if i == 0 {
 			for _, n := range c.followers(first) {
-				n.faults.Stall() // it can neither vote nor stand
+				n.faults.Stall() // with a stalled disk, the node can neither vote nor stand for election
 			}
 		}
 		if !first.node.Status().Leads {
@@ -151,7 +151,8 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 		}
 	})
 	eventually(t, "a handover", func() error {
-		if first.node.Status().Term == term.number { // it may win the election that follows
+		if first.node.Status().Term == term.number {
+			// compare terms, because the same node may win the election that follows
 			return errors.New("the first term goes on")
 		}
 		return nil

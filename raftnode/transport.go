@@ -28,8 +28,8 @@ func NewMux(tcp net.Listener, config *tls.Config, log hclog.Logger, audit func(r
 // Handlers find the client's certificate, if any, in the peer's credentials.TLSInfo.
 func ServerCredentials() credentials.TransportCredentials { return transport.ServerCredentials() }
 
-// NewAdmission returns a limit for handshakes, or other work of about a millisecond, that leaves
-// most of each processor to heartbeats and commits.
+// NewAdmission returns a rate limiter for handshakes, or for other work of about a millisecond. Its
+// rate leaves most of each processor free for heartbeats and commits.
 func NewAdmission() *rate.Limiter { return transport.NewAdmission() }
 
 func (n *Node) newStream() *transport.Stream {
@@ -55,8 +55,9 @@ func (n *Node) newWire() *transport.Wire {
 	}
 }
 
-// shouldSkipElection reports whether this node has just stepped down because of its disk. It is the first
-// to notice that there is no leader, so it would keep winning. The others need up to three timeouts.
+// shouldSkipElection reports whether this node has just stepped down because of its disk, and so
+// should not stand for election. It is the first to notice that there is no leader, so it would
+// keep winning. The other nodes need up to three election timeouts to start an election.
 func (n *Node) shouldSkipElection() bool {
 	return time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election
 }

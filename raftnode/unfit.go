@@ -11,8 +11,8 @@ var errUnfit = errors.New("this node's state cannot be trusted")
 // fitness records whether the node's state can be trusted.
 type fitness struct {
 	mu    sync.Mutex
-	why   string        // why not; empty: it can
-	ended chan struct{} // closed when that changes while the node runs
+	why   string        // why the state cannot be trusted; empty: it can
+	ended chan struct{} // closed if the node becomes unfit while it runs
 }
 
 // Distrust makes this node unfit to serve and to lead until it is reset, also after a restart. It
@@ -35,8 +35,8 @@ func (n *Node) Unfit() string {
 	return n.fitness.why
 }
 
-// whileFit ends the leader's work when the node becomes unfit, and does not begin it on an unfit
-// node: the node then transfers leadership.
+// whileFit wraps the leader's work so that it ends when the node's state can no longer be trusted,
+// and does not begin on such a node. The node then transfers leadership.
 func (n *Node) whileFit(lead func(context.Context) error) func(context.Context) error {
 	return func(term context.Context) error {
 		if n.Unfit() != "" {

@@ -65,8 +65,8 @@ func (v *verifier) serveRounds(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// verifyTimeout limits one round. A leader that no majority confirms for so long has lost its
-// lease long ago.
+// verifyTimeout limits one round of confirming the leadership. A leader that no majority confirms
+// within this time has long since lost its lease.
 const verifyTimeout = 5 * time.Second
 
 // verifyRound has Raft contact the other members, then counts the answers itself, because Raft also counts

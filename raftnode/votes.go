@@ -30,12 +30,14 @@ func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// idOfKnownVoter returns the candidate's id if this node knows it as a voter, and otherwise that of any voter.
+// idOfKnownVoter returns the candidate's id if this node knows it as a voter, and otherwise the id
+// of any voter.
 //
-// The library refuses a candidate whose promotion this node has missed. If only that candidate has the
-// whole log, nobody can win an election. The Raft algorithm needs no such check: a candidate that
-// was really demoted or removed lacks that entry, and loses because of its log. The library uses
-// the id for this check alone, and records the vote under the candidate's address.
+// hashicorp/raft refuses a candidate whose promotion this node has missed. If only that candidate
+// has the whole log, nobody can win an election. The Raft algorithm needs no such check: a
+// candidate that was really demoted or removed lacks the entry for that change, and loses because
+// its log is behind. The library uses the id for this check alone, and records the vote under the
+// candidate's address.
 func idOfKnownVoter(r *raft.Raft, candidate []byte) []byte {
 	servers := configuredServers(r)
 	isVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter }

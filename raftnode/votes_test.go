@@ -30,7 +30,8 @@ func TestNodeVotesForACandidateWhosePromotionItMissed(t *testing.T) {
 	c.converge("before", "after")
 }
 
-// A member gets a vote while the leader cannot reach it, and uses it although it has never heard of that.
+// A member is promoted while the leader cannot reach it. After the leader dies, the member votes,
+// although it never heard of its promotion.
 func TestAbsentMemberVotesOnceTheLeaderIsDead(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

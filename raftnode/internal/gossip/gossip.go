@@ -27,7 +27,7 @@ import (
 // Config describes a node's part in gossip.
 type Config struct {
 	Self    identity.Peer
-	Version string                 // announced to the others
+	Version string                 // this node's version, announced to the other nodes
 	Members func() []identity.Peer // the other members of the cluster
 
 	Listen string   // host:port, TCP and UDP; empty: the host of Self, port 7946
@@ -47,11 +47,11 @@ type Config struct {
 type Gossip struct {
 	config Config
 	seeds  []string // gossip addresses to join
-	port   int      // of gossip on all machines
+	port   int      // the gossip port, which is the same on all machines
 	list   *memberlist.Memberlist
 	keys   *keyring
 
-	unresolved map[string]bool // names; only Run uses it
+	unresolved map[string]bool // host names whose last look-up failed; only Run uses this map
 
 	mu   sync.Mutex
 	seen map[identity.NodeID]gossipPeer
@@ -97,7 +97,8 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	if host, err = resolveHost(host); err != nil {
 		return nil, err
 	}
-	if isAdvertisedName && !isLocalAddress(host) { // as behind NAT
+	if isAdvertisedName && !isLocalAddress(host) {
+		// the name resolves to an address that this machine does not have, as behind NAT
 		host = "0.0.0.0"
 	}
 	advertise, _, err := net.SplitHostPort(config.Self.Address)
@@ -117,7 +118,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	if config.WAN {
 		c = memberlist.DefaultWANConfig()
 	}
-	c.TCPTimeout = config.CallTimeout // a node that stops waits for a call that has begun
+	c.TCPTimeout = config.CallTimeout // keep this short, because stopping waits for a call in progress
 	c.Name = string(g.config.Self.ID)
 	c.BindAddr, c.BindPort = host, port
 	c.AdvertiseAddr, c.AdvertisePort = advertise, port
@@ -143,7 +144,7 @@ func gossipAddress(config *Config) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// resolveHost returns one IP address of a host, of version 4 if it has one. Gossip uses no names,
+// resolveHost returns one IP address of a host, preferring IPv4. memberlist accepts no host names,
 // and would listen on all interfaces if it were given one.
 func resolveHost(host string) (string, error) {
 	ips, err := dial.LookUp(context.Background(), host)
@@ -179,7 +180,7 @@ func (g *Gossip) knownAddresses() []string {
 // missingAddresses returns the IP addresses of known nodes that this node does not see.
 func (g *Gossip) missingAddresses(ctx context.Context) (addresses []string) {
 	seen := map[string]bool{}
-	for _, m := range g.list.Members() { // the dead are not among them
+	for _, m := range g.list.Members() { // Members leaves out dead nodes
 		seen[m.Address()] = true
 	}
 	for _, a := range g.knownAddresses() {
@@ -199,8 +200,9 @@ func (g *Gossip) missingAddresses(ctx context.Context) (addresses []string) {
 	return addresses
 }
 
-// A node that sees no other looks for them every second, otherwise every ten seconds:
-// after a long partition each side believes the other dead and would not contact it again.
+// How often a node tries to join known nodes that it does not see: every second while it sees no
+// other node, and otherwise every ten seconds. Without this, the two sides of a long partition
+// would consider each other dead and never make contact again.
 const (
 	rejoinInterval = time.Second
 	healInterval   = 10 * rejoinInterval
@@ -234,7 +236,7 @@ func (g *Gossip) joinMissing(ctx context.Context) {
 	}
 }
 
-// Stop tells the others that this node leaves, and closes its ports.
+// Stop tells the other nodes that this node is leaving, and closes its ports.
 func (g *Gossip) Stop() {
 	err := errors.Join(g.list.Leave(time.Second), g.list.Shutdown())
 	if err != nil {
@@ -242,7 +244,7 @@ func (g *Gossip) Stop() {
 	}
 }
 
-// LivePeers returns the others that are not gone.
+// LivePeers returns the other nodes that have neither left nor been declared dead, sorted by id.
 func (g *Gossip) LivePeers() []identity.Peer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -258,8 +260,9 @@ func (g *Gossip) LivePeers() []identity.Peer {
 
 // IsAlive reports whether a node is alive, and whether gossip knows that at all.
 func (g *Gossip) IsAlive(id identity.NodeID) (alive, known bool) {
-	for _, m := range g.list.Members() { // the dead are not among them
-		if identity.NodeID(m.Name) == id { // memberlist does not report which nodes it suspects
+	for _, m := range g.list.Members() { // Members leaves out dead nodes
+		if identity.NodeID(m.Name) == id {
+			// a suspected node counts as alive, because memberlist does not report suspicion
 			return true, true
 		}
 	}

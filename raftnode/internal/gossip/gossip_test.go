@@ -67,7 +67,7 @@ func (h *partitionedTransport) isCutOff(address string) bool {
 
 func (h *partitionedTransport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	if h.isCutOff(to.Addr) {
-		return time.Now(), nil // it is lost
+		return time.Now(), nil // drop the packet
 	}
 	return h.NetTransport.WriteToAddress(b, to)
 }
@@ -126,7 +126,7 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 	see(4)
 	split.Store(true)
 	see(2)
-	gone := time.After(2 * time.Second) // until nobody speaks to the dead any more
+	gone := time.After(2 * time.Second) // wait until memberlist stops gossiping to the nodes that it considers dead
 	<-gone
 	split.Store(false)
 	see(4)

@@ -19,7 +19,7 @@ import (
 type keyring struct {
 	file string
 
-	mu   sync.Mutex // one change at a time
+	mu   sync.Mutex // serializes changes of the keys
 	ring *memberlist.Keyring
 }
 
@@ -50,7 +50,8 @@ func keyIndex(keys [][]byte, id string) int {
 	return slices.IndexFunc(keys, func(key []byte) bool { return gossipkey.ID(key) == id })
 }
 
-// ChangeKeys makes a change on disk, then in memory. Repeating a change does nothing.
+// ChangeKeys adds, activates or removes a gossip key, first on disk and then in memory. Repeating a
+// change does nothing.
 func (g *Gossip) ChangeKeys(r *pb.ChangeGossipKeysRequest) error {
 	k := g.keys
 	k.mu.Lock()

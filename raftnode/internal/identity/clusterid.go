@@ -9,15 +9,17 @@ import (
 	"github.com/google/uuid"
 )
 
-// ClusterID is a UUID made with the cluster. Each recovery from a lost majority adds a mark to
-// it, ".N-RANDOM-TERM-INDEX", with the number of recoveries and the last entry that was kept.
-// Members from before a recovery thus belong to another cluster and cannot outvote the recovered
-// one when they come back. The random part keeps two members apart that were both recovered.
-// It ends with the beginning of the recovered node's id, unless release 0.4.0 or an earlier one made it.
+// ClusterID is a UUID that is generated when the cluster is created. After a recovery from a lost
+// majority, it has the suffix ".N-RANDOM-TERM-INDEX". N is the number of recoveries, and TERM and
+// INDEX identify the last log entry that was kept. Members from before a recovery therefore belong
+// to another cluster, and cannot outvote the recovered cluster when they come back.
+//
+// RANDOM gives different ids to two members that were recovered separately. It ends with the first
+// characters of the recovered node's id, except in ids made by release 0.4.0 or earlier.
 type ClusterID string
 
-// Origin is the id without the mark of a recovery. Workers and clients know the cluster by it,
-// so that they need not notice a recovery.
+// Origin returns the id without the suffix that a recovery adds. Workers and clients identify the
+// cluster by its origin, so a recovery does not affect them.
 func (c ClusterID) Origin() string {
 	origin, _, _ := strings.Cut(string(c), ".")
 	return origin
@@ -27,11 +29,11 @@ func (c ClusterID) Origin() string {
 func RecoveryCount(c ClusterID) int {
 	_, mark, _ := strings.Cut(string(c), ".")
 	number, _, _ := strings.Cut(mark, "-")
-	n, _ := strconv.Atoi(number) // 0 without a mark
+	n, _ := strconv.Atoi(number) // 0 if the id has no recovery suffix
 	return n
 }
 
-// IsValid reports whether c is a UUID, with or without the mark of a recovery.
+// IsValid reports whether c is a UUID, with or without a recovery suffix.
 func IsValid(c ClusterID) bool {
 	return uuid.Validate(c.Origin()) == nil && (string(c) == c.Origin() || RecoveryCount(c) > 0)
 }
@@ -50,7 +52,8 @@ func RecoveredOn(c ClusterID, node NodeID) (kept LogEnd, ok bool) {
 	return kept, err == nil && strings.HasPrefix(string(node), nodePrefix)
 }
 
-// RecoveredFrom reports whether one recovery has made c of old, and how much of the log it kept.
+// RecoveredFrom reports whether c is the result of exactly one recovery of the cluster old, and
+// returns the last log entry that the recovery kept.
 func (c ClusterID) RecoveredFrom(old ClusterID) (kept LogEnd, ok bool) {
 	mark, ok := strings.CutPrefix(string(c), fmt.Sprintf("%s.%d-", old.Origin(), RecoveryCount(old)+1))
 	_, end, _ := strings.Cut(mark, "-")
@@ -69,10 +72,11 @@ func IsRecoveryOf(c, old ClusterID) bool {
 	return c.Origin() == old.Origin() && RecoveryCount(c) > RecoveryCount(old)
 }
 
-// LogEnd is the last entry of a log.
+// LogEnd is the term and index of the last entry of a log.
 type LogEnd struct{ Term, Index uint64 }
 
-// After compares two logs as Raft does in an election.
+// After reports whether a log that ends at e is more up to date than one that ends at other, by the
+// rule of Raft's elections.
 func (e LogEnd) After(other LogEnd) bool {
 	return e.Term > other.Term || (e.Term == other.Term && e.Index > other.Index)
 }

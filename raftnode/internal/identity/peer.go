@@ -19,9 +19,9 @@ type Peer struct {
 	Address string // host:port
 }
 
-// RaftAddress returns the peer's address in the Raft configuration, NAME@HOST:PORT/ID. It tells
-// every node the name, and the dialer the id, so that a node that lost its disk cannot be mistaken for
-// the old one.
+// RaftAddress returns the peer's address in the Raft configuration, NAME@HOST:PORT/ID. This form
+// gives every node the peer's name. It also gives the dialer the id to expect, so that a node that
+// lost its disk is not mistaken for the member that it was before.
 func RaftAddress(p Peer) raft.ServerAddress {
 	return raft.ServerAddress(p.Name + "@" + p.Address + "/" + string(p.ID))
 }

@@ -6,7 +6,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// DefaultLogStore is the log store of a node that names none.
+// DefaultLogStore is the log store that a node uses unless its configuration names another.
 const DefaultLogStore = Bolt
 
 // errKeyNotFound is a stable store's answer for a key that was never set.

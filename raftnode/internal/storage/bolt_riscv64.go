@@ -9,8 +9,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// DefaultLogStore is the log store of a node that names none. raft-boltdb imports a library that
-// does not compile for riscv64, so there is no bolt log store here.
+// DefaultLogStore is the log store that a node uses unless its configuration names another.
+// raft-boltdb imports a library that does not compile for riscv64, so there is no bolt log store
+// here.
 const DefaultLogStore = WAL
 
 // errKeyNotFound is a stable store's answer for a key that was never set. Raft compares its text.

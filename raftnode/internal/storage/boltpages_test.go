@@ -20,7 +20,7 @@ func TestCycleOfBoltPagesIsRefused(t *testing.T) {
 	must(t, err)
 	for page := range slices.Chunk(content, os.Getpagesize()) {
 		if binary.NativeEndian.Uint16(page[8:]) == branchPageFlag {
-			copy(page[pageHeaderSize+8:], page[:8]) // its first child is the page itself
+			copy(page[pageHeaderSize+8:], page[:8]) // make the page its own first child
 		}
 	}
 	must(t, os.WriteFile(file, content, 0o600))

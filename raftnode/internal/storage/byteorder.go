@@ -35,11 +35,12 @@ const (
 	maxTreeDepth = 64
 )
 
-// convertingSuffix marks the file that replaces a bolt file once it is complete.
+// convertingSuffix ends the name of the temporary file that a conversion writes. That file replaces
+// the bolt file once it is complete.
 const convertingSuffix = ".converting"
 
-// foreignBolt is the content of a bolt file in any byte order. Its methods panic on a file whose
-// positions point beyond its end.
+// foreignBolt is the content of a bolt file in either byte order. Its methods panic if an offset in
+// the file points beyond its end.
 type foreignBolt struct {
 	data     []byte
 	order    binary.ByteOrder
@@ -126,7 +127,7 @@ func (f *foreignBolt) findRoot() (root []byte, err error) {
 	return root, nil
 }
 
-// rootPage returns the first page of a bucket, and whatever follows it.
+// rootPage returns the data from the start of a bucket's root page onwards.
 func (f *foreignBolt) rootPage(bucket []byte) []byte {
 	if id := f.order.Uint64(bucket); id != 0 {
 		return f.data[id*f.pageSize:]

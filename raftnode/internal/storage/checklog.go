@@ -10,8 +10,9 @@ import (
 )
 
 // checkLog reads the whole log. It refuses a log that has damaged entries, has a gap after the
-// newest snapshot, or ends before the minimum last index. It deletes entries that an installed snapshot has
-// replaced, and returns where the log and the newest snapshot end.
+// newest snapshot, or ends before floor, an index that the log is known to have reached. It deletes
+// entries that an installed snapshot has replaced, and returns the last indexes of the log and of
+// the newest snapshot.
 func checkLog(path string, store raft.LogStore, snapshots raft.SnapshotStore, floor uint64) (last, snapshot uint64, err error) {
 	defer faultsAsPanics()()
 	defer recoverCorruption(path, &err)
@@ -67,9 +68,9 @@ func logRange(store raft.LogStore) (first, last uint64, err error) {
 	return first, last, err
 }
 
-// readLog reads every entry and returns the first one that the node still needs. Entries before
-// it were replaced by a snapshot of the leader; they are still there if the node was killed
-// before it deleted them, or ran a release that did not.
+// readLog reads every entry and returns the index of the first entry that the node still needs.
+// Earlier entries were replaced by a snapshot from the leader. They are still present if the node
+// was killed before it deleted them, or ran a release that did not delete them.
 func readLog(store raft.LogStore, first, last, snapshot uint64) (needed uint64, err error) {
 	needed = first
 	for index := max(first, 1); index <= last; index++ {

@@ -34,7 +34,8 @@ func entryChecksum(l *raft.Log, extensions []byte) uint32 {
 
 func (s checkedLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs stores copies, because the entries themselves are being sent to followers.
+// StoreLogs adds the checksums to copies of the entries, because Raft is sending the originals to
+// followers.
 func (s checkedLog) StoreLogs(logs []*raft.Log) error {
 	copies, pointers := make([]raft.Log, len(logs)), make([]*raft.Log, len(logs))
 	for i, l := range logs {

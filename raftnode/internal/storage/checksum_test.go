@@ -32,7 +32,8 @@ func TestChecksumCoversAnEntry(t *testing.T) {
 	if string(got.Extensions) != "more" || string(entry.Extensions) != "more" {
 		t.Fatalf("extensions %q, and the caller's %q", got.Extensions, entry.Extensions)
 	}
-	must(t, (&memoryLog{entry: raft.Log{Index: 7, Data: []byte("old")}}).checked().GetLog(7, &got)) // from before
+	// an entry from a release without checksums
+	must(t, (&memoryLog{entry: raft.Log{Index: 7, Data: []byte("old")}}).checked().GetLog(7, &got))
 	for name, how := range map[string]func(*raft.Log){
 		"term": func(l *raft.Log) { l.Term++ }, "index": func(l *raft.Log) { l.Index++ },
 		"type": func(l *raft.Log) { l.Type = raft.LogNoop }, "data": func(l *raft.Log) { l.Data = []byte("date") },

@@ -49,14 +49,15 @@ func (n *runningNode) appendEntries(sizes ...int) {
 	var logs []*raft.Log
 	for _, size := range sizes {
 		n.last++
-		// The data looks like frames: entries without data, and commits.
+		// The data imitates WAL frame headers: empty entries and commit frames.
 		data := bytes.Repeat([]byte{1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 9}, size)[:size]
 		logs = append(logs, &raft.Log{Index: n.last, Term: 1, Data: data})
 	}
 	must(n.t, n.store.Log().StoreLogs(logs))
 }
 
-// holdFloor keeps the floor from rising until release is called.
+// holdFloor keeps the floor, the stored index that the log is known to have reached, from rising
+// until release is called.
 func (n *runningNode) holdFloor() (release func()) {
 	n.store.log.floor.writing.Lock()
 	return n.store.log.floor.writing.Unlock
@@ -105,12 +106,13 @@ func readSegment(t *testing.T, dir string) (file string, content []byte) {
 	return slices.Max(files), content
 }
 
-// usedSize is the size of a segment without its empty end.
+// usedSize returns the size of a WAL segment without its trailing zeros.
 func usedSize(content []byte) int {
 	return (len(bytes.TrimRight(content, "\x00")) + frameHeader - 1) / frameHeader * frameHeader
 }
 
-// Whichever bit flips before the last write, the node has all entries or refuses to start, without help from the floor.
+// After any single bit flip before the last write, the node either has all entries or refuses to
+// start. The stored minimum index (the floor) is held back, so that it cannot reveal the damage.
 func TestFlippedBitInWALLosesNoEntry(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, testConfig(t.TempDir(), WAL))
@@ -145,11 +147,13 @@ func TestFlippedBitInWALLosesNoEntry(t *testing.T) {
 	}
 }
 
-// A power cut may keep any sectors of the last write, also if an earlier torn write lies under it.
+// A power cut may leave any subset of the last write's sectors on disk, even on top of an earlier
+// torn write. That must not count as damage.
 func TestTornWritesInWALAreNoDamage(t *testing.T) {
 	t.Parallel()
 	const sector = 512
-	for _, seed := range []uint64{1, 2, 3, 41, 65, 92, 124, 142} { // from 41 on, the rest of one torn write meets the next
+	for _, seed := range []uint64{1, 2, 3, 41, 65, 92, 124, 142} {
+		// with seeds from 41 on, the remains of one torn write run into the next
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			n := startNode(t, testConfig(t.TempDir(), WAL))
@@ -194,13 +198,14 @@ func forEachStore(t *testing.T, test func(t *testing.T, n *runningNode)) {
 	}
 }
 
-// A log that has lost its last writes without a trace is noticed, although the node never stopped in order.
+// A log that has lost its last writes without a trace is detected, even if the node never shut down
+// cleanly.
 func TestFloorFollowsGrowingLog(t *testing.T) {
 	t.Parallel()
 	forEachStore(t, func(t *testing.T, n *runningNode) {
 		n.appendEntries(10)
 		release := n.holdFloor()
-		n.appendEntries(10) // it does not wait for the floor
+		n.appendEntries(10) // an append does not wait for the floor to be stored
 		earlier := n.copyAsCrashed()
 		n.appendEntries(10)
 		release()
@@ -237,14 +242,15 @@ func TestFloorSurvivesCompactionOfEmptyLog(t *testing.T) {
 			t.Errorf("the floor is %d: %v", raw, err)
 		}
 		n.appendEntries(10, 10)
-		must(t, n.store.stable.SetUint64(floorKey, math.MaxUint64)) // as earlier releases did
+		must(t, n.store.stable.SetUint64(floorKey, math.MaxUint64)) // earlier releases stored this value
 		if last, err := lastEntryAtStart(t, n.copyAsCrashed()); last != n.last {
 			t.Errorf("the log ends at entry %d: %v", last, err)
 		}
 	})
 }
 
-// The entries after a snapshot may be younger than the floor.
+// An emptied log is refused even if a snapshot covers the floor, because the lost entries may have
+// been newer than the floor.
 func TestEmptiedLogIsRefusedDespiteSnapshot(t *testing.T) {
 	t.Parallel()
 	forEachStore(t, func(t *testing.T, n *runningNode) {

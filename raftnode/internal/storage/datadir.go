@@ -28,10 +28,11 @@ const (
 	byHandFile    = "added-by-hand"
 	addressesFile = "member-addresses"
 	lockFile      = "lock"
-	unfitFile     = "unfit" // why the node's state cannot be trusted
+	unfitFile     = "unfit" // contains the reason why the node's state cannot be trusted
 )
 
-// KeyringFile is in the data directory once the gossip keys have been changed.
+// KeyringFile is the name of the file with the node's gossip keys. It exists in the data directory
+// once the keys have been changed.
 const KeyringFile = "gossip-keys.json"
 
 func openDataDir(path string) (*dataDir, error) {
@@ -65,8 +66,9 @@ func lockDataDir(path string) (*dataDir, error) {
 
 func (d *dataDir) releaseLock() error { return d.lock.Close() }
 
-// nodeID returns the node's identity, which is made with the directory. A lost identity is not
-// replaced if the directory has state: a new identity must not inherit the old one's votes.
+// nodeID returns the node's id, and creates it in a new directory. If the id is missing but the
+// directory has Raft data, it returns an error, because a new id must not inherit the votes of the
+// old id.
 func (d *dataDir) nodeID(hasState bool) (identity.NodeID, error) {
 	id, err := d.readID(nodeIDFile)
 	if err != nil || id != "" {
@@ -85,8 +87,8 @@ func (d *dataDir) clusterID() (identity.ClusterID, error) {
 	return identity.ClusterID(id), err
 }
 
-// setClusterID first makes earlier releases refuse the directory if they would not understand
-// the id.
+// setClusterID stores the cluster's id. If the id has a recovery suffix, which earlier releases do
+// not understand, it first raises the format version so that those releases refuse the directory.
 func (d *dataDir) setClusterID(id identity.ClusterID) error {
 	if identity.RecoveryCount(id) > 0 {
 		path := filepath.Join(d.path, formatFile)
@@ -97,7 +99,7 @@ func (d *dataDir) setClusterID(id identity.ClusterID) error {
 	return d.writeLine(clusterIDFile, string(id))
 }
 
-// readID returns "" when there is no such file.
+// readID reads a node or cluster id from a file. It returns "" if the file does not exist.
 func (d *dataDir) readID(name string) (string, error) {
 	path := filepath.Join(d.path, name)
 	b, err := os.ReadFile(path)
@@ -114,7 +116,8 @@ func (d *dataDir) readID(name string) (string, error) {
 	return id, nil
 }
 
-// writeLine writes the file so that a crash leaves the old one or the new one.
+// writeLine replaces a file with one line of text. A crash leaves either the old or the new
+// content.
 func (d *dataDir) writeLine(name, id string) error {
 	path := filepath.Join(d.path, name)
 	if err := writeDurably(path, []byte(id+"\n")); err != nil {

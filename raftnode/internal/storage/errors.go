@@ -26,7 +26,7 @@ func (e *ConfigError) Unwrap() error { return e.Err }
 
 func configError(format string, args ...any) error { return &ConfigError{fmt.Errorf(format, args...)} }
 
-// ExplainDisk adds to a file system error what the operator can do.
+// ExplainDisk wraps a file system error, and adds advice for the operator.
 func ExplainDisk(operation, path string, err error) error {
 	way := ""
 	switch {
@@ -40,7 +40,7 @@ func ExplainDisk(operation, path string, err error) error {
 	return fmt.Errorf("%s %s: %w%s", operation, path, err, way)
 }
 
-// ExplainStore adds to the error of an unusable store what the operator can do.
+// ExplainStore wraps the error of an unusable store, and adds advice for the operator.
 func ExplainStore(operation, path string, err error) error {
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return fmt.Errorf("%s %s: another process has it open", operation, path)

@@ -33,14 +33,16 @@ func (f *Faults) Resume() {
 	}
 }
 
-// Fail makes each write return the error of fail, if there is one. Fail(nil) restores normal writes.
+// Fail makes each write call fail first, and return its error if that is not nil. Fail(nil)
+// restores normal writes.
 func (f *Faults) Fail(fail func() error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.fail = fail
 }
 
-// beforeWrite is called before each write.
+// beforeWrite applies the current faults to a write: it blocks during a stall, and returns the
+// injected error.
 func (f *Faults) beforeWrite() error {
 	if f == nil {
 		return nil
@@ -64,7 +66,7 @@ type logStore interface {
 	Close() error
 }
 
-// faultyLog is a log store with faults.
+// faultyLog is a log store whose writes can be made to hang or fail, for tests.
 type faultyLog struct {
 	logStore
 	faults *Faults
@@ -92,7 +94,7 @@ type stableStore interface {
 	Close() error
 }
 
-// faultyStable is a stable store with faults.
+// faultyStable is a stable store whose writes can be made to hang or fail, for tests.
 type faultyStable struct {
 	stableStore
 	faults *Faults

@@ -12,25 +12,27 @@ import (
 // floorKey is the key of minLastIndex in the stable store.
 var floorKey = []byte("weir-log-floor")
 
-// floorDelay is how long the floor may lag behind a growing log.
+// floorDelay is how long the stored minLastIndex (the floor) may lag behind a growing log.
 const floorDelay = time.Second
 
-// minLastIndex (the floor) is an index that the log on disk is known to have reached. A store cannot tell a
-// lost tail from a write that a crash cut short, nor a lost file from a new one. A node that
-// continued with such a log could help elect a leader that lacks acknowledged entries. So it
-// refuses a log that ends before the floor, unless the newest snapshot reaches it.
+// minLastIndex, also called the floor, is an index that the log on disk is known to have reached. A
+// store cannot tell a lost tail from a write that a crash cut short, nor a lost file from a new
+// one. A node that continued with such a log could help elect a leader that lacks acknowledged
+// entries. So a node refuses a log that ends before the floor, unless the newest snapshot reaches
+// the floor.
 //
-// The floor is raised when the node starts and stops, and in the background while the log grows: only the
-// log's first append waits for it. It is lowered before entries are removed. A nil floor does nothing.
+// The floor is raised when the node starts and stops, and in the background while the log grows.
+// Only the log's first append waits for the floor to be stored. The floor is lowered before entries
+// are removed from the log's end. The methods of a nil floor do nothing.
 type minLastIndex struct {
 	stable *guardedStable
 
 	writing sync.Mutex // held while the floor is written; guards index
-	index   uint64     // the stored floor is not above it
+	index   uint64     // an upper bound of the floor that is stored on disk
 
 	mu       sync.Mutex  // never held during I/O
-	appended uint64      // the last entry that is on the disk, and is not being removed
-	raise    *time.Timer // nil: no raise is due
+	appended uint64      // index of the last entry that is on disk and is not being removed
+	raise    *time.Timer // timer of the next raise of the floor; nil: none is scheduled
 	isClosed bool
 }
 
@@ -67,8 +69,8 @@ func checkTerm(stable stableStore, path string) error {
 	return nil
 }
 
-// checkLogExists refuses a missing or empty log file if the log has had entries. Opening the store would
-// begin a new log, which a snapshot could make look whole.
+// checkLogExists refuses a missing or empty log file if the log has had entries. Opening the store
+// would begin a new log, and a snapshot could then hide the loss.
 func checkLogExists(file string, floor uint64) error {
 	if floor == 0 || !isMissingOrEmpty(file) {
 		return nil
@@ -81,7 +83,8 @@ func isMissingOrEmpty(file string) bool {
 	return errors.Is(err, os.ErrNotExist) || (err == nil && info.Size() == 0)
 }
 
-// recordAppend is called when the entries up to last are on the disk.
+// recordAppend notes that the entries up to last are on disk, and schedules a raise of the floor.
+// After the log's first append, it raises the floor at once.
 func (f *minLastIndex) recordAppend(last uint64) {
 	if f == nil {
 		return
@@ -98,7 +101,7 @@ func (f *minLastIndex) recordAppend(last uint64) {
 	}
 }
 
-// lowerBefore is called before the entries from first on are removed.
+// lowerBefore lowers the floor below first. Call it before the entries from first on are removed.
 func (f *minLastIndex) lowerBefore(first uint64) error {
 	if f == nil {
 		return nil
@@ -118,8 +121,8 @@ func (f *minLastIndex) lowerBefore(first uint64) error {
 	return nil
 }
 
-// raiseToLastAppend records how far the log is now. It tries only once: a lower floor detects less, but
-// does no harm.
+// raiseToLastAppend stores the index of the last appended entry as the floor. It does not retry a
+// failed write: a lower floor detects fewer losses, but does no harm.
 func (f *minLastIndex) raiseToLastAppend() {
 	f.writing.Lock()
 	defer f.writing.Unlock()
@@ -127,11 +130,12 @@ func (f *minLastIndex) raiseToLastAppend() {
 	if last <= f.index {
 		return
 	}
-	f.index = last // a write that fails may still reach the disk
+	f.index = last // set this first, because a write that fails may still reach the disk
 	_ = f.stable.tryOnStore(func(s stableStore) error { return s.SetUint64(floorKey, last) })
 }
 
-// takeLastAppend returns the last entry on the disk, and cancels the raise that is due.
+// takeLastAppend returns the index of the last entry on disk, and cancels the scheduled raise of
+// the floor.
 func (f *minLastIndex) takeLastAppend() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -142,7 +146,8 @@ func (f *minLastIndex) takeLastAppend() uint64 {
 	return f.appended
 }
 
-// closeFloor raises the floor a last time, and so waits for a raise in the background.
+// closeFloor raises the floor for the last time. This also waits for a raise that is running in the
+// background.
 func (f *minLastIndex) closeFloor() {
 	if f == nil {
 		return

@@ -14,18 +14,18 @@ import (
 // the file has version 1.
 const (
 	formatFile    = "format"
-	formatVersion = 2 // the newest that this program reads
+	formatVersion = 2 // the newest version that this program reads
 	newFormat     = "1\n"
-	markedFormat  = "2 v0.2.0\n" // the cluster's id has the mark of a recovery
+	markedFormat  = "2 v0.2.0\n" // written once the cluster's id has a recovery suffix
 )
 
-// checkFormat refuses a directory of a later release, before its content is mistaken for damage.
-// It adds the file to a directory that has none, if the disk accepts it.
+// checkFormat refuses a data directory that a later release has written, before its content can be
+// mistaken for damage. If the directory has no format file, checkFormat tries to add one.
 func (d *dataDir) checkFormat() error {
 	path := filepath.Join(d.path, formatFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		_ = writeDurably(path, []byte(newFormat)) // no file means version 1 as well
+		_ = writeDurably(path, []byte(newFormat)) // a failure is harmless: a missing file also means version 1
 		return nil
 	}
 	if err != nil {

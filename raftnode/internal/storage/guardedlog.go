@@ -16,13 +16,14 @@ import (
 // errStalled is the error of a leader's write that takes too long: the leader steps down.
 var errStalled = errors.New("the disk missed its deadline, and another voter's disk works")
 
-// guardedLog is a log store that neither hangs a leader nor fails a follower.
+// guardedLog wraps a log store so that a hung disk does not block a leader, and a follower's writes
+// do not fail.
 //
-// Raft considers a leader with a hung disk healthy, because its heartbeats continue. So a
-// leader's write that misses its deadline fails if another voter's disk works, and the leader
-// steps down. If all disks hang together, as on one SAN, the leader stays and waits. A follower
-// always waits, since Raft does not undo a truncation that came before a failed append. Failed
-// writes are tried again on a reopened store until they succeed.
+// Raft considers a leader with a hung disk healthy, because its heartbeats continue. So a leader's
+// write that misses its deadline fails if another voter's disk works, and the leader steps down. If
+// all disks hang together, as on one SAN, the leader stays and waits. A follower always waits,
+// since Raft does not undo a truncation that came before a failed append. Failed writes are tried
+// again on a reopened store until they succeed.
 type guardedLog struct {
 	open       func() (logStore, error)
 	monotonic  bool // the store itself refuses gaps, and deletes whole files
@@ -36,14 +37,14 @@ type guardedLog struct {
 
 	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk
 
-	writing sync.Mutex // held by the one writer; guards the next four
-	failed  int        // times in a row
+	writing sync.Mutex // held during a write; guards the next four fields
+	failed  int        // consecutive failed writes
 	backoff retry.Backoff
-	broken  uint64 // entries from here on were left by failed writes; 0: none
+	broken  uint64 // first index of entries that failed writes may have left behind; 0: none
 	writer  sync.WaitGroup
 
 	mu    sync.RWMutex // guards store; held for writing only to replace it
-	store logStore     // nil: to be opened again
+	store logStore     // nil: the store must be reopened
 }
 
 // Leadership tells the log store about this node's role.
@@ -51,13 +52,15 @@ type Leadership interface {
 	IsLeading() bool
 	// ProbeOtherDisks makes the other voters write to their disks, in the background.
 	ProbeOtherDisks()
-	// HasOtherWorkingDisk reports whether one of them did so within the last second.
+	// HasOtherWorkingDisk reports whether another voter completed such a probe write within the
+	// last second.
 	HasOtherWorkingDisk() bool
 }
 
-// IsMonotonic makes Raft delete the old log after it has installed a snapshot of the leader,
-// for either store. Otherwise Raft would leave the old entries in bolt, followed by a gap. They
-// may differ from the cluster's, and this node would send them if it led later.
+// IsMonotonic always returns true, so that Raft deletes the old log after it has installed a
+// snapshot from the leader. Otherwise Raft would leave the old entries in a bolt store, followed by
+// a gap. Those entries may differ from the cluster's, and this node would send them if it became
+// the leader.
 func (g *guardedLog) IsMonotonic() bool { return true }
 
 func (g *guardedLog) FirstIndex() (index uint64, err error) {
@@ -94,8 +97,8 @@ func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
 // for a long deletion.
 const deleteChunk = 256
 
-// DeleteRange deletes a prefix from its beginning and a suffix from its end, so that it never
-// leaves a gap.
+// DeleteRange deletes entries in chunks. It deletes a prefix of the log from the front and a suffix
+// from the back, so that an interruption never leaves a gap.
 func (g *guardedLog) DeleteRange(first, last uint64) error {
 	begin, err := g.FirstIndex()
 	isEmpty := begin == 0 // Raft also compacts the log that a snapshot from the leader has just replaced
@@ -113,7 +116,8 @@ func (g *guardedLog) DeleteRange(first, last uint64) error {
 			return err
 		}
 	}
-	if g.monotonic || (prefix && last >= end) { // of an empty log, there is nothing to append to
+	if g.monotonic || (prefix && last >= end) {
+		// deleting the whole log needs no chunks, since nothing is left to append to
 		return g.deleteRange(first, last)
 	}
 	for last-first >= deleteChunk {
@@ -137,7 +141,8 @@ func (g *guardedLog) deleteRange(first, last uint64) error {
 	return g.writeAndWait(newWrite("delete", func(s logStore) error { return s.DeleteRange(first, last) }))
 }
 
-// writeAndWait performs w and waits for it. A leader may give up waiting.
+// writeAndWait performs w and waits for it. A leader gives up on an append that misses its
+// deadline, if another voter's disk works.
 func (g *guardedLog) writeAndWait(w *write) error {
 	begun := time.Now()
 	g.writer.Go(func() { g.retryWrite(w) })
@@ -170,7 +175,7 @@ func (g *guardedLog) writeAndWait(w *write) error {
 
 func (g *guardedLog) reportSlowWrite(w *write, waited time.Duration) {
 	if g.health.isFailing("log store") {
-		return // an error, such as a full disk, says more
+		return // keep the recorded error, such as a full disk, which is more informative
 	}
 	if g.health.markFailing("log store", w.op+" has not finished") {
 		g.metrics.stalls.Inc()
@@ -198,7 +203,7 @@ func (g *guardedLog) retryWrite(w *write) {
 		}
 		g.setFailed(w, err)
 	}
-	if !w.storeOutcome(nil) { // it was given up, and Raft treats it as failed
+	if !w.storeOutcome(nil) { // the caller gave up on the write, and Raft treats it as failed
 		g.broken = w.first
 		if err := g.prepareStore(); err != nil {
 			g.setFailed(w, err)
@@ -213,7 +218,8 @@ func (g *guardedLog) tryWrite(w *write) error {
 	return w.do(g.store)
 }
 
-// prepareStore makes sure that the store is open and holds what Raft believes it does.
+// prepareStore makes sure that the store is open and holds only the entries that Raft believes it
+// does.
 func (g *guardedLog) prepareStore() error {
 	if err := g.reopenStore(); err != nil {
 		return err
@@ -221,7 +227,8 @@ func (g *guardedLog) prepareStore() error {
 	return g.removeFailedWrites()
 }
 
-// removeFailedWrites removes what failed writes may have left, because Raft relies on its absence.
+// removeFailedWrites deletes entries that failed writes may have left in the store, because Raft
+// assumes that they were not written.
 func (g *guardedLog) removeFailedWrites() error {
 	if g.broken == 0 {
 		return nil
@@ -237,7 +244,8 @@ func (g *guardedLog) removeFailedWrites() error {
 	return nil
 }
 
-// reopenStore makes the store usable after errors.
+// reopenStore closes and reopens the store after two consecutive failures, or opens it if it is
+// closed.
 func (g *guardedLog) reopenStore() error {
 	if g.failed < 2 && g.store != nil {
 		return nil
@@ -320,7 +328,7 @@ func (g *guardedLog) awaitAbandonedWrites() {
 	defer g.writing.Unlock()
 }
 
-// closeStore waits at most a moment for a write that hangs.
+// closeStore closes the store. It waits at most stopTimeout for a write that hangs.
 func (g *guardedLog) closeStore() error {
 	ended := make(chan struct{})
 	go func() { g.writer.Wait(); close(ended) }()

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// testLeadership is the leadership of a node whose peers' disks work. It leads, or not.
+// testLeadership is a fake Leadership in which the other voters' disks always work.
 type testLeadership struct{ leads bool }
 
 func (o *testLeadership) IsLeading() bool { return o.leads }
@@ -19,7 +19,7 @@ func (*testLeadership) ProbeOtherDisks() {}
 
 func (*testLeadership) HasOtherWorkingDisk() bool { return true }
 
-// newGuard returns a guarded log of its own, with faults.
+// newGuard returns a new guardedLog in a temporary directory, and the Faults that control its disk.
 func newGuard(t *testing.T, store string, leading Leadership) (*guardedLog, *Faults) {
 	faults, closing := &Faults{}, make(chan struct{})
 	c := Config{DataDir: t.TempDir(), LogStore: store, Faults: faults, Logger: hclog.NewNullLogger()}
@@ -60,7 +60,7 @@ func TestAbandonedAppendLeavesNothingBehind(t *testing.T) {
 			t.Fatal(err)
 		}
 		faults.Resume()
-		leading.leads = false // now a follower of the next leader, whose log is shorter
+		leading.leads = false // the node now follows the next leader, whose log is shorter
 		must(t, g.StoreLogs(makeEntries(2, 4, 4)))
 		last, err := g.LastIndex()
 		must(t, err)

@@ -28,7 +28,7 @@ type guardedStable struct {
 }
 
 var (
-	termKey  = []byte("CurrentTerm") // Raft's own
+	termKey  = []byte("CurrentTerm") // the key under which Raft stores its term
 	probeKey = []byte("weir-probe")
 )
 
@@ -52,8 +52,9 @@ func (g *guardedStable) SetUint64(key []byte, value uint64) error {
 	return g.retryWrite(key, func(s stableStore) error { return s.SetUint64(key, value) })
 }
 
-// retryWrite returns an error only when the node stops. While the log store hangs it waits as well,
-// so that the node does not win an election and then fail to lead.
+// retryWrite repeats a write until it succeeds, and returns an error only when the node stops. It
+// also waits while the log store hangs, so that the node does not win an election and then fail to
+// lead.
 func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error {
 	g.awaitLogWrites()
 	begun := time.Now()
@@ -84,8 +85,9 @@ func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error
 	}
 }
 
-// shutdownError is the answer to a write while the node stops. Raft panics if it cannot store a term.
-// Losing that term is harmless, since every vote and entry of it is refused from now on.
+// shutdownError returns the result of a failed write while the node stops. For the term it returns
+// nil, because Raft panics if it cannot store a term. Losing that term is harmless, since all
+// further writes of votes and entries are refused.
 func (g *guardedStable) shutdownError(key []byte) error {
 	if slices.Equal(key, termKey) {
 		return nil
@@ -99,7 +101,8 @@ func (g *guardedStable) tryOnStore(do func(stableStore) error) error {
 	return do(g.store)
 }
 
-// reopenStore replaces the store. If that fails, the closed store stays and fails again.
+// reopenStore closes and reopens the store. If opening fails, the closed store stays in place, and
+// the next write fails again.
 func (g *guardedStable) reopenStore() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -133,7 +136,7 @@ func (g *guardedStable) probeDisk(ctx context.Context) error {
 	}
 }
 
-// closeStore performs a last write and waits at most a moment for it.
+// closeStore calls last for a final write, and then closes the store. It waits at most stopTimeout.
 func (g *guardedStable) closeStore(last func()) error {
 	ended := make(chan error, 1)
 	go func() {

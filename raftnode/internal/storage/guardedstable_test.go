@@ -42,7 +42,9 @@ func TestStableStoreRetriesAFailedWrite(t *testing.T) {
 	}
 }
 
-// NewRaft stores the term, and panics if that fails. So this test also fails if Raft renames the key.
+// While the node stops, a failed write of the term is reported as a success, but no other failed
+// write is. NewRaft panics if storing the term fails, so this test also fails if Raft renames the
+// term's key.
 func TestStableStoreHidesOnlyALostTermWhileTheNodeStops(t *testing.T) {
 	closing := make(chan struct{})
 	close(closing)

@@ -54,7 +54,7 @@ func (h *diskHealth) markHealthy(part string) (recovered bool, after time.Durati
 	return known, time.Since(p.since)
 }
 
-// String is empty when nothing is wrong.
+// String describes the current problems. It returns "" if there are none.
 func (h *diskHealth) String() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,10 +18,12 @@ var (
 	walLayout      = owndir.Layout{Holds: owndir.Named(`wal-meta\.db.*|\d{20}-[0-9a-f]{16}\.wal`)}
 )
 
-// isInDataDir reports whether a node has run in the parent of dir. Its id serves as the mark.
+// isInDataDir reports whether a node has run in the parent of dir. The node's id file then shows
+// that dir is weir's.
 func isInDataDir(dir string) bool { return fileExists(filepath.Join(filepath.Dir(dir), nodeIDFile)) }
 
-// explainClaim makes a refused directory a mistake in the configuration.
+// explainClaim explains an error from preparing a directory. If the directory was refused because
+// it has foreign files, the result is a ConfigError.
 func explainClaim(operation, dir string, err error) error {
 	if _, refused := errors.AsType[*owndir.RefusedError](err); refused {
 		return configError("--data-dir: %w", err)

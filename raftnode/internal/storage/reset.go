@@ -13,8 +13,9 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
-// resetFiles are the files of a node's identity and Raft data. The node's id goes first: without
-// it, a node refuses the rest of the data, so an interrupted reset can be repeated.
+// resetFiles are the files of a node's identity and Raft data. The node's id is moved first.
+// Without its id, a node refuses to start with the rest of the data, so an interrupted reset can
+// safely be repeated.
 var resetFiles = []string{nodeIDFile, boltLogFile, walLogDir, snapshotDir, stableFile, clusterIDFile, byHandFile, addressesFile, formatFile, unfitFile, KeyringFile}
 
 // Reset moves a stopped node's identity and Raft data, and the files named by others, into a new
@@ -45,13 +46,13 @@ func Reset(dir string, now time.Time, others ...string) (kept string, err error)
 // StoredClusterID returns the cluster that a stopped node belongs to, or "" if that cannot be
 // read.
 func StoredClusterID(dir string) identity.ClusterID {
-	id, _ := (&dataDir{path: dir}).clusterID() // it may be damaged
+	id, _ := (&dataDir{path: dir}).clusterID() // a damaged file gives ""
 	return id
 }
 
 // StoredNodeID returns the id of a stopped node, or "" if that cannot be read.
 func StoredNodeID(dir string) identity.NodeID {
-	id, _ := (&dataDir{path: dir}).readID(nodeIDFile) // it may be damaged
+	id, _ := (&dataDir{path: dir}).readID(nodeIDFile) // a damaged file gives ""
 	return identity.NodeID(id)
 }
 

@@ -32,7 +32,7 @@ type Config struct {
 	Logger   hclog.Logger
 
 	Leadership Leadership      // asked when a write to the log is slow
-	Stopping   <-chan struct{} // closed when failed writes must no longer be retried
+	Stopping   <-chan struct{} // closed when the node stops, so that failed writes are no longer retried
 
 	Faults     *Faults // for tests; nil: none
 	WALSegment int     // size of a segment, for tests; 0: the default
@@ -52,7 +52,7 @@ type Store struct {
 	log    *guardedLog
 	stable *guardedStable
 
-	knownFloor uint64 // the floor that Open found
+	knownFloor uint64 // the minLastIndex that Open read from disk
 }
 
 // Open locks a data directory, opens its stores and checks them.
@@ -134,8 +134,8 @@ func (s *Store) resolveIDs() error {
 	if s.ClusterID, err = s.dir.clusterID(); err != nil || s.ClusterID != "" || !s.HasState {
 		return err
 	}
-	// A crash right after bootstrap wrote the first entry: nobody can know of
-	// that cluster yet, so its id can still be chosen.
+	// The cluster's id is missing. If the node crashed right after bootstrap wrote the first entry,
+	// no other node knows that cluster yet, so a new id can still be chosen.
 	if last, err := s.log.LastIndex(); err != nil || last > 1 {
 		return errors.Join(err, fmt.Errorf("%s is missing, but the directory has a node's data: copy the file from another node of the cluster",
 			filepath.Join(s.config.DataDir, clusterIDFile)))
@@ -144,9 +144,10 @@ func (s *Store) resolveIDs() error {
 	return s.dir.setClusterID(s.ClusterID)
 }
 
-// dropIDOfLostData makes a new node of a member that has lost its log, its snapshots and its term together.
-// With the old id, its vote could elect a leader that lacks what it has acknowledged. Only a node
-// that has had a log has saved the other members' addresses.
+// dropIDOfLostData gives a new node id to a member that has lost its log, its snapshots and its
+// term together. With the old id, its vote could elect a leader that lacks entries that it has
+// acknowledged. The file of member addresses shows the loss, because only a node that has had a log
+// saves that file.
 func (s *Store) dropIDOfLostData() error {
 	if s.HasState || !fileExists(filepath.Join(s.dir.path, addressesFile)) {
 		return nil
@@ -186,7 +187,8 @@ func (s *Store) Stable() raft.StableStore { return s.stable }
 // OfflineLog returns the log store without retries, for work on a stopped node.
 func (s *Store) OfflineLog() raft.LogStore { return s.log.store }
 
-// AdvanceTerm stores and returns a term after both the stored one and least. It is for a stopped node.
+// AdvanceTerm stores and returns a term that is higher than both the stored term and least. Use it
+// only on a stopped node.
 func (s *Store) AdvanceTerm(least uint64) (uint64, error) {
 	path := filepath.Join(s.config.DataDir, stableFile)
 	term, err := s.stable.store.GetUint64(termKey)
@@ -236,7 +238,8 @@ func (s *Store) MarkAddedByHand() error {
 // WasAddedByHand reports whether MarkAddedByHand was ever called.
 func (s *Store) WasAddedByHand() bool { return fileExists(filepath.Join(s.dir.path, byHandFile)) }
 
-// MarkUnfit records why the node's state cannot be trusted, until a reset.
+// MarkUnfit records why the node's state cannot be trusted. The record stays until the node is
+// reset.
 func (s *Store) MarkUnfit(why string) error { return s.dir.writeLine(unfitFile, why) }
 
 // SaveAddresses records the other members' addresses for StoredAddresses.

@@ -22,7 +22,7 @@ const (
 	boltLogFile = "log.db"
 	walLogDir   = "log"
 	stableFile  = "stable.db"
-	snapshotDir = "snapshots" // the name is the snapshot store's own
+	snapshotDir = "snapshots" // Raft's snapshot store chooses this name
 )
 
 // retainedSnapshots is how many snapshots are kept.
@@ -50,7 +50,7 @@ func (c *Config) openLog() (logStore, error) {
 	return &faultyLog{checkedLog{store}, c.Faults}, nil
 }
 
-// mainLogFile returns the file that a kind of log store cannot be without.
+// mainLogFile returns the file that always exists if dir has a log store of the given kind.
 func mainLogFile(dir, store string) string {
 	if store == WAL {
 		return filepath.Join(dir, walLogDir, metadb.FileName)
@@ -58,7 +58,8 @@ func mainLogFile(dir, store string) string {
 	return filepath.Join(dir, boltLogFile)
 }
 
-// FindLogStore returns the kind of store that has a data directory's log, or the configured one if none has.
+// FindLogStore returns the kind of log store that exists in a data directory, or configured if
+// there is none.
 func FindLogStore(dir, configured string) string {
 	for _, kind := range []string{configured, Bolt, WAL} {
 		if fileExists(mainLogFile(dir, kind)) {
@@ -177,7 +178,7 @@ func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error
 	}
 	entries, err := os.ReadDir(path)
 	for _, e := range entries {
-		if isUnfinishedSnapshot(e.Name()) { // of a process that was killed while writing one
+		if isUnfinishedSnapshot(e.Name()) { // left by a process that was killed while writing a snapshot
 			err = errors.Join(err, owndir.RemoveAll(filepath.Join(path, e.Name())))
 		}
 	}

@@ -26,13 +26,15 @@ func frameSize(data int64) int64 {
 	return frameHeader + (data+frameHeader-1)/frameHeader*frameHeader
 }
 
-// checkLastSegment looks at what the last segment has after the point where the library stopped reading.
+// checkLastSegment examines the part of the last WAL segment after the point where raft-wal stopped
+// reading.
 //
-// The library takes any bad frame for a torn write. But a write begins only when the one before is on the disk,
-// so a whole write after a bad frame shows that acknowledged entries are damaged.
+// raft-wal treats any bad frame as a torn write. But a write begins only when the previous write is
+// on disk, so a complete write after a bad frame shows that acknowledged entries are damaged.
 //
-// Anything else is the rest of a torn write, and is erased: once shorter writes lie over it, the library could
-// take it for entries. The segment is synced in any case, since a process that was killed may not have done so.
+// Any other data there is the remains of a torn write, and is erased. Otherwise, once shorter
+// writes had overwritten its beginning, raft-wal could mistake it for entries. The segment is
+// synced in either case, since a process that was killed may not have synced it.
 func checkLastSegment(path string, info types.SegmentInfo, recovered types.SegmentWriter) (err error) {
 	t, ok := recovered.(tail)
 	if !ok {
@@ -55,7 +57,7 @@ func checkLastSegment(path string, info types.SegmentInfo, recovered types.Segme
 		return fmt.Errorf("%s cannot be read from byte %d on, but has later entries", filepath.Base(path), end)
 	}
 	isFull, _, err := t.Sealed()
-	if err != nil || isFull { // its index follows; see beginSegment
+	if err != nil || isFull { // in a full segment, the remaining data is its index; see beginSegment
 		return err
 	}
 	clear(rest)
@@ -83,7 +85,8 @@ func readUsedPart(file io.ReaderAt, from int64) ([]byte, error) {
 	}
 }
 
-// hasWholeWrite reports whether part of a segment has entries with a commit that matches them.
+// hasWholeWrite reports whether part of a segment contains a complete write: entries, followed by a
+// commit frame with their checksum.
 func hasWholeWrite(part []byte) bool {
 	for len(part) >= frameHeader {
 		size, checksum, found := findCommit(part)

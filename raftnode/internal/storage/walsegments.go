@@ -39,14 +39,15 @@ func tryOpen(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	files := &segmentFiles{Filer: segment.NewFiler(dir, fs.New()), dir: dir}
 	meta := &metadb.BoltMetaDB{}
 	w, err := wal.Open(dir, wal.WithSegmentFiler(files), wal.WithMetaStore(meta), wal.WithSegmentSize(size), wal.WithLogger(log))
-	if err != nil { // close what it left open: the next try would wait for it
+	if err != nil { // close the files that wal.Open left open, or the next try would wait for them
 		return nil, errors.Join(err, files.closeOpened(), meta.Close())
 	}
 	files.opened = nil
 	return w, nil
 }
 
-// segmentFiles are the files that a wal opens. They refuse a last segment that is full or damaged.
+// segmentFiles wraps raft-wal's access to segment files. It tracks the opened files, and refuses a
+// last segment that is full or damaged.
 type segmentFiles struct {
 	*segment.Filer
 	dir    string
@@ -140,8 +141,9 @@ func beginSegment(dir string) (err error) {
 	return meta.CommitState(state)
 }
 
-// hasCompleteIndex reports whether the file's index has the offset of every entry: four bytes each,
-// beginning with entries that a compaction has removed since.
+// hasCompleteIndex reports whether a segment's index has the correct offset of every entry. The
+// index has four bytes for each entry, including the leading entries that a compaction has since
+// removed.
 func hasCompleteIndex(file io.ReaderAt, index int64, info types.SegmentInfo, t tail) (bool, error) {
 	if t.LastIndex() < info.MinIndex {
 		return false, nil
@@ -165,8 +167,8 @@ func hasCompleteIndex(file io.ReaderAt, index int64, info types.SegmentInfo, t t
 	return true, nil
 }
 
-// truncateAfterLastCommit ends a segment's file after its last commit. The rest of a torn write could be taken
-// for entries once shorter ones are written over it.
+// truncateAfterLastCommit cuts off a segment's file after its last commit. Otherwise the remains of
+// a torn write could be mistaken for entries once shorter writes had overwritten their beginning.
 func truncateAfterLastCommit(file *os.File, info types.SegmentInfo, t tail) error {
 	end, err := findEndOfLastCommit(info, t)
 	if err != nil {
@@ -192,8 +194,8 @@ func findEndOfLastCommit(info types.SegmentInfo, t tail) (int64, error) {
 	return int64(offset) + frameSize(int64(len(entry.Bs))) + frameHeader, entry.Close()
 }
 
-// writeAgain writes a file once more and syncs it: after a failed sync, the next one may skip
-// what was not written.
+// writeAgain rewrites a file with its own content and syncs it. After a failed sync, the next sync
+// alone may skip the pages that were not written.
 func writeAgain(file *os.File) error {
 	for at, chunk := int64(0), make([]byte, 1<<20); ; at += int64(len(chunk)) {
 		n, err := file.ReadAt(chunk, at)

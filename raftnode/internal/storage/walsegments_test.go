@@ -17,12 +17,13 @@ import (
 
 const testSegment = 16 << 10
 
-// testWAL is a wal that is closed after each write, and what it must have.
+// testWAL is a WAL that is closed after each write, together with the entries that it should
+// contain.
 type testWAL struct {
 	t     *testing.T
 	dir   string
 	first uint64
-	has   [][]byte // from entry 1 on
+	has   [][]byte // expected data of the entries, from entry 1 on
 }
 
 func (w *testWAL) withOpenLog(do func(*wal.WAL)) {

@@ -9,7 +9,7 @@ type write struct {
 	first     uint64 // index of the first entry to append; 0: not an append
 	done      chan struct{}
 	abandoned chan struct{}
-	err       error // once done
+	err       error // the result; valid once done is closed
 
 	mu    sync.Mutex
 	ended bool // finished or given up

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// maxReserve is how many file descriptors workers leave to others, unless that is over an eighth of the limit.
+	// maxReserve is how many file descriptors are kept free from workers' connections, for other
+	// callers. The reserve is at most an eighth of the process's limit.
 	maxReserve = 1024
 	// shortageMemory is how long a node warns after it has refused a connection for lack of descriptors.
 	shortageMemory = 2 * time.Minute
@@ -25,8 +26,9 @@ var errFewDescriptors = errors.New("the node is short of file descriptors")
 // lowest free number, so at least that many files are open, whatever has opened them. The zero value means no limit.
 type descriptorUse struct{ number, limit uint64 }
 
-// ceilings returns the numbers from which a node refuses spare connections, all connections of workers, and all callers
-// without a certificate. What lies above the last is for other nodes, and for the node's own files.
+// ceilings returns the file descriptor numbers from which a node refuses, in this order, workers'
+// spare connections, all connections of workers, and all callers without a certificate. The
+// descriptors above the last ceiling are left for other nodes and for the node's own files.
 func (u descriptorUse) ceilings() (spares, workers, clients uint64) {
 	reserve := min(u.limit/8, maxReserve)
 	return u.limit - u.limit/4, u.limit - reserve, u.limit - reserve/2
@@ -43,7 +45,7 @@ type shortage struct {
 	limit uint64
 }
 
-// checkRoom returns an error if a connection is at or above its ceiling.
+// checkRoom returns an error if a connection's file descriptor number is at or above ceiling.
 func (g *descriptorGuard) checkRoom(use descriptorUse, ceiling uint64) error {
 	if use.limit == 0 || use.number < ceiling {
 		return nil
@@ -71,8 +73,9 @@ func (g *descriptorGuard) refuseWorkers(config *tls.Config) *tls.Config {
 	return guarded
 }
 
-// checkClient returns an error if there is no room for a caller without a certificate. Only the end of the handshake tells
-// a client from another node.
+// checkClient returns an error if too few file descriptors are left for a caller without a
+// certificate. It runs after the handshake, because only then can a client be told from another
+// node.
 func (g *descriptorGuard) checkClient(conn net.Conn) error {
 	use := g.measure(conn)
 	_, _, clients := use.ceilings()

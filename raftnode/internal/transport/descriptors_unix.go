@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// measureDescriptors reads the limit each time, since an operator may raise it while the node runs.
+// measureDescriptors returns the number of conn's file descriptor, and the process's limit. It
+// reads the limit each time, since an operator may raise it while the node runs.
 func measureDescriptors(conn net.Conn) (use descriptorUse) {
 	var limit syscall.Rlimit
 	socket, ok := conn.(syscall.Conn)

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// NewAdmission returns a limit for handshakes, or other work of about a millisecond, that leaves
-// most of each processor to heartbeats and commits.
+// NewAdmission returns a rate limiter for handshakes, or for other work of about a millisecond. Its
+// rate leaves most of each processor free for heartbeats and commits.
 func NewAdmission() *rate.Limiter {
 	processors := runtime.GOMAXPROCS(0)
 	return rate.NewLimiter(rate.Limit(250*processors), 100*processors)
@@ -20,9 +20,10 @@ func NewAdmission() *rate.Limiter {
 
 var errTooManyHandshakes = errors.New("too many callers connect at once")
 
-// paceHandshakes refuses handshakes beyond a limit, before they cost anything; see mtls.Busy. Workers
-// have their own limit, so that a flood of them cannot lock others out. Raft has no limit that others
-// could use up.
+// paceHandshakes refuses TLS handshakes beyond a rate limit, before any expensive work; see
+// mtls.Busy. Workers have their own limit, so that a flood of workers cannot lock out other
+// callers. Raft connections are not limited, so other callers cannot use up a limit that they
+// depend on.
 func paceHandshakes(config *tls.Config, limit func() *rate.Limiter) *tls.Config {
 	workers, others := limit(), limit()
 	paced := config.Clone()

@@ -17,7 +17,7 @@ import (
 
 const (
 	handshakeTimeout = 5 * time.Second
-	maxHandshakes    = 1024 // at the same time
+	maxHandshakes    = 1024 // concurrent handshakes
 	acceptTimeout    = 5 * time.Second
 )
 
@@ -149,7 +149,8 @@ func (m *Mux) Recheck(check func(tls.ConnectionState) error) {
 	}
 }
 
-// untrackingConn is a connection that leaves a set when it is closed.
+// untrackingConn is a connection that removes itself from the set of open connections when it is
+// closed.
 type untrackingConn struct {
 	net.Conn
 	open *sync.Map

@@ -22,8 +22,8 @@ type Purpose string
 // The purposes.
 const (
 	ForRaft  Purpose = "raft"  // Raft's own messages follow
-	ForProbe Purpose = "probe" // the other side answers once its disk has written
-	ForClaim Purpose = "claim" // asks an empty node to join a new cluster
+	ForProbe Purpose = "probe" // the other side answers once it has completed a disk write
+	ForClaim Purpose = "claim" // asks a node without data to join a new cluster
 )
 
 // Timings are the timeouts that a node runs with. Old releases send none.
@@ -50,8 +50,8 @@ type preambleReply struct {
 	Timings *Timings           `json:"timings,omitempty"`
 }
 
-// maxRefusal is how many bytes of a refusal are sent. The text may quote the caller, and JSON
-// may write six bytes for one: the reply still fits its frame.
+// maxRefusal is how many bytes of a refusal's text are sent. The text may quote the caller, and
+// JSON escaping may turn one byte into six. With this limit, the reply still fits into its frame.
 const maxRefusal = 4 << 10
 
 func refusalText(err error) string {

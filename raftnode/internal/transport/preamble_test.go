@@ -34,7 +34,7 @@ func FuzzPreamble(f *testing.F) {
 		}
 		var b bytes.Buffer
 		if err := writeFrame(&b, p); err != nil {
-			return // it became too long, and that is said
+			return // the encoded preamble became too long, and writeFrame correctly reports that
 		}
 		if err := readFrame(&b, &again); err != nil || !reflect.DeepEqual(p, again) || b.Len() > 0 {
 			t.Errorf("%+v became %+v, %v", p, again, err)
@@ -62,7 +62,7 @@ func FuzzReply(f *testing.F) {
 
 // scriptedConn is a connection whose peer has already sent its whole answer.
 type scriptedConn struct {
-	bytes.Buffer // what is said to it
+	bytes.Buffer // collects what is written to the connection
 	answer       *bytes.Reader
 }
 

@@ -10,12 +10,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxAppend is the size after which an append ends. Raft alone sends 64 entries at once, up to
-// 16 MiB. Over a slow link they would arrive too late every time.
+// maxAppend is the size at which an AppendEntries request is cut off. Raft on its own sends 64
+// entries at once, up to 16 MiB. Over a slow link, such a request would time out every time.
 const maxAppend = 1 << 20
 
-// truncateAppend removes the entries after maxAppend. Raft reads the request again after sending
-// it, and continues after its last entry.
+// truncateAppend removes the entries after the first maxAppend bytes from a request. This is safe
+// because Raft reads the request again after sending it, and continues after its last entry.
 func truncateAppend(r *raft.AppendEntriesRequest) {
 	size := 0
 	for i, l := range r.Entries {
@@ -30,11 +30,11 @@ func truncateAppend(r *raft.AppendEntriesRequest) {
 // slowestLink is the lowest speed, in bytes per second, at which a node can still catch up.
 const slowestLink = 64 << 10
 
-// callConn gives a call more time the more it sends. Raft gives an append of any size the same
-// time.
+// callConn is an outgoing Raft connection that extends a call's deadline in proportion to the bytes
+// that it sends. Raft on its own gives an append of any size the same time.
 type callConn struct {
 	net.Conn
-	deadline time.Time // of the call
+	deadline time.Time // deadline of the current call
 }
 
 // SetDeadline begins a call.
@@ -52,11 +52,13 @@ func (c *callConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// minStallTimeout allows for a sender whose disk is slow.
+// minStallTimeout is the shortest time that answerConn waits for more data of a call. It allows for
+// a sender whose disk is slow.
 const minStallTimeout = 5 * time.Second
 
-// answerConn gives up on a call that has stopped arriving. Raft reads a snapshot in its main loop, without a
-// deadline. If the sender lost power, this node would cast no vote until TCP's keepalive has failed, after minutes.
+// answerConn is an incoming Raft connection that closes if the data of a call stops arriving. Raft
+// reads a snapshot in its main loop, without a deadline. If the sender lost power, this node could
+// otherwise not vote until TCP's keepalive had failed, which takes minutes.
 type answerConn struct {
 	net.Conn
 	stallTimeout time.Duration
@@ -74,7 +76,7 @@ func (c *answerConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.isInCall.Store(true)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.Close() // or Raft would wait once more, to discard the rest
+		c.Close() // otherwise Raft would wait again, to discard the rest of the call
 	}
 	return n, err
 }

@@ -38,9 +38,10 @@ type Host interface {
 	// ClusterID is empty until the node belongs to a cluster.
 	ClusterID() identity.ClusterID
 	IsRaftRunning() bool
-	// AcceptClaim asks an empty node to join a cluster that is being made.
+	// AcceptClaim asks a node without data to join a cluster that is being created.
 	AcceptClaim(identity.ClusterID) error
-	// RecordInvitation tells an empty node that a cluster lists it. The error is the caller's answer.
+	// RecordInvitation tells a node without data that a cluster lists it as a member. The returned
+	// error is sent to the caller as the reason for refusing its connection.
 	RecordInvitation(identity.ClusterID) error
 	// ProbeDisk returns once the node's disk has completed a write.
 	ProbeDisk(context.Context) error
@@ -56,8 +57,8 @@ type Host interface {
 type Stream struct {
 	config Config
 
-	conns chan *trackedConn // for Raft
-	life  context.Context   // of every connection
+	conns chan *trackedConn // accepted connections, for Raft to take
+	life  context.Context   // when this context ends, all connections are closed
 	end   context.CancelFunc
 }
 
@@ -92,7 +93,8 @@ func (s *Stream) Run() {
 
 // serveConn answers one connection and reports whether Raft has taken it over.
 func (s *Stream) serveConn(conn *trackedConn) bool {
-	_ = conn.SetDeadline(time.Now().Add(preambleTimeout)) // a dead connection fails to read
+	// if this fails, the connection is dead and the read fails too
+	_ = conn.SetDeadline(time.Now().Add(preambleTimeout))
 	var p preamble
 	if err := readFrame(conn, &p); err != nil {
 		s.config.Logger.Debug("raft connection without a preamble", "remote", conn.RemoteAddr(), "error", err)
@@ -109,7 +111,7 @@ func (s *Stream) serveConn(conn *trackedConn) bool {
 	if writeFrame(conn, reply) != nil || err != nil || p.For != ForRaft {
 		return false
 	}
-	_ = conn.SetDeadline(time.Time{}) // it may be idle for any time
+	_ = conn.SetDeadline(time.Time{}) // a Raft connection may be idle indefinitely
 	select {
 	case s.conns <- conn:
 		return true
@@ -151,8 +153,9 @@ func (s *Stream) recordRefusal(why string, conn net.Conn, err error) {
 	s.config.Audit(conn.RemoteAddr().String(), "raft connection refused: "+err.Error())
 }
 
-// trackedConn is closed with the stream. Raft would wait for answers on the connections that it
-// opened, and leave open those that it accepted.
+// trackedConn is a connection that is closed when its Stream is. Without this, a stopping Raft
+// would wait for answers on the connections that it opened, and leave open the connections that it
+// accepted.
 type trackedConn struct {
 	net.Conn
 	untrack func() bool
@@ -192,7 +195,9 @@ func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, want Purpose, c
 	conn := tls.Client(raw, config)
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	err = conn.HandshakeContext(ctx)
-	if err == nil && s.config.Node.HasMoved(to) { // at its stored address, a member may have a new name
+	if err == nil && s.config.Node.HasMoved(to) {
+		// Check the name only at a new address. At its stored address, a member may have a new
+		// name.
 		if name := mtls.NodeName(conn.ConnectionState().PeerCertificates[0]); name != to.Name {
 			err = fmt.Errorf("node %s answers at %s, not %s", name, to.Address, to.Name)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
-// gatedLog makes a write wait if it has an entry after the index allowed.
+// gatedLog is a log store that blocks a write if it has an entry with an index above allowed.
 type gatedLog struct {
 	*raft.InmemStore
 	allowed, waiting atomic.Uint64 // waiting: the last index of the latest write
@@ -80,16 +80,18 @@ func awaitIndex(t *testing.T, what string, index func() uint64, least uint64) {
 	})
 }
 
-// truncateAppend is safe only while Raft looks in the same request for what was sent.
+// truncateAppend is safe only as long as Raft reads the truncated request to learn which entries
+// were sent.
 func TestEntryThatWasCutOffCommitsOnlyOnceItIsSent(t *testing.T) {
 	t.Parallel()
-	const configuration, noop, sent, cutOff = 1, 2, 3, 4 // the log
+	const configuration, noop, sent, cutOff = 1, 2, 3, 4 // indexes of the log's entries
 	log := &gatedLog{InmemStore: raft.NewInmemStore(), moved: sync.NewCond(&sync.Mutex{})}
 	log.allowUpTo(configuration)
 	leader, follower := startTwoOfThree(t, log)
 	defer log.allowUpTo(cutOff)
 
-	// While one append waits, two entries gather. Raft puts both into the next one.
+	// While the first append is blocked, two more entries accumulate. Raft puts both into the next
+	// append.
 	awaitIndex(t, "the leader's first append", log.waiting.Load, noop)
 	leader.Apply(make([]byte, maxAppend), 0)
 	last := leader.Apply([]byte("cut off"), 0)

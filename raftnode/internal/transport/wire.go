@@ -12,11 +12,13 @@ import (
 // Wire is Raft's own transport, with hooks that tell the node about its traffic.
 type Wire struct {
 	*raft.NetworkTransport
-	// Calls is where Raft reads the calls of other nodes. The node takes them from the NetworkTransport's Consumer.
-	// If it is nil, Raft reads them there itself.
+	// Calls is the channel from which Raft reads the calls of other nodes. The node forwards the
+	// calls to it from the NetworkTransport's Consumer. If Calls is nil, Raft reads directly from
+	// that Consumer.
 	Calls chan raft.RPC
-	// OnAnswer is called when a member has answered an append or heartbeat that was sent at the time
-	// asked. The member has the log up to match; 0: unknown.
+	// OnAnswer is called when a member has answered an append or heartbeat. asked is when the
+	// request was sent. match is the index up to which the member has the log, or 0 if that is
+	// unknown.
 	OnAnswer func(id identity.NodeID, term uint64, asked time.Time, match uint64)
 	// OnHeartbeat is called for each heartbeat of a leader.
 	OnHeartbeat func(term uint64)
