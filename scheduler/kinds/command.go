@@ -20,7 +20,7 @@ var command = Kind{
 	Limited: true,
 	Flags: func(*pflag.FlagSet) func(*Submission) error {
 		return func(s *Submission) error {
-			if s.Network != hostNetwork { // the default, which every release understands
+			if s.Network != hostNetwork { // leave the default unset, so that every release understands the spec
 				s.Command.Network = s.Network
 			}
 			s.Spec.Kind = &pb.JobSpec_Command{Command: s.Command}
@@ -85,7 +85,8 @@ func checkEnv(env []*pb.EnvVar) error {
 	return checkVariables("environment variable", env)
 }
 
-// checkVariables checks a list of valid names and their values; what says which in errors.
+// checkVariables checks a list of variables for duplicates, zero bytes and size. The caller has
+// checked their names. what names the kind of variable in errors.
 func checkVariables(what string, list []*pb.EnvVar) error {
 	if len(list) > MaxEnv {
 		return fmt.Errorf("the job has %d %ss, at most %d are allowed", len(list), what, MaxEnv)

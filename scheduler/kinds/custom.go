@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// custom jobs are run by a program of the workers' operator.
+// custom jobs are run by a program that the workers' operator provides.
 var custom = Kind{
 	Name:     "custom",
 	ChosenBy: []string{"kind"},

@@ -70,8 +70,8 @@ var docker = Kind{
 	Show: func(s *pb.JobSpec) []Row { return showDocker(s.GetDocker()) },
 }
 
-// BuildArgs reads build arguments as Docker does: the last value of a name counts, and a name
-// without a value has the one that lookup finds, or stays unset.
+// BuildArgs parses build arguments as Docker does. If a name is repeated, the last value wins. A
+// name without a value gets its value from lookup, and stays unset if lookup finds none.
 func BuildArgs(texts []string, lookup func(name string) (string, bool)) (args []*pb.EnvVar) {
 	for _, text := range texts {
 		name, value, isSet := strings.Cut(text, "=")
@@ -86,8 +86,8 @@ func BuildArgs(texts []string, lookup func(name string) (string, bool)) (args []
 	return args
 }
 
-// splitFirst returns the first of a flag's different values, and the others. An empty value, as
-// from an unset variable in a script, is none.
+// splitFirst removes duplicates from a flag's values, and returns the first value and the rest. It
+// ignores empty values, such as those from an unset variable in a script.
 func splitFirst(values []string) (first string, more []string) {
 	for _, v := range values {
 		v = strings.TrimSpace(v)
@@ -137,7 +137,7 @@ const (
 	MaxCaches    = 16 // references to import a build cache from
 	MaxPushes    = 32
 	MaxPlatforms = 16
-	maxPlatform  = 64 // bytes of its name
+	maxPlatform  = 64 // bytes of a platform's name
 )
 
 var platform = lazyregexp.New(`^[a-z0-9]+/[a-z0-9_]+(/[a-z0-9]+)?$`)

@@ -29,8 +29,9 @@ func describeDockerJob(t *testing.T, flags string) *pb.JobSpec {
 func TestDockerFlags(t *testing.T) {
 	t.Setenv("FROM_ENV", "seen")
 	for flags, text := range map[string]string{
-		"--push a --push b --push a":                                         `push:"a" more_pushes:"b"`,
-		"--push= --push a --push a --platform= --dir ./":                     `push:"a"`, // needs no new feature
+		"--push a --push b --push a": `push:"a" more_pushes:"b"`,
+		// without empty and repeated values, the job needs no newer feature
+		"--push= --push a --push a --platform= --dir ./":                     `push:"a"`,
 		"--platform linux/amd64,linux/arm64 --platform linux/arm/v7":         `platform:"linux/amd64" more_platforms:["linux/arm64","linux/arm/v7"]`,
 		"--dir sub/app --no-cache":                                           `dir:"sub/app" no_cache:true`,
 		"--build-arg my-arg=1 --build-arg a.b= --build-arg my-arg=2":         `build_args:{name:"a.b"} build_args:{name:"my-arg" value:"2"}`,

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Limits of what a job says about its files.
+// Limits on a job's artifact patterns and caches.
 const (
 	MaxPatterns     = 64
 	MaxPatternBytes = 1024
@@ -119,8 +119,8 @@ func checkArtifacts(k *Kind, patterns []string) error {
 	return nil
 }
 
-// RelativePattern returns a pattern of artifacts as it matches their stored names, which have no
-// leading slash.
+// RelativePattern returns an artifact pattern without its leading slash, so that it matches the
+// stored names of artifacts, which are relative.
 func RelativePattern(text string) string {
 	if glob, excludes := strings.CutPrefix(text, "!"); excludes {
 		return "!" + relativeGlob(glob)

@@ -23,45 +23,45 @@ var All = []*Kind{&command, &sandbox, &obuilder, &docker, &custom}
 
 // Kind is a kind of job.
 type Kind struct {
-	Name string // of the field of pb.JobSpec that holds its description
+	Name string // name of the field of pb.JobSpec that describes such a job
 
 	// The command line.
 
-	ChosenBy []string // flags that choose this kind; none: a command alone does
-	Section  string   // heading of its flags in the help; empty: they stand with those of other kinds
+	ChosenBy []string // flags that choose this kind; none: it is chosen by giving only a command
+	Section  string   // heading of the kind's flags in the help; empty: they are listed with other kinds' flags
 	// Flags adds the kind's flags. It returns a function that fills in a job's spec from them.
 	Flags     func(*pflag.FlagSet) func(*Submission) error
 	NoCommand string // why the kind takes no command, --env and --dir, if users may expect that it does
-	Limited   bool   // it takes --cpu, --memory and --pids
-	HasImages bool   // it runs containers from base images, and takes --pull and --shm-size
-	TakesDir  bool   // it takes --dir, although it runs no command
+	Limited   bool   // the kind takes --cpu, --memory and --pids
+	HasImages bool   // the kind runs containers from base images, and takes --pull and --shm-size
+	TakesDir  bool   // the kind takes --dir, although it runs no command
 
 	// The job's spec.
 
-	AbsoluteArtifacts bool   // its patterns may be absolute, in the job's root file system
+	AbsoluteArtifacts bool   // artifact patterns may be absolute paths in the job's root file system
 	OwnCaches         string // how the kind keeps caches, if it does not take --cache
 
-	// Command returns the command that a job runs; nil: such jobs run none.
+	// Command returns the command that a job runs. It is nil for kinds that run no command.
 	Command func(*pb.JobSpec) *pb.CommandJob
 	// Check refuses a job that no worker could run.
 	Check func(*pb.JobSpec) error
 	// Show lists the other details shown to users. It leaves out the values of variables: they may
 	// be tokens, and the text ends up in terminals and CI logs.
 	Show func(*pb.JobSpec) []Row
-	// Headline returns the title of a job's web page, and the text that the job carries, if any. It is nil
-	// for kinds with a Command, which is the title.
+	// Headline returns the title of a job's web page, and the text of the job's Dockerfile or spec,
+	// if it has one. It is nil for kinds with a Command, whose command is the title.
 	Headline func(*pb.JobSpec) (title, text string)
 }
 
 // Row is one detail of a job, as shown to users.
 type Row struct {
 	Title, Text string
-	Whole       bool // on more lines if need be; otherwise only the beginning is shown
+	Whole       bool // show all of Text, on several lines if needed; otherwise only its beginning is shown
 }
 
-// Of returns a job's kind; nil: this program does not know it.
+// Of returns a job's kind, or nil if this program does not know the kind.
 func Of(s *pb.JobSpec) *Kind {
-	name, _, _ := strings.Cut(jobkind.Of(s), ":") // custom jobs have kinds of their own
+	name, _, _ := strings.Cut(jobkind.Of(s), ":") // a custom job's kind is "custom:NAME"
 	for _, k := range All {
 		if k.Name == name {
 			return k
@@ -101,11 +101,11 @@ func checkContainerOptions(k *Kind, s *pb.JobSpec) error {
 // Bounds on a job's resource limits.
 const (
 	minCPUMillis = 10       // the kernel's minimum
-	maxCPUMillis = 10 << 20 // some ten thousand processors
+	maxCPUMillis = 10 << 20 // about ten thousand processors
 	minMemory    = 6 << 20  // no container starts with less
 	maxMemory    = 1 << 50
 	minShm       = 4 << 10 // one page
-	minPIDs      = 20      // likewise
+	minPIDs      = 20      // no container starts with fewer
 	maxPIDs      = 4 << 20 // the kernel's maximum
 )
 

@@ -27,8 +27,8 @@ const (
 // Limits of services.
 const (
 	MaxServices     = 8
-	MaxServicePorts = 16 // of one service
-	MaxServiceFiles = 16 // of one service
+	MaxServicePorts = 16 // ports of one service
+	MaxServiceFiles = 16 // files of one service
 )
 
 // serviceOptions are the flags that describe services.
@@ -114,8 +114,8 @@ func checkContainerNetwork(b *pb.SandboxJob) error {
 	return nil
 }
 
-// serviceName matches a label of a host name. It begins with a letter, since resolvers take a number for
-// an address.
+// serviceName matches a valid service name: one label of a host name. It must begin with a letter,
+// because resolvers treat a number as an IP address.
 var serviceName = lazyregexp.New(`^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 func checkServices(s *pb.JobSpec) error {
@@ -164,7 +164,8 @@ func checkService(s *pb.Service) error {
 	return cmp.Or(checkReference("image for it", s.Image), checkArguments(s.Args), checkServiceEnv(s.Env), checkServiceFiles(s.Files))
 }
 
-// mountedInServices are the paths at which a container's own mounts would hide a copy.
+// mountedInServices are the paths that a service's container has mounted itself. A file copied
+// there would be hidden.
 var mountedInServices = []string{"/dev", "/proc", "/sys", "/etc/hosts", "/etc/resolv.conf"}
 
 func checkServiceFiles(files []*pb.ServiceFile) error {

@@ -14,7 +14,8 @@ import (
 
 func TestNetworkAndServiceFlags(t *testing.T) {
 	const db = "--image x --service db=postgres:16 "
-	for line, want := range map[string]string{ // what is shown and required, or the error
+	for line, want := range map[string]string{
+		// command line to the rows shown and the features required, or to the error
 		"--network host":              "[] needs []",
 		"--network private":           "[{network private false}] needs [private-network]",
 		"--network none":              "cannot run without a network",

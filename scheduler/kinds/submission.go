@@ -15,8 +15,8 @@ import (
 
 // Submission is a job whose spec is being built from the command line.
 type Submission struct {
-	Spec    *pb.JobSpec    // to fill in
-	Command *pb.CommandJob // for kinds that run one
+	Spec    *pb.JobSpec    // the spec to fill in
+	Command *pb.CommandJob // for kinds that run a command
 	Dir     string         // for kinds that take --dir without a command
 	Network string         // for kinds that run a command; empty: the kind's default
 	Stdin   io.Reader
@@ -71,13 +71,14 @@ func newFlags() *pflag.FlagSet {
 	return f
 }
 
-// Sections groups the flags of all kinds for the help: those without a heading of their own,
-// and pairs of a heading and the flags below it.
+// Sections groups the flags of all kinds for the help. common lists the flags that have no heading
+// of their own. titlesAndFlags alternates between a heading and the flags below it. Flag names are
+// separated by spaces.
 func (o *Options) Sections() (common string, titlesAndFlags []string) {
 	common, titlesAndFlags = "dir env", []string{"Network and services", "network"}
 	for _, k := range All {
 		own := namesIn(o.own[k])
-		if i := slices.Index(own, "service"); i >= 0 { // its flags come last
+		if i := slices.Index(own, "service"); i >= 0 { // the service flags are the last of a kind's flags
 			own, titlesAndFlags[1] = own[:i], titlesAndFlags[1]+" "+strings.Join(own[i:], " ")
 		}
 		switch names := strings.Join(own, " "); {
@@ -90,8 +91,8 @@ func (o *Options) Sections() (common string, titlesAndFlags []string) {
 	return common + " pull shm-size", titlesAndFlags
 }
 
-// Describe fills in the spec of the job that the flags and the command ask for. Every
-// error is the caller's, except a *[ReadError].
+// Describe fills in the spec of the job that the flags and the command ask for. Every error is a
+// usage error, except a *[ReadError].
 func (o *Options) Describe(s *Submission, argv []string) error {
 	k, err := o.chooseKind(argv)
 	if err != nil {
@@ -111,24 +112,28 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 	return o.describe[k](s)
 }
 
-// RunsCommand reports whether the flags leave the job a command, on the host or in a container.
+// RunsCommand reports whether the flags choose a kind of job that runs a command, on the host or in
+// a container.
 func (o *Options) RunsCommand() bool {
 	return !slices.ContainsFunc(All, func(k *Kind) bool { return k.Command == nil && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
 }
 
-// TakesLimits reports whether the flags leave the job of a kind that takes --cpu and --memory.
+// TakesLimits reports whether the flags choose a kind of job that takes --cpu and --memory.
 func (o *Options) TakesLimits() bool {
 	return !slices.ContainsFunc(All, func(k *Kind) bool { return !k.Limited && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
 }
 
-// UseIncludeGit returns --include-git for a job with an uploaded directory, for which all kinds take it.
+// UseIncludeGit returns the value of --include-git for a job with an uploaded directory. With an
+// upload, every kind takes that flag, so UseIncludeGit marks it as unchanged to keep it from being
+// refused as a Dockerfile flag.
 func (o *Options) UseIncludeGit() bool {
 	f := o.own[&docker].Lookup("include-git")
 	f.Changed = false
 	return f.Value.String() == "true"
 }
 
-// chooseKind returns the kind that the flags and the command ask for, and refuses flags of others.
+// chooseKind returns the kind that the flags and the command ask for, and refuses flags that belong
+// to other kinds.
 func (o *Options) chooseKind(argv []string) (*Kind, error) {
 	var chosen *Kind
 	by := "a command"

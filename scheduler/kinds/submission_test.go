@@ -9,7 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The flags and the command choose a kind; what has no effect with it is refused.
+// The flags and the command choose a kind of job. Flags that have no effect with that kind are
+// refused.
 func TestDescribe(t *testing.T) {
 	for line, want := range map[string]string{ // the kind, or the error
 		"-- make":                                  "command",

@@ -53,7 +53,8 @@ func HideLogins(text string) string {
 	return urlQuery.ReplaceAllString(urlLogin.ReplaceAllString(text, "$1$2"), "$1…")
 }
 
-// summarizeText makes one short line of text.
+// summarizeText turns text into one line of at most maxSummaryText characters, without the
+// credentials of URLs.
 func summarizeText(text string) string {
 	var line []rune
 	for _, r := range HideLogins(text) {
