@@ -11,19 +11,19 @@ import (
 	"github.com/weirbuild/weir/proto/repeat"
 )
 
-// maxAvoided limits how many workers a job avoids, and how many lost workers are remembered for it.
-// The most recent ones are kept.
+// maxAvoided limits how many workers a job avoids, and how many workers are remembered as having
+// been lost while they ran the job. The most recent ones are kept.
 const maxAvoided = 3
 
-// A job avoids workers that failed it, could not run it, or had to give it up, as long as any
-// other suitable worker takes jobs. The other worker may be busy for a long time. A worker that
-// was lost with the job may take it again after it has reconnected, but only if the job would
-// otherwise wait: it may well be lost again.
+// A job avoids the workers that failed it, could not run it, or had to give it up, as long as any
+// other suitable worker takes jobs. That holds even if the other worker is busy for a long time. A
+// worker that was lost while it ran the job may well be lost again. After it has reconnected, it
+// gets the job only if the job would otherwise wait.
 
 // avoidedWorkers returns the workers that a waiting job avoids, sorted.
 func avoidedWorkers(j *fsm.Job) []string { return earlierWorkers(j, false) }
 
-// lostWorkers returns the workers that were lost while they ran a waiting job, sorted.
+// lostWorkers returns the workers that were lost during earlier attempts of a waiting job, sorted.
 func lostWorkers(j *fsm.Job) []string { return earlierWorkers(j, true) }
 
 func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
@@ -31,7 +31,8 @@ func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
 		a := &j.Attempts[i]
 		kind := a.Outcome.GetKind()
 		gone := kind == pb.OutcomeKind_OUTCOME_WORKER_LOST || kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED
-		onlyNeedsSlot := kind == pb.OutcomeKind_OUTCOME_EVICTED && a.Outcome.Message == jobkind.NeedsOwnSlot // the worker is sound
+		// An eviction only to give the job a slot of its own says nothing against the worker.
+		onlyNeedsSlot := kind == pb.OutcomeKind_OUTCOME_EVICTED && a.Outcome.Message == jobkind.NeedsOwnSlot
 		hasMadeRoom := repeat.CauseOf(a.Outcome) == repeat.FullDisk
 		if gone == lost && !onlyNeedsSlot && !hasMadeRoom && !slices.Contains(names, a.Worker) {
 			names = append(names, a.Worker)
@@ -41,8 +42,9 @@ func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
 	return names
 }
 
-// workerWithRoom returns the worker that has just made room on its disk for a waiting job, or "". The job
-// prefers that worker, since the disk of another may be full of caches too.
+// workerWithRoom returns the worker on which a job's last attempt ended with a full disk, or "".
+// That worker has since freed space for the job. The job prefers it, since another worker's disk
+// may be full of caches too.
 func workerWithRoom(j *fsm.Job) string {
 	if last := j.Last(); last != nil && repeat.CauseOf(last.Outcome) == repeat.FullDisk {
 		return last.Worker
@@ -53,8 +55,8 @@ func workerWithRoom(j *fsm.Job) string {
 // wasLost reports whether a worker was lost while it ran the job.
 func (p *Pool) wasLost(w *worker, j *job) bool { return slices.Contains(p.lost[j.id], w.name) }
 
-// longestIdle returns the idle worker that has waited longest. It returns one of the job's last resorts
-// only if there is no other.
+// longestIdle returns the worker that has been idle longest. It returns one of the workers that the
+// job uses only as a last resort (see lastResorts) only if no other worker is idle.
 func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) *worker {
 	return longestIdleBesides(idle, p.lastResorts(j.hint, p.lost[j.id]))
 }
@@ -83,14 +85,14 @@ func (c *class) avoidsByName(w *worker) bool {
 	return c.alternativeCount > 0 && slices.Contains(c.avoid, w.name)
 }
 
-// isAlternative reports whether a worker can stand in for the avoided ones: it takes jobs, is not held
-// back, and could run the class's jobs.
+// isAlternative reports whether a worker can run the class's jobs instead of the workers that the
+// class avoids. It must be active, suitable and not held back.
 func (c *class) isAlternative(w *worker) bool {
 	return w.isActive() && !w.isHeldBack && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
 }
 
-// updateAlternatives runs when a worker starts or stops taking jobs. A class avoids workers only while
-// it has an alternative, so this may turn avoidance on or off.
+// updateAlternatives is called when a worker starts or stops taking jobs. A class avoids workers
+// only while another worker can run its jobs, so this may turn a class's avoidance on or off.
 func (p *Pool) updateAlternatives(w *worker) {
 	for _, c := range p.avoiding {
 		now := c.isAlternative(w)
@@ -130,7 +132,8 @@ func (p *Pool) refitToClass(w *worker, c *class) {
 	p.requeueWorker(w)
 }
 
-// addAvoidingClass registers a new class in p.avoiding if it has workers to avoid, or may get some.
+// addAvoidingClass registers a new class in p.avoiding if it avoids workers now, or may do so later
+// because it belongs to a client with suspects.
 func (p *Pool) addAvoidingClass(c *class) {
 	if len(c.avoid) > 0 || c.client != "" {
 		p.findAlternatives(c)
@@ -138,7 +141,8 @@ func (p *Pool) addAvoidingClass(c *class) {
 	}
 }
 
-// findAlternatives records the workers that can stand in for those that the class avoids, if any.
+// findAlternatives records which workers can run the class's jobs instead of the workers that it
+// avoids.
 func (p *Pool) findAlternatives(c *class) {
 	if len(c.avoid) == 0 && c.client == "" {
 		return

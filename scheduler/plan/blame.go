@@ -10,22 +10,26 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A worker is blamed if five jobs have failed there whose work then succeeded elsewhere, and such work fails
-// there again. A bad commit and its fix would explain the five, but not the next one. And work that often
-// fails on other workers too, such as a developer's, must fail so often that chance does not explain it.
-// In that chance, each success elsewhere lets one failure count.
+// A worker is blamed if five jobs have failed on it whose work then succeeded on other workers, and
+// the same work then fails on it again. A bad commit followed by its fix would explain the first
+// five failures, but not the next.
+//
+// Some work, such as a developer's, often fails on other workers too. So the failures must also be
+// too many to be explained by chance. In that calculation, only one failure counts for each success
+// of the same work elsewhere.
 
-// maxChance is how unlikely a worker's failures must be, at the other workers' rates.
+// maxChance is the threshold for blaming a worker. At the other workers' failure rates, the
+// probability of its failures must be below this.
 const maxChance = 1e-5
 
-// blame describes a worker that fails work which succeeds elsewhere. All pools blame workers; holdback.go
-// acts on it.
+// blame describes a worker on which work fails that succeeds on other workers. Every pool records
+// blame; holdback.go acts on it if the pool's policy says so.
 type blame struct {
 	failures  int
-	work      []*workResults // which has led to the blame
-	clients   []string       // whose jobs have failed there
+	work      []*workResults // the work whose failures led to the blame
+	clients   []string       // the clients whose jobs have failed on the worker
 	since     int64
-	successes int // of those clients' jobs, since the last failure
+	successes int // successes of those clients' jobs since the last failure
 	pause     pause
 }
 
@@ -41,7 +45,8 @@ func (r *workerRecord) confirmedFailures() (confirmed []failure) {
 	return confirmed
 }
 
-// provesFault reports whether a worker's latest failure completes the evidence against it.
+// provesFault reports whether a worker's latest failure, together with the earlier ones, is enough
+// to blame the worker.
 func (p *Pool) provesFault(latest failure, worker string) bool {
 	confirmed := p.records[worker].confirmedFailures()
 	failsAgain := !latest.isConfirmed() && slices.ContainsFunc(confirmed, func(f failure) bool { return f.work == latest.work })
@@ -53,18 +58,22 @@ func (p *Pool) provesFault(latest failure, worker string) bool {
 	for _, f := range confirmed {
 		elsewhere := p.tallyElsewhere(f.work, worker)
 		counted[f.work]++
-		if counted[f.work] <= elsewhere.runs-elsewhere.failures { // a developer's many tries end with one fix
+		if counted[f.work] <= elsewhere.runs-elsewhere.failures {
+			// Count at most one failure per success, since a developer's many failed tries end with
+			// one fix.
 			chance *= elsewhere.estimateFailureRate()
 		}
 	}
 	return chance < maxChance
 }
 
-// estimateFailureRate adds one failure and one success, which keep a few runs from proving much.
+// estimateFailureRate returns the failure rate of the tallied runs. It adds one failure and one
+// success (Laplace smoothing), so that a few runs do not give an extreme rate.
 func (t tally) estimateFailureRate() float64 { return float64(t.failures+1) / float64(t.runs+2) }
 
-// tallyElsewhere adds up the runs of some work on other workers. Suspects are left out, or two broken workers
-// would excuse each other.
+// tallyElsewhere adds up the runs of some work on all other workers. It leaves out suspected or
+// blamed workers on which the work has always failed, because two broken workers would otherwise
+// excuse each other.
 func (p *Pool) tallyElsewhere(results *workResults, worker string) (all tally) {
 	for name, t := range results.tallies {
 		r, ok := p.records[name]
@@ -99,9 +108,10 @@ func (p *Pool) extendBlame(b *blame, failed failure, a *fsm.Attempt) {
 	}
 }
 
-// reviewBlame counts a success on a worker. Work that never failed there proves little, as a linter passes
-// without a compiler. So the blame ends if the work succeeds that has led to it, or five jobs in a row of the
-// clients whose jobs had failed.
+// reviewBlame counts a success on a blamed worker, and may end the blame. A success of work that
+// never failed there proves little: a linter passes even if the compiler is missing. So the blame
+// ends only if work that led to it succeeds, or if five jobs in a row succeed for the clients whose
+// jobs had failed.
 func (p *Pool) reviewBlame(client string, results *workResults, a *fsm.Attempt) {
 	b := p.blameOf(a.Worker)
 	if b == nil || a.Started < b.since || !slices.Contains(b.clients, client) {
@@ -121,7 +131,7 @@ func appendNew[T comparable](list []T, item T) []T {
 	return append(list, item)
 }
 
-// blameOf returns nil for a worker that is not blamed.
+// blameOf returns a worker's blame, or nil if the worker is not blamed.
 func (p *Pool) blameOf(worker string) *blame {
 	if r, ok := p.records[worker]; ok {
 		return r.blame
@@ -129,7 +139,8 @@ func (p *Pool) blameOf(worker string) *blame {
 	return nil
 }
 
-// ShowBlame describes a worker that is blamed. It returns nil for any other.
+// ShowBlame describes a worker that is blamed for failures, for the API. It returns nil for any
+// other worker.
 func (p *Pool) ShowBlame(worker string) *pb.WorkerBlame {
 	b := p.blameOf(worker)
 	if b == nil {
@@ -142,7 +153,8 @@ func (p *Pool) ShowBlame(worker string) *pb.WorkerBlame {
 	return shown
 }
 
-// ExplainBlame returns a line about a worker that is blamed, and none about any other.
+// ExplainBlame returns one line that describes a worker that is blamed for failures. It returns nil
+// for any other worker.
 func (p *Pool) ExplainBlame(worker string) []string {
 	b := p.ShowBlame(worker)
 	if b == nil {

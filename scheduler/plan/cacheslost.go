@@ -2,8 +2,8 @@ package plan
 
 import "slices"
 
-// CachesLost plans jobs again that wait for a worker because of its cache, after the worker has lost
-// that cache.
+// CachesLost is called after a worker has lost caches. It plans those jobs again that were waiting
+// for the worker because of a cache that is now gone.
 func (p *Pool) CachesLost(name string) {
 	w, ok := p.workers[name]
 	if !ok {
@@ -17,6 +17,6 @@ func (p *Pool) CachesLost(name string) {
 		return true
 	})
 	p.replanJobs(cold)
-	p.requeueWorker(w) // it may have gathered slots for one of them
+	p.requeueWorker(w) // the worker may have been keeping slots free for one of these jobs
 	p.matchWorkers()
 }

@@ -25,7 +25,8 @@ func TestCachesLostReplansReservedJobs(t *testing.T) {
 	checkIndexes(t, p)
 }
 
-// A worker that gathered slots for such a job offers them to others.
+// If a worker was keeping slots free for a job and loses that job's cache, it offers the slots to
+// other jobs.
 func TestCachesLostReleasesClaim(t *testing.T) {
 	hints := fakeHints{"h": {"w1"}}
 	p := New(Policy{WideAfter: 1000}, fixedHistory{hints, Costs{Cached: 60_000, Uncached: 600_000}})

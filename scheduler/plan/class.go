@@ -12,32 +12,34 @@ import (
 // minSweepClasses is how many classes there must be before empty ones are removed.
 const minSweepClasses = 256
 
-// class is a set of jobs with the same needs, and the idle workers that can run them. Workers consider
-// only classes that they fit.
+// class is a set of jobs with the same requirements, together with the idle workers that can run
+// them. A worker considers only the classes whose requirements it meets.
 type class struct {
 	key        string
 	kind       string
-	slots      int // on any worker at least; see slotsOn
+	slots      int // the minimum that a job takes on any worker; see slotsOn
 	labels     []fsm.Label
 	features   jobkind.Features
-	avoid      []string // workers that its jobs avoid while others take jobs: ownAvoid and the client's suspects
+	avoid      []string // ownAvoid plus the client's suspects; avoided while other workers take jobs
 	ownAvoid   []string // see Need.Avoid
-	client     string   // the only one whose jobs it has, which has had suspects; empty: any
-	worker     string   // the only one that can run its jobs; empty: any
-	secretsKey string   // id of the key that a worker needs for its secrets; empty: none
-	jobs       int      // number of its jobs, in any place
+	client     string   // set if the class is only for the jobs of one client that has had suspects; empty: any client
+	worker     string   // the only worker that can run the jobs; empty: any
+	secretsKey string   // id of the key that a worker needs to decrypt the jobs' secrets; empty: none
+	jobs       int      // number of jobs in the class, wherever they wait
 	capacity   capacity // cached for Why
 
-	request *Request  // nil: its jobs have none, or the pool ignores them
-	best    allotment // the most of request that any worker gives
+	request *Request  // the jobs' resource limits; nil: they have none, or the pool ignores them
+	best    allotment // the largest part of request that any worker can give
 
-	interactive    bool // its jobs may use extra slots
-	tracksRunnable bool // it has had jobs with concurrency keys, or commands under a limit
-	isRunnable     bool // a worker can run its jobs; only known with tracksRunnable
+	interactive bool // its jobs may use extra slots
+	// The class has had jobs with concurrency keys, or interactive jobs under a limit, so
+	// isRunnable is kept up to date.
+	tracksRunnable bool
+	isRunnable     bool // some worker can run the jobs; valid only with tracksRunnable
 
-	alternatives     map[string]bool // workers that can replace those in avoid
+	alternatives     map[string]bool // workers that can run the jobs instead of those in avoid
 	alternativeCount int
-	hasSoundWorker   bool // a worker that is not held back takes its jobs; only known while any is held back
+	hasSoundWorker   bool // a worker that is not held back can take the jobs; valid only while any worker is held back
 
 	waiting     backlog
 	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
@@ -124,7 +126,8 @@ func (c *class) couldRunIfLargeEnough(w *worker) bool {
 	return c.slots <= w.slots && c.isKindAccepted(w) && c.canDecrypt(w) && c.hasLabels(w) && c.hasFeatures(w) && c.allowsWorker(w.name)
 }
 
-// allowsWorker reports whether the class's jobs are not bound to another worker.
+// allowsWorker reports whether the named worker may run the class's jobs, that is, they are not
+// bound to a different worker.
 func (c *class) allowsWorker(name string) bool { return c.worker == "" || c.worker == name }
 
 // isKindAccepted reports whether the worker takes jobs of the class's kind.
@@ -140,8 +143,9 @@ func (c *class) canDecrypt(w *worker) bool {
 // hasFeatures reports whether the worker supports all features that the class's jobs use.
 func (c *class) hasFeatures(w *worker) bool { return c.missingFeatures(w) == 0 }
 
-// missingFeatures returns the features of the class's jobs that the worker lacks. A worker announces one
-// set for all kinds, but OCluster's pull only for Dockerfiles.
+// missingFeatures returns the features of the class's jobs that the worker lacks. A worker
+// announces one set of features for all kinds of job, but OCluster's workers support Pull only for
+// Dockerfile jobs.
 func (c *class) missingFeatures(w *worker) jobkind.Features {
 	missing := c.features &^ w.features
 	if c.features.Has(jobkind.Pull) && c.kind != "docker" && w.isOClusters() {

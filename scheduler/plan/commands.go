@@ -1,12 +1,13 @@
 package plan
 
-// A command is an interactive job. It goes before its client's other jobs, also if it cannot use the slot
-// that one of those has just freed.
+// In this file, a command is an interactive job. It goes before its client's other jobs, even if it
+// cannot use the slot that one of those jobs has just freed.
 
-// roomIn returns how many jobs a lane of the limit stage may admit. Of the client's limit, it leaves a part
-// for each command that outranks its jobs. Otherwise they would use up the limit again and again while the
-// command waits for a certain worker. Under OCluster's rule they must stay in the backlog, since the
-// command gets its turn only by trading places with them.
+// roomIn returns how many jobs a lane of the limit stage may admit. Under the load rule, it keeps
+// one place in the client's limit free for each interactive job that outranks the lane's jobs.
+// Otherwise the lane's jobs would keep using up the limit while the interactive job waits for a
+// particular worker. Under OCluster's rule the lane's jobs must stay in the backlog, since the
+// interactive job gets its turn only by trading places with them.
 func (p *Pool) roomIn(l *lane) int {
 	room, client := l.freeCapacity(), p.clients[l.client]
 	if !p.policy.ByLoad || len(p.interactive) == 0 || l.class.interactive || client == nil || client.max == 0 {
@@ -22,7 +23,8 @@ func (p *Pool) roomIn(l *lane) int {
 	return min(room, max(left, 0))
 }
 
-// hasCommandsAtLimit reports whether commands of a client wait under its limit.
+// hasCommandsAtLimit reports whether a client has waiting interactive jobs that are subject to its
+// limit on running jobs.
 func (p *Pool) hasCommandsAtLimit(client string) (has bool) {
 	if own, ok := p.clients[client]; ok && len(p.interactive) > 0 {
 		own.lanes.Scan(func(l *lane) bool {
@@ -33,16 +35,18 @@ func (p *Pool) hasCommandsAtLimit(client string) (has bool) {
 	return has
 }
 
-// rebalanceForCommands is called when the commands that wait under a client's limit have changed.
+// rebalanceForCommands admits or blocks a client's jobs again, after its waiting interactive jobs
+// have changed. See roomIn.
 func (p *Pool) rebalanceForCommands(client string) {
 	if own, ok := p.clients[client]; ok {
 		p.rebalanceLimit(own)
 	}
 }
 
-// isLoneCommand reports whether j is its client's only command, and has no priority. Under OCluster's rule
-// such a job trades no places, since that would send its client's oldest job to the end of the queue.
-// Several commands do trade, or a client could pass all others with any number of them.
+// isLoneCommand reports whether j is its client's only interactive job, and has no priority. Under
+// OCluster's rule such a job goes first without trading places, since a trade would send the
+// client's oldest job to the end of the queue. Several interactive jobs do trade places, or a
+// client could use any number of them to overtake all other clients.
 func (p *Pool) isLoneCommand(j *job) bool {
 	if !j.goesFirst || j.priority > 0 || j.usage.interactive > 0 {
 		return false

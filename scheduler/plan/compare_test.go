@@ -13,11 +13,11 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// TestAgainstModel runs random histories through the pool and the model: every
-// decision must be the same. Half of them have the default policy, where idle workers steal
-// and wide jobs are passed over for a while; half of all have limits, and half have priorities
-// and jobs that workers have failed or were lost with. Half begin with the load rule, and those with
-// limits switch between the rules.
+// TestAgainstModel runs random histories through the pool and the model, and requires the same
+// decisions from both. Half of the histories have the default policy, in which idle workers steal
+// and smaller jobs may overtake multi-slot jobs for a while. Half have limits. Half have
+// priorities, and jobs with earlier attempts that failed or lost their worker. Half begin with the
+// load rule, and those with limits switch between the rules.
 func TestAgainstModel(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	for seed := range uint64(224) {
@@ -33,9 +33,9 @@ type poolAndModel struct {
 	model  *model
 	hints  fakeHints
 	nextID fsm.JobID
-	multi  bool // jobs and workers of several slots and labels
-	limits bool // on running jobs, and concurrency keys
-	tried  bool // jobs have priorities, and workers on which attempts of them have ended
+	multi  bool // the history has jobs and workers with several slots, and with labels
+	limits bool // the history has limits on running jobs, and concurrency keys
+	tried  bool // jobs have priorities, and workers on which their earlier attempts ended
 }
 
 func compareWithModel(t *testing.T, seed uint64) {
@@ -72,7 +72,7 @@ func compareWithModel(t *testing.T, seed uint64) {
 	w.suggest()
 }
 
-// checkSameDecisions checks that both have decided the same.
+// checkSameDecisions checks that the pool and the model have made the same grants.
 func (w *poolAndModel) checkSameDecisions(when string) {
 	w.t.Helper()
 	got, want := w.pool.TakeGrants(), w.model.grants
@@ -145,13 +145,14 @@ func (w *poolAndModel) reload() {
 	w.checkSameDecisions("after a reload")
 }
 
-// suggest compares a suggestion with the fate of a job that arrives last. The job may start at once
-// without a suggestion if it backfills while a worker gathers slots.
+// suggest compares the pool's suggestion for a new job with what the model does when that job is
+// queued last. The job may start at once without a suggestion if it backfills while a worker
+// gathers slots.
 func (w *poolAndModel) suggest() {
 	w.nextID++
 	late := w.job()
 	late.Urgent, late.FairStart, late.Priority, late.Lost, late.Need.Avoid = false, 1<<40, 0, nil, nil
-	late.Concurrency = "" // such jobs get no suggestion
+	late.Concurrency = "" // jobs with a concurrency key get no suggestion
 	got := w.pool.Suggest(late).Worker()
 	w.model.queue(newModelJob(late))
 	want := ""
@@ -308,7 +309,7 @@ func (w *poolAndModel) randomWorkers(among int) (names []string) {
 	return names[:min(len(names), maxAvoided)]
 }
 
-// resolveGrant decides one of the grants in flight.
+// resolveGrant gives one of the grants in flight a random outcome.
 func (w *poolAndModel) resolveGrant() {
 	ids := slices.Sorted(maps.Keys(w.model.onWay))
 	if len(ids) == 0 {

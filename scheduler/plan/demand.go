@@ -6,15 +6,16 @@ import (
 	"slices"
 )
 
-// WaitingSlots returns the slots of the waiting jobs that would start if the pool had more workers like
-// those that are connected. It leaves out jobs that a limit holds back, and jobs that none of the connected
-// workers could run. Without workers, it cannot tell which those are, and counts them.
+// WaitingSlots returns the slots of the waiting jobs that would start if the pool had more workers
+// like the connected ones. It leaves out jobs that a limit holds back, and jobs that no connected
+// worker could run. If no worker is connected, it cannot tell which jobs could run, and counts them
+// all.
 func (p *Pool) WaitingSlots() (slots int) {
 	hasWorkers := false
 	for _, w := range p.workers {
 		hasWorkers = hasWorkers || w.connected
 	}
-	counted := map[*class]int{} // the slots of one job
+	counted := map[*class]int{} // slots per job, for each class that counts
 	for _, c := range p.classes {
 		if c.jobs > 0 && (!hasWorkers || p.hasWorkerFor(c)) {
 			counted[c] = p.typicalSlots(c)
@@ -57,7 +58,8 @@ func (p *Pool) slotsOverLimits(counted map[*class]int, taken map[*limit]int) (sl
 	return slots
 }
 
-// slotsBehindKeys returns the slots of jobs that only wait for earlier ones with their key to start.
+// slotsBehindKeys returns the slots of jobs that wait only for earlier jobs with the same
+// concurrency key to start.
 func (p *Pool) slotsBehindKeys(counted map[*class]int, taken map[*limit]int) (slots int) {
 	for _, l := range p.lanesInOrder() {
 		if l.stage != keyStage || counted[l.class] == 0 {

@@ -12,7 +12,7 @@ func TestWaitingSlots(t *testing.T) {
 	keyed := func(client string) Job { return Job{Client: client, Concurrency: "deploy", AtMost: 1} }
 	for name, c := range map[string]struct {
 		policy    Policy
-		hasWorker bool // of 4 slots, one of which runs a job of client a
+		hasWorker bool // the pool has a worker with 4 slots, one of which runs a job of client a
 		jobs      []Job
 		want      int
 	}{

@@ -1,19 +1,20 @@
 // Package plan decides which worker of a pool runs which queued job.
 //
-// Urgent jobs go first. Among the others, a shareRule says whose turn it is: that of the client with
-// the lowest load, or of the job with the earliest fair start time. A job goes to the worker that has
-// its cache, unless waiting there costs more than building without the cache. Otherwise it goes to the
-// worker that has been idle longest. A decision takes time logarithmic in the number of jobs and workers.
+// Urgent jobs go first. Among the others, a shareRule picks the next job: either a job of the
+// client with the lowest load, or the job with the earliest fair start time. A job goes to the
+// worker that has its cache, unless waiting there costs more than building without the cache.
+// Otherwise it goes to the worker that has been idle longest. A decision takes time logarithmic in
+// the number of jobs and workers.
 //
-// If idle workers steal, a job stays reserved for the worker with its cache only while the wait
-// is worth it. A job whose cache is still being made waits for it while its worker has other
-// work. Urgent jobs go before reserved jobs. For the limits on waits for a cache, see
+// If idle workers steal, a job stays reserved for the worker with its cache only while the wait is
+// worthwhile. If that cache is still being built, the job waits for it as long as the worker has
+// other work. Urgent jobs go before reserved jobs. For the limits on waits for a cache, see
 // patience.go.
 //
 // Workers and caches on which jobs keep failing are avoided: see failures.go and failedcache.go.
 //
-// The package is pure: it has no clock, lock, goroutine or I/O. The same calls always give the
-// same decisions. Each decision is a proposal that the state checks again.
+// The package is pure: it has no clock, lock, goroutine or I/O. The same calls always give the same
+// decisions. Each decision is a proposal that the state checks again.
 //
 // The design is described in docs/design/leader.md.
 package plan

@@ -141,8 +141,8 @@ func (p *Pool) explainReserved(j *job) []string {
 	return slices.Concat(details, p.explainPatience(j), p.explainFullPoolWait(j))
 }
 
-// explainLimit says which limit on running jobs holds a job back: that of its concurrency key, its client or the pool.
-// The last stage that the job has reached is the one where it waits.
+// explainLimit says which limit on running jobs holds a job back: that of its concurrency key, its
+// client or the pool. The job waits at the last limit stage that it has reached.
 func (p *Pool) explainLimit(j *job) string {
 	for s := stages - 1; s >= 0; s-- {
 		l := j.lanes[s]

@@ -9,7 +9,8 @@ import (
 	"github.com/weirbuild/weir/internal/bytesize"
 )
 
-// This file explains to people how a job's request affects its wait.
+// This file explains to users how the memory, CPU and process limits that a job requests affect its
+// wait.
 
 // String lists the parts of an allotment that the job has asked for.
 func (a allotment) String() string {
@@ -26,7 +27,8 @@ func (a allotment) String() string {
 	return strings.Join(parts, " and ")
 }
 
-// explainReturnWait says which worker the jobs of a class wait for, when all connected ones are too small.
+// explainReturnWait names the larger, disconnected worker that a class's jobs wait for, when all
+// connected workers are too small.
 func (p *Pool) explainReturnWait(c *class) string {
 	why := fmt.Sprintf("no connected worker can give the job %v", c.request.inFull())
 	for _, name := range slices.Sorted(maps.Keys(p.returning)) {
@@ -37,7 +39,8 @@ func (p *Pool) explainReturnWait(c *class) string {
 	return why
 }
 
-// explainRequest returns the details of a waiting job that has a request.
+// explainRequest returns lines that explain how a waiting job's requested limits affect where it
+// runs.
 func (p *Pool) explainRequest(j *job) (lines []string) {
 	c := j.class
 	if c.request == nil || j.place == granted {

@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// A worker may have extra slots, which only interactive jobs use. Such jobs fill the extra slots first,
-// however they were granted, so a new leader needs no record of which job has which slot. Beyond those,
-// they compete for the ordinary slots like all jobs.
+// A worker may have extra slots, which only interactive jobs use. Interactive jobs always count
+// against the extra slots first, however they were granted, so a new leader needs no record of
+// which job has which slot. Once the extra slots are full, interactive jobs compete for the
+// ordinary slots like all other jobs.
 
 // extraSlotWaitLimit is how long, in ms, a job waits for the worker with its workspace while another
 // worker has a free extra slot.
@@ -30,11 +31,13 @@ func (w *worker) hasExtraSlotsFor(c *class) bool {
 	return c.mayUseExtraSlotsOf(w) && c.slots <= w.freeExtraSlots()
 }
 
-// mayUseExtraSlotsOf excludes jobs that reserve memory, since an extra slot brings none with it.
+// mayUseExtraSlotsOf reports whether the class's jobs may use the worker's extra slots. They must
+// be interactive and reserve no memory, because an extra slot comes with no memory.
 func (c *class) mayUseExtraSlotsOf(w *worker) bool { return c.interactive && !c.reservesMemoryOn(w) }
 
-// extraTurnLess orders the jobs that wait for extra slots: urgent ones first, then by the slots that
-// their clients hold for interactive jobs, and then for all.
+// extraTurnLess orders the jobs that wait for extra slots. Urgent jobs go first. Then comes the
+// client that holds the fewest slots for interactive jobs, and then the client that holds the
+// fewest slots in total.
 func extraTurnLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent || a.usage == b.usage:
@@ -47,8 +50,9 @@ func extraTurnLess(a, b *job) bool {
 	return startedEarlier(a.usage, b.usage)
 }
 
-// fillExtraSlot grants a free extra slot to an interactive job, and reports whether it did. It scans
-// the workers, so it looks only after a change that concerns such jobs, and at each Advance.
+// fillExtraSlot grants a free extra slot to an interactive job, and reports whether it did. It has
+// to scan the workers, so it runs only after a change that concerns interactive jobs, and at each
+// Advance.
 func (p *Pool) fillExtraSlot() bool {
 	if !p.mayFillExtraSlot || len(p.interactive) == 0 {
 		return false
@@ -99,8 +103,9 @@ func (p *Pool) workersWithExtraSlots() (free []*worker) {
 	return free
 }
 
-// findExtraSlot returns the worker among free that should run a job, or nil. The job waits for its
-// workspace briefly, and not at all for a cache.
+// findExtraSlot returns the worker whose extra slots should run a job, or nil. free lists the
+// workers with free extra slots. The job waits briefly for the worker with its workspace, but never
+// for a worker with its cache.
 func (p *Pool) findExtraSlot(j *job, free []*worker) (first *worker) {
 	if p.history.Costs(j.client, j.hint).IsWorkspace {
 		home := p.findWorkspace(j.hint, j.class, p.lost[j.id])
@@ -124,8 +129,8 @@ func (p *Pool) findExtraSlot(j *job, free []*worker) (first *worker) {
 	return first
 }
 
-// preferInteractive returns an interactive job of the backlog that outranks the next job of a worker's
-// own queue, and otherwise that job. own may be nil.
+// preferInteractive returns an interactive job from the backlog that outranks own, the next job in
+// the worker's own queue. If there is none, it returns own, which may be nil.
 func (p *Pool) preferInteractive(w *worker, own *job) *job {
 	if own == nil || len(p.interactive) == 0 {
 		return own

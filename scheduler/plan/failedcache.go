@@ -7,20 +7,24 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A cache stops attracting jobs once two in a row with its hint have failed on its worker. That worker is
-// then the last resort among the idle ones, until such a job succeeds there. A rerun treats the worker on
-// which its job failed in the same way.
+// A worker's cache stops attracting jobs once two consecutive jobs with its hint have failed on
+// that worker. Jobs with that hint then go to the worker only if no other worker is idle, until one
+// of them succeeds there. A rerun treats the worker on which the original job failed in the same
+// way.
 
-// maxFailedHints limits for how many hints failures are remembered. Many hints never return.
+// maxFailedHints limits the number of cache hints for which failures are remembered. Many hints are
+// never used again.
 const maxFailedHints = 10_000
 
-// cacheFailures lists the workers on which the latest job with one hint has failed, the newest last.
+// cacheFailures lists, for one cache hint, the workers on which the latest job with that hint
+// failed, either once or repeatedly. The newest failure is last.
 type cacheFailures struct {
 	once       []string
 	repeatedly []string
 }
 
-// avoidsFailures is false for pools that are meant to decide as OCluster does.
+// avoidsFailures reports whether jobs avoid the workers and caches on which earlier jobs failed. It
+// is false for pools that are meant to decide as OCluster does.
 func (p Policy) avoidsFailures() bool { return p.ByLoad || p.HoldBack }
 
 func (p *Pool) addCacheFailure(hint, name string) {
@@ -30,7 +34,7 @@ func (p *Pool) addCacheFailure(hint, name string) {
 	f, ok := p.cacheFailures[hint]
 	if !ok {
 		if len(p.cacheFailures) == maxFailedHints {
-			clear(p.cacheFailures) // a hint that is still in use comes back after two failures
+			clear(p.cacheFailures) // a hint that is still in use is recorded again after two more failures
 		}
 		f = &cacheFailures{}
 		p.cacheFailures[hint] = f
@@ -67,8 +71,9 @@ func appendRecent(names []string, name string) []string {
 	return append(names[max(len(names)+1-maxRecentWorkers, 0):], name)
 }
 
-// lastResorts returns the workers that get a job only if no other is idle, and that it never waits for:
-// those that were lost with it, and those on which its hint keeps failing.
+// lastResorts returns the workers that get a job only if no other worker is idle, and that the job
+// never waits for. These are the workers in lost, which were lost while they ran the job, and the
+// workers on which jobs with this hint keep failing.
 func (p *Pool) lastResorts(hint string, lost []string) []string {
 	if f, ok := p.cacheFailures[hint]; ok {
 		return slices.Concat(lost, f.repeatedly)
@@ -76,7 +81,8 @@ func (p *Pool) lastResorts(hint string, lost []string) []string {
 	return lost
 }
 
-// lostOrFailed returns Job.Lost, together with the worker that a rerun avoids.
+// lostOrFailed returns j.Lost. If j is a rerun, it adds the worker on which the original job
+// failed.
 func (p *Pool) lostOrFailed(j Job) []string {
 	if j.FailedOn == "" || !p.policy.avoidsFailures() {
 		return j.Lost

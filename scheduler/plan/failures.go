@@ -9,53 +9,60 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/work"
 )
 
-// This file records what has failed where. Failures alone say nothing about a worker, since a bad commit
-// fails too. They only make it a suspect, so that other workers get the work (suspect.go). If the work
-// succeeds there, the worker is blamed (blame.go), and held back (holdback.go).
+// This file records which work has failed on which worker. Failures alone prove nothing about a
+// worker, since a bad commit fails too. They only make the worker a suspect, so that other workers
+// get the work (suspect.go). If the work succeeds on those, the worker is blamed (blame.go) and
+// held back (holdback.go).
 
-// FailingAfter is how many attempts must fail on a worker before it is suspected, and before it is blamed.
+// FailingAfter is how many attempts must fail on a worker before the worker is suspected, and
+// before it is blamed.
 const FailingAfter = 5
 
 const (
-	// firstPause and maxPause are how long a failing worker is left out, in ms.
+	// firstPause and maxPause are the shortest and the longest time for which a failing worker is
+	// avoided, in ms.
 	firstPause = 60_000
 	maxPause   = 30 * 60_000
 
 	// maxEvidence is how many of a client's failures on a worker are remembered.
 	maxEvidence = 64
-	// maxTallies limits the tallies of all work together. Much work never returns.
+	// maxTallies limits the total number of tallies, one for each pair of work and worker. Much
+	// work is never submitted again.
 	maxTallies = 100_000
 	// maxTalliedRuns is the number of runs at which a tally is halved, so that old results fade.
 	maxTalliedRuns = 64
 )
 
-// workerRecord describes the failures on one worker. It outlasts the worker's connections.
+// workerRecord describes the failures on one worker. It is kept when the worker disconnects.
 type workerRecord struct {
 	inARow int               // attempts that have failed since the last success
 	doubts map[string]*doubt // by client
 	blame  *blame            // nil: the worker is not blamed
 }
 
-// doubt exists while more of a client's recent attempts on a worker have failed than succeeded.
+// doubt tracks one client's failures on one worker. It exists while more of the client's recent
+// attempts there have failed than succeeded.
 type doubt struct {
-	excess    int       // failures less successes, at most FailingAfter
-	evidence  []failure // the failures that nothing has explained yet
-	pause     pause     // while it lasts, the client's jobs avoid the worker
-	nextTrial int64     // they also do until then
+	excess    int       // failures minus successes, at most FailingAfter
+	evidence  []failure // the failures that have not been traced to the jobs themselves
+	pause     pause     // during this pause, the client's jobs avoid the worker
+	nextTrial int64     // the client's jobs also avoid the worker until this time
 
-	hasSuccessElsewhere bool // since the pause began
+	hasSuccessElsewhere bool // a job of the client has succeeded on another worker since the pause began
 }
 
-// failure is a failed attempt. Job ids stand for the order of commits.
+// failure is a failed attempt. A job with a higher id is assumed to build a later commit.
 type failure struct {
 	job  fsm.JobID
 	work *workResults
 }
 
-// isConfirmed reports whether the same job, or a later one with the same work, has succeeded.
+// isConfirmed reports whether the failure counts against the worker: the same job, or a later job
+// with the same work, has since succeeded.
 func (f failure) isConfirmed() bool { return f.job <= f.work.lastSuccess }
 
-// workResults describes how one work has ended since its first failure.
+// workResults records the results of one piece of work, as identified by work.Key, since its first
+// failure.
 type workResults struct {
 	client      string
 	lastSuccess fsm.JobID
@@ -64,11 +71,11 @@ type workResults struct {
 
 type tally struct{ runs, failures int }
 
-// pause is a time for which a worker is left out.
+// pause is a period during which a failing worker is avoided.
 type pause struct{ length, end int64 }
 
-// extend begins a pause that is twice as long as the last, unless the failed attempt was already running
-// during that one, and so tells nothing new.
+// extend begins a pause that is twice as long as the previous pause. It does nothing if the failed
+// attempt started before the previous pause ended, because that failure is no new information.
 func (s *pause) extend(a *fsm.Attempt) {
 	if a.Started >= s.end {
 		s.length = min(max(2*s.length, firstPause), maxPause)
@@ -76,7 +83,8 @@ func (s *pause) extend(a *fsm.Attempt) {
 	}
 }
 
-// isAtDesk reports whether a person works in the job. Failures are normal there.
+// isAtDesk reports whether a person is working in the job: it is interactive or uses a workspace.
+// Failures are normal in such jobs.
 func isAtDesk(j *fsm.Job) bool { return j.Interactive || jobkind.IsWorkspaceHint(j.Hint) }
 
 // MayBeWorkersFault reports whether an outcome of a job counts against the worker.
@@ -123,7 +131,7 @@ func (p *Pool) recordSuccess(j *fsm.Job, a *fsm.Attempt) {
 	if len(p.results)+len(p.records) == 0 {
 		return
 	}
-	results := p.results[work.Identify(j, decodeSpec(j))] // nil: that work has not failed
+	results := p.results[work.Identify(j, decodeSpec(j))] // nil if this work has never failed
 	p.reviewBlame(j.Client, results, a)
 	if r, ok := p.records[a.Worker]; ok {
 		p.reduceDoubt(r, j, results, a)
@@ -143,7 +151,8 @@ func (p *Pool) recordSuccess(j *fsm.Job, a *fsm.Attempt) {
 	}
 }
 
-// reduceDoubt counts a success on a worker. If the same work had failed there, the jobs were at fault.
+// reduceDoubt counts a success on a worker against its client's failures there. If the same work
+// had failed on this worker, the jobs were at fault, so the evidence against the worker is dropped.
 func (p *Pool) reduceDoubt(r *workerRecord, j *fsm.Job, results *workResults, a *fsm.Attempt) {
 	d, ok := r.doubts[j.Client]
 	if !ok {
@@ -166,7 +175,7 @@ func (p *Pool) reduceDoubt(r *workerRecord, j *fsm.Job, results *workResults, a 
 	}
 }
 
-// openDoubt returns the record of a worker and a client's doubt in it, and creates them if necessary.
+// openDoubt returns a worker's record and its entry for a client, and creates them if necessary.
 func (p *Pool) openDoubt(worker, client string) (*workerRecord, *doubt) {
 	r, ok := p.records[worker]
 	if !ok {
@@ -181,7 +190,7 @@ func (p *Pool) openDoubt(worker, client string) (*workerRecord, *doubt) {
 
 // openResults returns the results of a job's work, and creates them if necessary.
 func (p *Pool) openResults(j *fsm.Job) *workResults {
-	if p.tallyCount >= maxTallies { // work that is still in use comes back with its next failure
+	if p.tallyCount >= maxTallies { // work that is still in use is recorded again at its next failure
 		clear(p.results)
 		p.tallyCount = 0
 	}
@@ -217,7 +226,7 @@ func (p *Pool) ClearFailures(worker string) {
 	p.forgetRecord(worker)
 }
 
-// forgetRecord ends all doubts about a worker, and its blame.
+// forgetRecord removes a worker's record of failures, which ends all suspicion and blame of it.
 func (p *Pool) forgetRecord(worker string) {
 	if _, ok := p.records[worker]; !ok {
 		p.matchWorkers()
@@ -230,8 +239,8 @@ func (p *Pool) forgetRecord(worker string) {
 	})
 }
 
-// ShowStreak describes a worker whose latest attempts have all failed, for whatever reason. It returns nil
-// for any other.
+// ShowStreak describes a worker whose last FailingAfter or more attempts have all failed, whether
+// or not the worker is at fault. It returns nil for any other worker.
 func (p *Pool) ShowStreak(worker string) *pb.FailureStreak {
 	r, ok := p.records[worker]
 	if !ok || r.inARow < FailingAfter {

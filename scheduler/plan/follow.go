@@ -11,7 +11,8 @@ import (
 // This file connects a pool's plan with the replicated state. The leader and the simulation
 // both use it.
 
-// Subject is the current state of an event's subject, which may be later than the event.
+// Subject holds the job, attempt or client that an event is about, as they are in the state now.
+// That may be later than the event.
 type Subject struct {
 	Job     *fsm.Job
 	Attempt *fsm.Attempt
@@ -20,7 +21,7 @@ type Subject struct {
 	failedOn string // see Job.FailedOn
 }
 
-// SubjectOf returns the subject of an event.
+// SubjectOf looks up the job, attempt or client that an event is about.
 func SubjectOf(s *fsm.State, e *fsm.Event) (f Subject) {
 	switch e.Kind {
 	case fsm.JobQueued, fsm.JobBackoff, fsm.JobMoved:
@@ -52,7 +53,7 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 		if f.IsRunning() {
 			p.AddLease(leaseOf(f.Job, f.Attempt))
 		} else {
-			p.Remove(e.Job) // it has already ended
+			p.Remove(e.Job) // the lease has already ended
 		}
 	case fsm.AttemptEnded:
 		if f.Job != nil && f.Job.Waiting() {
@@ -159,7 +160,8 @@ func JobOf(j *fsm.Job) Job {
 	}
 }
 
-// decodeSpec returns a job's spec. One that cannot be read asks for nothing: its worker refuses it.
+// decodeSpec returns a job's spec, or nil if it cannot be decoded. Such a job is planned as if it
+// required nothing, and its worker then refuses it.
 func decodeSpec(j *fsm.Job) *pb.JobSpec {
 	spec := new(pb.JobSpec)
 	if proto.Unmarshal(j.Spec, spec) != nil {
@@ -188,8 +190,9 @@ func secretsKeyOf(j *fsm.Job) string {
 	return jobkind.SealedTo(j.Spec)
 }
 
-// featuresOf returns the features that a job requires. The concurrency key is taken from the job's
-// record, because the state enforces that one and does not read specs.
+// featuresOf returns the features that a job requires. It takes the concurrency key from the job's
+// record and not from the spec, because the state enforces the key in the record and does not read
+// specs.
 func featuresOf(j *fsm.Job, spec *pb.JobSpec) (required jobkind.Features) {
 	if spec != nil {
 		required = jobkind.Required(spec)

@@ -37,8 +37,8 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	p.grants = append(p.grants, g)
 }
 
-// occupancy is what a decision takes of its worker. It is recorded, since the worker may reconnect with
-// another size before the outcome is known.
+// occupancy is the slots that a grant or suggestion takes on its worker. It is recorded, because
+// the worker may reconnect with a different size before the outcome is known.
 type occupancy struct {
 	slots       int
 	mayUseExtra bool
@@ -89,8 +89,8 @@ func (p *Pool) TakeGrants() []Grant {
 	return grants
 }
 
-// ResolveGrant ends a pending grant once its outcome is known. If the job got a lease, call AddLease
-// first. Otherwise waits controls whether the job returns to its place in the backlog.
+// ResolveGrant ends a pending grant once its outcome is known. If the job got a lease, call
+// AddLease first. Otherwise pass waits as true to return the job to its place in the backlog.
 func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	j, ok := p.jobs[id]
 	if !ok || j.place != granted {
@@ -121,8 +121,8 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	p.matchWorkers()
 }
 
-// Suggestion is the decision for a job that is being submitted: a grant for the same command,
-// or none.
+// Suggestion is the planner's decision for a job that is being submitted: either a worker to grant
+// it to in the same Raft command, or no worker.
 type Suggestion struct {
 	worker    *worker
 	hint      string
@@ -139,9 +139,9 @@ func (s *Suggestion) Worker() string {
 	return s.worker.name
 }
 
-// Suggest decides as if a job with these needs arrived now. It names a worker only if the job
-// would start at once, and if enough slots remain for all earlier submits without a worker. The
-// decision takes its slots until Withdraw.
+// Suggest picks a worker for a job that is being submitted, as if the job were queued now. It names
+// a worker only if the job would start at once, and if enough slots remain for all earlier submits
+// in flight that have no worker. The suggestion occupies its slots until Withdraw.
 func (p *Pool) Suggest(j Job) *Suggestion {
 	s := &Suggestion{hint: j.Hint, class: p.classOf(p.needOf(j)), client: j.Client}
 	s.worker = p.suggestWorker(j, s.class)
@@ -159,7 +159,8 @@ func (p *Pool) Suggest(j Job) *Suggestion {
 	return s
 }
 
-// suggestWorker leaves jobs that ask for memory to the queue, since a submit carries no reservation.
+// suggestWorker returns an idle worker that could start the job at once, or nil. Jobs that ask for
+// memory always go through the queue, because a submit cannot carry a reservation.
 func (p *Pool) suggestWorker(j Job, c *class) *worker {
 	if c.asksForMemory() || !p.limitsAllow(j, c) || c.free-p.unplaced < c.slots {
 		return nil
@@ -174,9 +175,9 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 	return longestIdleBesides(c.idleReady, p.lastResorts(j.Hint, lost))
 }
 
-// limitsAllow reports whether all limits would let a new job start. The client's other jobs of the
-// class go first. A job with a concurrency key always goes through the queue, since the planner may
-// not have heard yet of an earlier one.
+// limitsAllow reports whether all limits would let a new job start. The client's waiting jobs of
+// the same class go first. A job with a concurrency key always goes through the queue, since the
+// planner may not have heard yet of an earlier job with that key.
 func (p *Pool) limitsAllow(j Job, c *class) bool {
 	defer p.dropUnusedLimits(j.Client, "")
 	if j.Concurrency != "" || p.poolLimit.free() == 0 || p.clientLimit(j.Client).free() == 0 || p.hasCommandsAtLimit(j.Client) {

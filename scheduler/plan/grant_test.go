@@ -57,8 +57,8 @@ func TestResetForgetsFinishedJob(t *testing.T) {
 	checkIndexes(t, p)
 }
 
-// A job whose grant is refused still knows which worker was lost with it, and does not wait for that
-// worker's cache.
+// A job whose grant is refused still remembers the worker that was lost while running it, and does
+// not wait for that worker's cache.
 func TestRefusedGrantKeepsLostWorkers(t *testing.T) {
 	p := New(Policy{}, fixedHistory{fakeHints{"h": {"back"}}, Costs{Cached: 1000, Uncached: 60_000}})
 	p.Resume()

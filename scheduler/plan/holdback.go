@@ -6,24 +6,27 @@ import (
 	"strings"
 )
 
-// With Policy.HoldBack, a worker that is blamed gets no job during its pause, and then one at a time. The
-// harm of a mistake is limited in four ways:
+// With Policy.HoldBack, a blamed worker is held back: it gets no job during its pause, and then one
+// trial job at a time. If the blame is wrong, four rules limit the harm:
 //
-//   - Only a fifth of the pool is held back.
-//   - A job that no other worker can run still goes there.
-//   - A client waits for the worker only if a job of its own has failed there: see lendToOtherClient.
-//   - A command still goes to the worker that has its workspace: see findWorkspace.
+//   - At most a fifth of the pool is held back.
+//   - A job that no other worker can run still goes to the worker.
+//   - A client's jobs wait while the worker is free only if one of that client's jobs has failed
+//     there: see lendToOtherClient.
+//   - An interactive job still goes to the worker that has its workspace: see findWorkspace.
 
-// heldBackShare says that one in so many workers may be held back.
+// heldBackShare limits the workers that are held back to one in this many.
 const heldBackShare = 5
 
-// isHeldBackFrom reports whether the worker leaves the jobs of a class to others. An interactive job is no
-// trial, since its outcome does not count.
+// isHeldBackFrom reports whether the worker is held back, and so must leave the class's jobs to
+// other workers. An interactive job never serves as the worker's trial, since its outcome does not
+// count.
 func (w *worker) isHeldBackFrom(c *class) bool {
 	return w.isHeldBack && c.hasSoundWorker && (!w.awaitsTrial || c.interactive)
 }
 
-// updateSoundWorker finds out whether a worker that is not held back takes the jobs of a class.
+// updateSoundWorker sets c.hasSoundWorker: whether a worker that is not held back can take the
+// class's jobs.
 func (p *Pool) updateSoundWorker(c *class) {
 	c.hasSoundWorker = false
 	if len(p.heldBack) == 0 {
@@ -37,8 +40,8 @@ func (p *Pool) updateSoundWorker(c *class) {
 	}
 }
 
-// reviewHolds chooses the workers to hold back, after a change of the blames, the workers or the policy.
-// The caller must call matchWorkers.
+// reviewHolds chooses the workers to hold back, after blame, workers or the policy have changed.
+// The caller must call matchWorkers afterwards.
 func (p *Pool) reviewHolds() {
 	before := p.heldBack
 	p.heldBack = p.chooseHeldBack()
@@ -63,8 +66,8 @@ func (p *Pool) reviewHolds() {
 	}
 }
 
-// chooseHeldBack returns the blamed workers with the most failures: a fifth of those that take jobs,
-// or one, but never the only one.
+// chooseHeldBack returns the blamed workers with the most failures. It returns at most a fifth of
+// the active workers, or one worker in a small pool, but never the only active worker.
 func (p *Pool) chooseHeldBack() (failing []*worker) {
 	if !p.policy.HoldBack {
 		return nil
@@ -99,7 +102,7 @@ func (p *Pool) overtakesHeldBack(name string) bool {
 	return slices.ContainsFunc(p.heldBack, func(w *worker) bool { return p.blameOf(w.name).failures < failures })
 }
 
-// refitWorker finds the classes again whose jobs a worker considers.
+// refitWorker recomputes the classes whose jobs a worker considers.
 func (p *Pool) refitWorker(w *worker) {
 	p.requeueWorker(w)
 	w.fits = nil
@@ -110,20 +113,23 @@ func (p *Pool) refitWorker(w *worker) {
 	}
 }
 
-// isDueForTrial reports whether a failing worker's pause has ended, and no job that it got since is running.
+// isDueForTrial reports whether a blamed worker may get a trial job: its pause has ended, and no
+// job that it got since then is still running.
 func (p *Pool) isDueForTrial(w *worker) bool {
 	end := p.blameOf(w.name).pause.end
 	isTrial := func(l *lease) bool { return l.started >= end && !l.interactive }
 	return p.now >= end && w.pending == 0 && !slices.ContainsFunc(w.held, isTrial)
 }
 
-// beginTrial is called when a worker that awaits a trial gets a job. It gets no second one.
+// beginTrial is called when a held-back worker gets its trial job. It keeps the worker from getting
+// a second job.
 func (p *Pool) beginTrial(w *worker) {
 	w.awaitsTrial = false
 	p.refitWorker(w)
 }
 
-// advanceHolds offers jobs to the workers that are held back, as far as they may have any by now.
+// advanceHolds offers a trial job to each held-back worker whose pause has ended. The other
+// held-back workers may get a job from lendToOtherClient.
 func (p *Pool) advanceHolds() {
 	for _, w := range p.heldBack {
 		switch {
@@ -137,8 +143,9 @@ func (p *Pool) advanceHolds() {
 	}
 }
 
-// lendToOtherClient gives a worker that is held back one waiting job of a client that has no part in its
-// blame. The worker may be sound for that client's work. If it is not, that costs the client one job.
+// lendToOtherClient gives a held-back worker one waiting job of a client whose jobs have not failed
+// there. The worker may be fine for that client's work. If it is not, the client loses only one
+// job.
 func (p *Pool) lendToOtherClient(w *worker) {
 	canStart := func(j *job) bool {
 		c := j.class

@@ -125,7 +125,8 @@ func (h *failingHistory) startGrants() {
 	}
 }
 
-// checkHolds checks the cap, and that holds take the last worker from no class.
+// checkHolds checks the limit on held-back workers, and that holding back leaves no class without a
+// worker.
 func (h *failingHistory) checkHolds(t *testing.T) {
 	if len(h.heldBack) > 1 {
 		t.Errorf("%d of five workers are held back", len(h.heldBack))

@@ -17,8 +17,8 @@ type Need struct {
 	Avoid       []string         // workers that should not run it while others can; sorted
 	Features    jobkind.Features // a worker must support all of them
 	Worker      string           // the only worker that can run it; empty: any
-	Interactive bool             // it may use a worker's extra slots
-	Request     *Request         // nil: it asks for no limits
+	Interactive bool             // the job may use a worker's extra slots
+	Request     *Request         // the job's resource limits; nil: none
 
 	client string // set by needOf: the job also avoids this client's suspects
 }
@@ -31,12 +31,12 @@ type Job struct {
 	QueuedAt  int64 // when it was submitted, or its last attempt ended, in ms
 	Client    string
 	Hint      string // cache hint; empty: none
-	Priority  uint32 // among its client's jobs
-	GoesFirst bool   // before its client's other jobs with that priority
+	Priority  uint32 // orders the job among its client's jobs
+	GoesFirst bool   // the job starts before its client's other jobs with the same priority
 	Need      Need
-	Lost      []string // workers that were lost while running it; they are never preferred
-	FailedOn  string   // the worker on which the job failed that this one repeats; treated like those in Lost
-	RoomOn    string   // the worker that has made room on its disk for the job; preferred like one with its cache
+	Lost      []string // workers that were lost while running the job; they are never preferred
+	FailedOn  string   // for a rerun: the worker on which the original job failed; treated like those in Lost
+	RoomOn    string   // the worker that has freed disk space for the job; preferred like a worker with its cache
 
 	Concurrency string // concurrency key; empty: none
 	AtMost      uint32 // how many jobs with that key may run at once
@@ -56,32 +56,32 @@ const (
 
 type job struct {
 	id             fsm.JobID
-	fairStart      int64 // as the rule places it; after a trade, that of the other job
+	fairStart      int64 // the time that orders the job (see shareRule.placeOf); after a trade, the other job's time
 	stateFairStart int64 // the fair start time in the state
 	client         string
-	usage          *usage // its client's
+	usage          *usage // the usage of the job's client
 	hint           string
 	roomOn         string // see Job.RoomOn
 	class          *class
-	request        *Request  // as in Need; that of its class may differ
-	occupancy      occupancy // while it is granted
+	request        *Request  // as in Need; the class's request may be rounded up or nil
+	occupancy      occupancy // the slots that the job takes while it is granted
 	worker         *worker   // the worker that it is reserved for, claims or is granted to; otherwise nil
-	cost           int64     // its part of the worker's workload while it is reserved
+	cost           int64     // what the job adds to its worker's workload while it is reserved
 	queuedAt       int64     // see Job.QueuedAt
-	reservedAt     int64     // when it began to wait for a cache, in ms; 0: not yet
-	deadline       int64     // while it is reserved: from when any idle worker takes it, in ms; 0: never
-	waitEnd        int64     // from when it no longer waits for a cache even in a full pool, in ms; 0: it has not waited yet
+	reservedAt     int64     // when the job began to wait for a cache, in ms; 0: not yet
+	deadline       int64     // for a reserved job: the time from which any idle worker may take it, in ms; 0: never
+	waitEnd        int64     // when the job stops waiting for a cache even in a full pool, in ms; 0: it has not waited yet
 	place          place
-	isCounted      bool // its grant counts in usage.held
+	isCounted      bool // the job's grant is counted in usage.held
 	urgent         bool
 	priority       uint32
 	goesFirst      bool   // see Job.GoesFirst
-	blocksOthers   bool   // jobs of other clients have had to wait for it at its concurrency key
-	rank           uint32 // among its client's jobs; see updateRank
+	blocksOthers   bool   // jobs of other clients have had to wait behind this job at its concurrency key
+	rank           uint32 // orders the job among its client's jobs; see updateRank
 	key            string // concurrency key; empty: none
 	keyMax         int
 	lanes          [stages]*lane
-	passedOverAt   int64     // when smaller jobs were first allowed to pass it, in ms; 0: not yet
+	passedOverAt   int64     // when smaller jobs were first allowed to overtake this job, in ms; 0: not yet
 	tradedWith     *job      // the job that it traded places with, or nil
 	fillsFor       fsm.JobID // see lease.fillsFor
 	requeued       *Job      // set if it was queued again before the outcome of its grant was known
@@ -98,7 +98,8 @@ func (p *Pool) originalJob(j *job) *Job {
 	}
 }
 
-// updateRank refines fsm.Rank: among jobs that are equal there, one that blocks other clients goes first.
+// updateRank computes the job's rank. It refines fsm.Rank: among jobs with the same fsm.Rank, a job
+// that blocks other clients goes first.
 func (j *job) updateRank() {
 	j.rank = 2 * fsm.Rank(j.priority, j.goesFirst)
 	if j.blocksOthers {
@@ -106,7 +107,7 @@ func (j *job) updateRank() {
 	}
 }
 
-// inPlaceOf returns the job whose place it got by its priority, or nil.
+// inPlaceOf returns the lower-ranked job whose queue position j has taken in a trade, or nil.
 func (j *job) inPlaceOf() *job {
 	if j.tradedWith != nil && j.tradedWith.rank < j.rank {
 		return j.tradedWith
@@ -130,8 +131,8 @@ func rankLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// backlogLess is the order of OCluster's rule: urgent jobs first, then by fair start time and id. Under
-// the load rule all those times are 0.
+// backlogLess is the order of OCluster's rule: urgent jobs first, then by fair start time and id.
+// Under the load rule all fair start times are 0.
 func backlogLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent:

@@ -7,12 +7,14 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Jobs with one concurrency key start in the order of keyLess, whatever their clients and classes. So the
-// key admits one job at a time, and the next when that one has been granted. A job that cannot start for
-// reasons of its own blocks nobody: no worker can run it, or its client's limit holds it.
+// Jobs with the same concurrency key start in the order of keyLess, whatever their clients and
+// classes. The key therefore admits one job at a time, and admits the next when the previous has
+// been granted. A job does not block the others if it cannot start anyway, because no worker can
+// run it or its client is at its limit.
 
-// reconnectGrace is how long, in ms, a worker that has lost its connection or its leader still counts as
-// one that can run a job. Otherwise the order in which workers reconnect would decide the order of jobs.
+// reconnectGrace is how long, in ms, a worker still counts as able to run a job after a disconnect
+// or a change of leader. Otherwise the order in which workers reconnect would decide the order of
+// the jobs with one concurrency key.
 const reconnectGrace = 15_000
 
 // absence describes a worker that is expected to reconnect.
@@ -21,8 +23,8 @@ type absence struct {
 	until  int64
 }
 
-// keyLess is the order of the jobs with one concurrency key: urgent jobs first, then by the priority
-// that they were given, then as they were submitted.
+// keyLess is the order of the jobs with one concurrency key: urgent jobs first, then by priority,
+// then in order of submission.
 func keyLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent:
@@ -42,8 +44,9 @@ func (l *lane) firstJob() *job {
 	return admitted
 }
 
-// updateKeyLanes admits the next job of a concurrency key, and returns the newly admitted jobs. Stalled
-// lanes admit their first job too, which then waits where its explanation says why.
+// updateKeyLanes admits the next job of a concurrency key, and returns the newly admitted jobs. A
+// stalled lane (see isStalled) also admits its first job. That job then waits at the later stage
+// that really holds it up, so that its explanation gives the right reason.
 func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
 	lanes, turn := key.lanes.Items(), p.nextKeyLane(key)
 	isBlocked := func(l *lane) bool { return l.client != turn.client && !p.isStalled(l) }
@@ -60,8 +63,9 @@ func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
 	return next
 }
 
-// promoteBlocker puts the first job of a key's lane before its client's other jobs. Otherwise the clients
-// behind it at the key would wait for that client's whole batch. The lane must then admit the job again.
+// promoteBlocker ranks the first job of a concurrency key's lane before its client's other jobs.
+// Otherwise other clients that wait for the key would have to wait for that client's whole batch.
+// Afterwards the lane must admit the job again.
 func (p *Pool) promoteBlocker(l *lane) {
 	j := l.firstJob()
 	p.updateAdmitted(l, 0)
@@ -74,8 +78,8 @@ func (p *Pool) promoteBlocker(l *lane) {
 	j.usage.jobs.Set(j)
 }
 
-// nextKeyLane returns the lane with the key's next job, or nil if earlier jobs that are in back-off need
-// all that is left of the key.
+// nextKeyLane returns the lane with the concurrency key's next job. It returns nil if there is
+// none, or if earlier jobs that are in back-off need all of the key's remaining capacity.
 func (p *Pool) nextKeyLane(key *limit) (next *lane) {
 	key.lanes.Scan(func(l *lane) bool {
 		if !p.isStalled(l) && (next == nil || keyLess(l.firstJob(), next.firstJob())) {
@@ -104,7 +108,8 @@ func (p *Pool) isStalled(l *lane) bool {
 	return !l.class.isRunnable || (ok && client.free() == 0)
 }
 
-// rebalanceKeys finds the next job of each key again, after lanes have stalled or ceased to.
+// rebalanceKeys finds the next job of each concurrency key again, after lanes have become stalled
+// or are no longer stalled.
 func (p *Pool) rebalanceKeys() {
 	var contested []string
 	for name, key := range p.keys {

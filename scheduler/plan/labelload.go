@@ -6,9 +6,9 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Clients whose jobs need the same labels compete only for the workers that have them. What they hold on
-// other workers takes nothing from each other. If it counted, a client that is busy elsewhere would
-// never get such a worker.
+// Clients whose jobs need the same labels compete only for the workers that have those labels. So
+// the slots that they hold on other workers are left out when their loads are compared. Otherwise a
+// client that is busy on other workers would never get a worker with those labels.
 
 // labelUsage is the part of a client's usage that is on workers with one set of labels.
 type labelUsage struct {
@@ -17,8 +17,8 @@ type labelUsage struct {
 	recent float64 // the average of held, as of usage.asOf
 }
 
-// usageOn returns the part of a client's usage that a lease on the worker belongs to. It returns nil if
-// the worker is not connected, since its labels are then unknown.
+// usageOn returns the part of a client's usage that a lease on the worker belongs to. It returns
+// nil if the worker is not connected, since the worker's labels are then unknown.
 func (u *usage) usageOn(w *worker) *labelUsage {
 	if !w.connected {
 		return nil
@@ -33,7 +33,8 @@ func (u *usage) usageOn(w *worker) *labelUsage {
 	return part
 }
 
-// countLeasesByLabels catches up with the leases that a new leader added before their worker had connected.
+// countLeasesByLabels counts a worker's leases in their clients' usage by labels. It is for leases
+// that a new leader added before the worker connected, when its labels were unknown.
 func (p *Pool) countLeasesByLabels(w *worker) {
 	for _, l := range w.held {
 		if l.labelUsage == nil {
@@ -57,8 +58,9 @@ func (u *usage) loadFor(c *class) float64 {
 	return load
 }
 
-// takeTurn passes j's turn to another job with labels, if its client has a lower load on the workers with
-// j's labels, and no higher one on those with its own.
+// takeTurn may give j's turn to another client's job that also needs labels. That client must have
+// a lower load than j's client on the workers with j's labels, and no higher load on the workers
+// with its own job's labels.
 func (loadRule) takeTurn(w *worker, j *job) *job {
 	if j == nil || j.urgent || j.place != waiting || len(j.class.labels) == 0 || w.claim != nil {
 		return j

@@ -8,23 +8,27 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// A job with a request runs only on workers that give it as much as any can. If some worker satisfies the
-// request, the job waits for such a one. Otherwise it runs on the largest, so no request is too large to
-// run. Workers count while they are connected, and for returnGrace afterwards. One that takes no jobs counts only if
-// it is known to satisfy the request.
+// A job that requests resource limits runs only on the workers that can give it the most. If some
+// worker satisfies the request in full, the job waits for such a worker. Otherwise it runs on the
+// largest worker, so no request is too large to run. A worker counts while it is connected, and for
+// returnGrace afterwards. A worker that takes no jobs counts only if it is known to satisfy the
+// request.
 
-// returnGrace is how long, in ms, jobs wait for a larger worker that has lost its connection or its leader.
-// It is long enough for a restart or a quick reboot.
+// returnGrace is how long, in ms, jobs wait for a larger worker to reconnect after a disconnect or
+// a change of leader. It is long enough for a restart or a quick reboot.
 const returnGrace = 120_000
 
-// isLargeEnough reports whether a worker gives the class's jobs as much as they can get.
+// isLargeEnough reports whether a worker with these resources gives the class's jobs about as much
+// of their request as the best worker does.
 func (c *class) isLargeEnough(worker fsm.Resources) bool {
 	if c.request == nil {
 		return true
 	}
 	leastMemory := c.best.memory
 	if leastMemory < c.request.inFull().memory {
-		leastMemory -= leastMemory / 10 // machines of one type differ a little, and all of them are the largest
+		// Allow 10% less, so that machines of one type all count as the largest although they
+		// differ a little.
+		leastMemory -= leastMemory / 10
 	}
 	given := c.request.allotmentFrom(worker)
 	return given.memory >= leastMemory && given.cpuMillis >= c.best.cpuMillis && given.pids >= c.best.pids
@@ -36,7 +40,8 @@ func (c *class) mayWaitFor(w *worker) bool {
 	return w.connected && (w.isActive() || isKnownToSuffice) && c.couldRunIfLargeEnough(w)
 }
 
-// findBestAllotment returns the most that a worker would give the jobs of a class with a request.
+// findBestAllotment returns the largest part of a class's request that any worker would give its
+// jobs.
 func (p *Pool) findBestAllotment(c *class) (best allotment) {
 	consider := func(worker fsm.Resources) {
 		if given := c.request.allotmentFrom(worker); given.exceeds(best) {
@@ -60,7 +65,8 @@ func (p *Pool) findBestAllotment(c *class) (best allotment) {
 	return best
 }
 
-// updateBestAllotments is called when workers have come, gone or paused, before any gets a job.
+// updateBestAllotments recomputes the most that any worker gives each class with a request. Call it
+// when workers have joined, left or paused, before any of them gets a job.
 func (p *Pool) updateBestAllotments() {
 	var changed []*class
 	for _, c := range p.classes {
@@ -91,8 +97,8 @@ func (p *Pool) updateBestAllotments() {
 	p.replanOnLargerWorkers(changed)
 }
 
-// replanOnLargerWorkers plans the jobs again that wait for a worker which is no longer large enough,
-// or is held back and no longer the only choice.
+// replanOnLargerWorkers plans jobs again if the worker that they wait for is no longer large
+// enough, or is held back and no longer their only choice.
 func (p *Pool) replanOnLargerWorkers(classes []*class) {
 	var misplaced []*job
 	for _, c := range classes {
@@ -107,7 +113,8 @@ func (p *Pool) replanOnLargerWorkers(classes []*class) {
 	p.replanJobs(misplaced)
 }
 
-// awaitReturn lets a worker that is not connected count for returnGrace, if its size is known.
+// awaitReturn makes jobs with a request wait up to returnGrace for a disconnected worker, if its
+// size is known.
 func (p *Pool) awaitReturn(record *fsm.Worker) {
 	if _, ok := p.returning[record.Name]; !ok && record.Resources.Memory > 0 {
 		p.returning[record.Name] = &absence{record, p.now + returnGrace}
@@ -123,7 +130,8 @@ func (p *Pool) endReturnWaits() {
 	}
 }
 
-// giveUpOnWorker is called when the state has forgotten a worker. Its session may end only afterwards.
+// giveUpOnWorker stops waiting for a worker to return, after the state has forgotten it. The
+// worker's session may still be open.
 func (p *Pool) giveUpOnWorker(name string) {
 	if w, ok := p.workers[name]; ok {
 		w.isForgotten = true

@@ -15,8 +15,8 @@ type limit struct {
 	leased   int // leases, and ended leases that still hold the concurrency key
 	pending  int // grants and suggestions whose outcome is not known yet
 	lanes    *btree.BTreeG[*lane]
-	retrying []*job     // of a concurrency key: its jobs in back-off
-	holders  keyHolders // of a concurrency key; only for explanations
+	retrying []*job     // only for a concurrency key: its jobs in back-off
+	holders  keyHolders // only for a concurrency key, and only for explanations
 }
 
 func newLimit(most int) *limit {
@@ -42,7 +42,8 @@ const (
 )
 
 // lane holds the jobs of one client and one class that are subject to the same limits. It admits as
-// many as the limits allow, so workers only see jobs that may start now. For keys, see keyorder.go.
+// many jobs as the limits allow, so workers only see jobs that may start now. For concurrency keys,
+// see keyorder.go.
 type lane struct {
 	laneKey
 	no       uint64
@@ -66,8 +67,8 @@ func (l *lane) freeCapacity() int {
 	return room
 }
 
-// priorityLess is the order of one client's jobs. It differs from the backlog's in that the rank
-// counts before the fair start time.
+// priorityLess is the order of one client's jobs. Unlike backlogLess, it compares ranks before fair
+// start times.
 func priorityLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent:
@@ -115,8 +116,9 @@ func (p *Pool) limitsAt(j *job, stage int) (limits []*limit) {
 	return limits
 }
 
-// keyLimit returns the limit of a concurrency key. For an existing limit it ignores most, since
-// only jobs that the state has accepted may change it.
+// keyLimit returns the limit of a concurrency key, and creates it with the maximum most if
+// necessary. An existing limit keeps its maximum, since only jobs that the state has accepted may
+// change that.
 func (p *Pool) keyLimit(key string, most int) *limit {
 	g, ok := p.keys[key]
 	if !ok {
@@ -352,7 +354,7 @@ func (p *Pool) readmitJobs() {
 	}
 	slices.SortFunc(all, compareBy(backlogLess))
 	paused := p.paused
-	p.paused = true // admit nothing meanwhile
+	p.paused = true // admit no jobs until all have been taken out and added again
 	for _, j := range all {
 		w := j.worker
 		p.unlinkJob(j)

@@ -27,7 +27,7 @@ type limitFixture struct {
 	own    map[string]int
 	jobs   map[fsm.JobID]Job
 	onWay  []Grant
-	runs   []fsm.LeaseID // numbered as the jobs
+	runs   []fsm.LeaseID // each lease has the number of its job
 	held   []fsm.LeaseID
 	nextID fsm.JobID
 }

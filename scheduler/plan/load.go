@@ -19,14 +19,16 @@ func (loadRule) newBacklog() backlog       { return &loadBacklog{} }
 func (loadRule) placeOf(int64) int64       { return 0 }
 func (loadRule) goesBefore(a, b *job) bool { return turnLess(a, b) }
 
-// passedOverSince counts the job's whole time in the queue. If each wide job waited anew, their client
-// could gather for only one per WideAfter, whatever its share. A moment remains, so that gatherForWide
+// passedOverSince counts a wide (multi-slot) job's whole time in the queue towards WideAfter. If
+// the wait began anew for each wide job, a client could start gathering slots for only one job per
+// WideAfter, whatever its share. The result leaves at least 1 ms to wait, so that gatherForWide
 // chooses the worker.
 func (r loadRule) passedOverSince(j *job) int64 {
 	return min(max(j.queuedAt, r.now-r.policy.WideAfter+1, 1), r.now)
 }
 
-// passesClaim ignores loads. They change all the time, and the wide job would never get its slots.
+// passesClaim reports whether j may start before the job that a worker gathers slots for. It
+// ignores loads: they change all the time, so the wide job would never get its slots.
 func (loadRule) passesClaim(j, claim *job) bool {
 	return (j.urgent && !claim.urgent) || (j.class.interactive && j.outranks(claim))
 }
@@ -85,7 +87,8 @@ type clientQueue struct {
 	head    *job
 }
 
-// updateTurn moves the queue to its place, after its head or its client's load has changed.
+// updateTurn moves the queue to its correct position in the heap, after its first job or its
+// client's load has changed.
 func (q *clientQueue) updateTurn() { heap.Fix(&q.backlog.queues, q.index) }
 
 // loadBacklog is the backlog of one class under the load rule.
@@ -97,7 +100,7 @@ type loadBacklog struct {
 func (b *loadBacklog) Len() int { return b.jobs }
 func (b *loadBacklog) reorder() { heap.Init(&b.queues) }
 
-// indexIn returns the index of the backlog's queue among a client's, or -1.
+// indexIn returns the index in u.queues of the client's queue in this backlog, or -1.
 func (b *loadBacklog) indexIn(u *usage) int {
 	return slices.IndexFunc(u.queues, func(q *clientQueue) bool { return q.backlog == b })
 }
@@ -146,7 +149,8 @@ func (b *loadBacklog) firstQueues() []*clientQueue {
 	return b.queues[:min(len(b.queues), maxScanDepth)]
 }
 
-// firstMatching considers the next job of each of the first queues.
+// firstMatching returns the wanted job whose turn is next. It considers only the first job of each
+// queue in firstQueues.
 func (b *loadBacklog) firstMatching(wanted func(*job) bool) (best *job) {
 	for _, q := range b.firstQueues() {
 		if (best == nil || turnLess(q.head, best)) && wanted(q.head) {

@@ -2,8 +2,8 @@ package plan
 
 import "github.com/tidwall/btree"
 
-// matchWorkers fills extra slots, finds jobs for the queued workers in turn, and steals jobs, until none
-// of that is possible.
+// matchWorkers makes all grants that are possible now. It fills extra slots, finds jobs for the
+// workers in workerQueue, and steals jobs, until none of these makes progress.
 func (p *Pool) matchWorkers() {
 	if p.paused {
 		return
@@ -39,16 +39,16 @@ func (p *Pool) fillWorker(w *worker) {
 			p.grantJob(w, j)
 		case w.claim == j:
 			p.unmarkIdle(w)
-			return // it gathers slots for the job
+			return // the worker keeps gathering slots for the job
 		default:
 			p.claimWorker(w, j)
 		}
 	}
 }
 
-// nextJob returns the job that a worker runs next, or gathers slots for: one of its own queue,
-// or the head of the backlog, unless that job prefers another worker. A worker
-// that was lost with the job takes it, since no other worker is idle.
+// nextJob returns the job that a worker should run next or gather slots for. That is a job from its
+// own queue, or the first job of the backlog that does not prefer another worker. If this worker
+// was lost while it ran that job, it still takes the job, since no other worker is idle.
 func (p *Pool) nextJob(w *worker) *job {
 	for {
 		j := p.nextCandidate(w)
@@ -65,11 +65,13 @@ func (p *Pool) nextCandidate(w *worker) *job {
 	if j := p.rule.nextCandidate(w); j != nil {
 		return j
 	}
-	return firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() }) // only parked jobs are left
+	// Only jobs that wait for their cache to be built are left; see parked.go.
+	return firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() })
 }
 
-// backlogHead returns the first job of the backlog that fits the worker. If that job needs more slots
-// than are free, and smaller jobs may go first, it returns the first job with enough slots.
+// backlogHead returns the first job of the backlog that fits the worker. If that job needs more
+// slots than are free, and smaller jobs may still overtake it, backlogHead returns the first job
+// for which enough slots are free.
 func (p *Pool) backlogHead(w *worker) *job {
 	best := p.firstInBacklog(w, func(*job) bool { return true })
 	if best != nil && best.place == waiting && best.slotsOn(w) > w.freeSlots() && !p.mayGather(best) {
@@ -99,9 +101,9 @@ func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
 	return best
 }
 
-// firstReserved returns the first job of the worker's own queue that is not parked. Like head, it
-// may pass over a job that needs too many slots. A job of the same client with a higher priority
-// goes first, if it could start as well.
+// firstReserved returns the first job of the worker's own queue that is not waiting for its cache
+// to be built (see isParked). Like backlogHead, it may skip a job that needs more slots than are
+// free. A job of the same client with a higher priority goes first, if it could start as well.
 func (p *Pool) firstReserved(w *worker) *job {
 	own := minItem(w.reserved)
 	if own != nil && (p.isParked(w, own) || (own.slotsOn(w) > w.freeSlots() && !p.mayGather(own))) {
@@ -121,7 +123,7 @@ func (p *Pool) firstReserved(w *worker) *job {
 // maxScanDepth is how many jobs of a queue are searched for one that may go before its head.
 const maxScanDepth = 32
 
-// firstMatching returns the first wanted job of a queue, if it is among the first few.
+// firstMatching returns the first wanted job among the first maxScanDepth jobs of a queue, or nil.
 func firstMatching(jobs *btree.BTreeG[*job], wanted func(*job) bool) (found *job) {
 	scanned := 0
 	jobs.Scan(func(j *job) bool {

@@ -8,10 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// model is the algorithm without any index: it looks at every job and every
-// worker for each decision. Its files follow the pool's: here is what a worker does
-// next, modelwait_test.go has stealing and wide jobs, modellimits_test.go the limits,
-// modelpriority_test.go priorities and the workers that jobs avoid, modelload_test.go the load rule.
+// model is the planner's algorithm without any index: it looks at every job and every worker for
+// each decision. Its files mirror the pool's. This file decides what a worker does next.
+// modelwait_test.go has stealing and wide jobs, modellimits_test.go the limits,
+// modelpriority_test.go priorities and the workers that jobs avoid, and modelload_test.go the load
+// rule.
 type model struct {
 	policy   Policy
 	costs    Costs
@@ -30,11 +31,11 @@ type model struct {
 	avoiding []avoidingNeed // in the order in which they were first seen
 
 	searched, gathered int64
-	searching, urgent  []string             // classes
+	searching, urgent  []string             // keys of the classes that the steal search still has to scan
 	looked             map[string]*modelJob // the steal cursor of each class
 
-	used  map[string]int // by limit
-	own   map[string]int // limits of clients
+	used  map[string]int // running and granted jobs, by limit
+	own   map[string]int // clients' own limits on running jobs
 	lanes map[modelLane]int
 	laned int
 
@@ -55,13 +56,13 @@ type modelJob struct {
 	waitEnd     int64
 	fillsFor    fsm.JobID
 	at          [stages]limitState
-	awaitsCache bool // until waitEnd
+	awaitsCache bool // the job waits for a cache until waitEnd
 	isCounted   bool // its grant counts as held slots
-	isPromoted  bool // it has blocked other clients at its key
+	isPromoted  bool // the job has blocked other clients at its concurrency key
 
 	stateFairStart int64     // the fair start time in the state; Job.FairStart changes with trades
-	traded         *modelJob // it has traded places with this one
-	tookFrom       fsm.JobID // granted in the place of this one
+	traded         *modelJob // the job that this job has traded places with
+	tookFrom       fsm.JobID // the job in whose place this job was granted
 }
 
 type modelLease struct {

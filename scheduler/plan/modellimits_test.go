@@ -84,7 +84,8 @@ func (m *model) promoteBlocker(key string) {
 	all[0].isPromoted = true
 }
 
-// roomInKeyLane returns 1 if a lane has its key's next job, or jobs that could not start anyway.
+// roomInKeyLane returns 1 if a lane has its concurrency key's next job, or has only jobs that could
+// not start anyway. Otherwise it returns 0.
 func (m *model) roomInKeyLane(l modelLane) int {
 	if slices.IndexFunc(m.jobsAtKey(l.limit), func(j *modelJob) bool { return m.laneOf(j, keyStage) == l }) > 0 {
 		return 0
@@ -108,7 +109,7 @@ func (m *model) maxRunningFor(limit string) int {
 	return atMost(limit[1:])
 }
 
-// atMost returns the limit that all jobs with a key ask for: the key's length.
+// atMost returns the concurrency limit that the tests use for a key: the length of the key.
 func atMost(key string) int { return len(key) }
 
 func (m *model) limitsAt(l modelLane) (limits []string) {
@@ -277,7 +278,7 @@ func (m *model) rebalance(limit string) {
 	}
 }
 
-// reapplyLimits sends all jobs through the limits again, as their limits have changed.
+// reapplyLimits calls limits to change the limits, and then sends all jobs through them again.
 func (m *model) reapplyLimits(limits func()) {
 	all := m.jobsWhere(func(*modelJob) bool { return true })
 	m.paused = true

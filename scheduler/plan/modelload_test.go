@@ -8,12 +8,13 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// modelUsage is what the model remembers of a client. The slots that it holds are counted each time.
+// modelUsage is what the model remembers of a client. The slots that the client holds are not
+// stored, but counted each time.
 type modelUsage struct {
 	no, lastStart int
 	recent        float64
 	asOf          int64
-	byLabels      []*labelUsage // held is not used
+	byLabels      []*labelUsage // the model does not use their field held
 }
 
 func (m *model) heldOn(part *labelUsage) (slots int) {

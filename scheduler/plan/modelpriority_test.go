@@ -41,7 +41,7 @@ func (m *model) applyPriority(w *modelWorker, j *modelJob) *modelJob {
 	return m.higherPriorityJob(j, func(o *modelJob) bool { return o.place == waiting && m.fits(w, o.Need) && o.Need.slotsNeeded() <= most })
 }
 
-// inPlaceOf is the job whose place a job has got by its priority.
+// inPlaceOf returns the lower-ranked job whose queue position j has taken in a trade, or nil.
 func (j *modelJob) inPlaceOf() *modelJob {
 	if j.traded != nil && j.traded.rank() < j.rank() {
 		return j.traded
@@ -103,7 +103,8 @@ func (m *model) tradedBy(j *modelJob) *modelJob {
 	return nil
 }
 
-// avoids reports whether a worker has failed such jobs and another one can run them.
+// avoids reports whether jobs with this need avoid the worker: it is on their list, and another
+// worker can run them.
 func (m *model) avoids(w *modelWorker, n Need) bool {
 	return slices.Contains(n.Avoid, w.Name) && m.hasOthers(n)
 }

@@ -137,7 +137,8 @@ func (m *model) expectedRunTime(w *modelWorker, j *modelJob) int64 {
 	return m.costs.Uncached
 }
 
-// offerToGatherer requeues the worker that gathers for the last job and may run j before that.
+// offerToGatherer requeues one worker that gathers slots and may run j meanwhile. It picks the
+// worker whose wide job is furthest back in the queue.
 func (m *model) offerToGatherer(j *modelJob) {
 	var taker *modelWorker
 	for _, w := range m.workers {
@@ -200,7 +201,7 @@ func (m *model) gatherForWide() {
 	}
 	m.gathered = m.now
 	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.passed, b.passed), cmp.Compare(a.ID, b.ID)) })
-	could := map[string][]*modelWorker{} // as of the turn of each class's first job
+	could := map[string][]*modelWorker{} // candidate workers by class, computed when the class's first job has its turn
 	for _, j := range due {
 		class := j.Need.classKey()
 		if _, ok := could[class]; !ok {

@@ -6,20 +6,26 @@ import (
 	"time"
 )
 
-// In a pool that learns and steals, a job waits for a busy worker while another is idle only as long
-// as its cache was measured to save. Estimates decide whether it begins to wait. Since they may be
-// wrong, it also gets a deadline, after which any idle worker takes it. While no worker is idle, a
-// reservation wastes no slot, so the client's and the pool's estimates are good enough. But such
-// a wait ends too: the job then returns to the backlog, and takes the first slot that its turn gives it.
+// In a pool with both Learn and Steal, a job waits for the busy worker with its cache, while
+// another worker is idle, only as long as the cache was measured to save. Estimates decide whether
+// the job begins to wait. Since they may be wrong, the job also gets a deadline, after which any
+// idle worker takes it.
+//
+// While no worker is idle, waiting wastes no slot, so the client's and the pool's estimates are
+// good enough. That wait is limited too: at its end the job returns to the backlog, and takes the
+// first free slot when its turn comes.
 
 const (
-	// unmeasuredWaitLimit is how long a job may wait for a cache of unknown worth, in ms.
+	// unmeasuredWaitLimit is how long a job may wait for a cache whose saving has not been
+	// measured, in ms.
 	unmeasuredWaitLimit = 10_000
 	// workspaceWaitLimit is how long a job waits for the worker that has its workspace, in ms.
 	workspaceWaitLimit = 30_000
-	// urgentGuessLimit is how long an urgent job waits on a full pool for a cache of unknown worth, in ms.
+	// urgentGuessLimit is how long an urgent job waits on a full pool for a cache whose saving has
+	// not been measured, in ms.
 	urgentGuessLimit = 120_000
-	// urgentWaitLimit is how long an urgent job waits for a cache, whatever that saves, in ms.
+	// urgentWaitLimit is the longest that an urgent job waits for a cache, however much the cache
+	// saves, in ms.
 	urgentWaitLimit = 240_000
 	// deadlineMargin is how long idle workers may take to notice a deadline, in ms: a search is due
 	// after searchInterval, and begins at the next call of Advance.
@@ -28,13 +34,15 @@ const (
 
 func (p Policy) limitsCacheWaits() bool { return p.Learn && p.Steal }
 
-// endsWait reports whether a job's wait for its cache has an end. Without stealing, and with OCluster's
-// rule and fixed estimates, operators have asked for OCluster's decisions. OCluster has no workspaces.
+// endsWait reports whether a job's wait for its cache has a time limit. It has none in pools that
+// are configured to decide as OCluster does: without stealing, or with OCluster's rule and fixed
+// estimates. A wait for a workspace always has a limit, since OCluster has no workspaces.
 func (p *Pool) endsWait(j *job) bool {
 	return (p.policy.Steal && (p.policy.Learn || p.policy.ByLoad)) || p.history.Costs(j.client, j.hint).IsWorkspace
 }
 
-// patience returns how long a job is left to a busy worker with its cache while another is idle.
+// patience returns how long a job waits for a busy worker with its cache while another worker is
+// idle, in ms.
 func (c Costs) patience() int64 {
 	if c.IsWorkspace {
 		return workspaceWaitLimit - deadlineMargin
@@ -45,8 +53,8 @@ func (c Costs) patience() int64 {
 	return max(c.Uncached-c.Cached-deadlineMargin, 0)
 }
 
-// fullPoolPatience returns how long a job is left to the worker with its cache while other workers start
-// later jobs. It is longer than patience, since the wait leaves no slot unused.
+// fullPoolPatience returns how long a job waits for the worker with its cache while other workers
+// start later jobs, in ms. It is longer than patience, since this wait leaves no slot unused.
 func (c Costs) fullPoolPatience(isUrgent bool) int64 {
 	if c.IsWorkspace {
 		return c.patience()
@@ -61,7 +69,8 @@ func (c Costs) fullPoolPatience(isUrgent bool) int64 {
 	return min(limit, urgentWaitLimit)
 }
 
-// isWorthWaiting reports whether a reserved job that should start after wait leaves an idle worker unused.
+// isWorthWaiting reports whether a reserved job should keep waiting for its worker although another
+// worker is idle. wait is the expected time until it starts on its own worker.
 func (p *Pool) isWorthWaiting(j *job, wait int64) bool {
 	costs := p.history.Costs(j.client, j.hint)
 	if !p.policy.limitsCacheWaits() {
@@ -85,8 +94,8 @@ func deadlineLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// setDeadline limits the wait of a job that was just reserved. If it was reserved before, for any
-// worker, that time counts too.
+// setDeadline limits the wait of a job that was just reserved. If the job was reserved before, for
+// any worker, the time since then counts too.
 func (p *Pool) setDeadline(j *job) {
 	if p.policy.limitsCacheWaits() {
 		if j.reservedAt == 0 {
@@ -116,9 +125,10 @@ func waitEndLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// beginCacheWait sets the end of a job's wait, unless it has one. The wait for a workspace counts from
-// the submit, since that is when a person begins to wait. Unlike a deadline, the wait of an ordinary job
-// begins again under a new leader, or the whole backlog would lose its caches.
+// beginCacheWait sets j.waitEnd, unless it is already set. The wait for a workspace counts from the
+// submit, since that is when a person begins to wait. For an ordinary job, the wait begins again
+// under a new leader, unlike its deadline. Otherwise all jobs of a long backlog would give up on
+// their caches after an election.
 func (p *Pool) beginCacheWait(j *job) {
 	if j.waitEnd != 0 {
 		return
@@ -143,7 +153,7 @@ func (p *Pool) mayWaitFor(w *worker, j *job) bool {
 	return p.now < j.waitEnd
 }
 
-// endCacheWaits plans the jobs again whose wait for a cache has ended.
+// endCacheWaits plans those jobs again whose wait for a cache has ended.
 func (p *Pool) endCacheWaits() {
 	var due []*job
 	p.cacheWaits.Scan(func(j *job) bool {

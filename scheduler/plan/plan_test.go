@@ -63,8 +63,8 @@ func TestClassesAreSwept(t *testing.T) {
 	}
 }
 
-// One lifecycle as the planner sees it, with 100,000 jobs queued and 100 workers
-// of 8 slots, half of the jobs with hints.
+// BenchmarkLifecycle measures the planner's work for one job, from queueing to its end. The pool
+// has 100,000 queued jobs, half of them with cache hints, and 100 workers of 8 slots.
 func BenchmarkLifecycle(b *testing.B) {
 	random := rand.New(rand.NewPCG(1, 2))
 	hints := fakeHints{}

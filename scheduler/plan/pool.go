@@ -12,12 +12,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/work"
 )
 
-// Costs are estimated build times in ms. They weigh a cache against a wait.
+// Costs are estimated build times with and without a cache, in ms. The planner uses them to decide
+// whether a cache is worth waiting for.
 type Costs struct {
 	Cached   int64
 	Uncached int64
-	Measured bool // both come from builds with the job's own hint
-	// IsWorkspace means that the hint stands for a workspace. Its commands differ too much for estimates.
+	Measured bool // both times were measured from builds with the job's own hint
+	// IsWorkspace means that the hint stands for a workspace. The commands that run in a workspace
+	// differ too much for estimates.
 	IsWorkspace bool
 }
 
@@ -47,12 +49,14 @@ type Policy struct {
 	// MaxRunning and MaxRunningPerClient limit how many jobs run at once; 0: no limit.
 	MaxRunning          int
 	MaxRunningPerClient int
-	// WideAfter is how long, in ms, smaller jobs go before a job at the head of the backlog
-	// that needs several slots. Then a worker gathers slots for it. 0: never.
+	// WideAfter is how long, in ms, smaller jobs may overtake a job that needs several slots and is
+	// at the head of the backlog. After that, a worker gathers slots for the job. 0: they never
+	// overtake it.
 	WideAfter int64
 	// HoldBack keeps jobs away from workers that keep failing: see suspect.go and holdback.go.
 	HoldBack bool
-	// ReserveMemory makes the requests of jobs count: see request.go and largest.go.
+	// ReserveMemory makes the planner take the resource limits that jobs request into account: see
+	// request.go and largest.go.
 	ReserveMemory bool
 }
 
@@ -60,9 +64,9 @@ type Policy struct {
 type Grant struct {
 	Job            fsm.JobID
 	Worker         string
-	InPlaceOf      fsm.JobID        // the client's job that it trades places with; 0: none
-	RenewalTimeout bool             // the worker must kill it when contact is lost
-	Reservation    *fsm.Reservation // nil: the job takes its own slots
+	InPlaceOf      fsm.JobID        // the job of the same client that this job trades places with; 0: none
+	RenewalTimeout bool             // the worker must kill the job if it loses contact with the cluster
+	Reservation    *fsm.Reservation // nil: the job takes only its own slots, and reserves no memory
 }
 
 // Pool is the plan of one pool. Callers report changes through its methods, and TakeGrants returns the
@@ -83,30 +87,30 @@ type Pool struct {
 	classes     map[string]*class
 	workers     map[string]*worker
 	leases      map[fsm.LeaseID]*lease
-	warming     map[string][]string // hint -> workers with a grant whose outcome is not known yet
+	warming     map[string][]string // by hint: workers with a grant whose outcome is not known yet
 	cacheBuilds map[cacheKey]*lease // the running builds that are creating a cache
 	cacheWaits  *btree.BTreeG[*job] // reserved jobs, by the end of their wait
 
 	usages       map[string]*usage // by client
 	usageNo      uint64
-	rates        map[string]float64 // of the clients whose rate is not 1
+	rates        map[string]float64 // by client, for the clients whose rate is not 1
 	starts       uint64             // counts grants and leases
 	watchedSince int64              // when the first usage was created
 	agedAt       int64              // when all usages were last brought up to date
 	division     division           // cached for Why
 
-	interactive      map[fsm.JobID]*job // the interactive ones among jobs
+	interactive      map[fsm.JobID]*job // those of jobs that are interactive
 	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
 
-	records       map[string]*workerRecord  // of the workers on which jobs have failed
-	results       map[work.Key]*workResults // of the work that has failed
-	tallyCount    int                       // in all results
+	records       map[string]*workerRecord  // by worker, for the workers on which jobs have failed
+	results       map[work.Key]*workResults // for each piece of work that has failed
+	tallyCount    int                       // number of tallies in all of results
 	suspects      map[string]suspects       // by client
 	heldBack      []*worker                 // workers that get hardly any jobs, because they are blamed
 	cacheFailures map[string]*cacheFailures // by hint
 
 	absent    map[string]*absence  // workers that are expected to reconnect
-	returning map[string]*absence  // workers that jobs with a request still wait for
+	returning map[string]*absence  // disconnected workers that jobs with a request still wait for
 	retrying  map[fsm.JobID]string // the concurrency keys of jobs in back-off
 
 	poolLimit       *limit            // the pool's limit
@@ -116,7 +120,7 @@ type Pool struct {
 	lanes           map[laneKey]*lane
 	laneNo          uint64
 	heldKeys        map[fsm.LeaseID]string // ended leases that still hold their concurrency key
-	wide            *btree.BTreeG[*job]    // jobs of the backlog that smaller ones may pass
+	wide            *btree.BTreeG[*job]    // multi-slot jobs in the backlog that smaller jobs may overtake
 	gatherers       *btree.BTreeG[*worker] // workers that gather slots for a job
 	gatheredAt      int64                  // when workers last started to gather slots
 	loads           *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
@@ -127,7 +131,7 @@ type Pool struct {
 	workerQueue        []*worker
 	turn               uint64
 	grants             []Grant
-	unplaced           int // slots for submits in flight that have no worker
+	unplaced           int // slots needed by submits in flight that got no suggested worker
 	idleFree           int // free slots of all idle workers
 	sweepAt            int
 	reserved           int    // jobs in workers' own queues
@@ -219,8 +223,9 @@ func (p *Pool) Advance(now int64) {
 	p.matchWorkers()
 }
 
-// setTimeBack follows the cluster's time after an operator has corrected it. Otherwise no wait would end
-// and no usage would age until the clock had caught up. All times move alike, so the trees stay in order.
+// setTimeBack shifts all stored times after an operator has set the cluster's time back. Otherwise
+// no wait would end and no usage would age until the clock had caught up. All times move by the
+// same amount, so the trees stay in order.
 func (p *Pool) setTimeBack(by int64) {
 	shift := func(times ...*int64) {
 		for _, t := range times {
@@ -318,7 +323,7 @@ func (p *Pool) Load(n int, jobs iter.Seq[Job]) {
 	maps.Copy(p.jobs, old)
 	for j := range jobs {
 		if r := p.addJob(j); r != nil {
-			r.reservedAt = r.queuedAt // a new leader must not begin its wait for a cache again
+			r.reservedAt = r.queuedAt // a new leader must not restart the job's wait for a cache
 			p.admitJob(r)
 		}
 	}
@@ -380,7 +385,8 @@ func (p *Pool) resetLimits() {
 // Queued returns how many jobs wait.
 func (p *Pool) Queued() int { return p.queued }
 
-// FreeSlots returns how many slots of idle workers are free, without those that are held back.
+// FreeSlots returns the number of free slots on idle workers, leaving out workers that are held
+// back.
 func (p *Pool) FreeSlots() int {
 	free := p.idleFree
 	for _, w := range p.heldBack {
@@ -391,7 +397,8 @@ func (p *Pool) FreeSlots() int {
 	return free
 }
 
-// Workload returns the number of jobs that wait for a worker, and their cost in ms.
+// Workload returns the estimated cost, in ms, and the number of the jobs that are reserved for a
+// worker.
 func (p *Pool) Workload(name string) (cost int64, jobs int) {
 	w, ok := p.workers[name]
 	if !ok {

@@ -31,9 +31,10 @@ func (p *Pool) reserveIfCached(j *job) bool {
 	return true
 }
 
-// preferredWorker returns the worker with the cache where the job would wait least, and what the job
-// costs there. It returns nil if the wait would be longer than a build without the cache. It
-// leaves out workers that were lost with the job, and those on which the hint keeps failing.
+// preferredWorker returns the worker with the job's cache on which the job would wait least, and
+// the job's estimated time there. It returns nil if the wait would be longer than a build without
+// the cache. It leaves out workers that were lost while they ran the job, and workers on which jobs
+// with this hint keep failing.
 func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (best *worker, cost int64) {
 	if hint == "" {
 		return nil, 0
@@ -52,8 +53,9 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 	return p.leastLoadedWithCache(hint, c, lost, costs.Uncached), costs.Cached
 }
 
-// findWorkspace returns the worker on which a workspace was last used, even if it is busy or held back. But a
-// job does not wait behind another one of the same workspace, which may be a shell.
+// findWorkspace returns the worker on which a workspace was last used, even if that worker is busy
+// or held back. It skips a full worker that runs another job of the same workspace, because that
+// job may be a shell that stays open.
 func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
 	for _, name := range p.history.Workers(hint, maxRecentWorkers) {
 		w, ok := p.workers[name]
@@ -67,8 +69,8 @@ func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
 	return nil
 }
 
-// isWorkspaceHeldBack reports whether a hint stands for a workspace on a worker that is held back. Such a worker
-// looks for no jobs in the backlog.
+// isWorkspaceHeldBack reports whether a hint stands for a workspace on a worker that is held back.
+// Such a worker does not take jobs from the backlog, so the job must be reserved for it.
 func (p *Pool) isWorkspaceHeldBack(hint string, c *class, lost []string) bool {
 	if len(p.heldBack) == 0 || !jobkind.IsWorkspaceHint(hint) {
 		return false
@@ -77,9 +79,10 @@ func (p *Pool) isWorkspaceHeldBack(hint string, c *class, lost []string) bool {
 	return home != nil && home.isHeldBack
 }
 
-// soonestWithCache returns the worker with the cache where a job would wait least, if that wait is at
-// most most. It considers only idle and recent workers, so that a hint known to a thousand workers is
-// no more expensive than others. A cache that is still being made counts only if unfinished is set.
+// soonestWithCache returns the worker with the cache on which a job would wait least, provided that
+// the wait does not exceed most. It considers only idle workers and those that used the hint most
+// recently, so that a hint known to a thousand workers costs no more than other hints. A cache that
+// is still being built counts only if unfinished is true.
 func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64, unfinished bool) (best *worker) {
 	least := int64(0)
 	warming, having := p.warming[hint], p.history.Workers(hint, maxRecentWorkers)
@@ -103,8 +106,9 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 	return best
 }
 
-// idleWithCache returns an idle worker that has the cache and enough slots. It searches only if named
-// may be an incomplete list of the hint's workers, and only among those idle longest.
+// idleWithCache returns an idle worker that has the cache and enough free slots, or nil. named
+// lists the hint's workers that the caller has already considered. idleWithCache searches only if
+// that list may be incomplete, and only among the workers that have been idle longest.
 func (p *Pool) idleWithCache(hint string, named []string, c *class, lost []string) (idle *worker) {
 	if len(named) < maxRecentWorkers {
 		return nil
@@ -120,9 +124,9 @@ func (p *Pool) idleWithCache(hint string, named []string, c *class, lost []strin
 	return idle
 }
 
-// leastLoadedWithCache returns the worker with the cache that has the least reserved work, if that is
-// at most most. This is how OCluster chooses. If too many workers have the hint, it scans the workers
-// by load instead.
+// leastLoadedWithCache returns the worker with the cache that has the least reserved work, provided
+// that this work does not exceed most. This is how OCluster chooses. If more than maxRecentWorkers
+// have the hint, it also scans all workers in order of load.
 func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most int64) (best *worker) {
 	consider := func(w *worker) {
 		if w != nil && w.isActive() && w.workload <= most && c.fitsWorker(w) && !slices.Contains(lost, w.name) && (best == nil || loadLess(w, best)) {
@@ -152,7 +156,8 @@ func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most i
 	return best
 }
 
-// loadLess is OCluster's order of preference: least reserved work first, then the last name.
+// loadLess is OCluster's order of preference among workers: least reserved work first, then the
+// name that sorts last.
 func loadLess(a, b *worker) bool {
 	if a.workload != b.workload {
 		return a.workload < b.workload

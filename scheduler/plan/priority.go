@@ -9,10 +9,11 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Priorities order the jobs of one client, and never delay other clients. Under OCluster's rule, when it
-// is a client's turn, its waiting job with the highest rank starts instead. The two jobs trade their
-// fair start times: here at once, and in the state when the grant is applied. The state knows nothing of
-// blocksOthers, so a job that goes first for that reason leaves the other one its place.
+// Priorities order the jobs of one client, and never delay other clients. Under OCluster's rule,
+// when it is the turn of one of a client's jobs, the client's waiting job with the highest rank
+// starts instead. The two jobs trade their fair start times: in the planner at once, and in the
+// state when the grant is applied. The state knows nothing of blocksOthers, so if a job goes first
+// only for that reason, the other job keeps its position in the state.
 
 // clientPriorityLess orders jobs with a priority by client, then the highest priority first.
 func clientPriorityLess(a, b *job) bool {
@@ -46,8 +47,8 @@ func higherPriorityMatching(raised *btree.BTreeG[*job], j *job, wanted func(*job
 	return best
 }
 
-// describeAhead describes the jobs ahead of a waiting job. ahead is their number in the backlog, which
-// priorities can only make a rough figure, since they reorder a client's jobs.
+// describeAhead describes the jobs ahead of a waiting job. ahead is their number in the backlog.
+// With priorities that number is only approximate, since priorities reorder a client's jobs.
 func (p *Pool) describeAhead(j *job, ahead int) string {
 	switch p.topPriorityJob(j) {
 	case nil:
@@ -80,7 +81,8 @@ func (p *Pool) topPriorityJob(j *job) (best *job) {
 	return best
 }
 
-// applyPriority returns the job that a worker takes when it is j's turn.
+// applyPriority returns the job that a worker takes when it is j's turn: the highest-ranked waiting
+// job of j's client that the worker can run. That job trades places with j.
 func (p *Pool) applyPriority(w *worker, j *job) *job {
 	if j == nil || p.prioritized == 0 || j.place != waiting {
 		return j
@@ -92,7 +94,9 @@ func (p *Pool) applyPriority(w *worker, j *job) *job {
 		case o == nil:
 		case c.slotsOn(w) > max(w.freeSlots(), j.slotsOn(w)):
 			if c.interactive {
-				p.mayGather(o) // or the command's turn would come only after all its client's jobs
+				// Start the interactive job's wait for gathered slots now. Otherwise its turn would
+				// come only after all other jobs of its client.
+				p.mayGather(o)
 			}
 		case best == j || priorityLess(o, best):
 			best = o
@@ -102,9 +106,9 @@ func (p *Pool) applyPriority(w *worker, j *job) *job {
 	return best
 }
 
-// tradePlaces exchanges the places of two jobs, until the state does the same or the grant fails. A
-// job is in one trade at a time: if j already traded, best trades with the job that owns the
-// place in the state.
+// tradePlaces swaps the queue positions of two jobs, until the state does the same or the grant
+// fails. A job takes part in one trade at a time. If j has already traded, best trades with the job
+// that has the position in the state.
 func (p *Pool) tradePlaces(best, j *job) {
 	if best == j || !backlogLess(j, best) {
 		return
@@ -117,7 +121,7 @@ func (p *Pool) tradePlaces(best, j *job) {
 	p.swapPlaces(best, j)
 }
 
-// swapPlaces is tradePlaces for two jobs that are in their own places.
+// swapPlaces is tradePlaces for two jobs that are not part of any trade.
 func (p *Pool) swapPlaces(best, j *job) {
 	if !backlogLess(j, best) {
 		return
@@ -138,8 +142,8 @@ func (p *Pool) undoTrade(j *job) {
 	p.setFairStart(j, j.stateFairStart)
 }
 
-// Move changes a job's fair start time in the state. If the job has traded places, its partner
-// gets the new time.
+// Move records that a job's fair start time has changed in the state. If the job has traded places,
+// the other job of the trade gets the new time.
 func (p *Pool) Move(id fsm.JobID, fairStart int64) {
 	j, ok := p.jobs[id]
 	if !ok || j.stateFairStart == fairStart {

@@ -14,7 +14,7 @@ func TestPrioritySkipsParkedAndWideJobs(t *testing.T) {
 	p.Resume()
 	p.Advance(1)
 	p.Join(Worker{Name: "w", Slots: 3})
-	for id, hint := range []string{"new", "", ""} { // the first one makes a cache
+	for id, hint := range []string{"new", "", ""} { // the first job builds a new cache
 		j := Job{ID: 1 + fsm.JobID(id), Hint: hint}
 		p.Queue(j)
 		p.AddLease(Lease{ID: fsm.LeaseID(j.ID), Worker: "w", Job: j.ID, Hint: hint, Started: 1})

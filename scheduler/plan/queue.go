@@ -2,8 +2,8 @@ package plan
 
 import "github.com/weirbuild/weir/fsm"
 
-// Queue adds a waiting job. A known job is left unchanged. A granted job may be queued again, because
-// its lease has already ended, before ResolveGrant is called for it.
+// Queue adds a waiting job. A job that the pool already knows is left unchanged. A granted job may
+// be queued again before ResolveGrant is called for it, if its lease has already ended.
 func (p *Pool) Queue(j Job) {
 	if r := p.addJob(j); r != nil {
 		p.admitJob(r)

@@ -9,15 +9,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A job's memory takes its part of a worker's slots, so the width of a job depends on the worker. Slots
-// remain the only unit in which jobs are packed, gathered for and shared. See Policy.ReserveMemory.
+// A job that requests memory takes the same fraction of a worker's slots as of its memory, so the
+// number of slots that a job needs depends on the worker. Slots remain the only unit for packing
+// jobs, gathering room for them and sharing the pool. See Policy.ReserveMemory.
 
-// Request holds the limits that a job asks for. Zero asks for nothing.
+// Request holds the resource limits that a job asks for. A zero field means that the job does not
+// ask for that limit.
 type Request struct {
 	Memory    int64 // bytes
 	CPUMillis int64
 	PIDs      int64
-	Services  int // each has the same limits as the job itself
+	Services  int // number of service containers; each has the same limits as the job itself
 }
 
 // RequestOf returns the limits in a job's spec, or nil if it has none.
@@ -29,15 +31,15 @@ func RequestOf(spec *pb.JobSpec) *Request {
 	return &Request{Memory: l.MemoryBytes, CPUMillis: l.CpuMillis, PIDs: l.Pids, Services: len(spec.Services)}
 }
 
-// allotment is as much of a request as one worker can give.
+// allotment is the part of a job's Request that one worker can give.
 type allotment struct {
 	memory    int64 // for the job and its services together
 	cpuMillis int64
 	pids      int64
 }
 
-// allotmentFrom returns what a worker with these resources gives the job. One that has reported none
-// is assumed to give everything.
+// allotmentFrom returns what a worker with these resources gives the job. A worker that has
+// reported no resources is assumed to satisfy the whole request.
 func (r *Request) allotmentFrom(worker fsm.Resources) allotment {
 	memory := withinLimit(r.Memory, worker.StepMemory) * int64(1+r.Services)
 	return allotment{withinLimit(memory, worker.Memory), withinLimit(r.CPUMillis, worker.StepCPUMillis), withinLimit(r.PIDs, worker.StepPIDs)}
@@ -54,7 +56,8 @@ func withinLimit(asked, limit int64) int64 {
 	return min(asked, limit)
 }
 
-// exceeds orders allotments. Memory counts first, since a lack of it kills a job.
+// exceeds reports whether a is a larger allotment than b. Memory is compared first, since a lack of
+// memory kills a job.
 func (a allotment) exceeds(b allotment) bool {
 	return cmp.Or(cmp.Compare(a.memory, b.memory), cmp.Compare(a.cpuMillis, b.cpuMillis), cmp.Compare(a.pids, b.pids)) > 0
 }
@@ -72,7 +75,8 @@ func (c *class) slotsOn(w *worker) int {
 	return max(c.slots, c.request.slotsOn(w))
 }
 
-// slotsOn returns how many of a worker's slots stand for the memory that the job gets there.
+// slotsOn returns how many of a worker's slots correspond to the memory that the job gets there,
+// rounded up.
 func (r *Request) slotsOn(w *worker) int {
 	all := w.resources.Memory
 	if all == 0 {
@@ -108,11 +112,13 @@ func (p *Pool) typicalSlots(c *class) int {
 	return (slots + workers - 1) / workers
 }
 
-// maxExactRequests is how many classes with a request may have jobs before further requests are rounded
-// up. Each class costs time in every decision, and a script could give each of its jobs another size.
+// maxExactRequests is how many classes with a request may have jobs before further requests are
+// rounded up, so that they share classes. Each class costs time in every decision, and a script
+// could give each of its jobs a different size.
 const maxExactRequests = 64
 
-// plannedRequest returns the request of the class for a job that has one.
+// plannedRequest returns the request under which a job is classified. It is nil if the pool ignores
+// requests, and rounded up if there are too many different requests.
 func (p *Pool) plannedRequest(n Need) *Request {
 	if !p.policy.ReserveMemory {
 		return nil
@@ -133,7 +139,8 @@ func (p *Pool) plannedRequest(n Need) *Request {
 	return &Request{Memory: roundUp(r.Memory), CPUMillis: roundUp(r.CPUMillis), PIDs: roundUp(r.PIDs), Services: r.Services}
 }
 
-// roundUp rounds to one of four sizes for each doubling, which adds less than a quarter.
+// roundUp rounds n up to one of four steps between consecutive powers of two, which adds less than
+// a quarter.
 func roundUp(n int64) int64 {
 	step := int64(1) << max(bits.Len64(uint64(n))-3, 0)
 	return (n + step - 1) / step * step

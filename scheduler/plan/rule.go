@@ -11,18 +11,19 @@ import (
 type shareRule interface {
 	// newBacklog returns an empty backlog for one class.
 	newBacklog() backlog
-	// placeOf returns the time that orders a job with this fair start time in the planner's trees.
+	// placeOf returns the time by which the planner's trees order a job with this fair start time.
 	placeOf(fairStart int64) int64
 	// goesBefore reports whether a's turn comes before b's, as things stand now.
 	goesBefore(a, b *job) bool
-	// passedOverSince returns from when the wait of a wide job counts, if its turn has come just now.
+	// passedOverSince returns the time from which a wide job's Policy.WideAfter counts, given that
+	// its turn has just come.
 	passedOverSince(j *job) int64
 	// passesClaim reports whether j goes before a job that a worker gathers slots for.
 	passesClaim(j, claim *job) bool
 	// takeTurn returns the job of the backlog that a worker takes when it is j's turn. j may be nil.
 	takeTurn(w *worker, j *job) *job
-	// nextCandidate chooses between a worker's own queue and the backlog. It returns nil if both have
-	// nothing, or only parked jobs.
+	// nextCandidate picks a worker's next job from its own queue or the backlog. It returns nil if
+	// both are empty, or have only parked jobs.
 	nextCandidate(w *worker) *job
 }
 
@@ -60,8 +61,8 @@ func (p *Pool) updateRule() {
 	}
 }
 
-// sortByTurn sorts jobs in the order in which they should be placed. An interactive job takes the
-// turn of its client's first job that it outranks.
+// sortByTurn sorts jobs in the order in which they should be placed. An interactive job moves
+// before the first job of its client that it outranks.
 func (p *Pool) sortByTurn(jobs []*job) {
 	slices.SortFunc(jobs, compareBy(p.rule.goesBefore))
 	for i, j := range jobs {
@@ -95,7 +96,9 @@ func (fairStartRule) goesBefore(a, b *job) bool         { return backlogLess(a, 
 func (r fairStartRule) passedOverSince(*job) int64      { return r.now }
 func (r fairStartRule) takeTurn(w *worker, j *job) *job { return r.applyPriority(w, j) }
 
-// passesClaim ignores a command's fair start time, which lies behind those of the jobs that it outranks.
+// passesClaim reports whether j may start before the job that a worker gathers slots for. If that
+// job is interactive, its fair start time is ignored, because it is later than those of the jobs
+// that it outranks.
 func (fairStartRule) passesClaim(j, claim *job) bool {
 	if claim.class.interactive {
 		return j.urgent && !claim.urgent

@@ -138,7 +138,7 @@ func (s *script) command(a args) string {
 		s.pool.Queue(s.jobs[id])
 	case "cancel":
 		s.pool.Remove(id)
-	case "start": // the grant became a lease of the same number
+	case "start": // the grant becomes a lease, whose id is the job's
 		s.trade(id)
 		s.pool.AddLease(s.lease(id))
 		s.pool.ResolveGrant(id, false)
@@ -215,7 +215,7 @@ func (s *script) show() string {
 	return strings.Join(out, "\n")
 }
 
-// args is one line: a verb, a subject, and words that may have a value.
+// args is a parsed script line: a verb, followed by a subject and by words that may have a value.
 type args struct {
 	verb  string
 	words []string

@@ -11,9 +11,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// This file describes the clients' shares and turns to people. No decision depends on it.
+// This file describes the clients' shares and turns to users. No scheduling decision depends on it.
 
-// division holds what the shares are computed from.
+// division caches how the pool's slots are divided among the clients.
 type division struct {
 	generation   uint64 // the Pool.capacityGeneration for which this is valid
 	slotsPerRate float64
@@ -27,7 +27,8 @@ func (p *Pool) shareOf(u *usage) float64 {
 	return roundToTenth(min(p.division.slotsPerRate*u.rate, p.mostSlotsFor(u)))
 }
 
-// mostSlotsFor returns the largest share that a client could use. A limit counts as that many slots.
+// mostSlotsFor returns the largest share that a client could use. A limit of n running jobs counts
+// as n slots.
 func (p *Pool) mostSlotsFor(u *usage) float64 {
 	if u.held == 0 && firstMatching(u.jobs, func(j *job) bool { return p.classCapacity(j.class).unavailable == "" }) == nil {
 		return 0
@@ -38,7 +39,8 @@ func (p *Pool) mostSlotsFor(u *usage) float64 {
 	return math.Inf(1)
 }
 
-// divideSlots returns the slots for a rate of 1. What a client cannot use goes to the others.
+// divideSlots returns the share of slots for a client with rate 1. Slots that a client cannot use
+// are divided among the other clients.
 func (p *Pool) divideSlots() (slotsPerRate float64) {
 	slots := 0
 	for _, w := range p.workers {
@@ -71,8 +73,9 @@ func (p *Pool) divideSlots() (slotsPerRate float64) {
 	return slotsPerRate
 }
 
-// averageHeld returns the slots that a client has recently held. It leaves out the time before this leader
-// began to watch, which usage.recent counts as idle for all clients alike.
+// averageHeld returns the average number of slots that a client has recently held. It corrects for
+// the time before this leader began to track usage, which usage.recent counts as idle for all
+// clients.
 func (p *Pool) averageHeld(u *usage) float64 {
 	watched := ageAverage(0, 1, p.now-p.watchedSince)
 	if watched <= 0 {
@@ -102,8 +105,9 @@ func (p *Pool) ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 	return shares
 }
 
-// CountAhead returns the number of jobs that go before a queued one. inState is its position in the
-// state's queue. Under the load rule that means nothing, and only the client's own jobs are certain.
+// CountAhead returns the number of jobs that go before a queued job. inState is the job's position
+// in the state's queue. Under the load rule that position means nothing, so CountAhead counts only
+// the jobs of the same client, which are certain to go first.
 func (p *Pool) CountAhead(id fsm.JobID, inState int) int {
 	if !p.policy.ByLoad {
 		return inState
@@ -118,7 +122,7 @@ func (p *Pool) CountAhead(id fsm.JobID, inState int) int {
 	})
 }
 
-// describeTurn says why it is not the turn of a job in the backlog.
+// describeTurn says why a job in the backlog has not had its turn yet.
 func (p *Pool) describeTurn(j *job, ahead int) string {
 	if !p.policy.ByLoad {
 		return p.describeAhead(j, ahead)
@@ -157,7 +161,7 @@ func (p *Pool) hasUrgentBacklog() bool {
 
 // expectedOrder returns the jobs that the load rule would start next, if no running job ended.
 func (p *Pool) expectedOrder(most int) (order []fsm.JobID) {
-	var heads []*job // copies, with usages that may be changed
+	var heads []*job // copies of each client's first job and usage, which may be changed
 	for _, u := range p.usages {
 		if first := minItem(u.jobs); first != nil {
 			head, imagined := *first, *u

@@ -8,7 +8,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// newFullPool returns a pool whose four slots client app holds, as it does the extra one.
+// newFullPool returns a pool with one worker, whose four slots and one extra slot are all held by
+// client app.
 func newFullPool() *Pool {
 	p := New(Policy{ByLoad: true}, fixedHistory{fakeHints{}, Costs{Cached: 1000, Uncached: 1000}})
 	p.Resume()

@@ -102,7 +102,7 @@ func (p *Pool) jobView(j *fsm.Job) *pb.JobView {
 		Job: uint64(j.ID), Client: j.Client, CacheHint: j.Hint, Urgent: j.Urgent, Slots: j.Slots,
 		SubmittedMs: j.Submitted, FairStartMs: j.FairStart, CostMs: j.Charge,
 	}
-	if p.policy.ByLoad { // older clients would announce the fair start time as the job's turn
+	if p.policy.ByLoad { // older clients would wrongly show the fair start time as the time of the job's turn
 		v.FairStartMs = j.Submitted
 	}
 	if known, ok := p.jobs[j.ID]; ok {

@@ -44,7 +44,7 @@ type simLeader struct {
 	closing bool
 
 	hasRequests bool   // some jobs ask for limits; see request_test.go
-	awayForGood string // a worker that drain does not count on
+	awayForGood string // a worker that never returns, and that drain does not wait for
 }
 
 const simPool = "p"

@@ -54,7 +54,8 @@ func (p *Pool) stealJob() bool {
 	return false
 }
 
-// nextUrgentCandidate finds a job to steal, and its stealer, among a class's first urgent jobs.
+// nextUrgentCandidate finds a job to steal, and an idle worker to take it, among a class's first
+// urgent reserved jobs.
 func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 	scanned := 0
 	c.reserved.Scan(func(j *job) bool {
@@ -68,9 +69,9 @@ func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 	return stealer, candidate
 }
 
-// nextStealCandidate finds a job to steal, and its stealer, among a class's reserved jobs. After those
-// that are overdue, it starts with the last jobs of the backlog, which would wait longest, and resumes
-// there at the next search.
+// nextStealCandidate finds a job to steal, and an idle worker to take it, among a class's reserved
+// jobs. It tries the most overdue job first. Then it scans backwards from the last job, since the
+// last jobs would wait longest. The next search resumes where this scan stopped.
 func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
 	if j := p.firstOverdue(c); j != nil {
 		stealer = p.findStealer(j.worker, j)
@@ -94,8 +95,9 @@ func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
 	return stealer, candidate
 }
 
-// findStealer returns an idle worker on which a job reserved for w would end sooner: one that has the
-// cache too, or the one that has waited longest.
+// findStealer returns an idle worker on which a job that is reserved for w would end sooner, or
+// nil. It prefers a worker that also has the cache, and otherwise takes the worker that has been
+// idle longest.
 func (p *Pool) findStealer(w *worker, j *job) *worker {
 	longest, lost := p.longestIdle(j.class.idleReady, j), p.lastResorts(j.hint, p.lost[j.id])
 	if longest == nil {
@@ -128,8 +130,8 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 // longer.
 func (c Costs) maxCacheWait() int64 { return (c.Uncached - c.Cached) * 5 / 4 }
 
-// expectedWait returns how long a job should have to wait for a worker: until enough builds there have
-// ended, and the work reserved before it is done.
+// expectedWait estimates how long a job would wait for a worker, in ms: until enough builds there
+// have ended, and the reserved work before the job is done. workload is the cost of that work.
 func (p *Pool) expectedWait(w *worker, slots int, workload int64) int64 {
 	if w.freeSlots() >= slots && workload == 0 {
 		return 0
@@ -142,7 +144,7 @@ func (p *Pool) expectedWait(w *worker, slots int, workload int64) int64 {
 		until, _ := p.timeToGather(w, slots, p.remainingTime)
 		return wait + max(until, 1)
 	case len(w.held) == 0:
-		return wait + 1 // nothing is known yet of grants in flight
+		return wait + 1 // the worker has only grants in flight, whose durations are not known yet
 	}
 	return wait + p.timeToFirstEnd(w)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Random histories with stealing: the indexes stay sound, no job is granted twice
-// at once, and a worker never starts an ordinary job while an urgent one that it
-// could start lies in the backlog. Every other history has jobs of several slots.
+// In random histories with stealing, the indexes stay consistent, and no job is granted twice at
+// once. A worker never starts an ordinary job while an urgent job that it could start is in the
+// backlog. Every other history has jobs with several slots.
 func TestStealingKeepsOrder(t *testing.T) {
 	stolen := 0
 	for seed := range uint64(100) {
@@ -78,7 +78,7 @@ func (w *stealFixture) step() {
 		before := w.pool.Queued()
 		w.now += w.random.Int64N(2000)
 		w.pool.Advance(w.now)
-		w.stolen += before - w.pool.Queued() // time alone starts nothing else
+		w.stolen += before - w.pool.Queued() // in Advance, jobs start only by being stolen
 	}
 }
 
@@ -105,7 +105,7 @@ func (w *stealFixture) checkGrant(t *testing.T, g Grant) {
 	}
 }
 
-// A build that takes longer than expected is expected to take as long again.
+// A build that has overrun its estimate is expected to run as long again as it already has.
 func TestExpectedWait(t *testing.T) {
 	p := New(Policy{Steal: true}, fixedHistory{fakeHints{"h": {"w"}}, Costs{Cached: 10_000, Uncached: 60_000}})
 	p.Resume()
@@ -165,7 +165,7 @@ func TestPreferLimitsWorkersConsidered(t *testing.T) {
 	}
 }
 
-// busyWorkers is a pool in which workers build, and cached builds take a second.
+// busyWorkers is a test pool whose workers are running builds. Cached builds take a second.
 type busyWorkers struct {
 	*Pool
 	hints fakeHints
@@ -189,7 +189,7 @@ func (b *busyWorkers) join(name, arch string) {
 	b.Join(Worker{Name: name, Slots: 1, Labels: []fsm.Label{{Name: "arch", Value: arch}}})
 }
 
-// joinBusy adds a worker that is running a build and has the hint of its own name.
+// joinBusy adds a worker that is running a build, and has the cache for a hint equal to its name.
 func (b *busyWorkers) joinBusy(name, arch string) {
 	b.join(name, arch)
 	id := b.queue("", arch)
@@ -207,7 +207,7 @@ func TestStealSkipsOtherClasses(t *testing.T) {
 		b.joinBusy(fmt.Sprint("arm", i), "arm64")
 	}
 	b.joinBusy("amd", "amd64")
-	b.join("spare", "arm64") // for now it leaves jobs to the workers with their cache
+	b.join("spare", "arm64") // this idle worker does not steal yet, since waiting for the caches is still worthwhile
 	b.join("idle", "amd64")
 	for i := range 200 {
 		b.queue(fmt.Sprint("arm", i%100), "arm64")
@@ -233,7 +233,7 @@ func TestStealFindsEveryCandidate(t *testing.T) {
 	for range 640 {
 		b.queue("a", "amd64")
 	}
-	b.hints["b"] = []string{"idle", "a"} // that one has the cache now, too
+	b.hints["b"] = []string{"idle", "a"} // the idle worker now has the cache too
 	if _, jobs := b.Workload("a"); jobs != 641 || len(b.TakeGrants()) > 0 {
 		t.Fatal("the jobs are not reserved for the worker with their cache")
 	}
@@ -245,8 +245,8 @@ func TestStealFindsEveryCandidate(t *testing.T) {
 	}
 }
 
-// A worker that was lost with a job and is back does not steal it for its cache, or for
-// having waited longest, while another one is idle.
+// While another worker is idle, a job is not stolen by a worker that was lost while running it,
+// even if that worker has the cache or has been idle longest.
 func TestStealUsesLostWorkerLast(t *testing.T) {
 	b := newBusyWorkers(10_000)
 	b.joinBusy("a", "amd64")

@@ -8,30 +8,36 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// A broken worker fails each job at once, so it would use up the queue before any other worker has shown that
-// the jobs are sound. With Policy.HoldBack, a client's jobs therefore go to other workers for a pause, once
-// five more of them have failed on a worker than succeeded. Then the worker gets them one by one, until one
-// succeeds. That blames nobody, and concerns no other client. A developer whose tests fail must not wait
-// beside a free worker, so jobs wait out a pause only while a comparison is under way, or while a long queue is
-// at stake.
+// A broken worker fails each job at once, so it would use up the queue before any other worker has
+// shown that the jobs are fine. With Policy.HoldBack, a worker therefore becomes a suspect for a
+// client once five more of the client's jobs have failed there than succeeded. For a pause, the
+// client's jobs go to other workers. Then the suspect gets them one at a time, as trials, until one
+// succeeds. This does not blame the worker, and affects no other client.
+//
+// A developer whose tests fail must not have to wait while a worker is free. So jobs wait out a
+// pause only while another of the client's jobs runs elsewhere for comparison, or while the client
+// has a long queue that the suspect could use up.
 
-// trialInterval is how long a suspect waits for a further job while its trial runs, in ms.
+// trialInterval is how long a suspected worker must wait for another job while its trial job is
+// running, in ms.
 const trialInterval = 15_000
 
-// suspects lists the workers that a client's jobs are kept from. Both lists are sorted, and never changed in place.
+// suspects lists the workers that are suspected of failing one client's jobs. Both lists are
+// sorted, and never changed in place.
 type suspects struct {
 	all     []string
-	avoided []string // those that may not take a trial now
+	avoided []string // the suspects that may not take a trial job now
 }
 
-// isSuspect reports whether a client's jobs keep failing on the worker. Five failures in a row count for
-// each client that had a part in them.
+// isSuspect reports whether a client's jobs keep failing on the worker. Five consecutive failures,
+// of any clients' jobs, make the worker a suspect for each of those clients.
 func (r *workerRecord) isSuspect(client string) bool {
 	d, ok := r.doubts[client]
 	return ok && (d.excess >= FailingAfter || r.inARow >= FailingAfter)
 }
 
-// failsOnMostWorkers reports whether a client suspects more than half of the workers, as after a bad commit.
+// failsOnMostWorkers reports whether more than half of the active workers are suspects for a
+// client, as after a bad commit.
 func (p *Pool) failsOnMostWorkers(client string) bool {
 	active, suspects := 0, 0
 	for name, w := range p.workers {
@@ -46,8 +52,8 @@ func (p *Pool) failsOnMostWorkers(client string) bool {
 	return 2*suspects > active
 }
 
-// dropSuspicions is called when a client's jobs have turned out to be at fault. Their failures are no
-// evidence, and they avoid no worker.
+// dropSuspicions is called when a client's jobs have turned out to be at fault themselves. It
+// discards their failures as evidence against workers, and the jobs no longer avoid any worker.
 func (p *Pool) dropSuspicions(client string) {
 	for _, r := range p.records {
 		if d, ok := r.doubts[client]; ok {
@@ -57,8 +63,9 @@ func (p *Pool) dropSuspicions(client string) {
 	p.setSuspects(client, nil)
 }
 
-// avoidSuspect keeps a client's jobs from the worker of a failed attempt. A worker that is held back has
-// pauses of its own. The pauses grow only while the jobs fare better elsewhere, or still may.
+// avoidSuspect keeps a client's jobs away from the worker of a failed attempt for a pause. It skips
+// a worker that is held back, which has pauses of its own. The pauses grow only if the client's
+// jobs have succeeded on other workers, or are still running there.
 func (p *Pool) avoidSuspect(client string, d *doubt, a *fsm.Attempt) {
 	w, ok := p.workers[a.Worker]
 	if !ok || w.isHeldBack || !p.policy.HoldBack {
@@ -77,14 +84,16 @@ func (p *Pool) avoidSuspect(client string, d *doubt, a *fsm.Attempt) {
 	p.setSuspects(client, all)
 }
 
-// endNeedlessPauses lets a client's jobs return to the suspects if they would otherwise wait without a good reason.
+// endNeedlessPauses lets a client's jobs use the suspected workers again if the jobs would
+// otherwise wait without a good reason.
 func (p *Pool) endNeedlessPauses(client string, all []string) {
 	u, ok := p.usages[client]
 	if !ok || firstMatching(u.jobs, func(j *job) bool { return j.place == waiting }) == nil {
 		return
 	}
 	hasLongQueue := u.jobs.Len() >= FailingAfter
-	if hasLongQueue && (len(all) == 1 || p.runsElsewhere(client, 0)) { // in a full pool, a broken worker is the only free one
+	if hasLongQueue && (len(all) == 1 || p.runsElsewhere(client, 0)) {
+		// Keep the pauses: in a full pool, a broken worker is the only free one.
 		return
 	}
 	for _, name := range all {
@@ -93,14 +102,17 @@ func (p *Pool) endNeedlessPauses(client string, all []string) {
 			continue
 		}
 		failedAt := d.pause.end - d.pause.length
-		if !p.runsElsewhere(client, failedAt-firstPause) { // an older job says nothing about this commit
+		if !p.runsElsewhere(client, failedAt-firstPause) {
+			// A job that started much earlier probably builds another commit, so it is no
+			// comparison.
 			d.pause, d.nextTrial = pause{}, 0
 		}
 	}
 }
 
-// runsElsewhere reports whether a comparison is under way: a job of the client that began after some time runs on
-// a worker where its jobs have not been failing.
+// runsElsewhere reports whether a job of the client that started at since or later is running on a
+// worker where the client's jobs have not been failing. That job's result will show whether the
+// suspects or the jobs are at fault.
 func (p *Pool) runsElsewhere(client string, since int64) bool {
 	isComparable := func(l *lease) bool { return l.client == client && !l.interactive && l.started >= since }
 	for name, w := range p.workers { // the order does not matter
@@ -117,8 +129,9 @@ func (p *Pool) stopAvoiding(client, worker string) {
 	p.setSuspects(client, withoutName(slices.Clone(p.suspects[client].all), worker))
 }
 
-// retrySuspects ends the pauses of workers that a success has added evidence against, if one more failure
-// may now settle the matter. before is the work's previous lastSuccess.
+// retrySuspects is called when some work has succeeded, which confirms its earlier failures on
+// suspected workers. It ends a suspect's pause if one more failure there may now be enough to blame
+// it. before is the work's previous lastSuccess.
 func (p *Pool) retrySuspects(results *workResults, before fsm.JobID, now int64) {
 	isNew := func(f failure) bool { return f.work == results && f.job > before && f.isConfirmed() }
 	for _, name := range p.suspects[results.client].avoided {
@@ -131,7 +144,8 @@ func (p *Pool) retrySuspects(results *workResults, before fsm.JobID, now int64) 
 	p.setSuspects(results.client, p.suspects[results.client].all)
 }
 
-// reviewSuspects offers trials to the suspects whose time has come, and forgets those that were cleared.
+// reviewSuspects lets suspected workers take a trial job once their pause has ended, and forgets
+// workers that are no longer suspected.
 func (p *Pool) reviewSuspects() {
 	if len(p.suspects) == 0 {
 		return
@@ -156,7 +170,8 @@ func (p *Pool) avoidsSuspects() bool {
 	return false
 }
 
-// noteSuspectsTrial is called when a worker gets a job of a class. If that is a trial, the next has to wait.
+// noteSuspectsTrial is called when a worker gets a job of a class. If the worker is a suspect of
+// that class's client, the job is a trial, and the next trial has to wait for trialInterval.
 func (p *Pool) noteSuspectsTrial(w *worker, c *class) {
 	all := p.suspects[c.client].all
 	if !slices.Contains(all, w.name) {
@@ -174,8 +189,9 @@ func (p *Pool) listSuspects(client string, all []string) suspects {
 	return suspects{all, slices.DeleteFunc(slices.Clone(all), mayTakeTrial)}
 }
 
-// setSuspects changes a client's suspects, and plans its jobs again. While there are any, the client's jobs
-// have classes of their own, so that a further change costs no time for each job.
+// setSuspects changes a client's suspects, and plans its jobs again. While the client has suspects,
+// its jobs have classes of their own, so that a further change only updates those classes and not
+// each job.
 func (p *Pool) setSuspects(client string, all []string) {
 	before, after := p.suspects[client], p.listSuspects(client, all)
 	if slices.Equal(before.all, after.all) && slices.Equal(before.avoided, after.avoided) {
@@ -230,7 +246,8 @@ func (p *Pool) reclassifyJobsOf(client string) {
 	}
 }
 
-// needOf returns the needs that decide a job's class. A person's commands never avoid suspects.
+// needOf returns the needs that decide a job's class. Interactive jobs and jobs with a workspace
+// never avoid suspects.
 func (p *Pool) needOf(j Job) Need {
 	if len(p.suspects[j.Client].all) > 0 && !j.Need.Interactive && !jobkind.IsWorkspaceHint(j.Hint) {
 		j.Need.client = j.Client

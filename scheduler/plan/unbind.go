@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// UnbindJobs lets any worker run the jobs that are bound to one which takes no jobs. mayReturn reports
-// whether a worker that is not connected is still worth waiting for.
+// UnbindJobs lets any worker run the jobs that are bound to a worker that is disconnected or takes
+// no jobs. mayReturn reports whether such a worker is still worth waiting for.
 func (p *Pool) UnbindJobs(mayReturn func(worker string) bool) {
 	stranded := map[*class]bool{}
 	for _, c := range p.classes {

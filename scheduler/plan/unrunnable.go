@@ -41,8 +41,8 @@ func (p *Pool) unrunnableClasses(registered []*fsm.Worker) map[*class]bool {
 	return classes
 }
 
-// mightRun reports whether a worker could run the jobs of a class. Of a worker that is not
-// connected only the slots and labels are known, so it gets the benefit of the doubt.
+// mightRun reports whether a worker could run the jobs of a class. For a disconnected worker only
+// the slots and labels are known, so it is assumed to meet all other requirements.
 func (p *Pool) mightRun(c *class, record *fsm.Worker) bool {
 	if w, ok := p.workers[record.Name]; ok && w.connected {
 		return c.couldRun(w)

@@ -14,7 +14,8 @@ const (
 	recentWeight = 3
 	// ageInterval is how often the averages of all clients are brought up to date, in ms.
 	ageInterval = 5000
-	// ageTimePerClient stretches ageInterval in a pool with thousands of clients, in ms for each.
+	// ageTimePerClient lengthens ageInterval in a pool with thousands of clients, to this many ms
+	// per client.
 	ageTimePerClient = 3
 	// negligibleUsage is the average below which a client without jobs is forgotten.
 	negligibleUsage = 0.005
@@ -24,24 +25,25 @@ const (
 // and only in the leader's memory: a new leader begins the averages at zero.
 type usage struct {
 	client      string
-	no          uint64  // in the order in which clients appeared
+	no          uint64  // sequence number, in the order in which clients appeared
 	held        int     // slots of leases and of grants in flight
 	interactive int     // the part of held that is for interactive jobs
-	claimed     int     // slots that workers gather for its wide jobs
+	claimed     int     // slots that workers are gathering for the client's wide jobs
 	recent      float64 // the average of held, as of asOf
 	asOf        int64
 	rate        float64
 	load        float64 // loadWith(held)
-	lastStart   uint64  // Pool.starts when it last got a slot; 0: it has not
+	lastStart   uint64  // Pool.starts when the client last got a slot; 0: never
 
 	byLabels []*labelUsage
 
-	jobs   *btree.BTreeG[*job] // its jobs in any place, by rankLess
-	queues []*clientQueue      // under the load rule: its parts of the classes' backlogs
+	jobs   *btree.BTreeG[*job] // all of the client's jobs in the planner, sorted by rankLess
+	queues []*clientQueue      // under the load rule: the client's queues in the classes' backlogs
 }
 
-// loadWith returns the client's load if it held that many slots. Claimed slots count as if it had long
-// held them, or it would claim one worker after another until the first of its wide jobs started.
+// loadWith returns the client's load if it held that many slots. Claimed slots count as if the
+// client had held them for a long time. Otherwise it would claim one worker after another until the
+// first of its wide jobs started.
 func (u *usage) loadWith(held int) float64 {
 	return (float64(held+(1+recentWeight)*u.claimed) + recentWeight*u.recent) / u.rate
 }
@@ -77,7 +79,8 @@ func (u *usage) ageTo(now int64) {
 
 func (u *usage) hasJobs() bool { return u.held > 0 || u.jobs.Len() > 0 }
 
-// updateLoad follows a change of the client's slots, rate or last start.
+// updateLoad recomputes the client's load and its position in the backlogs, after its slots, rate
+// or last start have changed.
 func (u *usage) updateLoad() {
 	u.load = u.loadWith(u.held)
 	for _, q := range u.queues {
@@ -138,7 +141,7 @@ func (p *Pool) countGrant(j *job) {
 	p.adjustHeldSlots(j.usage, j.occupancy.slots, j.class.interactive)
 }
 
-// uncountGrant is called when a grant has failed, or its lease counts in its place.
+// uncountGrant undoes countGrant, when the grant has failed or its lease is counted instead.
 func (p *Pool) uncountGrant(j *job) {
 	if j.isCounted {
 		j.isCounted = false

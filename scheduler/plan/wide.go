@@ -6,12 +6,16 @@ import (
 	"strings"
 )
 
-// A wide job, one that needs more slots than any worker has free, is passed over at first: smaller
-// jobs behind it start. Once it has been at the head for Policy.WideAfter, a worker gathers slots for
-// it. This is the worker that has its cache if the job is reserved, otherwise the worker that should
-// have the slots soonest. On that worker, jobs that the rule lets pass still go first. Later jobs may
-// backfill if they should end before the worker's other builds have freed enough slots. Backfilling
-// builds do not extend that time, so wrong estimates cannot delay the job forever.
+// A wide job is a job that needs more slots than any worker has free. At first, smaller jobs behind
+// it overtake it. Once it has been at the head of the backlog for Policy.WideAfter, a worker
+// gathers slots for it: the worker keeps freed slots unused until the job fits. If the job is
+// reserved, that is the worker with its cache. Otherwise it is the worker that should have the
+// slots soonest.
+//
+// On that worker, jobs for which shareRule.passesClaim is true still go first. Later jobs may
+// backfill the free slots if they should end before the worker's other builds have freed enough
+// slots. Backfilling builds do not extend that time, so wrong estimates cannot delay the wide job
+// forever.
 
 func passedOverLess(a, b *job) bool {
 	if a.passedOverAt != b.passedOverAt {
@@ -20,8 +24,9 @@ func passedOverLess(a, b *job) bool {
 	return a.id < b.id
 }
 
-// mayGather reports whether a worker should gather slots for a job at the head that needs more
-// than are free. The first call starts the time for which smaller jobs may pass it.
+// mayGather reports whether a worker should gather slots for a job whose turn has come but that
+// needs more slots than are free. The first call starts the period in which smaller jobs may
+// overtake the job.
 func (p *Pool) mayGather(j *job) bool {
 	if j.passedOverAt == 0 && p.policy.WideAfter > 0 {
 		j.passedOverAt = p.rule.passedOverSince(j)
@@ -54,7 +59,7 @@ func (p *Pool) gatherForWide() {
 		if !scanned {
 			workers = p.gatherCandidates(j.class)
 		}
-		for len(workers) > 0 && workers[0].claim != nil { // it now gathers for another class
+		for len(workers) > 0 && workers[0].claim != nil { // the worker is now gathering slots for another class
 			workers = workers[1:]
 		}
 		if len(workers) > 0 && j.place == waiting {
@@ -165,15 +170,16 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 	return best
 }
 
-// mayBackfill reports whether a job may run in a gathering worker's window. Estimates say nothing about a
-// command, and a person should not wait beside idle slots, so any window will do for it.
+// mayBackfill reports whether a job may run on a worker that is gathering slots, given the time
+// window until the worker has them. An interactive job may use any window: estimates say nothing
+// about it, and a person should not wait while slots are idle.
 func (p *Pool) mayBackfill(w *worker, j *job, window int64) bool {
 	return (j.class.interactive && window > 0) || p.expectedRunTime(w, j) <= window
 }
 
-// backfillWindow returns how long a gathering worker may run other jobs; 0: not at all. An overdue
-// build is assumed to need a quarter of its time so far, which limits the further delay of the wide
-// job.
+// backfillWindow returns how long a worker that gathers slots may run other jobs; 0: not at all. A
+// build that has overrun its estimate is assumed to need another quarter of its time so far, which
+// limits the further delay of the wide job.
 func (p *Pool) backfillWindow(w *worker) int64 {
 	wait, known := p.timeToGather(w, w.claim.slotsOn(w), func(l *lease) int64 {
 		left := p.remainingTime(l)
@@ -197,9 +203,9 @@ func (p *Pool) expectedRunTime(w *worker, j *job) int64 {
 	return costs.Uncached
 }
 
-// offerToGatherer lets a worker that gathers slots consider a new job of the backlog. Among the first
-// few such workers, it picks the one whose wide job is furthest back. The others see the job at the
-// next Advance.
+// offerToGatherer lets one worker that gathers slots consider a job that has just entered the
+// backlog. Among the first few such workers, it picks the one whose wide job is furthest back in
+// the queue. The other workers see the job at the next Advance.
 func (p *Pool) offerToGatherer(j *job) {
 	var taker *worker
 	scanned := 0

@@ -20,9 +20,9 @@ type Worker struct {
 	Kinds      []string             // kinds of jobs that it takes; empty: all
 	Keys       []string             // ids of the keys with which it can decrypt secrets
 	Features   jobkind.Features     // features of jobs that it supports
-	Missing    []*pb.MissingFeature // why it lacks some of the others
+	Missing    []*pb.MissingFeature // why the worker lacks some of the other features
 	Inactive   string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
-	MaxJobs    *uint32              // it takes no job beyond this many at a time, even with free slots; nil: only slots count
+	MaxJobs    *uint32              // the most jobs that the worker runs at once, even with free slots; nil: only slots count
 }
 
 type worker struct {
@@ -36,10 +36,10 @@ type worker struct {
 	missing    []*pb.MissingFeature
 	connected  bool
 	inactive   string
-	maxJobs    int // at a time, even with free slots
+	maxJobs    int // most jobs at once, even with free slots; valid with hasMaxJobs
 	hasMaxJobs bool
 
-	isForgotten bool // by the state, so it will not return after this session
+	isForgotten bool // the state has forgotten the worker, so it will not return after this session
 
 	leased       int // slots of its leases
 	held         []*lease
@@ -49,21 +49,21 @@ type worker struct {
 
 	extraSlots         int
 	leasedInteractive  int    // the part of leased that is for jobs that may use extra slots
-	pendingInteractive int    // and that of pending
+	pendingInteractive int    // the part of pending that is for jobs that may use extra slots
 	lastInteractive    uint64 // Pool.starts when it last got an interactive job
 
-	reserved    *btree.BTreeG[*job] // its own queue
+	reserved    *btree.BTreeG[*job] // the worker's own queue: jobs that wait for this worker
 	prioritized *btree.BTreeG[*job] // jobs in its own queue that have a priority
 	workload    int64               // cost of its own queue, in ms
 	claim       *job                // the job that it gathers free slots for
 	filling     int                 // slots of backfilling grants in flight
 	fits        []*class
 
-	isHeldBack  bool // it is in Pool.heldBack
-	awaitsTrial bool // it is held back, but may take one job
+	isHeldBack  bool // the worker is in Pool.heldBack
+	awaitsTrial bool // the worker is held back, but may take one trial job
 
 	enqueued bool
-	idle     bool   // waits for jobs
+	idle     bool   // the worker has free slots and waits for jobs
 	idleFree int    // its free slots when it became idle
 	idleTurn uint64 // its position in the order of becoming idle; 0: it is not idle
 }
@@ -79,7 +79,8 @@ func (w *worker) freeSlots() int {
 	return free
 }
 
-// isAtMaxJobs counts a grant in flight as one job for each of its slots.
+// isAtMaxJobs reports whether the worker has reached its MaxJobs. A grant in flight counts as one
+// job for each of its slots.
 func (w *worker) isAtMaxJobs() bool { return w.hasMaxJobs && len(w.held)+w.pending >= w.maxJobs }
 
 func (w *worker) isActive() bool { return w.connected && w.inactive == "" }
@@ -182,7 +183,7 @@ type Lease struct {
 	Started     int64  // ms
 	Cached      bool   // the worker had the cache for the hint
 	Interactive bool
-	HasMemory   bool // it has reserved memory, so it takes no extra slots
+	HasMemory   bool // the lease has reserved memory, so it takes no extra slots
 }
 
 type lease struct {
@@ -265,8 +266,9 @@ func (p *Pool) RemoveLease(id fsm.LeaseID) {
 	p.matchWorkers()
 }
 
-// adjustLeasedSlots changes the slots of a lease's worker and client. An idle worker stays idle with
-// its new free slots, because limits may admit jobs before it looks for work again.
+// adjustLeasedSlots adds slots to the counts of a lease's worker and client. An idle worker stays
+// in the idle indexes, with its new number of free slots, because limits may admit jobs before the
+// worker looks for work again.
 func (p *Pool) adjustLeasedSlots(l *lease, slots int) {
 	p.adjustHeldSlots(p.usageOf(l.client), slots, l.interactive)
 	if l.labelUsage != nil {
@@ -314,7 +316,8 @@ func (p *Pool) releaseReservedJobs(w *worker) {
 	p.replanJobsOf(w, func(*job) bool { return true })
 }
 
-// replanJobsOf places the jobs again that wait for a worker and should leave it.
+// replanJobsOf plans those jobs again that wait for a worker and for which shouldLeave returns
+// true.
 func (p *Pool) replanJobsOf(w *worker, shouldLeave func(*job) bool) {
 	back := w.reserved.Items()
 	if w.claim != nil && w.claim.place == claiming {
@@ -323,16 +326,16 @@ func (p *Pool) replanJobsOf(w *worker, shouldLeave func(*job) bool) {
 	back = slices.DeleteFunc(back, func(j *job) bool { return !shouldLeave(j) })
 	p.sortByTurn(back)
 	p.replanJobs(back)
-	p.requeueWorker(w) // it may have gathered slots for one of them
+	p.requeueWorker(w) // the worker may have been gathering slots for one of these jobs
 }
 
-// replanJobs places jobs again that were waiting for one worker, in order.
+// replanJobs takes jobs out of a worker's queue and places them again, in the given order.
 func (p *Pool) replanJobs(back []*job) {
 	for _, j := range back {
 		p.unlinkJob(j)
 	}
 	for _, j := range back {
-		if j.place == nowhere { // a limit may have blocked it after one of the others took its place
+		if j.place == nowhere { // a limit may have blocked this job after an earlier job of the list was granted
 			p.placeJob(j)
 			p.matchWorkers()
 		}
@@ -361,7 +364,8 @@ func (p *Pool) markIdle(w *worker) {
 	}
 }
 
-// unmarkIdle removes a worker from the idle indexes. The worker keeps its turn.
+// unmarkIdle removes a worker from the idle indexes. The worker keeps its idleTurn, and so its
+// position among the idle workers.
 func (p *Pool) unmarkIdle(w *worker) {
 	if !w.idle {
 		return
