@@ -30,7 +30,8 @@ func (a *arguments) checkConsumed() error {
 	return a.err
 }
 
-// takeSubject returns the first word.
+// takeSubject removes and returns the first word. what describes that word in the error if it is
+// missing.
 func (a *arguments) takeSubject(what string) string {
 	if len(a.words) == 0 {
 		a.setError("expected %s", what)

@@ -21,7 +21,8 @@ func (f *farm) expectEverBlamed(want ...string) {
 	}
 }
 
-// eachDay plays days on a pool of ten workers with four slots, with caches and without.
+// eachDay calls play for each seed, to simulate a day on a pool of ten workers with four slots.
+// Every other seed runs without caches.
 func eachDay(t *testing.T, play func(f *farm, seed uint64)) {
 	for seed := range uint64(testenv.Shrink(t, 2, 1)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -39,7 +40,7 @@ func TestBlameSavesTheJobsOfADay(t *testing.T) {
 		name         string
 		broken       []string
 		passingNames int
-		most         float64 // per cent
+		most         float64 // highest percentage of good jobs that may fail
 	}{
 		{"one broken worker", []string{"w7"}, 0, 2},
 		{"a quarter of the names pass there", []string{"w7"}, 1, 4},
@@ -68,8 +69,8 @@ func TestBlameSavesTheJobsOfADay(t *testing.T) {
 	}
 }
 
-// Each hour has a bad commit, and ten minutes later its fix. The commits differ in how soon their jobs fail, and
-// in how many names these have.
+// No worker is blamed for bad commits. Each hour has a bad commit, and ten minutes later its fix.
+// The commits differ in how soon their jobs fail, and in how many different names the jobs have.
 func TestBlameSparesWorkersAfterBadCommits(t *testing.T) {
 	t.Parallel()
 	eachDay(t, func(f *farm, seed uint64) {
@@ -91,7 +92,7 @@ func TestBlameSparesWorkersAfterBadCommits(t *testing.T) {
 	})
 }
 
-// A developer's builds fail for a while, and then pass for a while.
+// No worker is blamed when a developer's builds fail for a while, and then pass for a while.
 func TestBlameSparesWorkersOfAFailingDeveloper(t *testing.T) {
 	t.Parallel()
 	develop := func(f *farm, seed uint64, hint string) {
@@ -120,7 +121,8 @@ func TestBlameSparesWorkersOfAFailingDeveloper(t *testing.T) {
 	}
 }
 
-// All tries run on the only free worker, the fix on the other, and the next mistakes on the first again.
+// A developer's failing tries all run on the only free worker, the fix runs on the other worker,
+// and the next mistakes on the first worker again. That worker must not be blamed.
 func TestBlameSparesTheWorkerOfADevelopersManyTries(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t, unlimitedQueueConfig(), 2, 1)
@@ -147,7 +149,7 @@ func TestBlameSparesTheWorkerOfADevelopersManyTries(t *testing.T) {
 	f.expectEverBlamed()
 }
 
-// The broken worker could fail the whole queue before any other has a result.
+// A broken worker must not fail a whole burst of jobs before any other worker has a result.
 func TestBlameSavesABurstOfJobs(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -212,14 +214,15 @@ func TestHeldBackWorkerKeepsItsWorkspaces(t *testing.T) {
 	}
 }
 
-// Until the first of these builds ends, nothing shows whether they are sound.
+// A suspected worker gets long builds one at a time, because nothing shows whether the builds are
+// good until the first ends on the other worker.
 func TestSuspectGetsLongBuildsOneByOne(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t, unlimitedQueueConfig(), 2, 8)
 	f.broken["w2"] = true
 	f.submit(100, Submission{Client: "ci"}, build{takes: 2 * time.Hour})
 	f.must(f.Advance(100 * time.Minute))
-	f.expectSoundFailures(12 + 7) // those before the first pause, and one after each
+	f.expectSoundFailures(12 + 7) // the failures before the first pause, plus one after each pause
 	f.expectEverBlamed()
 	f.submit(8, Submission{Client: "other"}, build{takes: time.Minute, passesAnywhere: true})
 	f.must(f.Advance(time.Second))
@@ -228,7 +231,8 @@ func TestSuspectGetsLongBuildsOneByOne(t *testing.T) {
 	}
 }
 
-// The other worker is busy with an older job: another client's, or the developer's own.
+// A developer whose jobs fail does not wait for a suspected worker's pause while the other worker
+// is busy with an older job, whether that is another client's or the developer's own.
 func TestSuspectKeepsNoFailingDeveloperWaiting(t *testing.T) {
 	t.Parallel()
 	for _, older := range []Submission{{Client: "nightly"}, {Client: "ada", Name: "benchmark"}, {Client: "ada", Name: "shell", Interactive: true}} {
@@ -247,7 +251,8 @@ func TestSuspectKeepsNoFailingDeveloperWaiting(t *testing.T) {
 	}
 }
 
-// The bad commit cannot fail on most workers, since most are busy.
+// In a busy pool, a bad commit cannot fail on most workers, since most are busy. Its jobs must
+// still not be delayed.
 func TestSuspectsDoNotDelayABadCommitInABusyPool(t *testing.T) {
 	t.Parallel()
 	for _, free := range []int{2, 5} {
@@ -262,7 +267,7 @@ func TestSuspectsDoNotDelayABadCommitInABusyPool(t *testing.T) {
 	}
 }
 
-// In a full pool, the broken worker is the only free one.
+// In a full pool, the broken worker is the only free one. It must not use up the queue.
 func TestSuspectDoesNotUseUpTheQueueOfAFullPool(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t, unlimitedQueueConfig(), 3, 1)
@@ -272,10 +277,12 @@ func TestSuspectDoesNotUseUpTheQueueOfAFullPool(t *testing.T) {
 	f.must(f.SetPaused("w3", false))
 	f.submit(60, Submission{Client: "ci"}, build{takes: 5 * time.Second})
 	f.finishAll()
-	f.expectSoundFailures(5 + 5 + 4) // before the first pause, in each minute of the full pool, and later trials
+	// failures before the first pause, one per minute while the pool is full, and later trials
+	f.expectSoundFailures(5 + 5 + 4)
 }
 
-// A script submits more slowly than the broken worker fails, so no queue forms.
+// A script submits more slowly than the broken worker fails, so no queue forms. The worker is still
+// avoided while jobs of the same batch run elsewhere.
 func TestSuspectIsAvoidedWhileTheSameBatchRunsElsewhere(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t, unlimitedQueueConfig(), 2, 1)
@@ -290,7 +297,8 @@ func TestSuspectIsAvoidedWhileTheSameBatchRunsElsewhere(t *testing.T) {
 	}
 }
 
-// With a commit in each command, no work ever runs twice.
+// Each job names its own commit, so no work ever runs twice and the broken worker cannot be blamed.
+// It must still fail only a few jobs.
 func TestSuspectFailsFewJobsWithoutAVerdict(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t, unlimitedQueueConfig(), 3, 1)

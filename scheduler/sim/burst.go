@@ -9,16 +9,16 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// BurstAllowance is how long a job may wait for a cache whose worth has not been measured.
+// BurstAllowance is how long a job may wait for a cache whose saving has not been measured.
 const BurstAllowance = 10 * time.Second
 
 // Burst is a number of jobs with one new cache hint that arrive together on an idle pool.
 type Burst struct {
 	Workers int
-	Slots   uint32 // of each worker
+	Slots   uint32 // slots of each worker
 	Jobs    int
 	Takes   Takes
-	Earlier Takes // of two earlier builds of the client with another hint; zero: the client is new
+	Earlier Takes // build times of two earlier jobs of the client with another hint; zero: the client is new
 }
 
 // RandomBurst returns a mix of pool size, job time and cache gain that depends only on the seed.
@@ -74,8 +74,8 @@ func (c *Cluster) runJobs(n int, s Submission) error {
 	return nil
 }
 
-// FirstFreeSlot returns how long the burst takes if every job takes the first free slot. Of slots that
-// are free together, it takes one on each worker in turn.
+// FirstFreeSlot returns how long the burst would take if every job simply took the first free slot.
+// If several slots are free at once, jobs are spread over the workers in turn.
 func (b Burst) FirstFreeSlot() (took time.Duration) {
 	freeAt := make([]time.Duration, b.Workers*int(b.Slots)) // slot i is on worker i%b.Workers
 	for job := range b.Jobs {

@@ -32,11 +32,13 @@ type Observer struct {
 	Ended   func(j *fsm.Job)
 }
 
-// Takes is how long a build runs. Zero: until Finish.
+// Takes is how long a build runs, with and without its cache. With the zero value, the build runs
+// until Finish is called.
 type Takes struct {
 	Cached   time.Duration
 	Uncached time.Duration
-	// Joins makes a build that starts while its cache is being made wait for that cache.
+	// Joins makes a build wait for its cache if an earlier build on the worker is still creating
+	// that cache.
 	Joins bool
 }
 
@@ -72,7 +74,7 @@ func New(config *pb.PoolConfig, observer Observer) (*Cluster, error) {
 	return c, nil
 }
 
-// rebuildPlan creates the memory of a new leader from the state.
+// rebuildPlan creates a new planner from the state, as a new leader does.
 func (c *Cluster) rebuildPlan() {
 	pool, _ := c.state.Pool(Pool)
 	c.plan = plan.New(plan.PolicyOf(pool.Limits()), stateHistory{c})
@@ -125,12 +127,12 @@ type Submission struct {
 
 	Concurrency *pb.Concurrency // nil: the job has no concurrency key
 	Priority    uint32
-	Interactive bool      // as from weir exec
-	RerunOf     fsm.JobID // the job that it repeats; 0: none
+	Interactive bool      // the job is interactive, like those of weir exec
+	RerunOf     fsm.JobID // the job that this job is a rerun of; 0: none
 	Memory      int64     // bytes, as with --memory
 }
 
-// marshalSpec returns the job's spec, in which the planner finds its memory.
+// marshalSpec returns the job's spec. The planner reads the job's memory request from it.
 func (s *Submission) marshalSpec() ([]byte, error) {
 	if s.Memory == 0 {
 		return spec, nil
@@ -145,14 +147,14 @@ func (s *Submission) limits() *pb.Limits {
 	return &pb.Limits{MemoryBytes: s.Memory}
 }
 
-// All jobs without memory have the same spec.
+// All jobs that request no memory share this spec.
 var (
 	spec       = []byte("sim")
 	specSHA256 = sha256.Sum256(spec)
 )
 
-// Submit submits a job like the API: the same command contains the grant that the planner
-// suggests. An unknown client gets a rate of 1.
+// Submit submits a job as the API does: the submit command also contains the grant that the planner
+// suggests. An unknown client is added with a rate of 1.
 func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	if _, known := c.state.Client(s.Client); !known {
 		if err := c.SetRate(s.Client, 1); err != nil {

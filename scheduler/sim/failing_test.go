@@ -13,11 +13,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// build is what a job does on a sound worker.
+// build describes how a job behaves on a worker that is not broken.
 type build struct {
 	takes          time.Duration
 	fails          bool
-	passesAnywhere bool // even on a broken worker, as a linter would
+	passesAnywhere bool // passes even on a broken worker, as a linter would
 }
 
 var soundBuild = build{takes: time.Minute}
@@ -33,7 +33,7 @@ type farm struct {
 	broken           map[string]bool
 	hasHealthCommand bool
 	hasNoCaches      bool // pushFor gives its jobs no hints
-	passingNames     int  // of each four names in pushFor, so many pass anywhere
+	passingNames     int  // how many of every four job names in pushFor pass even on a broken worker
 	finished         []*fsm.Job
 	everBlamed       map[string]bool
 }
@@ -114,7 +114,8 @@ func (f *farm) finishAll() {
 	}
 }
 
-// countSound returns how many sound builds have finished, and how many of them without success.
+// countSound returns how many jobs with a good build have finished, and how many of them did not
+// succeed.
 func (f *farm) countSound() (all, failed int) {
 	for _, j := range f.finished {
 		if f.builds[j.ID].fails {
@@ -165,8 +166,8 @@ func (f *farm) breakWorker(name, client string) {
 	f.t.Fatalf("%s is not blamed", name)
 }
 
-// pushFor lets three clients push for some time. That uses about two thirds of the given slots. One
-// job in twenty has a real error.
+// pushFor simulates three clients that push commits for some time. Their jobs use about two thirds
+// of the given slots. One job in twenty has a real error.
 func (f *farm) pushFor(length time.Duration, slots int, seed uint64) {
 	const meanTime = 3 * time.Minute
 	meanJobs := slots / 4
@@ -196,7 +197,7 @@ func TestBrokenWorkerFailsFewJobsOfADay(t *testing.T) {
 		name             string
 		config           *pb.PoolConfig
 		hasHealthCommand bool
-		least, most      float64 // per cent
+		least, most      float64 // range of the percentage of good jobs that fail
 	}{
 		{"held back", unlimitedQueueConfig(), false, 0, 2},
 		{"health command", unlimitedQueueConfig(), true, 0, 0},
@@ -217,8 +218,8 @@ func TestBrokenWorkerFailsFewJobsOfADay(t *testing.T) {
 	}
 }
 
-// waitBesideBadCommit returns the mean wait of the other clients' jobs during two hours, early in which one
-// client submits jobs that fail everywhere.
+// waitBesideBadCommit simulates two hours in which one client, early on, submits jobs that fail on
+// every worker. It returns the mean wait of the other clients' jobs.
 func waitBesideBadCommit(t *testing.T, config *pb.PoolConfig, workers, badJobs int, failsAfter time.Duration) time.Duration {
 	const slots = 4
 	var waited, jobs int64
@@ -247,7 +248,7 @@ func TestBadCommitHardlyDelaysOtherClients(t *testing.T) {
 		if quick >= usual*5/4 {
 			t.Errorf("%d workers: quick failures raise the wait by a quarter or more", workers)
 		}
-		// Slow failures take their client's share of the pool in any case.
+		// Jobs that fail slowly use their client's share of the pool, with or without holding back.
 		unheld := waitBesideBadCommit(t, withoutHoldBack(), workers, 500, time.Minute)
 		slow := waitBesideBadCommit(t, unlimitedQueueConfig(), workers, 500, time.Minute)
 		t.Logf("%d workers: %v beside jobs that fail after a minute, %v if nobody is held back", workers, slow, unheld)
@@ -425,7 +426,7 @@ func TestRerunAvoidsTheWorkerThatFailed(t *testing.T) {
 		home := f.run(project, soundBuild).Worker()
 		f.broken[home] = true
 		project.RerunOf = f.run(project, soundBuild).ID
-		if isQueued { // such a job is never granted with its submit
+		if isQueued { // a job with a concurrency key is never granted with its submit
 			project.Concurrency = &pb.Concurrency{Key: "deploy", Most: 1}
 		}
 		other := f.run(project, soundBuild).Worker()

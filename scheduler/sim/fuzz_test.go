@@ -30,7 +30,8 @@ func FuzzScript(f *testing.F) {
 			f.Add(lines)
 		}
 	}
-	for _, last := range []string{"limits per-client=1", "worker w2 slots=1"} { // time alone would have moved j2 by then
+	for _, last := range []string{"limits per-client=1", "worker w2 slots=1"} {
+		// by the time of this last line, the passing of time alone would have moved j2
 		f.Add("submit j1 client=c slots=3 hint=x takes=1s/90s\nsubmit j2 client=c hint=x takes=5s/20s\nsubmit j4 client=b hint=x urgent takes=5s/20s\n" +
 			"worker w3\nsubmit j6 client=c slots=2 urgent takes=5s/20s\nworker w1 slots=4\nworker w2 slots=4\nfailover\n" + last)
 	}
@@ -41,8 +42,8 @@ func FuzzScript(f *testing.F) {
 	})
 }
 
-// FuzzHistory builds a script from a few words, each chosen by a byte. Nearly all its lines are valid,
-// so it runs deep.
+// FuzzHistory builds a script from a small vocabulary, choosing each word by one byte. Nearly all
+// lines are valid, so the scripts reach deep into the planner.
 func FuzzHistory(f *testing.F) {
 	f.Add([]byte("\x00\x01\x02\x03\x10\x20\x30\x40\x50\x60\x70\x80\x90\xa0\xb0\xc0\xd0\xe0\xf0\xff"))
 	for seed := range byte(50) {

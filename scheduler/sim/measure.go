@@ -10,7 +10,7 @@ import (
 // sampleInterval is the time between two samples of the queue and the busy slots.
 const sampleInterval = 10 * time.Minute
 
-// Measured is the result of a workload.
+// Measured holds the figures measured in one run of a workload.
 type Measured struct {
 	Clients map[string]*ClientFigures
 	All     ClientFigures

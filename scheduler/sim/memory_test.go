@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Two equal clients keep a pool full, one with jobs of one slot, and one with jobs whose memory takes
-// half of a large worker, or all of a small one.
+// Two clients with equal rates keep a pool full. One submits jobs of one slot. The other submits
+// jobs whose memory takes half of a large worker, or all of a small worker.
 func TestMemoryCountsForShares(t *testing.T) {
 	config := unlimitedQueueConfig()
 	Default.applyTo(config)

@@ -20,7 +20,8 @@ func runLines(t *testing.T, s *Script, lines string) {
 }
 
 const (
-	// After these, w1 has the cache for x. A build took 5 s without it, or 60 s without and 10 s with it.
+	// Scripts after which w1 has the cache for hint x. After builtOnce, one build has taken 5 s
+	// without the cache. After builtTwice, builds have taken 60 s without it and 10 s with it.
 	builtOnce  = "worker w1; submit x1 client=c hint=x takes=5s/5s; advance 1m;"
 	builtTwice = "worker w1; submit x1 client=c hint=x takes=10s/60s; advance 1m; submit x2 client=c hint=x takes=10s/60s; advance 1m;"
 	// Job b finds w1 busy with a build that never ends, and w2 idle.

@@ -11,12 +11,12 @@ import (
 type Policy struct {
 	Learn  bool
 	Steal  bool
-	ByLoad bool // shares=load, instead of shares=ocluster; as in a new pool, failing workers are then held back
+	ByLoad bool // shares=load instead of shares=ocluster; this also turns on hold-back, as in a new pool
 
 	IgnoresMemory bool // reserve-memory=off
 }
 
-// Fixed decides like OCluster. Default is the policy of a new pool.
+// Fixed is the policy that decides like OCluster. Default is the policy of a new pool.
 var (
 	Fixed   = Policy{}
 	Default = Policy{Learn: true, Steal: true, ByLoad: true}
@@ -31,7 +31,8 @@ func (p *Policy) switches() []policySwitch {
 	return []policySwitch{{"learn", &p.Learn}, {"steal", &p.Steal}}
 }
 
-// ParsePolicy reads text such as "learn=on,steal=on". Settings that it lacks are as in Fixed.
+// ParsePolicy reads text such as "learn=on,steal=on". Settings that the text does not name keep
+// their values from Fixed.
 func ParsePolicy(text string) (Policy, error) {
 	var p Policy
 	a := &arguments{words: strings.Split(text, ",")}

@@ -262,8 +262,8 @@ func (s *Script) printFinish(j *fsm.Job) {
 // Name returns the script's name for a job.
 func (s *Script) Name(job uint64) string { return s.nameOf(fsm.JobID(job)) }
 
-// nameOf returns the script's name for a job. A job that starts while it is submitted gets its
-// name from that line.
+// nameOf returns the script's name for a job. A job that starts during its own submit is not in
+// s.names yet, so it gets the name from the current submit line.
 func (s *Script) nameOf(id fsm.JobID) string {
 	if name, ok := s.names[id]; ok {
 		return name

@@ -59,8 +59,8 @@ func runFile(t *testing.T, path string) {
 	}
 }
 
-// newScript makes a script that appends what it prints, with the time when that
-// is not 0.
+// newScript returns a script that appends its output lines to printed. Each line begins with the
+// virtual time, unless that is 0.
 func newScript(t *testing.T, printed *[]string) *Script {
 	s, err := NewScript()
 	testenv.Must(t, err)

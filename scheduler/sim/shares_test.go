@@ -50,8 +50,8 @@ func (c *contest) submitBatch(n int, takes time.Duration, job Submission) {
 	}
 }
 
-// measureShare returns the per cent of the slot time that a client gets in half an hour, which
-// begins when the client that submitted first has paid for its head start.
+// measureShare returns the percentage of the slot time that a client gets in half an hour. It first
+// waits 15 minutes, so that the head start of the client that submitted first has evened out.
 func (c *contest) measureShare(client string) float64 {
 	c.check(c.Advance(15 * time.Minute))
 	from := c.now
@@ -81,7 +81,7 @@ func TestSharesFollowTheRates(t *testing.T) {
 		name            string
 		slots           uint32
 		rateA, rateB    float64
-		want, tolerance float64 // for a
+		want, tolerance float64 // client a's share of the slot time, in percent
 		submit          func(*contest)
 	}{
 		{"unequal jobs", 8, 3, 1, 75, 3, unequalJobs},
@@ -135,8 +135,8 @@ func TestSharesFollowTheRates(t *testing.T) {
 	}
 }
 
-// Ten people run commands of 20 s, each about once in ten minutes, while long jobs fill the pool.
-// Shells come and go in two of the extra slots.
+// Ten people run interactive jobs of 20 s, each about once in ten minutes, while long jobs fill the
+// pool. Shells keep about two of the extra slots busy.
 func TestExtraSlotsStartCommandsOnAFullPool(t *testing.T) {
 	c := newContest(t, 5, 8, 1, nil)
 	c.submitBatch(2500, 10*time.Minute, Submission{Client: "ci"})

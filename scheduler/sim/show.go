@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxShownJobs limits the jobs shown of the queue and of each worker.
+// maxShownJobs limits how many jobs Show lists for the queue and for each worker.
 const maxShownJobs = 20
 
 // Show describes the pool as operators see it.

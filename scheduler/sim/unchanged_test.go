@@ -13,8 +13,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Operators turn learning or stealing off to get decisions that they know. The digests were recorded
-// before waits for a cache depended on measurements; never rewrite them.
+// Operators turn learning or stealing off to keep the scheduling decisions that they know, so those
+// decisions must not change. The digests were recorded before waits for a cache depended on
+// measurements; never rewrite them.
 func TestPoliciesWithoutLearningOrStealingAreUnchanged(t *testing.T) {
 	for policy, want := range map[Policy]string{
 		{}:            "c9a29cbe0ae5bf4b",

@@ -58,7 +58,8 @@ func (c *Cluster) ConnectWithExtraSlots(name string, slots, extraSlots uint32, l
 	return c.connectWorker(&pb.RegisterWorker{Name: name, Slots: slots, ExtraSlots: extraSlots, Labels: labels})
 }
 
-// connectWorker is Connect for a worker with any offer. It fills in the pool and the worker's key.
+// connectWorker is like Connect, but takes the worker's whole registration. It fills in the pool
+// and the worker's key.
 func (c *Cluster) connectWorker(register *pb.RegisterWorker) error {
 	name := register.Name
 	register.Pool, register.KeySha256, register.Version = Pool, instanceKey(name), "sim"

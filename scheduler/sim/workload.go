@@ -15,7 +15,7 @@ import (
 // Workload describes generated jobs.
 type Workload struct {
 	About       string                `json:"about"`
-	Lasts       Duration              `json:"lasts"` // when arrivals end; waiting jobs still run
+	Lasts       Duration              `json:"lasts"` // how long jobs keep arriving; jobs that are waiting then still run
 	Seeds       []uint64              `json:"seeds"`
 	CachedCost  Duration              `json:"cached_cost"` // the pool's fixed estimates
 	Uncached    Duration              `json:"uncached_cost"`
@@ -28,7 +28,7 @@ type Workload struct {
 type WorkerGroup struct {
 	Count  int    `json:"count"`
 	Slots  uint32 `json:"slots"`
-	Memory Size   `json:"memory"` // 0: jobs reserve none there
+	Memory Size   `json:"memory"` // memory of each worker; 0: jobs reserve no memory on these workers
 }
 
 // Population is a set of items that are built again and again. Each item has a cache hint for
@@ -36,7 +36,7 @@ type WorkerGroup struct {
 type Population struct {
 	Items    int `json:"items"`
 	Variants int `json:"variants"`
-	// Moves is how often all cache hints change at once; 0: never.
+	// Moves is the interval at which all cache hints of the population change at once; 0: never.
 	Moves Duration `json:"moves"`
 }
 
@@ -56,7 +56,7 @@ type Stream struct {
 	Min int `json:"min"` // number of items in an arrival: from Min to Max
 	Max int `json:"max"` // both 0: one item
 
-	Population string  `json:"population"` // the set of the items; empty: jobs without a hint
+	Population string  `json:"population"` // name of the Population that the items come from; empty: jobs without a hint
 	Skew       float64 `json:"skew"`       // above 1: some items are more frequent, by Zipf's law
 
 	Urgent   bool     `json:"urgent"`
@@ -251,8 +251,8 @@ func (g *generator) chooseItems() []int {
 	return g.random.Perm(g.population.Items)[:n]
 }
 
-// chooseSkewedItems chooses n items, some more often than others. Instead of an item that was already
-// chosen, it takes the next one.
+// chooseSkewedItems chooses n distinct items, some more often than others. If it draws an item that
+// was already chosen, it takes the next unchosen item.
 func (g *generator) chooseSkewedItems(n int) (items []int) {
 	chosen := map[int]bool{}
 	for range n {
@@ -286,7 +286,7 @@ func (g *generator) makeSubmission(now time.Duration, item, variant int) Submiss
 func (g *generator) scaleBuildTime(d Duration, item int) time.Duration {
 	t := time.Duration(d)
 	if g.stream.Spread > 0 {
-		const steps = 1009 // a prime, so that neighbours differ
+		const steps = 1009 // a prime, so that neighbouring items get different times
 		part := float64(item*613%steps)/steps*2 - 1
 		t += time.Duration(float64(t) * g.stream.Spread * part)
 	}
