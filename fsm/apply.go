@@ -51,7 +51,7 @@ func (s *State) cutEvents() {
 func (s *State) ApplyNext(c *pb.Command) Result {
 	mustUnderstand(c)
 	if s.events == nil || len(s.events) > eventSliceSize-minFreeEvents {
-		// The test uses len, not cap, because a command with many events may have grown the slice.
+		// Compare len, not cap, because a command with many events may have grown the slice.
 		s.cutEvents()
 		s.events, s.uncutFrom = make([]Event, 0, eventSliceSize), 0
 	}

@@ -43,7 +43,7 @@ const (
 	MaxCosts       = 20_000    // measured durations of a pool; beyond it, the least recently measured are removed
 	MaxQueued      = 10_000_000
 	MaxKeepJobs    = 10_000_000
-	MaxDuration    = 366 * 24 * 3600 * 1000 // longest duration in any setting of a pool, in ms
+	MaxDuration    = 366 * 24 * 3600 * 1000 // ms; limits most durations in a pool's settings
 	MaxLogBytes    = 1 << 40
 	MinRate        = 0.001
 	MaxRate        = 1_000_000

@@ -215,7 +215,7 @@ type Client struct {
 	Pools     []PoolAllowance // overrides for single pools; sorted by pool
 
 	CacheGroup string // clients with the same group share caches; empty: no sharing
-	FirstJob   JobID  // Jobs with this client's name and a lower id belong to a removed client. 0: there are none.
+	FirstJob   JobID  // jobs with this client's name and a lower id belong to a removed client; 0: none
 
 	ReadsCachesOf string       // another client whose caches this client may read; empty: none
 	Sees          []SharedJobs // the clients that share their jobs with this client; sorted

@@ -20,7 +20,7 @@ type Result struct {
 	Repeat   bool        // the command was applied before, with this result
 	Recorded bool        // FinishAttempt: the attempt's outcome is the one that the lease's holder reported
 	Outcome  *pb.Outcome // recorded for the attempt or the job
-	Events   []Event     // In order. The passing of time may cause events even if the command is refused.
+	Events   []Event     // in order; the passing of time may cause events even if the command is refused
 }
 
 // Refusal explains why a command or a query was refused.
@@ -77,33 +77,32 @@ type EventKind uint8
 
 // Kinds of events.
 const (
-	// the job entered the backlog: it is new, its back-off ended, or its lease was revoked
-	JobQueued          EventKind = iota + 1
-	JobBackoff                   // the job waits in back-off for its next attempt
-	LeaseGranted                 // the job was granted to a worker
-	CancelRequested              // the worker should stop the running job
-	AttemptEnded                 // an attempt's lease has ended
-	JobSettled                   // the job has finished
-	LogSealed                    // the log of an attempt is complete
-	LogMoved                     // a complete log is now held by other nodes
-	LogExpired                   // no node has the log any more
-	JobTrimmed                   // the finished job was removed from the state
-	WorkerRegistered             // the worker is new, or its registration has changed
-	WorkerForgotten              // the worker was removed, and its name is free again
-	PoolChanged                  // the pool is new, or its configuration changed
-	PoolDeleted                  // the pool was deleted, and takes no more jobs or workers
-	ClientChanged                // the client was added, removed or changed
-	CapabilityCreated            //
-	CapabilityRevoked            //
-	WorkerPaused                 // the worker was paused or resumed
-	LeaderChanged                // Message is the node that leads now
-	WorkerConnected              // the worker's session has begun
-	WorkerDisconnected           // the worker's session has ended; its leases may continue
-	JobMoved                     // the job's position in the backlog changed
-	ConcurrencyFreed             // an ended attempt no longer holds its concurrency key
-	HintsForgotten               // the worker has pruned the caches of some hints
-	TimeSet                      // the cluster's time was set back
-	StateRestored                // everything may have changed: Message says where the snapshot is from
+	JobQueued          EventKind = iota + 1 // the job entered the backlog: new, after back-off, or after a revoked lease
+	JobBackoff                              // the job waits in back-off for its next attempt
+	LeaseGranted                            // the job was granted to a worker
+	CancelRequested                         // the worker should stop the running job
+	AttemptEnded                            // an attempt's lease has ended
+	JobSettled                              // the job has finished
+	LogSealed                               // the log of an attempt is complete
+	LogMoved                                // a complete log is now held by other nodes
+	LogExpired                              // no node has the log any more
+	JobTrimmed                              // the finished job was removed from the state
+	WorkerRegistered                        // the worker is new, or its registration has changed
+	WorkerForgotten                         // the worker was removed, and its name is free again
+	PoolChanged                             // the pool is new, or its configuration changed
+	PoolDeleted                             // the pool was deleted, and takes no more jobs or workers
+	ClientChanged                           // the client was added, removed or changed
+	CapabilityCreated                       //
+	CapabilityRevoked                       //
+	WorkerPaused                            // the worker was paused or resumed
+	LeaderChanged                           // Message is the node that leads now
+	WorkerConnected                         // the worker's session has begun
+	WorkerDisconnected                      // the worker's session has ended; its leases may continue
+	JobMoved                                // the job's position in the backlog changed
+	ConcurrencyFreed                        // an ended attempt no longer holds its concurrency key
+	HintsForgotten                          // the worker has pruned the caches of some hints
+	TimeSet                                 // the cluster's time was set back
+	StateRestored                           // everything may have changed: Message says where the snapshot is from
 )
 
 var eventNames = [...]string{

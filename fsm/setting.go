@@ -12,7 +12,7 @@ import (
 // Setting describes a setting of a pool. Validation, defaults, feature levels, flags, `weir
 // pool show` and the table of limits all use it.
 type Setting struct {
-	Field   protoreflect.Name // Name of the field in pb.PoolConfig. The flag's name leaves out the suffix _ms or _bytes.
+	Field   protoreflect.Name // name in pb.PoolConfig; the flag's name leaves out the suffix _ms or _bytes
 	Section string            // section of the help
 	Help    string            // help of the flag, with its value's name in backquotes
 

@@ -22,8 +22,8 @@ func (n *Node) admitPeer(ctx context.Context, p Peer) (voter bool, err error) {
 		return false, n.admitNew(ctx, members, p)
 	}
 	m := members[i]
-	// compare with Raft's configuration, so that the node keeps asking until its address is stored
-	// there
+	// Compare with Raft's configuration, so that the node keeps asking until its address is stored
+	// there.
 	m.Peer, _ = n.storedPeer(p.ID)
 	switch {
 	case m.Peer != p:

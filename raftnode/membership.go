@@ -89,8 +89,8 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 	if st.Leads {
 		if err := s.node.mayJoin(NodeID(r.NodeId), r.Name, timingsOf(r.Timings)); err != nil {
 			reply.Why = err.Error()
-			// report the refusal in the reply, not as an error, because the node asks four times a
-			// second
+			// Report the refusal in the reply, not as an error, because the node asks four times a
+			// second.
 			return reply, nil
 		}
 	}

@@ -60,7 +60,8 @@ func (f *flood) propose(node *Node, caller string) {
 				f.acknowledged.Add(1)
 			case errors.Is(err, ErrClosed):
 				once.Do(func() { close(closed) })
-			case errors.Is(err, ErrNotLeader): // all further proposals get the same error until the node has stopped
+			case errors.Is(err, ErrNotLeader):
+				// slow down: all further proposals would fail at once until the node has stopped
 				a.err = err
 				time.AfterFunc(10*time.Millisecond, func() { <-window })
 				return

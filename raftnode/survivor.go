@@ -27,8 +27,8 @@ type Survivor struct {
 	// have been acknowledged.
 	Committed uint64
 
-	// index of the newest no-op entry, with which a leader begins its term; 0: none after the
-	// snapshot
+	// lastElection is the index of the newest no-op entry, with which a leader begins its term. It
+	// is 0 if there is none after the snapshot.
 	lastElection uint64
 
 	node  *Node

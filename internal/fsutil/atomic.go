@@ -131,7 +131,7 @@ func FindTarget(path string) (string, error) {
 		return target, err
 	}
 	if found, err := os.Lstat(target); err != nil || !os.SameFile(named, found) {
-		// for example, a link to an open file that was deleted
+		// This happens, for example, with a link to an open file that was deleted.
 		return "", fmt.Errorf("%s leads to a file without a name: %w", path, ErrNotRegular)
 	}
 	return target, nil

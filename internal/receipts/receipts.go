@@ -44,8 +44,8 @@ type conn struct {
 	writing     chan struct{} // a lock: holds a value during a write, and guards the fields below
 	header      []byte        // the incomplete header of the frame that is being written
 	payloadLeft int
-	// whether a receipt may follow the current frame: not before the first frame, or within a
-	// header block
+	// mayInsert is true if a receipt may follow the current frame. It is false before the first
+	// frame, and within a header block.
 	mayInsert bool
 }
 
