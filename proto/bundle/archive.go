@@ -6,9 +6,9 @@ import (
 	"io"
 )
 
-// WriteTar writes all entries to w as a tar archive in which they lie in the directory dir. The
-// headers are made from the checked index, so the archive has nothing that the index does not list.
-// Links are kept, wherever they point.
+// WriteTar writes all entries to w as a tar archive, under the directory dir. The headers are built
+// from the validated index, so the archive contains only what the index lists. Links are kept,
+// wherever they point.
 func (r *Reader) WriteTar(ctx context.Context, w io.Writer, dir string) error {
 	entries, err := r.Entries(ctx)
 	if err != nil {
@@ -54,7 +54,8 @@ func (r *Reader) TarBytes(ctx context.Context, dir string) (int64, error) {
 	return int64(total), nil
 }
 
-// headerWithin returns the entry's header for an archive in which it lies in dir.
+// headerWithin returns the entry's tar header, with dir prefixed to its name and to the target of a
+// hard link.
 func (e *Entry) headerWithin(dir string) *tar.Header {
 	h := &tar.Header{Typeflag: byte(e.Type), Name: dir + "/" + e.Name, Mode: int64(e.Mode.Perm()), ModTime: e.ModTime, Linkname: e.Link}
 	switch e.Type {

@@ -12,10 +12,10 @@ import (
 
 var errNotDirectory = errors.New("not a directory")
 
-// cursor keeps the directories on the way to one name open, so that the next name in order costs
-// no walk from the root. Unlike os.Root, it follows no links at all.
+// cursor keeps the parent directories of the current path open, so that moving to the next path in
+// sorted order needs no walk from the root. Unlike os.Root, a cursor never follows symbolic links.
 type cursor struct {
-	stack []openDir // the first is the root, which belongs to the caller
+	stack []openDir // stack[0] is the root, which the caller closes
 }
 
 type openDir struct {
@@ -50,7 +50,7 @@ func (c *cursor) enterParent(name string) (*os.Root, string, error) {
 	return dir, base, err
 }
 
-// leaveUntil closes the directories that are not on the way to name.
+// leaveUntil closes the open directories that are neither name nor a parent of name.
 func (c *cursor) leaveUntil(name string) {
 	for top := len(c.stack) - 1; !tree.IsWithin(name, c.stack[top].name); top-- {
 		_ = c.stack[top].root.Close()
@@ -84,7 +84,8 @@ func openSubdirectory(parent *os.Root, base string) (*os.Root, error) {
 	return dir, nil
 }
 
-// describeError names the entry, in place of the partial or temporary name that package os saw.
+// describeError wraps err with the action and the entry's full name. It drops the path that package
+// os reported, which may be partial or temporary.
 func describeError(action, name string, err error) error {
 	switch e := err.(type) {
 	case nil:

@@ -1,4 +1,5 @@
 package bundle
 
-// DetailsFile is the only file in the bundle with an upload's pb.UploadDetails.
+// DetailsFile is the name of the only file in a details bundle. The file contains an upload's
+// pb.UploadDetails.
 const DetailsFile = "details"

@@ -21,17 +21,17 @@ const (
 	HardLink Type = tar.TypeLink // another name of an earlier File
 )
 
-// Entry is a file, directory or link. In a list of entries, each directory is followed at once by
-// its content, and the directories above an entry are always there.
+// Entry is a file, directory or link in a bundle. In a list of entries, each directory is directly
+// followed by its content, and the parent directories of every entry are included.
 type Entry struct {
 	Name    string // relative, with slashes; not necessarily UTF-8 or safe to print
 	Type    Type
 	Mode    fs.FileMode // permissions, and the sticky bit
-	Size    int64       // of a File or HardLink; totals count only that of the File
+	Size    int64       // of a File or HardLink; totals leave out hard links
 	ModTime time.Time   // zero if the bundle has no times
 	Link    string      // a Symlink's target, or the name of a HardLink's File
 
-	offset int64 // of its header in the tar stream
+	offset int64 // position of the entry's header in the tar stream
 	stamp  uint64
 }
 
@@ -76,7 +76,7 @@ func encodeMode(mode fs.FileMode) int64 {
 	return int64(mode.Perm())
 }
 
-// decodeMode drops the set-id bits.
+// decodeMode converts tar mode bits to a FileMode. It drops the setuid and setgid bits.
 func decodeMode(bits int64) fs.FileMode {
 	if bits&tarSticky != 0 {
 		return fs.FileMode(bits).Perm() | fs.ModeSticky
@@ -84,7 +84,7 @@ func decodeMode(bits int64) fs.FileMode {
 	return fs.FileMode(bits).Perm()
 }
 
-// CompareNames is the order of entries.
+// CompareNames compares two names in the order in which a bundle lists its entries.
 func CompareNames(a, b string) int { return compareNames(a, b) }
 
 // compareNames orders names component by component, so that "a/b" comes before "a.txt".

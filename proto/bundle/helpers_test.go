@@ -101,7 +101,8 @@ func wantNames(t testing.TB, root *os.Root, want string) {
 	}
 }
 
-// describeTree has a line for everything in dir. It shares no code with the package.
+// describeTree returns one line for each file, directory and link in dir. It shares no code with
+// the package under test.
 func describeTree(t testing.TB, dir string) []string {
 	t.Helper()
 	var lines []string

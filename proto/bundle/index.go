@@ -101,8 +101,9 @@ func readIndex(index io.Reader, m *pb.Manifest, streamBytes int64) ([]Entry, err
 	return entries, nil
 }
 
-// checkEntry returns an error unless e may follow the earlier entries. As names ascend and every
-// parent is a directory, no name comes twice and no entry lies behind a link.
+// checkEntry returns an error unless e may follow the earlier entries. Names must ascend and every
+// parent must be a directory entry. This rules out duplicate names and paths that go through a
+// link.
 func checkEntry(e *Entry, earlier []Entry) error {
 	if !isValidName(e.Name) {
 		return errors.New("is not a valid name")

@@ -23,7 +23,8 @@ import (
 
 var testEncoder, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
 
-// encodeListing makes a stream and an index from lines of the form "TYPE NAME [LINK]", whatever they say.
+// encodeListing makes a tar stream and an index from lines of the form "TYPE NAME [LINK]". It does
+// not validate the entries.
 func encodeListing(listing string) (stream, index []byte) {
 	var buffer bytes.Buffer
 	w := tar.NewWriter(&buffer)
@@ -44,7 +45,8 @@ func encodeListing(listing string) (stream, index []byte) {
 	return buffer.Bytes(), index
 }
 
-// wrapPieces gives a stream and an index the digests and totals that let them pass the first checks.
+// wrapPieces makes a bundle from a tar stream and an index. The manifest has correct digests and
+// totals, so that the bundle passes the first checks.
 func wrapPieces(stream, index []byte) (*pb.Manifest, FetchFunc) {
 	m := &pb.Manifest{IndexPieces: 1}
 	var pieces [][]byte
@@ -144,7 +146,8 @@ func TestUnpackRefusesWrongContent(t *testing.T) {
 	}
 }
 
-// FuzzUnpack changes a listing, which reaches the code that writes files, or else the raw bytes.
+// FuzzUnpack mutates either a listing or the raw bytes of a bundle. Mutated listings get far enough
+// to reach the code that writes files.
 func FuzzUnpack(f *testing.F) {
 	for _, listing := range append([]string{
 		validListing, "5 out\n0 out/f", "0 f\n0 out", "5 d\n2 d/a ..\n2 e d/a/..\n2 g out/f", "5 .git\n0 .git/config",

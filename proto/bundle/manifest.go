@@ -23,7 +23,7 @@ const (
 	MaxBytes            = MaxPieces * MaxPieceBytes
 
 	maxIndexBytes  = 256 << 20
-	maxNameBytes   = 4096 // also of a link's target
+	maxNameBytes   = 4096 // also limits the length of a link's target
 	maxHeaderBytes = 12 << 10
 	blockBytes     = 512
 	trailerBytes   = 2 * blockBytes
@@ -39,8 +39,8 @@ func damagedf(format string, args ...any) error {
 
 // Limits bounds the content of a bundle. Zero leaves only the limit of the format.
 type Limits struct {
-	Files int64 // entries: files, links and directories
-	Bytes int64 // of the files, unpacked
+	Files int64 // number of files, links and directories
+	Bytes int64 // total size of the files, unpacked
 }
 
 // Check returns a *LimitError if the totals exceed a limit.

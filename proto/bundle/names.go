@@ -12,10 +12,13 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// NameError says that entries cannot have their names on this system. Nothing was unpacked.
+// NameError reports that this system cannot create some entries under their names. Nothing was
+// unpacked.
 type NameError struct {
-	Names []string // without these, the rest can be unpacked
-	Twin  string   // the entry that the file system takes Names[0] for; "": that name is forbidden
+	Names []string // the offending names; the rest can be unpacked
+	// Twin is the entry whose name collides with Names[0] on this file system. It is "" if the
+	// system forbids Names[0] instead.
+	Twin string
 }
 
 func (e *NameError) Error() string {
@@ -31,26 +34,29 @@ func CheckNames(root *os.Root, entries []Entry) error {
 	return u.checkNames()
 }
 
-// IsSafeName reports whether a name from elsewhere stays in its directory on this system, and out of every .git.
+// IsSafeName reports whether an untrusted relative path is valid on this system, cannot escape its
+// directory, and has no .git component.
 func IsSafeName(name string) bool {
 	return isValidName(name) && !slices.ContainsFunc(strings.Split(name, "/"), func(base string) bool { return !isLocalName(base) || IsGitName(base) })
 }
 
-// checkNames refuses the selected names that are dangerous, impossible, or would replace each other.
+// checkNames returns an error if a selected name is dangerous, is not allowed on this system, or
+// collides with another selected name.
 func (u *unpacker) checkNames() error {
 	for i, e := range u.entries {
-		// The other components are entries too.
+		// Checking the last component is enough, because each parent directory is an entry too.
 		if _, base := splitName(e.Name); u.selected[i] && u.options.RefuseGit && IsGitName(base) {
 			return fmt.Errorf("refusing to unpack %q: files in .git can make git run commands", e.Name)
 		}
 	}
 	if u.findBadNames(tree.FoldName) == nil {
-		return nil // as nearly always, so the file system needs no test
+		return nil // the usual case: no need to probe the file system
 	}
 	return u.findBadNames(probeFolding(u.root, u.tempName))
 }
 
-// findBadNames returns a *NameError or nil. Directories whose names fold alike become one, which loses nothing.
+// findBadNames returns a *NameError for the selected names that this system forbids or that collide
+// after fold. Two directories may collide: they are merged, which loses nothing.
 func (u *unpacker) findBadNames(fold func(string) string) error {
 	var bad NameError
 	seen := map[string]*Entry{}
@@ -79,14 +85,15 @@ func (u *unpacker) findBadNames(fold func(string) string) error {
 	return &bad
 }
 
-// probeFolding returns a function that makes names equal if root's file system takes them for the same.
+// probeFolding tests whether root's file system ignores case and Unicode normalization. It returns
+// a function that maps names to the same string if that file system treats them as the same name.
 func probeFolding(root *os.Root, tempName string) func(string) string {
 	ignoresCase, ignoresForm := runtime.GOOS == "windows" || runtime.GOOS == "darwin", runtime.GOOS == "darwin"
 	if probe := tempName + "\u00e9"; root.Mkdir(probe, 0o700) == nil {
 		_, caseErr := root.Lstat(strings.ToUpper(tempName) + "\u00e9")
 		_, formErr := root.Lstat(tempName + "e\u0301")
 		ignoresCase, ignoresForm = caseErr == nil, formErr == nil
-		_ = root.Remove(probe) // it is empty and harmless
+		_ = root.Remove(probe) // a leftover probe directory is empty and harmless
 	}
 	return func(name string) string {
 		if ignoresForm {

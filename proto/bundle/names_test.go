@@ -21,7 +21,7 @@ func TestNamesThatFoldAlike(t *testing.T) {
 	if !ok || bad.Twin != "A/x" || strings.Join(bad.Names, " ") != "a/X b makefile \u00e9" {
 		t.Errorf("got %#v", bad)
 	}
-	target := makeTree(t, "") // which tells them apart
+	target := makeTree(t, "") // this file system tells the names apart
 	_, err = unpackScript(t, script, target, UnpackOptions{})
 	check(t, err)
 	wantNames(t, target, joinNames(selection.Entries))

@@ -17,7 +17,7 @@ import (
 
 const copyBufferBytes = 256 << 10
 
-// ErrChanged is wrapped by Pack's error about a file that is no longer what was selected.
+// ErrChanged is wrapped by the error that Pack returns if a file has changed since it was selected.
 var ErrChanged = errors.New("it changed while it was being packed")
 
 // PackOptions are the options of Pack.
@@ -25,17 +25,18 @@ type PackOptions struct {
 	// NoTimes keeps only what git would: no times, no hard links, and the modes 0644 and 0755.
 	// Equal content then has an equal digest.
 	NoTimes bool
-	// Progress, if set, is called often with the number of the files' bytes packed so far.
+	// Progress, if set, is called often with the number of content bytes packed so far.
 	Progress func(bytes int64)
-	// CheckFile, if set, can refuse each regular file once it is open.
+	// CheckFile, if set, is called for each regular file that was opened. An error from it fails
+	// Pack.
 	CheckFile func(fs.FileInfo) error
 	// Open, if set, is asked for the content of each file. If it returns nil, the file is read from the root.
 	// It may correct the entry's Size.
 	Open func(*Entry) (io.ReadCloser, error)
-	// Digested, if set, gets the SHA-256 of each file as it was packed.
+	// Digested, if set, is called with the SHA-256 of each file as it was packed.
 	Digested func(name string, sum [sha256.Size]byte)
-	// Grown, if set, lets a file be larger than it was selected, and grow while it is read, as a log does. It is packed
-	// as it was at one moment, and Grown gets its size then.
+	// Grown, if set, allows a file to grow after it was selected, even while it is read, as a log
+	// does. The file is packed as it was at one moment, and Grown is called with the packed size.
 	Grown func(name string, size int64)
 }
 
@@ -109,7 +110,7 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 	return packed, nil
 }
 
-// estimateStreamBytes errs on the high side.
+// estimateStreamBytes estimates the size of the selection's tar stream. It errs on the high side.
 func estimateStreamBytes(selection *Selection) int64 {
 	total := int64(trailerBytes)
 	for _, e := range selection.Entries {
@@ -213,14 +214,14 @@ func (p *packer) writeFromDisk(ctx context.Context, e *Entry) error {
 	if err := p.writeContent(ctx, e, f, digested); err != nil {
 		return err
 	}
-	// This also finds a link or pipe that took the file's place just before it was opened.
+	// This check also detects a link or pipe that replaced the file just before it was opened.
 	after, err := f.Stat()
 	switch {
 	case err != nil:
 		return err
 	case !os.SameFile(before, after) || !after.Mode().IsRegular() || !p.allowsSize(e.Size, after.Size()):
 		return ErrChanged
-	case after.Size() > e.Size && !beginsWith(f, e.Size, packedSum): // it was rewritten, and not only extended
+	case after.Size() > e.Size && !beginsWith(f, e.Size, packedSum): // The file was rewritten, not just appended to.
 		return ErrChanged
 	case after.Size() > selectedSize:
 		p.options.Grown(e.Name, e.Size)
@@ -238,7 +239,7 @@ func (p *packer) allowsSize(earlier, now int64) bool {
 	return now == earlier || (now > earlier && p.options.Grown != nil)
 }
 
-// beginsWith reports whether the first bytes of a file have a digest.
+// beginsWith reports whether the first size bytes of f have the SHA-256 digest sum.
 func beginsWith(f *os.File, size int64, sum [sha256.Size]byte) bool {
 	digest, _, err := tree.DigestContent(io.NewSectionReader(f, 0, size))
 	return err == nil && digest == sum

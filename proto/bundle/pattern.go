@@ -11,11 +11,12 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// maxAlternatives bounds what the braces of a pattern expand to, as matching tries each.
+// maxAlternatives limits the number of alternatives that a pattern's braces expand to, because
+// matching tries each of them.
 const maxAlternatives = 1024
 
 type pattern struct {
-	text     string // as given
+	text     string // the pattern as the user wrote it
 	glob     string
 	parts    []string
 	namesGit bool
@@ -50,8 +51,8 @@ func CheckPattern(text string) error {
 	return nil
 }
 
-// AdviseDepth returns advice, to be appended to a message, for an exclusion that was probably meant for
-// all directories. It is empty for other patterns.
+// AdviseDepth returns a hint, to be appended to a message, on how to make an exclusion apply at any
+// depth. It returns "" if the exclusion contains a slash.
 func AdviseDepth(exclusion string) string {
 	if strings.Contains(exclusion, "/") {
 		return ""
@@ -59,8 +60,8 @@ func AdviseDepth(exclusion string) string {
 	return fmt.Sprintf("; to leave out such files at any depth, write %q", "!**/"+strings.TrimPrefix(exclusion, "!"))
 }
 
-// matches reports whether p matches name or a directory above it. A pattern also matches the name
-// that it spells, so that "app/[id].js" needs no escapes.
+// matches reports whether p matches name or one of its parent directories. A pattern also matches
+// its own literal text, so that "app/[id].js" needs no escapes.
 func (p *pattern) matches(name string) bool {
 	if p.glob == "." || tree.IsWithin(name, p.glob) {
 		return true
@@ -95,8 +96,8 @@ func (p *pattern) canMatchBelow(dir string) bool {
 // patternSet decides which names a list of patterns selects.
 type patternSet struct {
 	include, exclude []*pattern
-	hideGit          bool     // only a pattern that names .git matches it
-	hiddenGits       []string // those that would have matched otherwise
+	hideGit          bool     // .git is matched only by patterns that spell it out
+	hiddenGits       []string // the .git paths that hideGit has left out
 }
 
 func parsePatterns(texts []string) (*patternSet, error) {
@@ -139,8 +140,8 @@ func (s *patternSet) classify(name string) (selected, search bool) {
 	return selected, search
 }
 
-// isExcluded reports whether an exclusion matches name. That counts as its match only if another pattern
-// could have selected something there.
+// isExcluded reports whether an exclusion matches name. The exclusion is marked as used only if an
+// including pattern could have selected name or something below it.
 func (s *patternSet) isExcluded(name string) (isExcluded bool) {
 	for _, p := range s.exclude {
 		if p.matches(name) {
@@ -193,7 +194,7 @@ func markEntries(entries []Entry, patterns []string) (marks []bool, set *pattern
 
 func markWithParents(entries []Entry, isSelected func(name string) bool) []bool {
 	marks := make([]bool, len(entries))
-	var next string // the marked entry that follows
+	var next string // the name of the next marked entry after entry i
 	for i := len(entries) - 1; i >= 0; i-- {
 		name := entries[i].Name
 		if isSelected(name) || tree.IsWithin(next, name) {

@@ -17,7 +17,9 @@ const decoderSlack = 64
 
 // pieceReader reads some pieces of a bundle in order, and fetches the next few in the background.
 type pieceReader struct {
-	position int64 // in all pieces, uncompressed; the caller may move it forward to a planned piece
+	// position is the read offset in the uncompressed concatenation of all pieces. The caller may
+	// move it forward into any piece of the plan.
+	position int64
 	err      error // why a piece could not be read
 
 	ctx      context.Context
@@ -29,7 +31,7 @@ type pieceReader struct {
 	started  int
 	consumed int
 	current  []byte
-	end      int64 // of current
+	end      int64 // the offset at which current ends
 }
 
 type readSlot struct {
@@ -38,7 +40,8 @@ type readSlot struct {
 	loading sync.WaitGroup
 }
 
-// planRange adds the pieces that hold the bytes from start to end. Ranges must ascend.
+// planRange appends to plan the pieces that hold the uncompressed bytes from start to end.
+// Successive calls must pass ascending ranges.
 func (r *Reader) planRange(plan []int, start, end int64) []int {
 	piece, found := slices.BinarySearch(r.starts, start)
 	if !found {
@@ -56,10 +59,11 @@ func (r *Reader) planRange(plan []int, start, end int64) []int {
 func (r *Reader) openPieces(ctx context.Context, plan []int) (*pieceReader, error) {
 	largest := int64(usualPieceBytes)
 	for _, piece := range plan {
-		// A piece that does not compress grows a little, which should not cost a slot.
+		// An incompressible piece is stored slightly larger than its plain size. The factor keeps
+		// that from reducing the number of slots.
 		largest = max(largest, r.manifest.Pieces[piece].PlainBytes, r.manifest.Pieces[piece].StoredBytes*15/16)
 	}
-	// Each slot also holds the stored piece, so there is one fewer than in packing.
+	// Use one slot fewer than packing does, because each slot also holds the compressed piece.
 	slots := int(max(2, bufferedBytes/largest-1))
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(slots),
 		zstd.WithDecoderMaxMemory(MaxPieceBytes), zstd.WithDecodeAllCapLimit(true))
@@ -115,7 +119,7 @@ func (p *pieceReader) loadPiece(i int, buffer []byte) ([]byte, error) {
 	return plain, nil
 }
 
-// Close waits for the fetches that are under way.
+// Close cancels the running fetches and waits for them to return.
 func (p *pieceReader) Close() error {
 	p.cancel()
 	for i := range p.slots {

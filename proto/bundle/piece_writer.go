@@ -14,9 +14,11 @@ import (
 )
 
 const (
-	// usualPieceBytes is smaller than the format allows, so that several cores can work in little memory.
+	// usualPieceBytes is the default size of a piece. It is smaller than the format allows, so that
+	// several cores can work with little memory.
 	usualPieceBytes = 4 << 20
-	// bufferedBytes bounds the uncompressed pieces that are in memory at once. There are at least two.
+	// bufferedBytes limits the total size of the uncompressed pieces in memory. Two pieces are
+	// allowed even if they exceed it.
 	bufferedBytes = 20 << 20
 )
 
@@ -24,7 +26,7 @@ const (
 // them to a file in order.
 type pieceWriter struct {
 	written int64 // bytes, before compression
-	started int   // pieces
+	started int   // pieces handed to the compressor so far
 
 	packed      *Packed
 	fileBytes   int64

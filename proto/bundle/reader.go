@@ -14,19 +14,19 @@ import (
 // ErrNotFile is wrapped by OpenFile's error about a directory or symbolic link.
 var ErrNotFile = errors.New("not a regular file")
 
-// FetchFunc returns the stored bytes of a piece. It is called from several goroutines at once,
-// and must return when ctx ends. Retrying is up to it; checking the digest is not.
+// FetchFunc returns the stored bytes of a piece. It is called from several goroutines at once, and
+// must return when ctx ends. The function does its own retries, and the Reader checks the digest.
 type FetchFunc func(ctx context.Context, piece int) ([]byte, error)
 
 // Reader reads a bundle that it does not trust. It is safe for concurrent use.
 type Reader struct {
 	manifest *pb.Manifest
 	fetch    FetchFunc
-	starts   []int64 // of each piece, uncompressed, and then the end of the last
+	starts   []int64 // uncompressed offset of each piece, followed by the total size
 	entries  atomic.Pointer[[]Entry]
 }
 
-// NewReader checks the manifest. It fetches nothing yet.
+// NewReader checks the manifest and returns a Reader for the bundle. It fetches nothing yet.
 func NewReader(m *pb.Manifest, fetch FetchFunc) (*Reader, error) {
 	if err := CheckManifest(m); err != nil {
 		return nil, err
@@ -62,8 +62,8 @@ func (r *Reader) Entries(ctx context.Context) ([]Entry, error) {
 	return entries, nil
 }
 
-// KeepingOnePiece returns a reader that fetches the first piece with files that it needs only once. It is for a caller
-// that reads one file before the others.
+// KeepingOnePiece returns a reader that caches the first piece of file content that it fetches. A
+// caller that reads one file and then all the others thus does not fetch that piece twice.
 func (r *Reader) KeepingOnePiece() *Reader {
 	type piece struct {
 		number int
@@ -159,7 +159,8 @@ func (r *Reader) entryEnd(entries []Entry, i int) int64 {
 	return r.streamBytes() - trailerBytes
 }
 
-// readHeader checks the tar header of entry i against the index, and stops at its content.
+// readHeader checks the tar header of entry i against the index, and leaves pieces positioned at
+// the entry's content.
 func (r *Reader) readHeader(pieces *pieceReader, entries []Entry, i int) error {
 	e := &entries[i]
 	content := r.entryEnd(entries, i) - e.paddedBytes()

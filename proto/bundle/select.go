@@ -15,24 +15,26 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// Selection lists what to pack. Making one reads no file's content.
+// Selection lists the entries to pack. Making a Selection does not read the content of any file.
 type Selection struct {
 	Entries   []Entry
-	Bytes     int64     // of the files
+	Bytes     int64     // total size of the files
 	Unmatched []string  // patterns that matched nothing
 	Skipped   []Skipped // what cannot be packed
 
-	UnusedExclusions []string // patterns with ! that left nothing out
-	// Ignored is what was left out by rule: for Match, each .git that no pattern names; for WorkingTree,
-	// what git ignores. A directory stands for all that is in it.
+	UnusedExclusions []string // exclusions (!PATTERN) that excluded nothing
+	// Ignored lists the paths that a rule left out. For Match, these are the .git paths that no
+	// pattern names. For WorkingTree, they are the paths that git ignores. A directory stands for
+	// all of its content.
 	Ignored []string
-	// Repositories are the directories of a working tree that are the top of a repository, each before those in it; "" is the top.
+	// Repositories lists the top directories of the repositories in a working tree, parents before
+	// nested repositories. The root of the working tree is "".
 	Repositories []string
 
-	added map[string][]byte // see AddFile
+	added map[string][]byte // content of the files from AddFile, by name
 }
 
-// Skipped is something that was left out. The user should be told.
+// Skipped is a path that was left out, with the reason. The user should be told about it.
 type Skipped struct {
 	Name   string
 	Reason string // such as "it is a socket"
@@ -43,7 +45,7 @@ func (s Skipped) String() string { return fmt.Sprintf("skipped %q: %s", s.Name, 
 // Files returns the number of entries, as a manifest and Limits count them.
 func (s *Selection) Files() int64 { return int64(len(s.Entries)) }
 
-// AddFile adds a file that is not on disk to the top directory. The selection must not have its name yet.
+// AddFile adds an in-memory file to the top directory. The selection must not contain name yet.
 func (s *Selection) AddFile(name string, content []byte) {
 	if s.added == nil {
 		s.added = map[string][]byte{}
@@ -114,7 +116,8 @@ func All(root *os.Root, limits Limits) (*Selection, error) {
 	return s.selection, nil
 }
 
-// AllWithStamps is like All, but lists each name of a file as a file of its own, with an Entry.Stamp.
+// AllWithStamps is like All, but computes Entry.Stamp for each file and lists hard links as
+// separate files.
 func AllWithStamps(root *os.Root) (*Selection, error) {
 	s := newSelector(root, Limits{})
 	defer s.cursor.close()
@@ -129,12 +132,14 @@ type selector struct {
 	selection *Selection
 	cursor    *cursor
 	limits    Limits
-	hardLinks map[fileID]int // the first entry of each file with several names; nil to ignore them
+	// hardLinks maps each hard-linked file to the index of its first entry. If it is nil, hard
+	// links are listed as separate files.
+	hardLinks map[fileID]int
 	// lacksModes is set on Windows, whose files are only writable or not, and never executable.
 	lacksModes      bool
 	skipsUnreadable bool      // otherwise a selected file that cannot be read is an error
-	getsParents     bool      // the directories above each name have been added
-	stampsBefore    time.Time // files that have not changed since then get a stamp
+	getsParents     bool      // the caller adds parent directories before their content
+	stampsBefore    time.Time // only files last changed before this time get a stamp
 }
 
 func newSelector(root *os.Root, limits Limits) *selector {
@@ -221,7 +226,7 @@ func (s *selector) lastName() string {
 	return ""
 }
 
-// addEntry adds name, after those of its parents that are missing.
+// addEntry adds name to the selection. It first adds any parent directories that are missing.
 func (s *selector) addEntry(name string, info fs.FileInfo) error {
 	if len(name) > maxNameBytes {
 		return fmt.Errorf("the path %.80q... is longer than the limit of %d bytes", name, maxNameBytes)

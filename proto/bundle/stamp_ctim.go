@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// readChangeTime returns the time of a file's last change of any kind, which no program can set.
+// readChangeTime returns a file's ctime and inode number. Unlike the modification time, the ctime
+// cannot be set by a program.
 func readChangeTime(_ *cursor, _ string, info fs.FileInfo) (changed int64, inode uint64, ok bool) {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// readChangeTime returns the time of a file's last change of any kind. Only an open file tells it.
+// readChangeTime returns the time of a file's last change of any kind. It opens the file, because
+// Windows reports this time only for an open handle.
 func readChangeTime(c *cursor, name string, _ fs.FileInfo) (changed int64, inode uint64, ok bool) {
 	dir, base, err := c.enterParent(name)
 	if err != nil {

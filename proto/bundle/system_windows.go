@@ -10,10 +10,10 @@ import (
 
 const openNonblocking = 0
 
-// identifyHardLink finds none: on Windows, each name of a file is packed as a file of its own.
+// identifyHardLink always returns false: on Windows, hard links are packed as separate files.
 func identifyHardLink(fs.FileInfo) (fileID, bool) { return fileID{}, false }
 
-// setLinkTime leaves a link with the time at which it was made.
+// setLinkTime does nothing on Windows, so a link keeps the time at which it was created.
 func setLinkTime(*os.Root, string, time.Time) error { return nil }
 
 // isLocalName reports whether name means the same on this system as in a bundle.

@@ -15,30 +15,36 @@ import (
 
 // UnpackOptions are the options of Unpack.
 type UnpackOptions struct {
-	// Patterns selects entries (see CheckPattern). Without any that include, all are included.
+	// Patterns selects entries (see CheckPattern). If it has only exclusions, or is empty, all
+	// other entries are selected.
 	Patterns []string
 	// Only, if set, selects entries instead of Patterns. The directories above them are selected too.
 	Only func(name string) bool
-	// KeepOutsideLinks also makes the symbolic links that point out of the root. Otherwise they are
-	// skipped and reported, which is right for a download to somebody's own machine.
+	// KeepOutsideLinks also creates the symbolic links that point out of the root. Otherwise they
+	// are skipped and reported, which is right for a download to a user's own machine.
 	KeepOutsideLinks bool
 	// RefuseGit fails, before anything is written, if a name has a .git component in any spelling.
 	RefuseGit bool
-	// Skip, if set, is asked about each selected file and link. It returns why to leave it out, or "".
+	// Skip, if set, is called for each selected file and link. It returns the reason to leave the
+	// entry out, or "" to unpack it.
 	Skip func(name string) (reason string)
-	// KeepLocal is for a directory in which somebody works. Files with equal content stay untouched, a
-	// replaced file gains no permission, and no link gives way to a directory, nor a link to a directory to a file.
-	// A file is skipped if a directory with content has its name.
-	// Skip is then also asked about a file where a directory belongs, and again just before each replacement.
+	// KeepLocal protects a directory in which a user works:
+	//  - A file that already has the right content is left untouched.
+	//  - A replaced file gains no permission.
+	//  - A link is not replaced by a directory, and a link to a directory is not replaced by a file.
+	//  - A file is skipped if a non-empty directory has its name.
+	//  - Skip is also called before a directory replaces a file, and again before each replacement.
 	KeepLocal bool
-	// MakeBackupDir, if set, makes replacements safe. It returns an empty directory, which gets the old versions of the
-	// files whose content is replaced. After a power cut, each of those files is old or new, and its copy is whole.
+	// MakeBackupDir, if set, makes replacements crash-safe. It returns an empty directory, which
+	// receives the old versions of the files whose content is replaced. After a power cut, each of
+	// those files has either its old or its new content, and its backup is complete.
 	MakeBackupDir func() (string, error)
 	// NewestTime, if set, is the latest modification time that a file gets.
 	NewestTime time.Time
-	// Digested, if set, gets the SHA-256 of each file that is written, but not of its further hard links.
+	// Digested, if set, is called with the SHA-256 of each file that is written. It is not called
+	// for additional hard links to a file.
 	Digested func(name string, sum [sha256.Size]byte)
-	// Owner, if set, gets everything that Unpack makes.
+	// Owner, if set, becomes the owner of everything that Unpack creates.
 	Owner *Owner
 	// Progress, if set, is called often with the bytes written so far and the bytes to write.
 	Progress func(bytes, total int64)
@@ -55,13 +61,14 @@ type Unpacked struct {
 	Skipped   []Skipped // links that point outside, and what the option Skip has left out
 
 	Unchanged int64    // files and links that KeepLocal has left untouched; Files does not count them
-	Notes     []string // surprises for the user, such as a replaced link
+	Notes     []string // messages for the user, e.g. that a link was replaced
 }
 
-// Unpack writes the entries into root, and never anywhere else. Each file or link replaces what has
-// its name in one step, so after an error every file is either the old one or the complete new one.
-// An existing link is replaced, not followed. An existing directory keeps its mode and owner, and
-// is an error if it has content and stands where a file belongs. Without MakeBackupDir, nothing is synced to disk.
+// Unpack writes the entries into root, and never anywhere else. Each file or link is put in place
+// atomically, so after an error every file is either the old version or the complete new version.
+// An existing link is replaced, not followed. An existing directory keeps its mode and owner. It is
+// an error if a non-empty directory has the name of a file. Without MakeBackupDir, nothing is
+// synced to disk.
 func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOptions) (*Unpacked, error) {
 	entries, err := r.Entries(ctx)
 	if err != nil {
@@ -82,7 +89,7 @@ func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOption
 		return nil, err
 	}
 	u.applySkip()
-	// Links come after files, so that no file can be written through one.
+	// Create links after files, so that no file can be written through a link.
 	err = u.forEachSelected(ctx, Dir, u.makeDirectory)
 	if err == nil {
 		err = u.writeFiles(ctx)
@@ -110,15 +117,16 @@ type unpacker struct {
 	options  UnpackOptions
 	entries  []Entry
 	selected []bool
-	// standIns has, for a file that is not selected, the selected hard link that gets its content.
+	// standIns maps the index of an unselected file to the name of a selected hard link to it. The
+	// file's content is written under that name.
 	standIns    map[int]string
-	skippedLate map[string]bool // by Skip, after their content was read
+	skippedLate map[string]bool // names skipped after their content was read
 	tempName    string
 	dirs        []unfinishedDir
 	result      Unpacked
 
-	writer       *tree.Writer   // nil: files are replaced without care
-	waiting      []*tree.Change // for the writer
+	writer       *tree.Writer   // nil: files are replaced without backup or sync
+	waiting      []*tree.Change // replacements that writer has yet to apply
 	waitingBytes int64
 }
 
@@ -166,7 +174,8 @@ func (u *unpacker) makeDirectory(ctx context.Context, e *Entry) error {
 	}
 	info, err := dir.Lstat(base)
 	if err == nil && info.IsDir() {
-		// If the directory is somebody else's, writing into it will say so.
+		// Ignore a failed Chmod. If another user owns the directory, writing into it reports the
+		// error.
 		if info.Mode()&0o700 != 0o700 && dir.Chmod(base, info.Mode()|0o700) == nil {
 			u.dirs = append(u.dirs, unfinishedDir{entry: e, mode: info.Mode(), existed: true})
 		}
@@ -178,7 +187,8 @@ func (u *unpacker) makeDirectory(ctx context.Context, e *Entry) error {
 			return err
 		}
 	}
-	// It begins as close to its final mode as it can, in case this process is killed.
+	// Create the directory with a mode as close to the final mode as possible, in case this process
+	// is killed.
 	if err := dir.Mkdir(base, e.Mode.Perm()&0o755|0o700); err != nil {
 		return err
 	}
@@ -186,7 +196,8 @@ func (u *unpacker) makeDirectory(ctx context.Context, e *Entry) error {
 	return nil
 }
 
-// finishDirectories goes from the bottom up, as a directory's mode may keep this user out of it.
+// finishDirectories gives the directories their final mode, and new ones their time and owner. It
+// works from the bottom up, because a parent's mode may lock this user out.
 func (u *unpacker) finishDirectories() error {
 	var first error
 	for _, d := range slices.Backward(u.dirs) {
@@ -279,10 +290,12 @@ func (u *unpacker) makeHardLink(ctx context.Context, e *Entry) error {
 	}
 	parent, _ := splitName(e.Name)
 	temp := joinName(parent, u.tempName)
-	// If both names are already one file, renaming does nothing.
+	// Remove the temporary link afterwards: rename leaves it behind if both names are already the
+	// same file.
 	defer func() { _ = u.root.Remove(temp) }()
 	return u.replaceName(ctx, e.Name, HardLink, func(*os.Root) error {
-		if u.options.KeepLocal && u.hasNarrowerMode(e.Name, target) { // two names of one file cannot differ in that
+		if u.options.KeepLocal && u.hasNarrowerMode(e.Name, target) {
+			// Hard links share their mode, so make a copy instead.
 			return u.copyFile(target, temp)
 		}
 		return u.root.Link(target, temp)

@@ -9,11 +9,12 @@ import (
 	"unicode"
 )
 
-// maxLinkSteps bounds the components that following one link may visit, and so ends loops.
+// maxLinkSteps limits the number of path components visited while resolving one link. The limit
+// also ends symlink loops.
 const maxLinkSteps = 255
 
-// staysInside reports whether following link never leaves the root. lookUp describes the names
-// on the way. When in doubt, it says no.
+// staysInside reports whether link can be resolved without ever leaving the root. lookUp returns
+// the type and link target of each path on the way. When in doubt, staysInside returns false.
 func staysInside(link *Entry, lookUp func(name string) (kind Type, target string, err error)) bool {
 	place, _ := splitName(link.Name)
 	isDir := true
@@ -26,7 +27,8 @@ func staysInside(link *Entry, lookUp func(name string) (kind Type, target string
 			return false
 		case part == "" || part == ".":
 		case part == "..":
-			// What is not a directory now could become a link, and then its parent is another.
+			// Allow ".." only after a directory. Anything else could later become a link, and ".."
+			// would then lead somewhere else.
 			ok = place != "" && isDir
 			place, _ = splitName(place)
 		case !isLocalName(part):
@@ -53,7 +55,8 @@ func splitTarget(target string) (parts []string, relative bool) {
 	return strings.Split(target, "/"), !strings.HasPrefix(target, "/") && filepath.VolumeName(target) == ""
 }
 
-// lookUpName says what name will be after unpacking. What does not exist counts as a File.
+// lookUpName returns the type and link target that name will have after unpacking. A name that does
+// not exist counts as a File.
 func (u *unpacker) lookUpName(name string) (kind Type, target string, err error) {
 	if i, found := findEntry(u.entries, name); found && u.selected[i] {
 		return u.entries[i].Type, u.entries[i].Link, nil
@@ -66,14 +69,14 @@ func (u *unpacker) lookUpName(name string) (kind Type, target string, err error)
 		return 0, "", err
 	case info.IsDir():
 		return Dir, "", nil
-	case info.Mode()&(fs.ModeSymlink|fs.ModeIrregular) != 0: // Windows' junctions are irregular
+	case info.Mode()&(fs.ModeSymlink|fs.ModeIrregular) != 0: // Go reports Windows junctions as ModeIrregular.
 		target, err := u.root.Readlink(name)
 		return Symlink, filepath.ToSlash(target), err
 	}
 	return File, "", nil
 }
 
-// IsGitName reports whether some file system takes base for .git. Those of macOS and Windows ignore
+// IsGitName reports whether any file system treats base as .git. Those of macOS and Windows ignore
 // case; HFS+ ignores invisible characters; NTFS ignores final dots and spaces, and has short names.
 func IsGitName(base string) bool {
 	base = strings.Map(func(r rune) rune {

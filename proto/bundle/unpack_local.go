@@ -24,7 +24,8 @@ func (u *unpacker) addNote(format string, args ...any) {
 	u.result.Notes = append(u.result.Notes, fmt.Sprintf(format, args...))
 }
 
-// applySkip leaves out the entries that must not replace what is there, with all that is below them.
+// applySkip deselects the entries that must not replace an existing local path, and all entries
+// below them.
 func (u *unpacker) applySkip() {
 	skipped := ""
 	for i := range u.entries {
@@ -70,18 +71,20 @@ func (u *unpacker) isDirWithFiles(name string) bool {
 		return false
 	}
 	defer dir.Close()
-	names, _ := dir.ListNames() // replacing it then says what is wrong
+	names, _ := dir.ListNames() // on error, the attempt to replace it reports the cause
 	return len(names) > 0
 }
 
-// leadsToDir also follows links that leave the root. It only looks.
+// leadsToDir reports whether name resolves to a directory. It also follows links that leave the
+// root, which is safe because it changes nothing.
 func (u *unpacker) leadsToDir(name string) bool {
 	info, err := os.Stat(filepath.Join(u.root.Name(), filepath.FromSlash(name)))
 	return err == nil && info.IsDir()
 }
 
-// respectLocal compares u.tempName with what has the name now, and reports whether that stays. If not,
-// it takes away the permissions that the present file does not have.
+// respectLocal compares the new file, u.tempName, with the existing file at name, and reports
+// whether the existing file is kept. If it is not kept, the new file loses the permissions that the
+// existing file does not have.
 func (u *unpacker) respectLocal(dir *os.Root, name string) (isKept bool, err error) {
 	_, base := splitName(name)
 	next, err := dir.Lstat(u.tempName)
@@ -136,7 +139,8 @@ func (u *unpacker) copyFile(from, to string) error {
 	return cmp.Or(err, f.Chmod(info.Mode()), f.Close(), setTime(u.root, to, info.ModTime()))
 }
 
-// hasEqualContent compares two links, or two regular files. What cannot be read differs.
+// hasEqualContent compares two links, or two regular files. It returns false if either cannot be
+// read.
 func hasEqualContent(dir *os.Root, a, b string) bool {
 	if target, err := dir.Readlink(a); err == nil {
 		other, err := dir.Readlink(b)
@@ -157,7 +161,9 @@ func digestFile(dir *os.Root, base string) (tree.Digest, error) {
 	return digest, err
 }
 
-// noteReplacedLink is called before an entry takes a name. One link to a file in place of another is no surprise.
+// noteReplacedLink adds a note for the user if the entry about to be put at name replaces a link.
+// There is no note if the entry is a link too, unless it changes the target of a link to a
+// directory.
 func (u *unpacker) noteReplacedLink(dir *os.Root, name string, kind Type) {
 	_, base := splitName(name)
 	target, err := dir.Readlink(base)

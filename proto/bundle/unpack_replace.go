@@ -9,7 +9,8 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// Replacements are synced together. These limit the room that the old and the new files take meanwhile.
+// Replacements are synced in batches. These limits bound a batch, and so the disk space taken while
+// both the old and the new files exist.
 const (
 	maxWaitingFiles = 1000
 	maxWaitingBytes = 256 << 20
@@ -17,7 +18,8 @@ const (
 
 var errDirectoryInTheWay = errors.New("a directory with that name exists and is not empty: move it away first")
 
-// replaceName lets create make u.tempName in the directory of name, and gives that the name, now or in applyWaiting.
+// replaceName calls create to make u.tempName in the directory of name, and renames it to name. The
+// rename happens now or in applyWaiting.
 func (u *unpacker) replaceName(ctx context.Context, name string, kind Type, create func(dir *os.Root) error) error {
 	dir, base, err := u.cursor.enterParent(name)
 	if err != nil {
@@ -33,7 +35,7 @@ func (u *unpacker) replaceName(ctx context.Context, name string, kind Type, crea
 	}
 	if err == nil && !isKept {
 		u.noteReplacedLink(dir, name, kind)
-		if old == (tree.Stat{}) || old.Mode.IsDir() { // the writer would have nothing to protect
+		if old == (tree.Stat{}) || old.Mode.IsDir() { // There is no old file for the writer to back up.
 			err = renameOver(dir, u.tempName, base)
 		} else {
 			err = u.addWaiting(dir, name, old)
@@ -50,7 +52,7 @@ func (u *unpacker) replaceName(ctx context.Context, name string, kind Type, crea
 	return nil
 }
 
-// addWaiting hands u.tempName over to the writer.
+// addWaiting queues u.tempName as the replacement of name, for applyWaiting.
 func (u *unpacker) addWaiting(dir *os.Root, name string, old tree.Stat) error {
 	_, base := splitName(name)
 	next, err := dir.Lstat(u.tempName)
@@ -86,7 +88,7 @@ func (u *unpacker) applyWaiting(ctx context.Context) error {
 	return nil
 }
 
-// removeFile removes a file or link in dir, whose place a directory takes.
+// removeFile removes a file or link in dir so that a directory can take its place.
 func (u *unpacker) removeFile(ctx context.Context, dir *os.Root, name string) error {
 	if u.writer == nil {
 		_, base := splitName(name)
@@ -103,7 +105,7 @@ func (u *unpacker) noteLostCopy(name string, err error) {
 	u.addNote("there is no copy of your %q, which is replaced: %v", name, err)
 }
 
-// renameOver also replaces a directory, if that is empty.
+// renameOver renames a file in dir. Unlike a plain rename, it also replaces an empty directory.
 func renameOver(dir *os.Root, from, to string) error {
 	err := dir.Rename(from, to)
 	if err == nil {

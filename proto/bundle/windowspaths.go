@@ -8,11 +8,11 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// SlashAdvice is for a user whose pattern has a backslash.
+// SlashAdvice is the hint shown to a user whose pattern has a backslash.
 const SlashAdvice = "separate directories with /, also on Windows"
 
-// CheckWindowsPattern refuses an exclusion with a backslash. On Windows, that is meant as a separator,
-// but it is an escape, and nothing would tell the user that the files were not left out.
+// CheckWindowsPattern refuses an exclusion that contains a backslash. A Windows user means it as a
+// path separator, but in a pattern it is an escape, so the files would silently not be excluded.
 func CheckWindowsPattern(text string) error {
 	if strings.HasPrefix(text, "!") && strings.Contains(text, `\`) {
 		return fmt.Errorf("pattern %q has a backslash: %s", text, SlashAdvice)
@@ -22,8 +22,9 @@ func CheckWindowsPattern(text string) error {
 
 var windowsVariable = lazyregexp.New(`%[A-Za-z_][\w()]*%`)
 
-// CheckWindowsCache refuses a cache's path that does not mean what a user of Windows expects. The error
-// is the rest of a sentence that begins with the path.
+// CheckWindowsCache refuses a cache path with a %VARIABLE%, a backslash or a drive, which would not
+// mean what a Windows user expects. The error's text continues a sentence that begins with the
+// path.
 func CheckWindowsCache(name string) error {
 	switch {
 	case windowsVariable.MatchString(name):

@@ -12,8 +12,8 @@ import (
 
 // WorkingTree selects the files in dir that git tracks or would add, also in submodules and nested
 // repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
-// its repository ignores all of it, it is treated like the top of a new one. It skips the untracked files that git
-// has stopped ignoring through a command of weir exec.
+// its repository ignores all of it, dir is treated as the top of a new repository. Untracked files
+// are skipped if git stopped ignoring them during a `weir exec` command (see tree.HeldFile).
 func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
 	return WorkingTreeWith(ctx, dir, limits, TreeOptions{ListIgnored: true})
 }
@@ -23,8 +23,8 @@ type TreeOptions struct {
 	// Include has patterns (see CheckPattern) of further files to select, although git ignores them.
 	Include     []string
 	ListIgnored bool // fill in Selection.Ignored
-	EmptyDirs   bool // select them too, unless git ignores them
-	Stamps      bool // see Entry.Stamp
+	EmptyDirs   bool // also select empty directories that git does not ignore
+	Stamps      bool // compute Entry.Stamp for each file
 }
 
 // WorkingTreeWith is WorkingTree with options.
@@ -50,7 +50,8 @@ func WorkingTreeWith(ctx context.Context, dir string, limits Limits, o TreeOptio
 	return s.selection, nil
 }
 
-// addIncluded adds what some patterns match, except in .git.
+// addIncluded adds the paths that the patterns match, even if git ignores them. It adds nothing in
+// .git.
 func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 	set, err := parsePatterns(patterns)
 	if err != nil {

@@ -35,7 +35,7 @@ git init -q nested; echo secret > nested/.gitignore; touch nested/secret nested/
 cd ..; mkdir -p plain/d/cache plain/empty; cp -R lib plain/lib
 printf 'cache/\n*.o\n' > plain/.gitignore; echo '!b.o' > plain/d/.gitignore
 touch plain/a.o plain/d/b.o plain/d/cache/x plain/lib/x.tmp; ln -s repo/src shortcut`).Name()
-	t.Setenv("GIT_DIR", filepath.Join(top, "lib/.git")) // as in a hook
+	t.Setenv("GIT_DIR", filepath.Join(top, "lib/.git")) // git sets this for its hooks
 	for dir, want := range map[string]string{
 		"repo": ".gitignore .gitmodules forced.log keep.log moved nested/ nested/.gitignore nested/n.log new " +
 			"src/ src/a.c src/f sub/ sub/.gitignore sub/lib.c sub/new sub/x.log was-file/ was-file/new",

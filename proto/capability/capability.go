@@ -18,12 +18,12 @@ const (
 	MaxPins      = 16
 )
 
-// Parameters with a meaning. They are hints for people and programs that hold the capability. The
-// cluster decides by what it has stored for the token.
+// The known parameters of a capability. They are only hints for the people and programs that hold
+// the capability: the cluster grants access by what it has stored for the token.
 const (
 	ParamPool = "pool"
 	ParamKind = "kind"
-	// ParamClient is the client of a submit capability. Older capabilities lack it.
+	// ParamClient is the client name of a submit capability. Older capabilities lack it.
 	ParamClient = "client"
 	// ParamSeal, POOL:KEYID, is the fingerprint of the key to which a pool's secrets are
 	// encrypted. There may be several, even for one pool.
@@ -39,7 +39,7 @@ const (
 	viaBalancer = "balancer"
 
 	paramCA  = "ca"
-	paramEnd = "end" // the first and last parameter
+	paramEnd = "end" // the end mark: it is both the first and the last parameter
 )
 
 // shown lists the parameters that may appear in logs. Any other parameter may be a secret of a
@@ -52,8 +52,10 @@ type Capability struct {
 	addrs []string
 	pins  []mtls.Pin
 	token Token
-	more  *string // all parameters but ca and end, encoded; a pointer for the reason given at Token
-	ends  bool    // it has end marks
+	// more holds all parameters except ca and end, URL-encoded. It is a pointer so that fmt cannot
+	// print the secrets in it (see Token).
+	more *string
+	ends bool // the text has the "end=" marks that reveal truncation
 }
 
 // New makes a capability. Addresses are host:port, [IPv6]:port included.
@@ -83,10 +85,11 @@ func (c Capability) AtBalancer(addrs []string) (Capability, error) {
 	return c.With(ParamVia, viaBalancer)
 }
 
-// NamesBalancer reports whether each connection to an address may reach another node.
+// NamesBalancer reports whether the addresses are those of load balancers, so that each connection
+// may reach a different node.
 func (c Capability) NamesBalancer() bool { return c.Param(ParamVia) == viaBalancer }
 
-// With returns a copy with a parameter.
+// With returns a copy in which the parameter key is set to value.
 func (c Capability) With(key, value string) (Capability, error) {
 	return c.WithValues(key, value)
 }

@@ -211,7 +211,7 @@ func TestWithChangesACopy(t *testing.T) {
 
 func TestFile(t *testing.T) {
 	path, c := filepath.Join(t.TempDir(), "admin.cap"), exampleCapability(t)
-	for range 2 { // the second replaces the first
+	for range 2 { // the second Save replaces the first file
 		if err := c.Save(path); err != nil {
 			t.Fatal(err)
 		}
@@ -300,7 +300,8 @@ func TestFrom(t *testing.T) {
 			t.Errorf("a capability from %.8q...: %v", text, err)
 		}
 	}
-	// What is no capability and no file is not repeated: it may be a secret.
+	// Errors must not quote text that is neither a capability nor a file name, because it may be a
+	// secret.
 	for _, text := range []string{"x" + want.Reveal(), "'" + want.Reveal() + "'", want.Token().Reveal(), want.Reveal() + "?ca=1"} {
 		_, err := From(text)
 		if err == nil || strings.Contains(err.Error(), want.Token().Reveal()) {
@@ -309,7 +310,7 @@ func TestFrom(t *testing.T) {
 	}
 }
 
-// A worker's keys are secrets as its token is; a pool's fingerprint is none.
+// A worker's keys are secret, like its token. A pool's key fingerprint is not secret.
 func TestKeysAndFingerprints(t *testing.T) {
 	c, err := exampleCapability(t).WithValues(ParamKey, "AGE-SECRET-KEY-1B", "AGE-SECRET-KEY-1A")
 	if err != nil {
@@ -329,8 +330,8 @@ func TestKeysAndFingerprints(t *testing.T) {
 	}
 }
 
-// Wherever a copy broke off, it is refused; a line of the first release, which has no end
-// mark, at least where a part of it is incomplete.
+// A truncated capability is refused wherever it was cut. A capability from the first release has no
+// end mark, so it is refused only if the cut leaves one of its parts incomplete.
 func TestLostEndIsTold(t *testing.T) {
 	key := "AGE-SECRET-KEY-1" + strings.Repeat("Q", 58)
 	c, err := exampleCapability(t).WithValues(ParamKey, key)

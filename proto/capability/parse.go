@@ -71,8 +71,8 @@ var errLostEnd = errors.New("its end is missing: copy the whole line again")
 
 const endMark = paramEnd + "="
 
-// lostEnd reports whether the end of the parameters is missing. Lines without end marks are checked
-// by the length of their last parameter.
+// lostEnd reports whether the query part of a capability was truncated. If the query has no end
+// marks, lostEnd checks whether its last parameter is too short.
 func lostEnd(query string) bool {
 	if query == "" || strings.HasPrefix(endMark+"&", query) {
 		return true
@@ -130,8 +130,8 @@ func checkAddress(addr string) error {
 	return nil
 }
 
-// splitAddress returns host and port. It checks a bracketed IPv6 address itself, and returns a
-// valid host instead of it.
+// splitAddress splits addr into host and port. It validates a bracketed IPv6 address itself and
+// returns the placeholder host "v6" for it, which passes the caller's host name check.
 func splitAddress(addr string) (host, port string, err error) {
 	if inner, ok := strings.CutPrefix(addr, "["); ok {
 		inner, port, ok = strings.Cut(inner, "]:")

@@ -24,7 +24,9 @@ var tokenEncoding = base64.RawURLEncoding.Strict()
 
 // Token is the secret of a capability.
 type Token struct {
-	secret *string // fmt, which reaches into unexported fields, follows no pointer to a string
+	// secret is a pointer so that it cannot be printed by accident. fmt prints unexported fields,
+	// but does not follow a pointer to a string.
+	secret *string
 }
 
 // NewToken makes a token from 256 random bits.
@@ -45,11 +47,11 @@ func ParseToken(text string) (Token, error) {
 	if err != nil || len(raw) != secretBytes || strings.ContainsAny(body, "\r\n") {
 		return Token{}, errors.New("parse token: it is cut off or mistyped")
 	}
-	text = strings.Clone(text) // do not keep the larger text in memory
+	text = strings.Clone(text) // do not keep the caller's whole string in memory
 	return Token{&text}, nil
 }
 
-// Reveal returns the secret text. Only the cluster may get it, never a log.
+// Reveal returns the secret text. Send it only to the cluster, and never log it.
 func (t Token) Reveal() string {
 	if t.secret == nil {
 		return ""

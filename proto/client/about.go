@@ -15,8 +15,8 @@ import (
 // aboutLevel is the feature level from which jobs have a name, and can be searched.
 const aboutLevel = 12
 
-// SupportsAbout reports whether the cluster keeps SubmitRequest.About. If it does not, Submit
-// refuses a request that has one.
+// SupportsAbout reports whether the cluster stores SubmitRequest.About. If the cluster does not,
+// Submit refuses requests that set About.
 func (c *Client) SupportsAbout(ctx context.Context) (bool, error) {
 	level, err := c.awaitLevel(ctx, aboutLevel, 0)
 	return level >= aboutLevel, err

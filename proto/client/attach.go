@@ -15,53 +15,61 @@ import (
 
 // Console is the local end of a remote process. Its functions may be nil.
 type Console struct {
-	// Stdin is read from when the process starts; nil: there is no input. A Read may still be blocked when
-	// the call has returned, and so may a Write if the context has ended.
+	// Stdin is read once the process starts; nil means no input. A Read of Stdin may still be
+	// blocked after Attach has returned. If the context has ended, so may a Write to Stdout or
+	// Stderr.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Resized        <-chan *pb.WindowSize // the new sizes of a terminal
-	Hangup         <-chan struct{}       // once closed, ends the process
-	// Interrupt ends a second process like Hangup, but with this signal: SIGINT, SIGQUIT or SIGTERM.
+	Hangup         <-chan struct{}       // closing it ends the process
+	// Interrupt ends a guest process (see AttachGuest) as Hangup does, but with the signal that is
+	// received from the channel: SIGINT, SIGQUIT or SIGTERM.
 	Interrupt <-chan syscall.Signal
-	// Hurry, once closed, gives a process that is being stopped no more time to clean up.
+	// Closing Hurry ends the grace period of a process that is being stopped.
 	Hurry <-chan struct{}
 
 	// Starting is called just before the process starts, with the checkout's path as the process sees it.
 	Starting func(checkout string)
-	// Edits is called just before Starting, for a job with Workspace.follows_edits. It gets the stream for pb.TreeEdit
-	// and pb.EditReceipt, whose calls fail once the process has ended.
+	// Edits is called just before Starting, for a job with Workspace.follows_edits. The stream
+	// carries pb.TreeEdit and pb.EditReceipt messages. Reads and writes fail once the process has
+	// ended.
 	Edits func(stream io.ReadWriter)
-	// Notice gets lines of weir's own for the user, in order with the output. They come from the worker.
+	// Notice is called with each message that weir's worker has for the user, in order with the
+	// process's output.
 	Notice func(line string)
 	// Suspended is called when a process on a terminal has stopped, as after Ctrl-Z, and its output has been
 	// written. The process goes on when Suspended returns.
 	Suspended func()
-	// Signalled is called when a process that is being stopped has got its signal. Workers of 0.4.0 do not say so.
+	// Signalled is called when a process that is being stopped has received its signal. Workers of
+	// release 0.4.0 do not report this.
 	Signalled func()
 	// Detached is called when the process has been out of reach for some seconds.
 	Detached func()
-	// Event gets the job's state, and then each change of it. Only Attach calls it.
+	// Event is called with the job's state, and again after each change. Attach calls it;
+	// AttachGuest does not.
 	Event func(*pb.JobEvent)
 }
 
 // ErrOutputCut means that a process has ended, and that the end of its output has not arrived.
 var ErrOutputCut = errors.New("the end of the command's output is missing")
 
-// Attach lets the command of a job with JobSpec.streams start, connects it to a console, and returns the
-// finished job. It continues if a node fails, or the network does for up to two minutes; a job whose client stays
-// away for longer is cancelled. The command runs once at most: if its attempt ends without a result after it
-// has started, Attach cancels the job and returns an error. With ErrOutputCut, the job is returned too.
+// Attach lets the command of a job with JobSpec.streams start, connects it to a console, and
+// returns the finished job. Attach survives the failure of a node, and network outages of up to two
+// minutes. If the client stays away for longer, the job is cancelled. The command runs at most
+// once: if its attempt ends without a result after the command has started, Attach cancels the job
+// and returns an error. With ErrOutputCut, the job is returned too.
 func (c *Client) Attach(ctx context.Context, submitted *pb.SubmitReply, local Console) (*pb.Job, error) {
 	job, err := c.attachToCommand(ctx, submitted, local)
 	if _, down := errors.AsType[*UnavailableError](err); job == nil && !down && ctx.Err() == nil {
-		// If this fails, the job ends when it has missed its client.
+		// Ignore errors: the job is also cancelled once its client has been away for too long.
 		_, _ = c.RetryFor(DefaultRetryFor).Jobs().Cancel(ctx, &pb.CancelRequest{Id: submitted.Job, Reason: Message(err)})
 	}
 	return job, err
 }
 
-// CancelAttached cancels a job that this client is attached to. On a slow line the request waits behind the job's
-// input, and the answer behind its output, so the call waits up to five minutes while bytes arrive. Otherwise it gives up within seconds.
+// CancelAttached cancels a job that this client is attached to. On a slow connection, the request
+// queues behind the job's input and the reply behind its output. So the call waits up to five
+// minutes as long as data keeps arriving. Otherwise it gives up within seconds.
 func (c *Client) CancelAttached(ctx context.Context, req *pb.CancelRequest) error {
 	if c.cancelBehindData(ctx, req) == nil {
 		return nil
@@ -163,7 +171,7 @@ func resultOfStarted(job *pb.Job, lease uint64, end *pb.ConsoleEnd) (*pb.Job, er
 
 func isSettled(j *pb.Job) bool { return j.State == pb.JobState_JOB_STATE_SETTLED }
 
-// runningLease returns 0 unless the job runs.
+// runningLease returns the lease of the job's current attempt, or 0 if the job is not running.
 func runningLease(j *pb.Job) uint64 {
 	if j.GetState() != pb.JobState_JOB_STATE_RUNNING || len(j.Attempts) == 0 {
 		return 0
@@ -171,8 +179,8 @@ func runningLease(j *pb.Job) uint64 {
 	return j.Attempts[len(j.Attempts)-1].Lease
 }
 
-// AttachGuest starts a second process in a running job, connects it to a console, and returns its outcome. It
-// continues as Attach does. With ErrOutputCut, the outcome is returned too.
+// AttachGuest starts a second process in a running job, connects it to a console, and returns its
+// outcome. It survives the same failures as Attach. With ErrOutputCut, the outcome is returned too.
 func (c *Client) AttachGuest(ctx context.Context, job *pb.Job, guest *pb.GuestProcess, local Console) (*pb.Outcome, error) {
 	lease := runningLease(job)
 	if lease == 0 {

@@ -16,7 +16,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A node that is cut off from the others keeps its connections, so only a new one leads elsewhere.
+// A node that is cut off from the cluster keeps its client connections. So the client must dial the
+// load balancer again to reach another node.
 func TestBalancerIsDialledAgainWhenItsNodeCannotAnswer(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	cutOff := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {

@@ -20,14 +20,14 @@ const (
 	bucketRetryInterval = 5 * time.Minute
 )
 
-// errPieceFailed is a failure that the next piece may not have.
+// errPieceFailed means that the bucket failed for this piece only, and may work for the next piece.
 var errPieceFailed = errors.New("the bucket has failed for one piece")
 
-// bucket transfers pieces with requests that a node has signed. Whoever has such a request's URL
-// can use it, so no error contains one.
+// bucket transfers pieces directly to and from S3, with requests that a node has presigned. Anyone
+// who has a presigned URL can use it, so errors never contain the URL.
 type bucket struct {
 	transport  *http.Transport // follows no redirects
-	open       context.Context // ends with the client
+	open       context.Context // cancelled when the client is closed
 	stop       context.CancelFunc
 	avoidUntil atomic.Pointer[time.Time]
 }
@@ -50,8 +50,8 @@ func (b *bucket) close() {
 	b.transport.CloseIdleConnections()
 }
 
-// tryBucket transfers a piece directly. If it reports neither success nor an error, a node must
-// relay the piece.
+// tryBucket transfers a piece directly to or from the S3 bucket. If it returns false and no error,
+// the caller must transfer the piece through a node.
 func (c *Client) tryBucket(ctx context.Context, req *pb.SignPieceRequest, transfer func(context.Context, *pb.SignedRequest, func()) error) (done bool, err error) {
 	b := c.pool.bucket
 	if until := b.avoidUntil.Load(); until != nil && time.Now().Before(*until) {
@@ -59,7 +59,7 @@ func (c *Client) tryBucket(ctx context.Context, req *pb.SignPieceRequest, transf
 	}
 	signed, err := c.Files().SignPiece(ctx, req)
 	if Refused(err) {
-		return false, nil // if the piece itself is refused, the relay says so too
+		return false, nil // Fall back to a node. If the piece itself is refused, that transfer reports it.
 	}
 	if err != nil {
 		return false, err
@@ -116,7 +116,7 @@ func (b *bucket) send(ctx context.Context, method string, signed *pb.SignedReque
 	for _, h := range signed.GetHeaders() {
 		req.Header.Add(h.Name, h.Value)
 	}
-	return b.transport.RoundTrip(req) // unlike http.Client, it does not put the URL into its errors
+	return b.transport.RoundTrip(req) // Unlike http.Client, RoundTrip does not put the URL into its errors.
 }
 
 func checkBucketStatus(code int) error {

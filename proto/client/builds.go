@@ -29,14 +29,14 @@ type BuildsOptions struct {
 	// pool and separately for urgent jobs. Further jobs wait in this program, where they
 	// cost the cluster nothing. Running jobs do not count. 0: DefaultInPipe.
 	InPipe int64
-	// RetryFor is how long Run retries whenever the cluster does not answer. Then Run
-	// returns an error, and its job may still be running. 0: until its context ends.
+	// RetryFor is how long Run retries each time the cluster stops answering. After that, Run
+	// returns an error, and its job may still be running. 0: retry until Run's context ends.
 	RetryFor time.Duration
 	// Patience is the old name of RetryFor. It counts only if RetryFor is 0.
 	//
 	// Deprecated: use RetryFor.
 	Patience time.Duration
-	// Registerer gets the metrics weir_client_builds_...; nil: none.
+	// Registerer, if not nil, is where the weir_client_builds_... metrics are registered.
 	Registerer prometheus.Registerer
 }
 
@@ -51,7 +51,7 @@ type Builds struct {
 	pipes map[limitKey]*semaphore.Weighted
 }
 
-// limitKey identifies jobs that share a limit.
+// limitKey identifies the jobs that share one InPipe limit.
 type limitKey struct {
 	pool   string
 	urgent bool
@@ -70,14 +70,15 @@ func NewBuilds(c *Client, o BuildsOptions) *Builds {
 }
 
 // Run submits a build, follows it to its end and returns the finished job. It first waits until
-// InPipe allows another job. Even if it retries, it creates only one job, and to gets every change
-// and every byte of the log once. A failed build is not an error.
+// InPipe allows another job. Even if Run retries, it creates only one job, and the Follower gets
+// every change and every byte of the log once. A failed build is not an error.
 //
 // If ctx ends first, Run asks the cluster to cancel the job and returns ctx's cause.
 //
-// Run does not change the request, which can be used for more builds. With a request key, it finds
-// the job of an earlier Run of the same build. If it cannot find out within an hour whether a
-// submit created a job, it fails with reason.TooOld, because a retry could create a second job.
+// Run does not change the request, which can be used for more builds. If the request has a request
+// key, Run finds the job of an earlier Run of the same build. If Run cannot find out within an hour
+// whether a submit created a job, it fails with reason.TooOld, because a retry could create a
+// second job.
 func (b *Builds) Run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*pb.Job, error) {
 	p := limitKey{req.Pool, req.Spec.GetUrgent()}
 	room := b.semaphoreFor(p)
@@ -102,7 +103,8 @@ func (b *Builds) Run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*
 	return job, err
 }
 
-// buildFollower follows a build, and makes room for the next one as soon as a worker has it.
+// buildFollower is a Follower that releases the build's place in the InPipe limit as soon as a
+// worker has started the build.
 type buildFollower struct {
 	Follower
 	leave func()
@@ -133,7 +135,8 @@ func (b *Builds) submitAndFollow(ctx context.Context, req *pb.SubmitRequest, to 
 		if ctx.Err() == nil {
 			return nil, err
 		}
-		// The job may exist: the same key finds it, or creates it so that it can be cancelled.
+		// The job may exist. Submitting again with the same key returns its id, or creates the job,
+		// so that it can be cancelled either way.
 		return nil, b.cancelAbandonedJob(ctx, func(ctx context.Context) (uint64, error) {
 			reply, err := b.client.Submit(ctx, req)
 			return reply.GetJob(), err
@@ -163,7 +166,8 @@ func (b *Builds) submitWithKey(ctx context.Context, req *pb.SubmitRequest) (*pb.
 	}
 }
 
-// cancelAbandonedJob cancels a job and returns why the caller gave up.
+// cancelAbandonedJob cancels the job that find returns, after ctx has ended. It returns ctx's
+// cause.
 func (b *Builds) cancelAbandonedJob(ctx context.Context, find func(context.Context) (uint64, error)) error {
 	canceling, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer stop()

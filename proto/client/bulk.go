@@ -11,22 +11,22 @@ import (
 // bulkChoiceInterval is how long pieces go to one node before the client chooses again.
 const bulkChoiceInterval = 30 * time.Second
 
-// bulkNodes are the connections for pieces. They are separate from the others, so that a transfer
-// delays no call and no log, and they go to the nearest node. A follower that is about as near is preferred,
-// because the leader has more to do.
+// bulkNodes holds the connections that carry bundle pieces. They are separate from the client's
+// other connections, so that a transfer delays no call and no log. Pieces go to the nearest node,
+// but a follower that is about as near is preferred, because the leader has more to do.
 type bulkNodes struct {
-	choosing sync.Mutex // pieces that start together share one choice
-	traffic  traffic    // of all of them
+	choosing sync.Mutex // concurrent transfers share one choice of node
+	traffic  traffic    // shared by all of these connections
 
 	mu      sync.Mutex
 	dialed  map[string]*node
 	current *node
 	chosen  time.Time
-	failed  []string // addresses, with the latest failure last
+	failed  []string // addresses of failed nodes, latest failure last
 	closed  bool
 }
 
-// readyBulkNode returns a connected node for pieces.
+// readyBulkNode returns a connected node through which to transfer pieces.
 func (p *pool) readyBulkNode(ctx context.Context) (*node, error) {
 	n, err := p.chooseBulkNode(ctx)
 	if err != nil {
@@ -74,14 +74,15 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		}
 		b.dialed[best.addr] = n
 	}
-	if current != nil { // all went well for a while, so the others get another chance
+	if current != nil { // The current node worked for a whole interval, so give the failed nodes another chance.
 		b.failed = nil
 	}
 	b.current, b.chosen = b.dialed[best.addr], time.Now()
 	return b.current, nil
 }
 
-// avoidBulkNode makes the next piece choose a node again, and this one last.
+// avoidBulkNode records that n has failed. The next transfer chooses a node again, with n as the
+// last choice.
 func (p *pool) avoidBulkNode(n *node) {
 	b := &p.bulk
 	b.mu.Lock()

@@ -42,7 +42,8 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 		return nil, err
 	}
 	record, missing := begun.GetBundle(), begun.GetMissing()
-	if record.GetCommitted() && len(missing) == 0 { // a committed source may have lost pieces
+	if record.GetCommitted() && len(missing) == 0 {
+		// Check missing too: a committed source bundle may have lost pieces.
 		return record, nil
 	}
 	for range maxUploadRounds {
@@ -61,7 +62,8 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 	return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs", len(missing), maxUploadRounds)
 }
 
-// beginUpload asks for the cluster's feature level only after a refusal, which saves a round trip.
+// beginUpload calls BeginUpload, with the pieces inline if the upload is small. It checks the
+// cluster's feature level only after a refusal, which saves a round trip.
 func (c *Client) beginUpload(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed) (*pb.BeginUploadReply, error) {
 	req = proto.CloneOf(req)
 	req.Manifest = packed.Manifest
@@ -113,7 +115,8 @@ func (c *Client) OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bu
 		return nil, nil, err
 	}
 	req = proto.CloneOf(req)
-	req.WithPieces = req.GetCacheName() == "" // a cache is often looked up and not read
+	// Do not ask for inline pieces of a cache, which is often looked up but not read.
+	req.WithPieces = req.GetCacheName() == ""
 	record, err := c.Files().FindBundle(ctx, req)
 	if err != nil {
 		return nil, nil, err
@@ -134,8 +137,8 @@ func (c *Client) OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bu
 	return reader, record, nil
 }
 
-// checkStoresFiles refuses a cluster that is too old for bundles. One that has granted a job with
-// files is not.
+// checkStoresFiles returns an error if the cluster is too old to store bundles. With a lease proof
+// no check is needed, because the cluster has already granted a job with files.
 func (c *Client) checkStoresFiles(ctx context.Context, proof *pb.LeaseProof) error {
 	if proof != nil {
 		return nil
@@ -164,7 +167,7 @@ type meteredPiece struct {
 	counted int64 // guarded by meter.mu
 }
 
-// open returns the piece from its start.
+// open returns a reader that starts at the beginning of the piece.
 func (p *meteredPiece) open() io.Reader { return io.NewSectionReader(p, 0, p.piece.Size()) }
 
 // ReadAt implements io.ReaderAt.

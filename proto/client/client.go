@@ -19,8 +19,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// DefaultRetryFor is how long a call retries while no node can answer it. Then the client asks the
-// nodes what is wrong. Both together take less than 5 s. On a congested line, a call gets up to 20 s more.
+// DefaultRetryFor is how long a call retries while no node can answer it. The client then asks the
+// nodes what is wrong. The retries and that survey take less than 5 s in total. On a congested
+// connection, a call gets up to 20 s more.
 const DefaultRetryFor = 3500 * time.Millisecond
 
 // DefaultPatience is DefaultRetryFor.
@@ -37,11 +38,13 @@ type Options struct {
 	Agent     string            // user agent, such as "weir/1.2"
 	Proxy     string            // an HTTP proxy for all connections, as http://[USER:PASSWORD@]HOST:PORT; "": none for nodes, and HTTPS_PROXY for an S3 bucket
 
-	// A client with a capability learns the cluster's members, and uses them when it reaches no
-	// address of the capability.
-	FixedAddresses bool                 // use only the capability's addresses, as for a question to one node
-	Remember       func(addrs []string) // called when the members that the capability lacks have changed; may be nil
-	Remembered     []string             // what Remember got last, in an earlier run of the program
+	// Unless FixedAddresses is set, a client with a capability learns the addresses of the
+	// cluster's members, and uses them when no address in the capability answers.
+	FixedAddresses bool // use only the capability's addresses, e.g. to query one specific node
+	// Remember, if not nil, is called with the member addresses that are not in the capability,
+	// whenever that list changes. The caller can save them for Remembered.
+	Remember   func(addrs []string)
+	Remembered []string // the last list given to Remember in an earlier run
 
 	// Patience is the old name of RetryFor. It counts only if RetryFor is 0.
 	//
@@ -96,7 +99,7 @@ func newClient(addrs []string, creds credentials.TransportCredentials, md metada
 	return &Client{pool: p, retryFor: cmp.Or(o.RetryFor, o.Patience, DefaultRetryFor), notices: &notices{tell: o.Notice, behind: o.Behind}, begun: time.Now()}, nil
 }
 
-// RetryFor returns a client that shares the connections and retries for this long.
+// RetryFor returns a client that shares c's connections and retries each call for up to d.
 func (c *Client) RetryFor(d time.Duration) *Client {
 	return &Client{pool: c.pool, retryFor: d, notices: c.notices, begun: c.begun}
 }
@@ -143,14 +146,14 @@ func (c *Client) invokeWithRetries(ctx context.Context, method string, args, rep
 	for {
 		err := c.invokeOnce(t, method, args, reply, opts, repeat, timeout)
 		late := status.Code(err) == codes.DeadlineExceeded
-		// A node that knows the deadline may report that it has passed before this client notices
-		// it.
+		// The deadline is sent to the node, which may report that it has passed before this client
+		// notices.
 		over := late && (t.ctx.Err() != nil || (!repeat && Reason(err) == ""))
 		if err == nil || (!over && !isRetryable(repeat, err)) {
 			return err
 		}
 		if repeat && t.last != nil && (over || (t.isNearDeadline() && Reason(t.last) == reason.StoreBroken)) {
-			err = t.last // it says more than that the time is over
+			err = t.last // the previous error says more than a timeout does
 		}
 		if over || !t.pauseForRetry(err) {
 			return before.annotateError(c.explainUnavailable(ctx, err))
@@ -173,7 +176,9 @@ func (c *Client) invokeOnce(t *retryState, method string, args, reply any, opts 
 	timeout += delaysPerStep * t.line.recentDelay()
 	ctx, end := context.WithCancelCause(t.ctx)
 	defer end(nil)
-	if repeat { // not a deadline, because the node would then stop waiting for a leader too early
+	if repeat {
+		// Use a timer, not a context deadline. The node would see a deadline and stop waiting for a
+		// leader too early.
 		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
 	}
 	var header metadata.MD

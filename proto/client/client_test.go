@@ -107,7 +107,8 @@ func TestRetryAsksBusyLeaderAgain(t *testing.T) {
 	}
 }
 
-// When it stays busy for as long as the client retries, that is the answer. The option's old name works too.
+// If the leader stays busy for as long as the client retries, the call fails with reason.Busy. The
+// test also covers Patience, the old name of RetryFor.
 func TestRetryWhenLeaderStaysBusy(t *testing.T) {
 	t.Parallel()
 	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
@@ -129,8 +130,8 @@ func TestUnknownOutcomeOfAnUnrepeatableCall(t *testing.T) {
 	}
 }
 
-// A node gives up at the call's deadline, a moment before the client does: that is no
-// answer.
+// A node gives up at the call's deadline, a moment before the client does. The client must treat
+// that timeout as no answer.
 func TestNodeTimeoutDoesNotCountAsAnswer(t *testing.T) {
 	a := &fakeNode{create: func() error { return status.Error(codes.DeadlineExceeded, "context deadline exceeded") }, status: candidateStatus}
 	_, err := newCluster(t, a).client(t, Options{}).Admin().CreatePool(t.Context(), &pb.CreatePoolRequest{})
@@ -236,8 +237,8 @@ func TestCancelledContextIsTheAnswer(t *testing.T) {
 // only if no submit with the old one can have succeeded.
 func TestBuildsWithAKeyThatHasBecomeTooOld(t *testing.T) {
 	for name, c := range map[string]struct {
-		before string         // why the submits before failed; "": there were none
-		key    *pb.RequestKey // of the caller
+		before string         // the reason why earlier submits failed; "": there were none
+		key    *pb.RequestKey // the request key that the caller supplies
 		anew   bool
 	}{
 		"no leader":              {before: reason.NoLeader, anew: true},
@@ -255,7 +256,8 @@ func TestBuildsWithAKeyThatHasBecomeTooOld(t *testing.T) {
 				case r.Key.Id == keys[0]:
 					return nil, refusalStatus(codes.FailedPrecondition, reason.TooOld)
 				}
-				return nil, refusalStatus(codes.ResourceExhausted, reason.Full) // this one was considered
+				// the cluster accepted this submit's key
+				return nil, refusalStatus(codes.ResourceExhausted, reason.Full)
 			}}
 			builds := NewBuilds(newCluster(t, a).client(t, Options{}), BuildsOptions{})
 			_, err := builds.Run(t.Context(), &pb.SubmitRequest{Pool: "p", Key: c.key}, nil)
@@ -270,7 +272,7 @@ func TestBuildsWithAKeyThatHasBecomeTooOld(t *testing.T) {
 	}
 }
 
-// A cluster may have several pools of as many workers as a pool can have.
+// Listing workers must work for a cluster with several pools of the maximum size.
 func TestListOfAllWorkersArrives(t *testing.T) {
 	n := &fakeNode{}
 	for i := range 50_000 {

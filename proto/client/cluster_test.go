@@ -31,8 +31,8 @@ func (f *silentFollower) Log(d *pb.LogData) error {
 	return nil
 }
 
-// With more builds than the pipe holds, all finish with their logs despite the leader's death, and no more
-// than the pipe's size ever wait in the cluster.
+// More builds are run than InPipe allows. All finish with their logs although the leader dies, and
+// no more than InPipe jobs ever wait in the cluster.
 func TestBuildsThroughAPipe(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Options{})
 	builds := clustertest.NewBuilds()
@@ -112,7 +112,8 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 		case <-time.After(clustertest.Timeout):
 			t.Fatal("a submit without a leader says nothing of it")
 		}
-		if strings.Contains(heard, "a node does not answer") { // what each node says on a crowded machine is another matter
+		if strings.Contains(heard, "a node does not answer") {
+			// The status of each node is not checked, because it varies on a busy machine.
 			t.Errorf("of a submit without a leader: %s", heard)
 		}
 	}
@@ -131,7 +132,7 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 	}
 }
 
-// Running builds free their places in the pipe: its size does not limit how many run at a time.
+// Running builds do not count towards InPipe, so InPipe does not limit how many run at a time.
 func TestRunningBuildsLeaveThePipe(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Options{})
 	builds := clustertest.NewBuilds()
@@ -166,7 +167,7 @@ func count(t *testing.T, cl *client.Client, most *atomic.Int64) {
 	}
 }
 
-// eventually does something once, at the first event.
+// eventually is a Follower that calls do for the events of an unfinished job.
 type eventually struct {
 	client.Follower
 	do func()
@@ -179,8 +180,8 @@ func (e eventually) Event(ev *pb.JobEvent) error {
 	return e.Follower.Event(ev)
 }
 
-// A caller that gives up leaves no job behind, whether it waits, runs or is not
-// submitted yet.
+// Cancelling the context leaves no job behind, whether the job is queued, running or not yet
+// submitted.
 func TestBuildsAreCancelledByTheirContext(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Options{})
 	builds := clustertest.NewBuilds()

@@ -23,9 +23,11 @@ const (
 )
 
 const (
-	// connectTimeout is short, since a new try gets through sooner than the repeat of a lost packet.
+	// connectTimeout limits the TCP connect. It is short because a new attempt gets through sooner
+	// than TCP retransmits a lost packet.
 	connectTimeout = 2 * time.Second
-	// handshakeTimeout is for all that follows, which takes seconds beside a transfer on a slow line.
+	// handshakeTimeout limits the handshakes after the TCP connect. They can take seconds if a
+	// transfer is filling a slow link.
 	handshakeTimeout = 10 * time.Second
 )
 
@@ -48,7 +50,7 @@ func (l *lastError) get() error {
 	return l.err
 }
 
-// dialAndRecord makes the TCP connection.
+// dialAndRecord opens a TCP connection to addr, and records the error if that fails.
 func (l *lastError) dialAndRecord(ctx context.Context, d dial.Dialer, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout+d.ExtraTime())
 	defer cancel()
@@ -56,14 +58,15 @@ func (l *lastError) dialAndRecord(ctx context.Context, d dial.Dialer, addr strin
 	if err != nil {
 		cause := err
 		if op, ok := errors.AsType[*net.OpError](err); ok && d.Proxy == nil {
-			cause = op.Err // the caller names the address too
+			cause = op.Err // drop the address, which the caller adds itself
 		}
 		l.set(cause)
 	}
 	return conn, err
 }
 
-// nodeCredentials wrap the TLS handshake. They record its errors, and prepare the connection for a slow line.
+// nodeCredentials wraps the TLS handshake with a node. It records the handshake's error and
+// duration, and wraps the connection so that a slow link can be told from a dead link.
 type nodeCredentials struct {
 	credentials.TransportCredentials
 	node *node

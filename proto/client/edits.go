@@ -8,14 +8,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// prepareEdits sets p.connectEdits, which opens the second console of a job that follows edits, and hands it to
-// the caller. That console lasts as long as ctx.
+// prepareEdits sets p.connectEdits, which opens a second console for live edits and passes it to
+// Console.Edits. The second console lasts as long as ctx.
 func (p *remoteProcess) prepareEdits(ctx context.Context) {
 	if p.local.Edits == nil {
 		p.connectEdits = func() {}
 		return
 	}
-	// The command's console begins this id, and has its line in the audit.
+	// Set Resume because the command's console has already started this id and written the audit
+	// record.
 	request := &pb.AttachRequest{Job: p.request.Job, Lease: p.request.Lease, Id: p.request.Id, Resume: true, Edits: true}
 	edits := &remoteProcess{client: p.client, request: request, endpoint: console.New()}
 	isReady := make(chan struct{})
@@ -36,7 +37,7 @@ func (p *remoteProcess) prepareEdits(ctx context.Context) {
 	})
 }
 
-// editStream is the data of a console in both directions.
+// editStream is an io.ReadWriter over the data frames of a console.
 type editStream struct {
 	io.Writer
 	from *console.Endpoint

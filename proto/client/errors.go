@@ -22,7 +22,7 @@ func Reason(err error) string {
 	return ""
 }
 
-// Message returns the text of err for people, without gRPC's wrapping.
+// Message returns the text of err for a user, without gRPC's wrapping.
 func Message(err error) string {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
 		return down.Error()

@@ -10,10 +10,11 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Events calls each with the cluster's events, in order and each event once. If a node
-// fails, it continues with another. It starts at req.From and req.Skip and advances both
-// after each batch, so that another call can resume there. A batch without events only
-// reports progress. Events fails with reason.Expired once no node keeps the requested events.
+// Events calls the function each with batches of the cluster's events, in order and without
+// duplicates. If a node fails, Events continues with another node. It starts at req.From and
+// req.Skip and advances both after each batch, so that a later call can resume there. A batch
+// without events only reports progress. Events fails with reason.Expired once no node keeps the
+// requested events.
 func (c *Client) Events(ctx context.Context, req *pb.WatchEventsRequest, each func(*pb.Events) error) error {
 	forgetful := 0 // nodes that did not have the next events
 	for {
@@ -41,7 +42,8 @@ func (c *Client) streamEvents(ctx context.Context, req *pb.WatchEventsRequest, e
 			if err != nil {
 				return err
 			}
-			if !first || len(batch.Events) > 0 { // any node can report its own progress
+			if !first || len(batch.Events) > 0 {
+				// An empty first batch does not show that the cluster works: any node can send it.
 				alive()
 			}
 			*forgetful = 0

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A working tree is built, and the program that the build has made comes back.
+// This example builds a working tree and downloads the resulting program.
 func ExampleClient_UploadDir() {
 	var weir *client.Client // from client.New, with a submit capability
 	ctx := context.Background()

@@ -15,8 +15,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// A build is submitted, followed through whatever happens to the cluster, and
-// its log printed.
+// This example submits a build and prints its log. Follow keeps going when nodes fail.
 func ExampleClient_Follow() {
 	weir, stop := exampleCluster() // in your program: client.New with a submit capability
 	defer stop()
@@ -39,13 +38,13 @@ func ExampleClient_Follow() {
 	// job 1 OUTCOME_SUCCEEDED
 }
 
-// A program with many builds keeps a bound on those in the cluster, and needs
-// one call for each.
+// A program with many builds calls Run once for each. Builds limits how many of them wait in the
+// cluster.
 func ExampleBuilds_Run() {
 	weir, stop := exampleCluster()
 	defer stop()
 	builds := client.NewBuilds(weir, client.BuildsOptions{InPipe: 50})
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // its end cancels the build
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // The build is cancelled when ctx ends.
 	defer cancel()
 	job, err := builds.Run(ctx, &pb.SubmitRequest{Pool: "linux", Spec: clustertest.Job("fail", "7")}, printer{})
 	if err != nil {
@@ -70,7 +69,7 @@ func (printer) Log(d *pb.LogData) error {
 	return err
 }
 
-// exampleCluster starts three nodes and a worker, and returns a client of theirs.
+// exampleCluster starts three nodes and a worker, and returns a client for that cluster.
 func exampleCluster() (weir *client.Client, stop func()) {
 	t := &exampleTB{}
 	c := clustertest.Start(t, clustertest.Options{})
@@ -78,7 +77,8 @@ func exampleCluster() (weir *client.Client, stop func()) {
 	return c.Client(c.NewClient("ci", "linux")), t.end
 }
 
-// exampleTB is what a cluster needs of a test, for examples, which have none.
+// exampleTB is a minimal testing.TB. The test cluster needs a testing.TB, and examples do not get
+// one.
 type exampleTB struct {
 	testing.TB
 	cleanups []func()

@@ -39,7 +39,7 @@ type NodeReport struct {
 // Unwrap returns the error of the last try.
 func (e *UnavailableError) Unwrap() error { return e.Cause }
 
-// Error has one line for each node, and ends with the next step.
+// Error returns the cause, one line for each node, and advice on what to do next.
 func (e *UnavailableError) Error() string {
 	return "the cluster did not answer: " + e.headline() + e.describeNodes()
 }
@@ -63,7 +63,8 @@ func (e *UnavailableError) headline() string {
 	return text
 }
 
-// withoutClaim removes claims that are true only of the last try.
+// withoutClaim removes "nothing was changed" from a message, for cases where that is true only of
+// the last try.
 var withoutClaim = strings.NewReplacer("; nothing was changed", "", ", nothing was changed", "")
 
 // stripNothingChanged removes "nothing was changed" from an error about a job that exists. After a submit, it
@@ -75,8 +76,8 @@ func stripNothingChanged(err error) error {
 	return err
 }
 
-// knowsMore reports whether the node that found no leader has reached nodes that this client has
-// not. Then its message is worth printing in full.
+// knowsMore reports whether the node that answered "no leader" has reached nodes that this client
+// could not reach. If so, that node's message is worth printing in full.
 func (e *UnavailableError) knowsMore() bool {
 	said := Message(e.Cause)
 	return slices.ContainsFunc(e.Nodes, func(n NodeReport) bool {
@@ -138,7 +139,9 @@ func (e *UnavailableError) suggestRemedy() string {
 	if empty > 0 {
 		text += " An empty node has no vote: restore the data directories of those that are empty."
 	}
-	if slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Status != nil }) { // otherwise no node can check a capability
+	if slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Status != nil }) {
+		// Suggest --stale only if some node has reported its status. Otherwise no node can check a
+		// capability.
 		text += " Reads with --stale show what a node knows meanwhile. If the data of most nodes is permanently lost, the last resort is 'weir server recover'."
 	}
 	return text
@@ -155,8 +158,8 @@ func (e *UnavailableError) nodesWithFailingDisks() string {
 	return strings.Join(names, ", ")
 }
 
-// leaderName returns the name of the leader, or "" if there is none. A node that has heard from the
-// leader just now may name it, because this client may not know all nodes.
+// leaderName returns the name of the leader, or "" if there is none. It also accepts the word of a
+// follower that has just heard from the leader, because this client may not know all nodes.
 func (e *UnavailableError) leaderName() string {
 	name := ""
 	for _, r := range e.Nodes {
@@ -208,8 +211,8 @@ func (e *UnavailableError) countVoters() voterCount {
 	return v
 }
 
-// isEmptyNode reports whether the node waits for a cluster, or to be let into one. Such a node cannot
-// check capabilities, and says so.
+// isEmptyNode reports whether the node is still waiting to form or join a cluster. An empty node
+// cannot check capabilities, so it may answer with reason.Empty.
 func (n NodeReport) isEmptyNode() bool {
 	if s := n.Status; s != nil {
 		return s.State == "joining" || s.State == "waiting"
@@ -250,12 +253,13 @@ func (n NodeReport) statusLine() string {
 	return line
 }
 
-// explainUnavailable asks all addresses for their status at the same time.
+// explainUnavailable returns the error for a call that has given up. It queries all nodes
+// concurrently, and returns an *UnavailableError with their reports.
 func (c *Client) explainUnavailable(ctx context.Context, cause error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if isTemporaryRefusal(cause) { // it has a leader, whose answer says what is wrong
+	if isTemporaryRefusal(cause) { // There is a leader, and its answer already says what is wrong.
 		return cause
 	}
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
@@ -263,7 +267,8 @@ func (c *Client) explainUnavailable(ctx context.Context, cause error) error {
 	return &UnavailableError{Cause: cause, Nodes: c.pool.surveyNodes(ctx)}
 }
 
-// retriesLong reports whether calls retry for so long that the user should hear why.
+// retriesLong reports whether calls retry for so long that the user should get notices about the
+// delay.
 func (c *Client) retriesLong() bool {
 	return c.retryFor > DefaultRetryFor+explainTimeout && c.notices.tell != nil
 }

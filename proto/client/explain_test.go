@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Each node's status is reported once, by whichever side reached more nodes.
+// The error lists each node's status only once. The list comes from the client or from the
+// answering node, whichever reached more nodes.
 func TestUnavailableTellsOnce(t *testing.T) {
 	const survey = "no leader, nothing was changed: node n3 answers (candidate); node n1 (h1:7) "
 	reached := NodeReport{Address: "h3:7", Status: &pb.NodeStatus{Name: "n3", State: "candidate", Term: 4, Why: "no majority"}}
@@ -36,8 +37,8 @@ func TestUnavailableTellsOnce(t *testing.T) {
 	}
 }
 
-// A node without a leader has changed nothing. Another one that was asked before it may
-// have.
+// The error must not say "nothing was changed" if an earlier try, on another node, may have changed
+// something.
 func TestEarlierTryMayHaveChangedSomething(t *testing.T) {
 	errs := []error{refusalStatus(codes.Unavailable, reason.UnknownOutcome), refusalThatSays("no leader, nothing was changed: node n1 answers")}
 	a := &fakeNode{status: candidateStatus, submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {

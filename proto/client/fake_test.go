@@ -21,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// fakeNode is a node whose answers a test gives.
+// fakeNode is a node whose answers are supplied by the test.
 type fakeNode struct {
 	pb.UnimplementedJobServiceServer
 	pb.UnimplementedMembershipServer
@@ -36,7 +36,7 @@ type fakeNode struct {
 	members func() []*pb.Member
 	workers []*pb.Worker
 
-	roundTrip time.Duration // for placedClient
+	roundTrip time.Duration // simulated latency, used by placedClient
 }
 
 func (n *fakeNode) Submit(_ context.Context, r *pb.SubmitRequest) (*pb.SubmitReply, error) {
@@ -51,7 +51,8 @@ func (n *fakeNode) ReadLog(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) 
 	return n.readLog(r, s)
 }
 
-// Silent streams also call Status, and on a busy machine any stream may be silent.
+// Status answers as a leader by default. Every test needs that: the client calls Status when a
+// stream is silent, and on a busy machine any stream may be silent.
 func (n *fakeNode) Status(context.Context, *pb.StatusRequest) (*pb.NodeStatus, error) {
 	if n.status == nil {
 		return &pb.NodeStatus{State: "leader"}, nil
@@ -80,7 +81,7 @@ func (a fakeAdmin) ListWorkers(context.Context, *pb.ListWorkersRequest) (*pb.Lis
 	return &pb.ListWorkersReply{Workers: a.node.workers}, nil
 }
 
-// cluster is fake nodes behind one CA.
+// cluster is a set of fake nodes whose certificates come from one CA.
 type cluster struct {
 	ca    *mtls.Authority
 	host  string // a name that all nodes have
@@ -160,11 +161,12 @@ func (c *cluster) client(t *testing.T, o Options) *Client {
 	if c.memory != nil {
 		cl.pool.dialer.Connect = c.memory.Dial
 	}
-	cl.pool.current, cl.pool.headStart = 0, dialTimeout // tests say what the first node does, and the next
+	// Try the nodes in order, because tests rely on which node is first.
+	cl.pool.current, cl.pool.headStart = 0, dialTimeout
 	return cl
 }
 
-// refusalStatus is a status as nodes make it.
+// refusalStatus returns a gRPC error with a reason attached, as real nodes do.
 func refusalStatus(code codes.Code, why string) error {
 	s, err := status.New(code, "refused: "+why).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
 	if err != nil {

@@ -18,7 +18,8 @@ import (
 const (
 	// oldestLevel is the feature level of the first release.
 	oldestLevel = 6
-	// The leader raises the feature level a moment after the last member has started.
+	// featureLevelTimeout is how long to wait for the cluster's feature level to rise. The leader
+	// raises it a moment after the last member has started.
 	featureLevelTimeout = 3 * time.Second
 	levelPollInterval   = 100 * time.Millisecond
 )
@@ -30,7 +31,8 @@ func (c *Client) Unsupported(ctx context.Context, wanted jobkind.Features) (jobk
 	return c.awaitFeatures(ctx, wanted, 0)
 }
 
-// checkSubmit refuses a request of which the cluster would ignore a part.
+// checkSubmit refuses a request if the cluster is too old for a part of it, and would ignore that
+// part.
 func (c *Client) checkSubmit(ctx context.Context, req *pb.SubmitRequest) error {
 	if err := c.checkFeatures(ctx, req.GetSpec()); err != nil {
 		return err
@@ -50,7 +52,8 @@ func (c *Client) checkFeatures(ctx context.Context, spec *pb.JobSpec) error {
 		lacking, lacking.Level()))
 }
 
-// newRefusal returns an error like that of a node, for a call that the client refuses in its place.
+// newRefusal returns an error in the format of a node's refusal, for a call that the client refuses
+// locally.
 func newRefusal(code codes.Code, why, message string) error {
 	refusal, err := status.New(code, message).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
 	if err != nil {
@@ -68,9 +71,9 @@ func (c *Client) awaitFeatures(ctx context.Context, wanted jobkind.Features, wai
 	return wanted.Above(level), nil
 }
 
-// awaitLevel returns the cluster's feature level. If the node that answers has the wanted level, it
-// gives the cluster up to wait to agree on it. A node without a leader may not know the cluster's
-// level, so that counts as an outage.
+// awaitLevel returns the cluster's feature level. If the answering node supports the wanted level
+// but the cluster has not agreed on it yet, awaitLevel polls for up to wait. A node without a
+// leader may not know the cluster's level, so its answer is retried like an outage.
 func (c *Client) awaitLevel(ctx context.Context, wanted uint32, wait time.Duration) (uint32, error) {
 	if known := max(c.pool.level.Load(), oldestLevel); known >= wanted {
 		return known, nil

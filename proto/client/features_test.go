@@ -25,7 +25,7 @@ func TestSubmitChecksTheFeatureLevel(t *testing.T) {
 		return err
 	}
 
-	current.Store(&pb.NodeStatus{State: "leader", FeatureLevel: 6}) // the first release tells no agreed level
+	current.Store(&pb.NodeStatus{State: "leader", FeatureLevel: 6}) // The first release does not report AgreedLevel.
 	if err := submit(cl, &pb.JobSpec{Concurrency: &pb.Concurrency{Key: "k"}}); err != nil {
 		t.Errorf("a job that every release understands: %v", err)
 	}

@@ -16,28 +16,32 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// maxPackTries is how often a directory is packed while somebody changes its files.
+// maxPackTries is how many times packing a directory is tried if its files keep changing.
 const maxPackTries = 3
 
 // UploadOptions are the options of UploadDir. Each may be nil.
 type UploadOptions struct {
 	Include []string // patterns of files to send although git ignores them
-	// Selected gets the list of files before any of them is read. An error ends the upload.
+	// Selected is called with the list of files before any of them is read. An error ends the
+	// upload.
 	Selected func(*bundle.Selection) error
-	Packing  func(bytes, total int64) // of the files
-	Sending  func(bytes, total int64) // compressed
-	// Digested and Grown are as in bundle.PackOptions. A file may grow also without Grown.
+	Packing  func(bytes, total int64) // progress of packing, in uncompressed bytes
+	Sending  func(bytes, total int64) // progress of sending, in compressed bytes
+	// Digested and Grown are as in bundle.PackOptions, except that files may grow even if Grown is
+	// nil.
 	Digested func(name string, sum [sha256.Size]byte)
 	Grown    func(name string, size int64)
 }
 
-// UploadDir uploads a directory as the source of the job that req will submit: the files that git
-// tracks or would add, with uncommitted changes. It sets req.Spec.Upload to their digest, which is
-// the same for the same files, and req.UploadDetails, which has the order of their times. A job with
-// caches and no hint also gets a hint, from the directory's origin remote or its name. So call it
-// before sealing secrets.
+// UploadDir uploads a directory as the source of the job that req will submit. It sends the files
+// that git tracks or would add, with uncommitted changes. It sets req.Spec.Upload to their digest,
+// which is the same for the same files, and req.UploadDetails, which records the order of their
+// modification times. A job with caches and no cache hint also gets a hint, made from the
+// directory's origin remote or its name. UploadDir changes the spec, so call it before sealing
+// secrets.
 //
-// The files are packed into a scratch file in the user's cache directory, which does not outlast the call.
+// The files are packed into a scratch file in the user's cache directory, which is removed before
+// the call returns.
 func (c *Client) UploadDir(ctx context.Context, req *pb.SubmitRequest, dir string, o UploadOptions) error {
 	if req.GetSpec() == nil || req.Spec.Git != nil {
 		return errors.New("upload a directory: the request needs a spec without a repository")
@@ -113,8 +117,9 @@ func ExplainUploadError(err error, dir, pool string) error {
 		"upload %s: it is over pool %s's limit of %s; list in .gitignore what the build does not need, or ask an operator to raise %s", dir, pool, limit, flag))
 }
 
-// createScratchFile prefers the user's cache to the temporary directory, which is often in memory.
-// Where the system allows it, the file loses its name at once, so that even a crash leaves nothing.
+// createScratchFile creates a temporary file. It prefers the user's cache directory to the
+// temporary directory, which is often in memory. Where the system allows it, the file is unlinked
+// at once, so that even a crash leaves nothing behind.
 func createScratchFile() (file *os.File, remove func(), err error) {
 	cache, err := os.UserCacheDir()
 	if err == nil {
@@ -138,17 +143,16 @@ func createScratchFile() (file *os.File, remove func(), err error) {
 	}, nil
 }
 
-// OpenArtifacts returns a reader for the artifacts of a finished job, which can list them, open
-// one, or unpack them.
+// OpenArtifacts returns a reader that can list, open or unpack the artifacts of a finished job.
 func (c *Client) OpenArtifacts(ctx context.Context, job uint64) (*bundle.Reader, error) {
 	reader, _, err := c.OpenBundle(ctx, &pb.FindBundleRequest{By: &pb.FindBundleRequest_ArtifactsOf{ArtifactsOf: job}})
 	return reader, err
 }
 
-// DownloadArtifacts writes a finished job's artifacts into dir, which it makes if necessary: those
-// that match the patterns, or all. It replaces files with the same names, never writes outside dir,
-// and refuses artifacts that have a .git. The result lists the links that it has skipped because
-// they lead outside, and the patterns that match nothing.
+// DownloadArtifacts writes a finished job's artifacts into dir, which it creates if necessary. If
+// patterns are given, it writes only the artifacts that match. It replaces files with the same
+// names, never writes outside dir, and refuses artifacts that contain a .git. The result lists the
+// links that were skipped because they lead outside dir, and the patterns that match nothing.
 func (c *Client) DownloadArtifacts(ctx context.Context, job uint64, dir string, patterns ...string) (*bundle.Unpacked, error) {
 	reader, err := c.OpenArtifacts(ctx, job)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// logCompletionTimeout is how long Follow waits for the rest of the log after an attempt has ended, while
-// the cluster works. The cluster usually reports sooner what happened to it.
+// logCompletionTimeout is how long Follow waits for the rest of the log after an attempt has ended,
+// not counting cluster outages. The cluster usually reports sooner what happened to the log.
 const logCompletionTimeout = 15 * time.Second
 
 // errSilent means that the rest of a log has not arrived.
@@ -32,8 +32,8 @@ type Follower interface {
 }
 
 // Follow follows a job and its log to the end, and returns the finished job. If an attempt's worker
-// is lost, the follower gets as much of its log as the cluster has. It waits through an outage for
-// as long as the client retries, also after the job has ended.
+// is lost, the Follower gets as much of that attempt's log as the cluster has. Follow waits through
+// an outage for as long as the client retries, even after the job has ended.
 func (c *Client) Follow(ctx context.Context, req *pb.WatchRequest, to Follower) (*pb.Job, error) {
 	return c.followJob(ctx, req, to, logGracePeriod)
 }
@@ -64,8 +64,9 @@ type followState struct {
 	attempt uint32 // the attempt whose log is being read, or was read last
 }
 
-// storeLatestEvent keeps the newest event. It never waits, because the watch must notice a new leader even if
-// the follower is slow. Otherwise the cluster would think that the client has left.
+// storeLatestEvent replaces the pending event with e. It never blocks, because the watch must
+// reconnect to a new leader even if the Follower is slow. Otherwise the cluster would assume that
+// the client has left.
 func (f *followState) storeLatestEvent(e *pb.JobEvent) {
 	select {
 	case <-f.events:
@@ -95,7 +96,7 @@ func (f *followState) run(ctx context.Context) error {
 				return err
 			}
 		case d := <-f.data:
-			news := d.Note == "" // a note about a pause does not end the silence
+			news := d.Note == "" // a notice that the log is paused does not count as progress
 			if news {
 				reader.silence.pauseTimer()
 			}
@@ -122,8 +123,8 @@ func (f *followState) run(ctx context.Context) error {
 	}
 }
 
-// explainMissingLog tells the follower why the rest of a log is missing. Following continues, because the
-// job's outcome matters more.
+// explainMissingLog returns a message on why the rest of a log is missing, or "" if err has another
+// cause. With a message, following continues despite err, because the job's outcome matters more.
 func (f *followState) explainMissingLog(err error, r *logReader) string {
 	_, down := errors.AsType[*UnavailableError](err)
 	switch quiet := r.silence.totalDuration(); {
@@ -138,19 +139,20 @@ func (f *followState) explainMissingLog(err error, r *logReader) string {
 // logReader reads one attempt's log in its own goroutine.
 type logReader struct {
 	f        *followState
-	done     chan error // nil if it reads nothing
+	done     chan error // gets the read's result; nil while the reader is idle
 	cancel   context.CancelCauseFunc
-	ctx      context.Context // ends with cancel
-	grace    time.Duration   // longest silence, once the attempt has ended; 0: it runs
+	ctx      context.Context // cancelled by the cancel field
+	grace    time.Duration   // how long to wait for data once the attempt has ended; 0 until then
 	silence  silence
-	limiting sync.WaitGroup // limitSilence
+	limiting sync.WaitGroup // tracks the limitSilence goroutine
 }
 
 func newReader(f *followState) *logReader { return &logReader{f: f, cancel: func(error) {}} }
 
 func (r *logReader) isIdle() bool { return r.done == nil }
 
-// advanceAttempt starts reading the next attempt, or limits the silence of an attempt that has ended.
+// advanceAttempt starts reading the next attempt's log if the reader is idle. Otherwise, once the
+// current attempt has ended, it starts the timeout for the rest of that attempt's log.
 func (r *logReader) advanceAttempt(ctx context.Context) {
 	if r.f.job == nil {
 		return
@@ -190,7 +192,8 @@ func (r *logReader) limitSilence() {
 	}
 }
 
-// clusterAnswers reports whether there is a leader. A stream stays open for a while without one.
+// clusterAnswers reports whether the cluster has a leader. An open log stream does not prove that,
+// because streams stay open for a while after the leader is lost.
 func (r *logReader) clusterAnswers() bool {
 	ctx, cancel := context.WithTimeout(r.ctx, initialAnswerTimeout)
 	defer cancel()
@@ -205,7 +208,7 @@ func (r *logReader) startAttempt(ctx context.Context, attempt uint32) {
 	r.ctx = ctx
 	done := make(chan error, 1)
 	r.done = done
-	go func() { // ends when it is cancelled; stop waits for it
+	go func() { // The goroutine ends when ctx is cancelled, and logReader.stop waits for it.
 		err := r.f.client.tailLog(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt, silence: &r.silence},
 			func(d *pb.LogData) error { return sendOrCancel(ctx, r.f.data, d) })
 		switch {

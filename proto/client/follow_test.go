@@ -20,8 +20,8 @@ import (
 
 const settled = pb.JobState_JOB_STATE_SETTLED
 
-// brokenLog serves a log in small pieces, breaks off at random, and now and
-// then begins before the wanted byte, as a node that reads whole chunks may.
+// brokenLog serves a log in small pieces and fails at random. It sometimes starts before the
+// requested offset, as a node that reads whole chunks may do.
 func brokenLog(log []byte, rnd *rand.Rand, breaks *atomic.Int64) func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error {
 	return func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		at := max(r.Offset-int64(rnd.IntN(3)), 0)
@@ -74,7 +74,7 @@ func TestTailRefusesAGap(t *testing.T) {
 	}
 }
 
-// story is a follower that keeps everything.
+// story is a Follower that records all job states and log data.
 type story struct {
 	states []pb.JobState
 	log    bytes.Buffer
@@ -97,7 +97,7 @@ func TestFollowOverTwoAttempts(t *testing.T) {
 	logs := map[uint32]string{1: "first ", 2: "second"}
 	var told atomic.Int64
 	node := &fakeNode{
-		// Each stream tells two changes and breaks.
+		// Each stream sends two changes and then fails.
 		watch: func(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {
 			for range 2 {
 				i := min(int(told.Add(1))-1, len(jobs)-1)
@@ -132,13 +132,14 @@ func TestFollowEndsWhenTheWatchIsRefused(t *testing.T) {
 	}
 }
 
-// watchFinishedJob is a watch of a job that has ended.
+// watchFinishedJob is a Watch handler that reports a job as already finished.
 func watchFinishedJob(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {
 	ended := &pb.Attempt{Number: 1, Worker: "w1", Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}}
 	return s.Send(&pb.JobEvent{Job: &pb.Job{Id: 1, State: settled, Attempts: []*pb.Attempt{ended}, Outcome: ended.Outcome}})
 }
 
-// slowStory is slow to accept each piece, and keeps the last message.
+// slowStory is a story that pauses before it accepts log data. It also records why the log is
+// incomplete.
 type slowStory struct {
 	story
 	pause time.Duration
@@ -242,7 +243,7 @@ func TestFollowIsNotHeldUpByNotes(t *testing.T) {
 	}
 }
 
-// A log that is gone does not hide what became of its job.
+// Follow returns the job's outcome even if the log has expired.
 func TestFollowAJobWhoseLogIsGone(t *testing.T) {
 	t.Parallel()
 	node := &fakeNode{watch: watchFinishedJob, readLog: func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error {
@@ -266,8 +267,8 @@ func (s *stuck) Event(e *pb.JobEvent) error {
 	return s.story.Event(e)
 }
 
-// A follower whose output is stalled still connects to the next leader, which would otherwise assume that
-// it has left.
+// While the Follower is blocked, Follow still reconnects to the next leader. Otherwise that leader
+// would assume that the client has left.
 func TestStuckFollowerKeepsItsWatch(t *testing.T) {
 	came := make(chan struct{})
 	var streams atomic.Int64

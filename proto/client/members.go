@@ -14,29 +14,30 @@ import (
 const (
 	// memberRefreshInterval is how often a client asks for the members while it stays with one node.
 	memberRefreshInterval = 30 * time.Second
-	// closeRefreshTimeout is how long Close waits for members that the caller wants to remember.
+	// closeRefreshTimeout is how long Close waits for a running member refresh, if Options.Remember
+	// is set.
 	closeRefreshTimeout = 100 * time.Millisecond
 )
 
-// members are the nodes that the capability does not list. A client discovers them in the background,
-// and connects to them only when the capability's addresses are slow to answer.
+// members tracks the cluster's nodes that the capability does not list. A client discovers them in
+// the background, and connects to them only when the capability's addresses are slow to answer.
 type members struct {
 	pool     *pool
 	every    time.Duration
 	remember func([]string) // may be nil
 	notices  *notices
-	ctx      context.Context // ends with the client
+	ctx      context.Context // cancelled when the client is closed
 	stop     context.CancelFunc
 	asking   sync.WaitGroup
 	learning sync.Mutex // keeps the calls of remember in order
 
 	mu     sync.Mutex
-	addrs  []string // in the order in which to use them
+	addrs  []string // member addresses, in order of preference
 	dialed map[string]*node
-	inUse  bool        // the last call went to one of them
-	asked  *node       // the node that was asked last
-	busy   bool        // it has not answered yet
-	next   *time.Timer // for the next question
+	inUse  bool        // the last call went to a node in addrs
+	asked  *node       // the node that was last asked for the members
+	busy   bool        // a ListMembers call is in flight
+	next   *time.Timer // starts the next refresh
 	closed bool
 }
 
@@ -55,7 +56,8 @@ func (m *members) unlistedAddresses(addrs []string) []string {
 	return addrs[:min(len(addrs), capability.MaxAddresses)]
 }
 
-// readyNode returns a connected node, preferring those in the capability. An error names only those.
+// readyNode returns a connected node, preferring the nodes in the capability. Its error mentions
+// only the capability's addresses.
 func (m *members) readyNode(ctx context.Context) (*node, error) {
 	m.mu.Lock()
 	inUse := m.inUse
@@ -115,23 +117,24 @@ func (m *members) scheduleRefresh(idleToo bool) {
 		m.asked = nil
 		m.closeFormer()
 		if idleToo && !m.closed {
-			m.scheduleRefresh(true) // in case no node is reached
+			m.scheduleRefresh(true) // keep refreshing even if no node is reached
 			m.asking.Go(func() { _, _ = m.readyNode(m.ctx) })
 		}
 	})
 }
 
-// closeFormer stops dialing addresses that members no longer have. The caller holds mu.
+// closeFormer closes the unconnected nodes whose addresses no longer belong to a member, so that
+// they are not dialed again. The caller holds mu.
 func (m *members) closeFormer() {
 	for addr, n := range m.dialed {
 		if !slices.Contains(m.addrs, addr) && !n.isConnected() {
-			_ = n.conn.Close() // it has no calls
+			_ = n.conn.Close() // no call is using this connection
 			delete(m.dialed, addr)
 		}
 	}
 }
 
-// replaceMembers replaces the members, unless the node knows none.
+// replaceMembers replaces the known member addresses with those in list. It ignores an empty list.
 func (m *members) replaceMembers(list []*pb.Member) {
 	var addrs []string
 	for _, member := range list {
@@ -178,12 +181,12 @@ func (m *members) deprioritizeNode(n *node) {
 	defer m.mu.Unlock()
 	if i := slices.Index(m.addrs, n.addr); i >= 0 {
 		m.addrs = append(slices.Delete(m.addrs, i, i+1), n.addr)
-		m.inUse = false // the other members must show that they answer
+		m.inUse = false // make the next call choose a node again
 	}
 }
 
-// extendSurvey learns from the reports of the capability's nodes. If none of these was reached, it adds
-// the members that answer.
+// extendSurvey updates the known members from the reports of the capability's nodes. If none of
+// those nodes was reached, it first adds the reports of the other members that answer.
 func (m *members) extendSurvey(ctx context.Context, reports []NodeReport) []NodeReport {
 	if !slices.ContainsFunc(m.pool.nodes, (*node).isConnected) {
 		more := m.pool.collectReports(ctx, m.memberNodes())
@@ -218,7 +221,8 @@ func (m *members) close() (err error) {
 	return err
 }
 
-// firstConnected returns the first node that is connected, or nil. It lets the others start connecting.
+// firstConnected returns the first node that is connected, or nil. It also starts connecting to the
+// nodes that are not connected.
 func firstConnected(nodes []*node) (first *node) {
 	for _, n := range nodes {
 		if !n.isConnected() {

@@ -14,12 +14,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// nodeAnsweringWithJob is a node that answers every submit with its number.
+// nodeAnsweringWithJob returns a node that answers every submit with the given job id.
 func nodeAnsweringWithJob(job uint64) *fakeNode {
 	return &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: job}, nil }}
 }
 
-// clientAt has a capability with these addresses.
+// clientAt returns a client whose capability lists addrs.
 func (c *cluster) clientAt(t *testing.T, o Options, addrs ...string) *Client {
 	t.Helper()
 	with, err := capability.New(capability.NewToken(), addrs, []mtls.Pin{mtls.Fingerprint(c.ca.Cert)})
@@ -71,7 +71,8 @@ func TestIdleClientLearnsOfANewMember(t *testing.T) {
 	}
 }
 
-// Addresses that never answer, as of machines that are switched off, take a second each.
+// Addresses that never answer, like those of machines that are switched off, cost a second each.
+// The client must still have time to try the other members.
 func TestSilentAddressesLeaveTimeForMembers(t *testing.T) {
 	t.Parallel()
 	var silent []string

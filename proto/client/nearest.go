@@ -10,21 +10,26 @@ import (
 	"time"
 )
 
-// A client finds the nearest node by racing them. On one site the first that it tries wins, and no other is dialed.
+// A client finds the nearest node by racing connections to the nodes. If all are on the client's
+// site, the first node tried wins, and no other node is dialed.
 const (
-	// nearRoundTrip is by how much a round trip may be longer than the shortest, and still be about as short.
+	// nearRoundTrip is the difference in round-trip time up to which two nodes count as equally
+	// near.
 	nearRoundTrip = 5 * time.Millisecond
-	// nearHandshake is how long a connection to a near node may take in all, with the work on both sides.
+	// nearHandshake is the longest that connecting to a near node may take, including the
+	// processing on both sides.
 	nearHandshake = 25 * time.Millisecond
-	// nearerTimeout is how long a node that the network shows to be nearer may be slower, as it is on a busy machine.
+	// nearerTimeout is how long to keep waiting for a node with a shorter network round trip after
+	// a farther node has answered. The nearer node may be slow because its machine is busy.
 	nearerTimeout = 300 * time.Millisecond
 	// reviewInterval is how often a client that calls a far node looks for a nearer one, and how long it
 	// avoids a node that has failed.
 	reviewInterval = 30 * time.Second
 )
 
-// connectNearest returns the first of some nodes that answers, or nil. It records why the others have failed.
-// The first node has a head start, so that clients spread over nodes that are about as near.
+// connectNearest dials the nodes and returns the nearest that answers, or nil. It stores connection
+// errors in failures. nodes[0] has a head start, so that clients spread over nodes that are about
+// equally near.
 func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync.Map) *node {
 	type result struct {
 		node *node
@@ -92,20 +97,21 @@ func hasNearerNode(nodes []*node, than *node) bool {
 	return slices.ContainsFunc(nodes, func(n *node) bool { return n.isNearerThan(than) })
 }
 
-// isNear reports whether the node's last connection was made as quickly as on one site, as far as it has come.
+// isNear reports whether the last connection to the node was as quick as connections within one
+// site. Steps that have not been measured yet count as quick.
 func (n *node) isNear() bool {
 	return time.Duration(n.dialTime.Load()) <= nearRoundTrip && time.Duration(n.handshakeTime.Load()) <= nearHandshake
 }
 
-// timedReport is a report with the round trip of its call.
+// timedReport is a NodeReport with the time that its Status call took.
 type timedReport struct {
 	NodeReport
 	node      *node
 	roundTrip time.Duration
 }
 
-// isAboutAsNear compares a node with the nearest one. The time of a call also depends on how
-// busy the node is, so zones and the time for dialing count too.
+// isAboutAsNear reports whether r's node is about as near as the nearest node. The time of a call
+// also depends on how busy the node is, so zones and dial times are compared too.
 func (r timedReport) isAboutAsNear(nearest timedReport) bool {
 	if zone := r.Status.GetZone(); zone != "" && zone == nearest.Status.GetZone() {
 		return true
@@ -113,9 +119,10 @@ func (r timedReport) isAboutAsNear(nearest timedReport) bool {
 	return r.roundTrip <= nearest.roundTrip+nearRoundTrip && !nearest.node.isNearerThan(r.node)
 }
 
-// findNearest asks all nodes at once. It returns the nearest that has a leader and has not failed, or a
-// preferred one that is about as near. Without any, it returns another node that answers, preferably one whose failure
-// is longest ago, or nil. failed has addresses, with the latest failure last.
+// findNearest queries all nodes concurrently. Of the nodes that have a leader and are not in
+// failed, it returns the nearest, or a preferred node that is about as near, with works set to
+// true. If there is no such node, it returns any node that answers, preferring the oldest failure,
+// or nil. failed lists addresses, with the latest failure last.
 func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred func(timedReport) bool) (_ *node, works bool) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -127,7 +134,7 @@ func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred fun
 	}
 	var working []timedReport
 	var fallback *node
-	var giveUp <-chan time.Time // nil until a node works
+	var giveUp <-chan time.Time // nil until a working node has answered
 	for pending := slices.Clone(p.nodes); len(pending) > 0; {
 		var r timedReport
 		select {
@@ -161,7 +168,8 @@ func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred fun
 	return fallback, false
 }
 
-// chooseAmong chooses among reports, which are in the order in which they have arrived.
+// chooseAmong returns the first preferred report that is about as near as the nearest, or else the
+// nearest. reports are in order of arrival.
 func chooseAmong(reports []timedReport, isPreferred func(timedReport) bool) timedReport {
 	nearest := reports[0]
 	for _, r := range reports {
@@ -193,8 +201,9 @@ func (p *pool) failedNodesLocked() []*node {
 	return failed
 }
 
-// reviewChoiceLocked looks for a nearer node in the background, if calls go to a far one and it is time. So a client
-// returns to its own site once that works again.
+// reviewChoiceLocked looks for a nearer node in the background, at most once per reviewInterval,
+// while calls go to a far node. This brings a client back to its own site once that site works
+// again.
 func (p *pool) reviewChoiceLocked() {
 	current := p.nodes[p.current]
 	if len(p.nodes) < 2 || current.isNear() || time.Now().Before(p.nextReview) || p.lifetime.Err() != nil {

@@ -14,7 +14,8 @@ import (
 
 const farRoundTrip = 30 * time.Millisecond
 
-// placedNode is a node at some distance. Its submits return its number as the job.
+// placedNode returns a node with the given round-trip time. It answers every submit with number as
+// the job id.
 func placedNode(number uint64, state string, roundTrip time.Duration) *fakeNode {
 	return &fakeNode{roundTrip: roundTrip, submit: acceptAsJob(number), status: func() (*pb.NodeStatus, error) {
 		time.Sleep(roundTrip)
@@ -22,7 +23,8 @@ func placedNode(number uint64, state string, roundTrip time.Duration) *fakeNode 
 	}}
 }
 
-// placedClient tries the first node first, and counts its connections.
+// placedClient returns a client that tries the first node first, and a counter of the client's
+// dials.
 func placedClient(t *testing.T, nodes ...*fakeNode) (*Client, *atomic.Int32) {
 	c, dials := newMemoryCluster(t, nodes...), new(atomic.Int32)
 	cl := c.client(t, Options{})

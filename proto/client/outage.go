@@ -11,15 +11,15 @@ import (
 const (
 	// leaderChangeTimeout is how long a change of leader may take before the client asks the nodes.
 	leaderChangeTimeout  = 2 * time.Second
-	outageCheckInterval  = 500 * time.Millisecond // how often to check for a doubt
-	outageSurveyInterval = 2 * time.Second        // how often to ask the nodes while there is one
+	outageCheckInterval  = 500 * time.Millisecond // how often to check for a suspected outage
+	outageSurveyInterval = 2 * time.Second        // how often to query the nodes during an outage
 )
 
 // outage is a time without a leader, as seen by all streams of a client.
 type outage struct {
 	mu       sync.Mutex
-	lookouts int       // number of lookouts; without one, outages are not tracked
-	since    time.Time // since when there may be no leader; zero: there is one
+	lookouts int       // running watchOutage calls; at 0, outages are not tracked
+	since    time.Time // start of the suspected outage; zero if there is none
 	look     time.Time // when to ask the nodes next
 	told     bool      // the user knows of the outage
 }
@@ -58,7 +58,8 @@ func (o *outage) suspectedDuration() time.Duration {
 	return time.Since(o.since)
 }
 
-// claimSurvey reports, to one caller at a time, that it is time to ask the nodes.
+// claimSurvey reports whether it is time to query the nodes, and when the suspected outage began.
+// Only one caller gets true in each interval.
 func (o *outage) claimSurvey() (since time.Time, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -69,7 +70,8 @@ func (o *outage) claimSurvey() (since time.Time, ok bool) {
 	return o.since, true
 }
 
-// markReported reports whether the user must be told about the outage.
+// markReported marks the outage as reported to the user. It returns true only the first time in
+// each outage.
 func (o *outage) markReported() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -78,7 +80,7 @@ func (o *outage) markReported() bool {
 	return first
 }
 
-// markEnded reports whether the user was told about the outage.
+// markEnded ends the outage, and reports whether the user had been told about it.
 func (o *outage) markEnded() (told bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -133,7 +135,8 @@ func (c *Client) checkForLeader(ctx context.Context, since time.Time) {
 	case ctx.Err() != nil:
 	case e.leaderName() != "":
 		c.noteRecovery()
-	case 2*v.up > v.all && time.Since(since) < DefaultRetryFor: // they are electing one
+	case 2*v.up > v.all && time.Since(since) < DefaultRetryFor:
+		// A majority is up, so an election is probably under way.
 	default:
 		c.notices.notifyIf("the cluster does not answer; waiting for it. The nodes say:"+e.describeNodes(), c.notices.outage.markReported)
 	}

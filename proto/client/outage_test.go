@@ -61,7 +61,8 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 				return s.Send(&pb.LogData{Attempt: 1, Complete: true})
 			},
 			status: func() (*pb.NodeStatus, error) {
-				if lines.count("The nodes say") > 0 && time.Since(lost) > 7*time.Second { // long enough to be told twice
+				if lines.count("The nodes say") > 0 && time.Since(lost) > 7*time.Second {
+					// Wait long enough for a duplicate notice to show up.
 					back.Store(true)
 					return &pb.NodeStatus{State: "leader"}, nil
 				}
@@ -125,7 +126,7 @@ func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
 			if lives == 1 {
 				return noLeader
 			}
-			for range 3 { // by then the client has also asked because of the first time
+			for range 3 { // Three queries include the one that the first failure caused.
 				<-asked
 			}
 			return s.Send(&pb.LogData{Attempt: 1, Complete: true})

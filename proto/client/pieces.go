@@ -21,8 +21,8 @@ const (
 	// network is only slow.
 	stallTimeout    = 15 * time.Second
 	maxStallTimeout = 4 * time.Minute
-	// minPieceTries is how often a piece is tried even if that takes longer than RetryFor, because
-	// a single try can.
+	// minPieceTries is the least number of tries for a piece, even if they take longer than
+	// RetryFor. A single try can already take that long.
 	minPieceTries = 3
 )
 
@@ -31,8 +31,9 @@ var errStalled = errors.New("the transfer has stalled")
 // transferFunc makes one try to transfer a piece. It calls advance whenever bytes have moved.
 type transferFunc func(ctx context.Context, advance func()) error
 
-// watchForStall runs a transfer, and ends it with errStalled when it makes no progress. On a slow line that
-// may take long, so it also waits for an end of the traffic, unless that is nil.
+// watchForStall runs a transfer, and cancels it with errStalled if it makes no progress for
+// timeout. On a slow link, progress may take longer. So if traffic is not nil, the timeout is
+// extended while data still arrives on the connection.
 func watchForStall(ctx context.Context, timeout time.Duration, traffic *traffic, transfer transferFunc) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -67,7 +68,7 @@ func (c *Client) putPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 				return fmt.Errorf("read the packed files: %w", err)
 			}
 			if stream.Send(&pb.PutPieceRequest{Ref: first, Data: chunk[:n]}) != nil {
-				break // CloseAndRecv says why
+				break // CloseAndRecv returns the actual error
 			}
 			left -= int64(n)
 			advance()
@@ -77,8 +78,9 @@ func (c *Client) putPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 	})
 }
 
-// getPiece fills data, which has the size of the piece. A node must see a damaged object, so that it can
-// be uploaded again.
+// getPiece downloads a piece into data, which has the size of the piece. If the bucket's object is
+// damaged, getPiece reads it again through a node. The node must see the damage so that the piece
+// can be uploaded again.
 func (c *Client) getPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, data, digest []byte) error {
 	if inBucket {
 		done, err := c.tryBucket(ctx, &pb.SignPieceRequest{Ref: ref}, func(ctx context.Context, signed *pb.SignedRequest, advance func()) error {
@@ -114,8 +116,8 @@ func (c *Client) getPiece(ctx context.Context, ref *pb.PieceRef, inBucket bool, 
 	})
 }
 
-// transferWithNode transfers a piece to or from any node. The time for retries begins with the
-// first failure.
+// transferWithNode transfers a piece to or from any node. The RetryFor period starts at the first
+// failure, not at the start of the transfer.
 func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Context, pb.FileServiceClient, func()) error) error {
 	timeout := stallTimeout
 	try := func() error {
@@ -130,7 +132,8 @@ func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Con
 			err = status.Errorf(codes.DeadlineExceeded, "the transfer with the node at %s has made no progress for %v", n.addr, timeout)
 			timeout = min(2*timeout, maxStallTimeout)
 		}
-		if isRetryable(true, err) || isNodeFault(err) { // also if it is busy: it may be cut off from the others
+		if isRetryable(true, err) || isNodeFault(err) {
+			// Avoid a node that answers "busy" too: it may be cut off from the other nodes.
 			c.pool.avoidBulkNode(n)
 		}
 		return err

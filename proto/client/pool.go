@@ -42,7 +42,8 @@ type node struct {
 	traffic *traffic
 	line    *slowLine
 
-	dialTime, handshakeTime atomic.Int64 // of the last connection, in nanoseconds; 0: none has come so far
+	// Durations of the last TCP connect and TLS handshake, in nanoseconds; 0 until measured.
+	dialTime, handshakeTime atomic.Int64
 }
 
 // pool has a connection to each address, and remembers which node answered last.
@@ -52,8 +53,8 @@ type pool struct {
 	creds    credentials.TransportCredentials
 	agent    string
 	dialer   dial.Dialer
-	addrs    []string      // of nodes
-	balanced bool          // nodes are load balancers
+	addrs    []string      // the addresses of nodes
+	balanced bool          // the addresses belong to load balancers
 	members  *members      // nil: the addresses are fixed
 	level    atomic.Uint32 // a feature level that the cluster has reached; it never goes down
 	bulk     bulkNodes
@@ -62,8 +63,8 @@ type pool struct {
 
 	releaseLookups func()
 
-	headStart   time.Duration   // of the node that is dialed first
-	lifetime    context.Context // ends when the pool is closed
+	headStart   time.Duration   // head start of the first node in connectNearest
+	lifetime    context.Context // cancelled when the pool is closed
 	endLifetime context.CancelFunc
 	reviewing   sync.WaitGroup
 
@@ -88,12 +89,12 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 	}
 	dialer.LearnNames(addrs...)
 	if len(p.nodes) > 0 {
-		p.current = rand.IntN(len(p.nodes)) // clients with the same addresses use different nodes
+		p.current = rand.IntN(len(p.nodes)) // spread clients with the same addresses over the nodes
 	}
 	return p, nil
 }
 
-// newNode does not connect yet.
+// newNode creates the node for an address, without connecting to it yet.
 func (p *pool) newNode(addr string, traffic *traffic) (*node, error) {
 	n := &node{addr: addr, err: new(lastError), traffic: traffic, line: &p.line}
 	options := []grpc.DialOption{
@@ -121,15 +122,15 @@ func (p *pool) newNode(addr string, traffic *traffic) (*node, error) {
 	return n, err
 }
 
-// awaitNames waits until a node can be dialed, or no name can be looked up. Only a process's first
-// calls wait, and that time does not count towards their retries.
+// awaitNames waits until a node's host name has been resolved, or all DNS lookups have failed. Only
+// a process's first calls wait, and that time does not count towards their retries.
 func (p *pool) awaitNames(ctx context.Context) {
 	p.dialer.AwaitNames(ctx, p.addrs...)
 }
 
 func (p *pool) close() error {
 	defer p.releaseLookups()
-	p.mu.Lock() // no review begins after this
+	p.mu.Lock() // Hold the lock so that reviewChoiceLocked starts no goroutine after this.
 	p.endLifetime()
 	p.mu.Unlock()
 	p.reviewing.Wait()
@@ -176,8 +177,9 @@ func (p *pool) readyNode(ctx context.Context) (*node, error) {
 	return p.chooseNode(ctx, nil)
 }
 
-// chooseNode returns the current node, or else the first that answers. It tries the nearest of the capability's nodes, then
-// those whose calls have failed, the latest failure last, and then the unlisted members. An error names only the capability's nodes.
+// chooseNode returns the current node if it is connected, or else the first node that answers. It
+// tries the nearest of the capability's nodes, then the nodes whose calls have failed, oldest
+// failure first, and then the unlisted members. Its error mentions only the capability's nodes.
 func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) {
 	if n := p.connectedCurrentNode(); n != nil {
 		return n, nil
@@ -209,13 +211,15 @@ func (p *pool) chooseNode(ctx context.Context, unlisted []*node) (*node, error) 
 	if i := slices.Index(p.nodes, found[winner]); i >= 0 {
 		p.current, p.hasFailed = i, false
 	}
-	if p.nextReview.IsZero() && len(failed) == 0 { // after a failure, a far node may have won by being connected already
+	if p.nextReview.IsZero() && len(failed) == 0 {
+		// Postpone the search for a nearer node only if no node has failed. After a failure, a far
+		// node may have won just because it was already connected.
 		p.nextReview = time.Now().Add(reviewInterval)
 	}
 	return found[winner], nil
 }
 
-// connectInOrder is like connectNearest, but the order of the nodes counts more than their distance.
+// connectInOrder is like connectNearest, but prefers earlier nodes in the list to nearer nodes.
 func (p *pool) connectInOrder(ctx context.Context, nodes []*node, failures *sync.Map) *node {
 	winner := dial.Race(ctx, len(nodes), usualRoundTrip+p.line.recentDelay(), func(ctx context.Context, i int) bool {
 		err := nodes[i].awaitAnswer(ctx)
@@ -241,7 +245,8 @@ func (p *pool) connectedCurrentNode() *node {
 
 func (n *node) isConnected() bool { return n.conn.GetState() == connectivity.Ready }
 
-// awaitAnswer waits until the node has answered. An open connection, which a firewall may have forgotten, races with a new one.
+// awaitAnswer waits until the node has answered. If a connection is already open, a probe on it
+// races with a new connection, because a firewall may have silently dropped the old connection.
 func (n *node) awaitAnswer(ctx context.Context) (err error) {
 	if !n.isConnected() {
 		return n.awaitConnection(ctx)
@@ -252,11 +257,11 @@ func (n *node) awaitAnswer(ctx context.Context) (err error) {
 		if i == 0 {
 			return dial.Probe(ctx, n.conn) == nil
 		}
-		if ctx.Err() == nil { // a probe that was cancelled says nothing against its connection
+		if ctx.Err() == nil { // a cancelled probe does not mean that the connection is dead
 			n.conn.Redial()
 		}
 		err = cmp.Or(ctx.Err(), n.awaitConnection(ctx))
-		cancel() // the probe has no timeout of its own
+		cancel() // stop the probe, which has no timeout of its own
 		return err == nil
 	})
 	if winner >= 0 {
@@ -265,7 +270,8 @@ func (n *node) awaitAnswer(ctx context.Context) (err error) {
 	return err
 }
 
-// awaitConnection waits until the connection is up, for up to dialTimeout unless the line is slow.
+// awaitConnection waits until the connection is up. It waits up to dialTimeout, or longer on a slow
+// link.
 func (n *node) awaitConnection(ctx context.Context) error {
 	ctx, cancel := n.line.withTimeout(ctx, dialTimeout, delaysPerStep)
 	defer cancel()

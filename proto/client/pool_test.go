@@ -17,7 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// forgettableConn loses all that is written to it once the firewall has restarted.
+// forgettableConn drops all writes once isForgotten returns true, like a connection through a
+// firewall that has restarted.
 type forgettableConn struct {
 	net.Conn
 	isForgotten func() bool
@@ -101,6 +102,6 @@ func TestFailedNodesAreTriedInTurn(t *testing.T) {
 		}
 		cl, _ := placedClient(t, near, placedNode(3, "follower", time.Hour), far)
 		checkCallGoesTo(t, cl.RetryFor(10*time.Second), 2)
-		time.Sleep(time.Second) // for the review of the nodes
+		time.Sleep(time.Second) // let the search for a nearer node finish
 	})
 }

@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// detachedNoticeDelay is longer than a change of leader takes.
+	// detachedNoticeDelay is how long a process is out of reach before Console.Detached is called.
+	// It is longer than a change of leader takes.
 	detachedNoticeDelay = 5 * time.Second
 	// maxReattachDelay is the longest pause between two tries to attach.
 	maxReattachDelay = 500 * time.Millisecond
@@ -31,7 +32,7 @@ type remoteProcess struct {
 	request  *pb.AttachRequest
 	local    Console
 	endpoint *console.Endpoint
-	fail     func(error) // ends the whole call
+	fail     func(error) // ends Attach or AttachGuest with an error
 
 	stop         func()
 	connectEdits func() // called when the process is ready
@@ -39,7 +40,7 @@ type remoteProcess struct {
 	disconnected chan struct{} // closed when no more frames can come
 	shown        chan struct{} // closed when all frames have been passed on
 
-	// These may be read once shown is closed.
+	// hasStarted and end may be read only after shown is closed.
 	hasStarted bool
 	end        *pb.ConsoleEnd
 }
@@ -61,7 +62,7 @@ func (c *Client) connectProcess(ctx context.Context, request *pb.AttachRequest, 
 	})
 	p.helpers.Go(func() { p.passControl(connected) })
 	p.prepareEdits(connected)
-	go func() { // disconnect waits for it, unless a Write blocks
+	go func() { // disconnect waits for this goroutine, but gives up if ctx ends while a Write blocks.
 		defer close(p.shown)
 		if err := p.showFrames(ctx, connected); err != nil {
 			fail(err)
@@ -81,8 +82,8 @@ func (p *remoteProcess) disconnect(ctx context.Context) {
 	}
 }
 
-// stayAttached opens one stream after another. It returns nil when ctx or the lease ends, or the worker
-// has nothing more to send.
+// stayAttached opens a stream to the process, and opens a new stream whenever it breaks. It returns
+// nil when ctx or the lease ends, or the worker has nothing more to send.
 func (p *remoteProcess) stayAttached(ctx context.Context) error {
 	detachedAt, delay, isReported := time.Now(), initialBackoff, false
 	for {
@@ -96,7 +97,10 @@ func (p *remoteProcess) stayAttached(ctx context.Context) error {
 		switch away := time.Since(detachedAt); {
 		case ctx.Err() != nil, Reason(err) == reason.Fenced:
 			return nil
-		case p.endpoint.HasEnd() && (isGuest || !isTemporary): // the worker holds a job's result until it knows that
+		case p.endpoint.HasEnd() && (isGuest || !isTemporary):
+			// The last frame has arrived. For a job's own command, reconnect anyway after a
+			// temporary error: the worker holds back the job's result until it knows that the frame
+			// has arrived.
 			return nil
 		case !isTemporary:
 			return err
@@ -106,7 +110,7 @@ func (p *remoteProcess) stayAttached(ctx context.Context) error {
 			isReported = true
 			p.local.Detached()
 		}
-		_ = retry.Sleep(ctx, delay) // the next turn sees that ctx has ended
+		_ = retry.Sleep(ctx, delay) // the next iteration notices if ctx has ended
 		delay = min(delay*3/2, maxReattachDelay)
 	}
 }
@@ -119,7 +123,7 @@ func (p *remoteProcess) exchangeFrames(ctx context.Context) (wasAnswered bool, e
 	if err != nil {
 		return false, err
 	}
-	_ = stream.Send(&pb.ConsoleMessage{Attach: proto.CloneOf(p.request)}) // Recv gets the reason
+	_ = stream.Send(&pb.ConsoleMessage{Attach: proto.CloneOf(p.request)}) // if Send fails, Recv returns the cause
 	err = p.endpoint.Exchange(stream, end, func(m *pb.ConsoleMessage) error {
 		if m.Refusal != "" {
 			return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf("job %d: %s", p.request.Job, m.Refusal))
@@ -130,7 +134,7 @@ func (p *remoteProcess) exchangeFrames(ctx context.Context) (wasAnswered bool, e
 	return wasAnswered, err
 }
 
-// passControl passes on the terminal's sizes and the requests to stop, until ctx ends.
+// passControl forwards terminal resizes and stop requests to the process, until ctx ends.
 func (p *remoteProcess) passControl(ctx context.Context) {
 	for hangup, interrupt, hurry := p.local.Hangup, p.local.Interrupt, p.local.Hurry; ; {
 		select {
@@ -151,8 +155,8 @@ func (p *remoteProcess) passControl(ctx context.Context) {
 	}
 }
 
-// showFrames passes the worker's frames to the console, until there are no more or ctx ends. It starts the
-// process only while connected lasts.
+// showFrames passes the worker's frames to the local Console, until there are no more or ctx ends.
+// It starts the process only if the connected context has not ended.
 func (p *remoteProcess) showFrames(ctx, connected context.Context) error {
 	for ctx.Err() == nil {
 		frame, err := p.endpoint.NextFrame()
@@ -198,15 +202,18 @@ func (p *remoteProcess) startProcess(checkout string) {
 		p.local.Starting(checkout)
 	}
 	p.endpoint.SetControl(func(c *console.Control) { c.Start = true })
-	go p.sendInput() // ends with the Read that follows disconnect
+	go p.sendInput() // exits when its Read returns after disconnect
 }
 
 func (p *remoteProcess) sendInput() {
 	if p.local.Stdin != nil {
-		// Without the wrapper, a file would copy itself, and its errors would not tell reads from writes.
+		// The wrapper hides a file's WriteTo method, whose errors would not tell a failed read from
+		// a failed write.
 		_, err := io.CopyBuffer(p.endpoint.Data(), struct{ io.Reader }{p.local.Stdin}, make([]byte, 64<<10))
 		if err != nil && !errors.Is(err, console.ErrClosed) {
-			p.fail(fmt.Errorf("read the command's input: %w", err)) // the command must not take a part for the whole
+			// Fail instead of sending EOF, so that the command does not mistake partial input for
+			// all of it.
+			p.fail(fmt.Errorf("read the command's input: %w", err))
 		}
 		if err != nil {
 			return

@@ -23,13 +23,15 @@ const (
 	noticeInterval = 10 * time.Second
 )
 
-// retryState is one call with its retries.
+// retryState tracks the retries of one call.
 type retryState struct {
-	whole    context.Context // ends with the call
-	stop     context.CancelFunc
-	ctx      context.Context // also ends when the time for retries is over; replaced if the line turns out to be slow
+	whole context.Context // cancelled when the call ends
+	stop  context.CancelFunc
+	// ctx is like whole, but also expires when the time for retries is over. allowForSlowLine
+	// replaces it to extend that time.
+	ctx      context.Context
 	release  context.CancelFunc
-	deadline time.Time // on a line that is not slow
+	deadline time.Time // end of the retries, before any extension for a slow link
 	line     *slowLine
 	pause    time.Duration
 	last     error       // the error of the last try
@@ -65,7 +67,8 @@ func (n *notices) reportRetry(why string) {
 	n.tell(why)
 }
 
-// notifyIf shows the user a line, provided that still returns true. Lines are shown one at a time, in order.
+// notifyIf shows line to the user if the function still returns true. Lines are shown one at a
+// time, in order.
 func (n *notices) notifyIf(line string, still func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -86,7 +89,7 @@ func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *retryState
 	return t
 }
 
-// allowForSlowLine puts off the end of the retries if the line has turned out to be slow.
+// allowForSlowLine extends the retry deadline if the network link has turned out to be slow.
 func (t *retryState) allowForSlowLine() {
 	delay := t.line.recentDelay()
 	if delay > 0 {
@@ -95,8 +98,8 @@ func (t *retryState) allowForSlowLine() {
 	}
 }
 
-// deadlineMargin is the time before a call's deadline in which a failure says nothing about the node:
-// it may have given up because of that deadline.
+// deadlineMargin is the period before a call's deadline in which a failure is not blamed on the
+// node, because the node may have given up due to that deadline.
 const deadlineMargin = 250 * time.Millisecond
 
 func (t *retryState) isNearDeadline() bool {
@@ -104,7 +107,8 @@ func (t *retryState) isNearDeadline() bool {
 	return ok && time.Until(deadline) <= deadlineMargin
 }
 
-// pauseForRetry pauses, and reports whether to try once more.
+// pauseForRetry records err, sleeps for the backoff delay, and reports whether there is time for
+// another try.
 func (t *retryState) pauseForRetry(err error) bool {
 	t.allowForSlowLine()
 	if t.ctx.Err() != nil {
@@ -140,9 +144,9 @@ var repeatable = map[string]bool{
 	pb.JobService_ReadLog_FullMethodName:            true,
 	pb.JobService_WatchSettled_FullMethodName:       true,
 	pb.JobService_SubmitStream_FullMethodName:       true, // opening it submits nothing
-	pb.ConsoleService_Attach_FullMethodName:         true, // its id is recognised
-	pb.AdminService_AdminInit_FullMethodName:        true, // the same token is recognised
-	pb.AdminService_CreateCapability_FullMethodName: true, // the same
+	pb.ConsoleService_Attach_FullMethodName:         true, // a repeat has the same attach id
+	pb.AdminService_AdminInit_FullMethodName:        true, // a repeat has the same token
+	pb.AdminService_CreateCapability_FullMethodName: true, // a repeat has the same token
 	pb.AdminService_ListPools_FullMethodName:        true,
 	pb.AdminService_GetPool_FullMethodName:          true,
 	pb.AdminService_ListClients_FullMethodName:      true,
@@ -155,7 +159,7 @@ var repeatable = map[string]bool{
 	pb.AdminService_SetCacheGroup_FullMethodName:    true,
 	pb.AdminService_ShowPool_FullMethodName:         true,
 	pb.AdminService_ShowWorker_FullMethodName:       true,
-	pb.AdminService_UpdateWorker_FullMethodName:     true, // only the named process reacts to it
+	pb.AdminService_UpdateWorker_FullMethodName:     true, // only the worker process that the request names reacts
 	pb.AdminService_ListChanges_FullMethodName:      true,
 	pb.AdminService_GetSettings_FullMethodName:      true,
 	pb.AdminService_ChangeSettings_FullMethodName:   true,
@@ -192,8 +196,8 @@ func mayRepeat(method string, args any) bool {
 	return repeatable[method]
 }
 
-// isRetryable reports whether a failed call can be sent again, to any node. With repeat it can, even
-// if the first try has changed something.
+// isRetryable reports whether a failed call can be sent again, to any node. repeat says that the
+// call is idempotent, so it can be sent again even if the first try has changed something.
 func isRetryable(repeat bool, err error) bool {
 	if changedNothing(err) {
 		return true
@@ -214,12 +218,12 @@ func changedNothing(err error) bool {
 	return false
 }
 
-// retryHistory is a call option that records whether earlier tries failed. It gives each node enough time
-// to report that there is no leader.
+// retryHistory is a call option that records whether earlier tries failed. With this option, each
+// try waits for outcomeTimeout, which gives the node enough time to report that there is no leader.
 type retryHistory struct {
 	grpc.EmptyCallOption
 	failed   bool // there were failed tries
-	doubtful bool // one of them may have changed something
+	doubtful bool // a failed try may have changed something
 }
 
 func triesOf(opts []grpc.CallOption) (t *retryHistory, timeout time.Duration) {
@@ -235,8 +239,8 @@ func (t *retryHistory) recordFailure(err error) {
 	t.failed, t.doubtful = true, t.doubtful || !changedNothing(err)
 }
 
-// annotateError adds to an error that earlier tries may have changed something, which the last node
-// cannot know.
+// annotateError records in an UnavailableError whether earlier tries may have changed something.
+// The last node that was tried cannot know that.
 func (t *retryHistory) annotateError(err error) error {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
 		down.doubtful = t.doubtful

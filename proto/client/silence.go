@@ -9,8 +9,8 @@ import (
 // cluster could have sent it.
 type silence struct {
 	mu     sync.Mutex
-	since  time.Time // zero: it is not counted
-	opened time.Time // since when a stream has been open without an outage; zero: none is
+	since  time.Time // start of the silence; zero while the timer is paused
+	opened time.Time // when the stream opened or last saw an outage; zero if none is open
 }
 
 // pauseTimer stops counting while the follower processes data.
@@ -39,7 +39,8 @@ func (s *silence) noteStream(open bool) {
 	}
 }
 
-// noteOutage records that an open stream has been of no use so far.
+// noteOutage records that the cluster is not answering, so that the stream's time so far does not
+// count in servedDuration.
 func (s *silence) noteOutage() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +55,8 @@ func (s *silence) totalDuration() time.Duration {
 	return elapsedSince(s.since)
 }
 
-// servedDuration returns how much of the silence has passed on one stream of a working cluster.
+// servedDuration returns the part of the silence during which the current stream was open and the
+// cluster was working.
 func (s *silence) servedDuration() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,32 +6,36 @@ import (
 	"time"
 )
 
-// A transfer fills the queue of a slow line, so that each round trip of every other program may take a second or more.
-// A connection needs three of them, and a call one. So timeouts grow by the time that a round trip is late.
+// A bulk transfer can fill the queue of a slow network link, so that every other round trip on it
+// takes a second or more. Connecting needs three round trips, and a call needs one. So timeouts are
+// extended in proportion to how late a recent round trip was.
 const (
-	// usualRoundTrip is what the timeouts allow for.
+	// usualRoundTrip is the round-trip time that the normal timeouts allow for.
 	usualRoundTrip = 250 * time.Millisecond
-	// maxLineDelay limits the extra time, since it may be the node that was slow.
+	// maxLineDelay caps the measured delay, because the node may have been slow rather than the
+	// link.
 	maxLineDelay = 2 * time.Second
-	// slowLineMemory is how long a line counts as slow.
+	// slowLineMemory is how long a link counts as slow after a late round trip.
 	slowLineMemory = time.Minute
 
-	// How many delays are added for one connection or answer, and for a whole call, which may lose packets.
+	// These multiples of the measured delay are added to timeouts: delaysPerStep for one connection
+	// or answer, and delaysPerCall for a whole call, which may lose packets.
 	delaysPerStep = 4
 	delaysPerCall = 10
 )
 
-// slowLine remembers the last round trip in making a connection that was late, and yet succeeded.
+// slowLine detects a slow network link. It remembers the last round trip of a connection setup that
+// succeeded but was late.
 type slowLine struct {
-	last atomic.Pointer[lateRoundTrip] // nil: there was none
+	last atomic.Pointer[lateRoundTrip] // nil if no round trip has been late
 }
 
 type lateRoundTrip struct {
-	delay   time.Duration // beyond usualRoundTrip
+	delay   time.Duration // how far the round trip exceeded usualRoundTrip
 	endedAt time.Time
 }
 
-// recordRoundTrip notes one that has just ended.
+// recordRoundTrip records a round trip that started at begun and has just ended, if it was late.
 func (l *slowLine) recordRoundTrip(begun time.Time) {
 	delay := time.Since(begun) - usualRoundTrip
 	if delay > 0 {
@@ -39,7 +43,8 @@ func (l *slowLine) recordRoundTrip(begun time.Time) {
 	}
 }
 
-// recentDelay returns 0 unless the line is slow.
+// recentDelay returns how late the last late round trip was, or 0 if there was none within
+// slowLineMemory.
 func (l *slowLine) recentDelay() time.Duration {
 	last := l.last.Load()
 	if last == nil || time.Since(last.endedAt) > slowLineMemory {
@@ -48,8 +53,8 @@ func (l *slowLine) recentDelay() time.Duration {
 	return last.delay
 }
 
-// withTimeout returns a context that ends with errLate after a timeout and so many delays of the line, which need
-// not be known yet.
+// withTimeout returns a context that is cancelled with errLate after timeout + delays*recentDelay.
+// A delay that is measured after the call also extends the timeout.
 func (l *slowLine) withTimeout(ctx context.Context, timeout time.Duration, delays int) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	due := time.Now().Add(timeout)

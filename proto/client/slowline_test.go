@@ -33,19 +33,20 @@ func (c queuedConn) deliverWrites(ctx context.Context) {
 		select {
 		case w := <-c.queue:
 			<-w.due
-			_, _ = c.Conn.Write(w.data) // a read notices a closed connection
+			_, _ = c.Conn.Write(w.data) // the reader notices if the connection is closed
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// newQueuedClient returns a client of three nodes, all of whose round trips take this long.
+// newQueuedClient returns a client of three nodes, on a link where every round trip takes
+// roundTrip.
 func newQueuedClient(t *testing.T, roundTrip time.Duration) *Client {
 	submit := acceptAsJob(7)
 	status := func() (*pb.NodeStatus, error) { return &pb.NodeStatus{State: "leader"}, nil }
 	c := newMemoryCluster(t, &fakeNode{submit: submit, status: status}, &fakeNode{submit: submit, status: status}, &fakeNode{submit: submit, status: status})
-	t.Cleanup(func() { <-time.After(roundTrip) }) // for connections that are still being made
+	t.Cleanup(func() { <-time.After(roundTrip) }) // Let pending dials finish.
 	cl := c.client(t, Options{})
 	cl.pool.dialer.Connect = func(ctx context.Context, address string) (net.Conn, error) {
 		<-time.After(roundTrip)

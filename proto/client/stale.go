@@ -6,7 +6,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// reportStaleState passes on a node's warning, in the header of an answer, that its state may be old.
+// reportStaleState calls Options.Behind if the reply's header warns that the node's state may be
+// out of date.
 func (n *notices) reportStaleState(header metadata.MD) {
 	if why := header.Get(reason.MetaBehind); len(why) > 0 && n.behind != nil {
 		n.behind("this may be out of date: " + why[0])

@@ -23,17 +23,18 @@ const (
 	lateThreshold  = time.Second
 )
 
-// stream is a stream that leaves its node when the node can no longer serve it.
+// stream is a gRPC client stream that ends itself when its node can no longer serve it, so that the
+// caller can retry on another node.
 type stream struct {
 	grpc.ClientStream
-	ctx    context.Context // the caller's
+	ctx    context.Context // derived from the caller's context
 	client *Client
 	node   *node
 	method string
 	end    context.CancelFunc
 	begun  bool         // a message has come
-	heard  atomic.Int64 // when the last message came, since the client began
-	gone   atomic.Value // why the stream left the node, as a string
+	heard  atomic.Int64 // time of the last message, as a duration since Client.begun
+	gone   atomic.Value // a string: why the stream abandoned its node
 }
 
 func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, method string, opts []grpc.CallOption) (grpc.ClientStream, error) {
@@ -54,7 +55,8 @@ func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, me
 	return s, nil
 }
 
-// SendMsg implements grpc.ClientStream. A job that it refuses is not sent, and the stream stays open.
+// SendMsg implements grpc.ClientStream. It refuses a SubmitRequest that the cluster is too old for.
+// The request is then not sent, and the stream stays open.
 func (s *stream) SendMsg(m any) error {
 	if req, ok := m.(*pb.SubmitRequest); ok {
 		if err := s.client.checkSubmit(s.ctx, req); err != nil {
@@ -70,7 +72,7 @@ func (s *stream) RecvMsg(m any) error {
 	if err == nil {
 		if !s.begun {
 			s.begun = true
-			header, _ := s.Header() // it came before the message
+			header, _ := s.Header() // Header does not block: it arrived before the message
 			s.client.notices.reportStaleState(header)
 		}
 		s.heard.Store(int64(time.Since(s.client.begun)))

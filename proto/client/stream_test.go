@@ -36,14 +36,15 @@ func TestTailLeavesASilentNode(t *testing.T) {
 			got.Write(d.Data)
 			return nil
 		})
-		// The node's gRPC still answers the probe with a ping, from which the quiet time counts.
+		// The node's gRPC layer still answers the status probe with a ping, and quietTimeout counts
+		// from that ping.
 		if took := time.Since(began); err != nil || got.String() != "one two" || took > silenceTimeout+quietTimeout+time.Second {
 			t.Errorf("read %q after %v: %v", got.String(), took, err)
 		}
 	})
 }
 
-// A node that says nothing because there is nothing to say keeps its stream.
+// The client stays with a node that is silent only because it has nothing to send.
 func TestTailStaysWithAQuietNode(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	asked := make(chan struct{}, 16)
@@ -55,7 +56,7 @@ func TestTailStaysWithAQuietNode(t *testing.T) {
 			if err := s.Send(&pb.LogData{Attempt: 1, Data: []byte("one ")}); err != nil {
 				return err
 			}
-			for range 2 { // the client asks, hears, and stays
+			for range 2 { // The client asks for the status, gets it, and keeps the stream.
 				<-asked
 			}
 			return s.Send(&pb.LogData{Attempt: 1, Offset: 4, Data: []byte("two"), Complete: true})

@@ -12,10 +12,11 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Tail calls each with an attempt's log, from the request's offset on. If a node fails, it
-// continues at the same byte with another one. With Follow it ends when the log is complete,
-// otherwise at the current end of the log. The last call has Complete or IncompleteWhy set. The
-// data is valid only during the call. With Times, [LogTimes] tells when it was written.
+// Tail calls the function each with an attempt's log, from the request's offset on. If a node
+// fails, Tail continues at the same byte with another node. With req.Follow it ends when the log is
+// complete, otherwise at the current end of the log. The last call has Complete or IncompleteWhy
+// set. The data is valid only during the call. With req.Times, [LogTimes] tells when the data was
+// written.
 func (c *Client) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*pb.LogData) error) error {
 	return c.tailLog(ctx, req, cursor{attempt: req.Attempt, offset: req.Offset, room: make([]byte, 0, initialBufferSize)}, each)
 }
@@ -57,13 +58,15 @@ const shrunk = "its worker restarted and had lost the end of it"
 
 var errReplaced = errors.New("the cluster was restored or recovered, and has started the attempt again; `weir logs` shows the new log")
 
-// cursor is the next byte to read, and its attempt.
+// cursor is the read position in a job's log: an attempt and the offset of the next byte.
 type cursor struct {
 	attempt uint32
 	lease   uint64
 	offset  int64
 	done    bool
-	room    []byte   // for unpacked data; nil: each piece gets its own memory, and the caller may keep it
+	// room is a reused buffer for decompressed data. If it is nil, each message gets its own
+	// memory, and the caller may keep the data.
+	room    []byte
 	note    string   // the last note, unless data came after it
 	silence *silence // may be nil
 }
@@ -81,7 +84,7 @@ func (c *cursor) drainStream(recv func() (*pb.LogData, error), alive func(), o *
 		if d.Lease != 0 && d.Lease != c.lease {
 			return &callerError{errReplaced}
 		}
-		if d.Note != "" { // the node only reports a pause
+		if d.Note != "" { // This message only says that the log is paused.
 			o.suspectNoLeader(leaderChangeTimeout)
 			if d.Note == c.note || o.isTold() {
 				continue
@@ -109,7 +112,7 @@ func (c *cursor) drainStream(recv func() (*pb.LogData, error), alive func(), o *
 	}
 }
 
-// advancePast moves the cursor, and removes from d what was read before.
+// advancePast trims from d the bytes that were already read, and moves the cursor to the end of d.
 func (c *cursor) advancePast(d *pb.LogData) error {
 	if c.attempt == 0 {
 		c.attempt = d.Attempt

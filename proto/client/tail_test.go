@@ -9,8 +9,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// A worker that lost power may complete a shorter log than it has sent. The job runs again, so its
-// follower must not fail. An offset that the caller chose is still a mistake.
+// A worker that lost power may complete a log that is shorter than what it had sent. The job runs
+// again, so following the log must not fail. If the caller chose an offset beyond the end, that is
+// still an error.
 func TestLogThatShrinksEnds(t *testing.T) {
 	a := &fakeNode{readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		if r.Offset == 0 {

@@ -6,13 +6,15 @@ import (
 	"time"
 )
 
-// On a slow line an answer waits behind data, in either direction. So a node is given up only if it is late and no bytes
-// arrive, or if it is late by minutes. A node that is receiving sends some: see package receipts.
+// On a slow link, an answer can queue behind other data in either direction. So the client gives up
+// on a late node only if no bytes arrive from it, or if it is late by minutes. A node that is only
+// receiving still sends a few bytes: see package receipts.
 
-// quietTimeout is how long no bytes may arrive from a node that is late. It covers the repeat of a lost packet.
+// quietTimeout is how long a late node may send no bytes before the client gives up on it. It
+// allows for the retransmission of a lost packet.
 const quietTimeout = 4 * time.Second
 
-// traffic remembers when bytes last arrived on some connections.
+// traffic remembers when bytes last arrived on a set of connections.
 type traffic struct {
 	last atomic.Pointer[time.Time] // nil: never
 }
@@ -26,7 +28,7 @@ func (t *traffic) hasArrivedWithin(span time.Duration) bool {
 	return last != nil && time.Since(*last) < span
 }
 
-// watchedConn notes its reads.
+// watchedConn is a connection that records in traffic when it last read any bytes.
 type watchedConn struct {
 	net.Conn
 	traffic *traffic
@@ -40,17 +42,18 @@ func (c watchedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// quietPollInterval is how often a line is checked that is still busy when a timeout is over.
+// quietPollInterval is how often an expired patientTimer checks whether the link is still busy.
 const quietPollInterval = 100 * time.Millisecond
 
-// A node may hang in one call and still send bytes for others. So the patience with a busy line ends after
-// minPatience, in which 256 kbit/s carry ConnWindow, or after patienceFactor timeouts if that is later.
+// A node may hang in one call and still send bytes for other calls. So a busy link delays a timeout
+// only up to minPatience, or patienceFactor times the timeout if that is longer. minPatience is
+// enough to send ConnWindow bytes at 256 kbit/s.
 const (
 	minPatience    = 5 * time.Minute
 	patienceFactor = 20
 )
 
-// patientTimer is like time.AfterFunc, but puts the call off while the line is busy.
+// patientTimer is like time.AfterFunc, but postpones the call while the network link is busy.
 type patientTimer struct {
 	timeout   time.Duration
 	timer     *time.Timer

@@ -19,7 +19,8 @@ import (
 // uploadDetailsLevel is fsm.UploadDetailsLevel.
 const uploadDetailsLevel = 13
 
-// listTimeSteps returns pb.UploadDetails.TimeSteps, or nil if there is only one entry.
+// listTimeSteps returns the value of pb.UploadDetails.TimeSteps: the difference between each
+// entry's modification time and the previous entry's. It returns nil for fewer than two entries.
 func listTimeSteps(entries []bundle.Entry) (steps []int64) {
 	if len(entries) < 2 {
 		return nil
@@ -31,11 +32,13 @@ func listTimeSteps(entries []bundle.Entry) (steps []int64) {
 	return steps
 }
 
-// IdentifyProject returns the hint that jobs from the directory's repository have too, and what tells the
-// directory from others with that hint: its place in the repository or, without a remote, on this machine.
+// IdentifyProject returns the cache hint of dir's repository, and a project id that tells dir from
+// other directories with that hint. The id is a hash of dir's path in the repository or, if there
+// is no remote, of its path on this machine.
 func IdentifyProject(ctx context.Context, dir string) (hint, project string) {
 	askGit := func(args ...string) string {
-		out, _ := exec.CommandContext(ctx, "git", append([]string{"-C", dir}, args...)...).Output() // it may be in no repository
+		// Ignore errors: dir may not be in a repository.
+		out, _ := exec.CommandContext(ctx, "git", append([]string{"-C", dir}, args...)...).Output()
 		return strings.TrimSpace(string(out))
 	}
 	if absolute, err := filepath.Abs(dir); err == nil {
@@ -44,7 +47,7 @@ func IdentifyProject(ctx context.Context, dir string) (hint, project string) {
 	origin, place := askGit("config", "--get", "remote.origin.url"), dir
 	if jobkind.ProjectHint(origin, "") != "" {
 		place = askGit("rev-parse", "--show-prefix")
-	} else if origin != "" { // such as a path: all clones of it are one project
+	} else if origin != "" { // The remote is not a URL, e.g. a local path. All clones of it count as one project.
 		place = origin + "\x00" + askGit("rev-parse", "--show-prefix")
 	} else if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 		place = resolved

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Watch calls each with the job's current state and after every change, until the job has finished.
-// It continues if a node fails or the leader changes.
+// Watch calls the function each with the job's current state, and again after every change, until
+// the job has finished. It continues if a node fails or the leader changes.
 func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.JobEvent) error) error {
 	settled := false
 	for !settled {
@@ -35,7 +35,7 @@ func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.
 					return err
 				}
 				alive()
-				c.noteRecovery() // only the leader sends this
+				c.noteRecovery() // only a leader sends job events
 				settled = e.Job.GetState() == pb.JobState_JOB_STATE_SETTLED
 				if err := each(e); err != nil {
 					return &callerError{err}
@@ -58,8 +58,8 @@ type callerError struct{ err error }
 func (e *callerError) Error() string { return e.err.Error() }
 func (e *callerError) Unwrap() error { return e.err }
 
-// servedThreshold is how long a stream must be open to count as working even if nothing came: there may be
-// nothing to send. A node that cannot serve the stream says so earlier.
+// servedThreshold is how long a stream must stay open to count as working even if it delivered
+// nothing, since there may be nothing to send. A node that cannot serve the stream says so earlier.
 const servedThreshold = 7 * time.Second
 
 // streamWithRetries reopens a stream until it ends without an error, fails permanently, or makes no

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The time spent waiting for a node does not make a stream one that has worked.
+// Time spent waiting for a node to connect does not count as time in which the stream worked.
 func TestWatchGivesUp(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// breakingStream is one side of a connection that breaks after some messages, and loses those on their way.
+// breakingStream is one side of a connection that breaks after a number of messages, and loses the
+// messages in flight.
 type breakingStream struct {
 	ctx     context.Context
 	end     func()
@@ -43,7 +44,7 @@ func (s breakingStream) Recv() (*pb.ConsoleMessage, error) {
 	}
 }
 
-// connect joins two endpoints until so many messages have arrived.
+// connect connects two endpoints, and breaks the connection after the given number of messages.
 func connect(ctx context.Context, t *testing.T, a, b *Endpoint, messages int64) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
@@ -127,7 +128,7 @@ func TestWriterWaitsForReaderUntilToldOtherwise(t *testing.T) {
 			t.Errorf("%d bytes were written although nobody reads, want nearly %d", before, Window)
 		}
 		a.StopWaiting()
-		<-a.Delivered() // the end needs no reader
+		<-a.Delivered() // the last frame is delivered even if nobody reads
 		if got, end := readToEnd(b); int64(len(got)) != before || !end.GetCut() {
 			t.Errorf("%d of %d bytes arrived, and the end %v", len(got), before, end)
 		}

@@ -25,12 +25,15 @@ const SuspendedLimit = time.Hour
 const (
 	// Window is how many bytes may be sent and not yet consumed.
 	Window = 2 << 20
-	// ackBytes are consumed before an acknowledgement gets a message of its own. So a key and its echo
-	// cost one message each.
+	// ackBytes is how many bytes are consumed before an acknowledgement is sent in a message of its
+	// own. Until then, acknowledgements ride on other messages, so a keystroke and its echo cost
+	// one message each.
 	ackBytes = Window / 4
-	// frameOverhead counts for each frame, so that tiny ones cannot fill the memory.
+	// frameOverhead is added to the size of each frame in flow control, so that tiny frames cannot
+	// fill the memory.
 	frameOverhead = 128
-	// messageBytes keeps a message within gRPC's buffers of 32 KiB. For a larger one it clears a megabyte, on every hop.
+	// messageBytes keeps a message within gRPC's 32 KiB buffers. For a larger message, gRPC zeroes
+	// a 1 MiB buffer on every hop.
 	messageBytes  = 32<<10 - 256
 	maxFrameBytes = messageBytes - frameOverhead
 )
@@ -44,13 +47,14 @@ type Stream interface {
 	Recv() (*pb.ConsoleMessage, error)
 }
 
-// Control is what a client tells its process outside the order of the frames.
+// Control is the out-of-band state that a client sends to its process. It does not queue behind the
+// frames.
 type Control struct {
 	Start, HangUp bool
-	Signal        string // with HangUp
+	Signal        string // name of the signal to send with HangUp
 	Hurry         bool
 	Size          *pb.WindowSize
-	Resumed       uint64 // how many suspensions are over
+	Resumed       uint64 // how many times the client has resumed the process
 }
 
 // Endpoint is one end of a console. It is safe for concurrent use.
@@ -58,18 +62,18 @@ type Endpoint struct {
 	delivered chan struct{} // closed when the other side has our last frame
 
 	mu sync.Mutex
-	// Separate conditions, since each needless wake-up delays the echo of a key.
+	// The conditions are separate because each needless wake-up delays the echo of a keystroke.
 	hasRoom, hasFrame, hasMessage sync.Cond
 	closed                        bool
 
-	kept        []*pb.ConsoleFrame // sent or to be sent, and not consumed
+	kept        []*pb.ConsoleFrame // outgoing frames that the other side has not consumed
 	firstKept   uint64
 	keptBytes   int
-	totalBytes  int64     // of all frames so far
+	totalBytes  int64     // total size of all outgoing frames so far
 	latest      *exchange // never nil
 	isDelivered bool
 	mayDrop     bool // data is dropped when the window is full
-	isCut       bool // some was
+	isCut       bool // some data has been dropped
 	control     Control
 
 	inbox        []*pb.ConsoleFrame // received, and not consumed
@@ -87,7 +91,7 @@ func New() *Endpoint {
 	return e
 }
 
-// changeAndWake changes the endpoint, and wakes all who wait for a change.
+// changeAndWake calls change under the lock, and wakes all waiting goroutines.
 func (e *Endpoint) changeAndWake(change func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -101,7 +105,8 @@ func frameCost(f *pb.ConsoleFrame) int {
 	return frameOverhead + len(f.GetData()) + len(f.GetErrorData()) + len(f.GetNotice()) + len(f.GetReady())
 }
 
-// SendFrame queues a frame of weir's own. It never waits: there are only a few of them.
+// SendFrame queues a control frame, such as a notice. It ignores the window and never blocks,
+// because there are only a few such frames.
 func (e *Endpoint) SendFrame(f *pb.ConsoleFrame) { e.changeAndWake(func() { e.keepFrame(f) }) }
 
 // SendEnd queues the last frame.
@@ -117,7 +122,8 @@ func (e *Endpoint) keepFrame(f *pb.ConsoleFrame) {
 	e.totalBytes += int64(frameCost(f))
 }
 
-// Data returns a writer for standard input or standard output. It blocks while the window or the line is full.
+// Data returns a writer for standard input or standard output. Writes block while the window is
+// full or the network link is congested.
 func (e *Endpoint) Data() io.Writer { return dataWriter{e, false} }
 
 // ErrorData is like Data, for standard error.
@@ -153,7 +159,7 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 	switch {
 	case e.closed:
 		return ErrClosed
-	case e.isCut || e.keptBytes >= Window: // nothing may follow a gap
+	case e.isCut || e.keptBytes >= Window: // Once data has been dropped, drop all later data too.
 		e.isCut = true
 	default:
 		e.keepFrame(f)
@@ -162,18 +168,20 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 	return nil
 }
 
-// isLineFull reports whether further data would wait long for the line. Without a stream, the whole window may be used.
+// isLineFull reports whether more data would queue for too long on the network link. While no
+// stream is connected, it returns false, so the whole window may be used.
 func (e *Endpoint) isLineFull() bool {
 	x := e.latest
 	unsentBytes := min(int64(e.keptBytes), e.totalBytes-x.nextByte)
 	return !x.over && !x.pacer.hasRoomAfter(unsentBytes)
 }
 
-// StopWaiting makes writers drop the rest of their data once the window is full. The last frame says
-// whether they have.
+// StopWaiting makes writers drop the rest of their data, instead of blocking, once the window is
+// full. The last frame has Cut set if any data was dropped.
 func (e *Endpoint) StopWaiting() { e.changeAndWake(func() { e.mayDrop = true }) }
 
-// SetControl changes what the other side is told on this and every later stream.
+// SetControl changes the Control state, which is sent on the current stream and on every later
+// stream.
 func (e *Endpoint) SetControl(change func(*Control)) { e.changeAndWake(func() { change(&e.control) }) }
 
 // NextFrame waits for the next frame from the other side. After Close it returns the frames that have
@@ -209,10 +217,11 @@ func (e *Endpoint) HasEnd() bool {
 	return e.hasEnd
 }
 
-// Close ends every call of the endpoint.
+// Close closes the endpoint, drops its unsent frames, and unblocks all calls on it.
 func (e *Endpoint) Close() { e.changeAndWake(func() { e.closed, e.kept, e.keptBytes = true, nil, 0 }) }
 
-// acceptMessage takes in a message from the other side, which may repeat frames.
+// acceptMessage processes a message from the other side. It skips frames that were already
+// received.
 func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -250,7 +259,8 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 	return nil
 }
 
-// withoutExtras drops unknown fields, which frameCost does not count.
+// withoutExtras returns the frame without unknown protobuf fields, whose size frameCost does not
+// count.
 func withoutExtras(f *pb.ConsoleFrame) *pb.ConsoleFrame {
 	return &pb.ConsoleFrame{Content: f.GetContent()}
 }

@@ -7,15 +7,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// ErrProtocol means that the other side does not follow the rules, so that another stream would not help.
+// ErrProtocol means that the other side has violated the protocol, so opening another stream would
+// not help.
 var ErrProtocol = errors.New("the other side of the console is broken")
 
-// exchange is what one stream has told the other side. The endpoint's lock guards it.
+// exchange records what has been sent to the other side on one stream. The endpoint's lock guards
+// it.
 type exchange struct {
 	over      bool
 	hasSent   bool
 	nextFrame uint64
-	nextByte  int64 // where that frame begins, in the endpoint's totalBytes
+	nextByte  int64 // offset of nextFrame, counted like Endpoint.totalBytes
 	acksSent  uint64
 	toldEnd   bool
 	control   Control
@@ -35,7 +37,7 @@ func (e *Endpoint) Exchange(s Stream, endStream func(), inspect func(*pb.Console
 	sender.Go(func() {
 		for m := e.awaitMessage(x); m != nil; m = e.awaitMessage(x) {
 			if s.Send(m) != nil {
-				return // Recv gets the reason
+				return // Recv returns the cause
 			}
 		}
 		endStream()
@@ -58,7 +60,7 @@ func (e *Endpoint) Exchange(s Stream, endStream func(), inspect func(*pb.Console
 	}
 }
 
-// acceptProbes takes in the other side's probe, and its answer to ours.
+// acceptProbes records the other side's pacing probe, and its answer to our probes.
 func (e *Endpoint) acceptProbes(x *exchange, m *pb.ConsoleMessage) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -73,7 +75,8 @@ func (e *Endpoint) acceptProbes(x *exchange, m *pb.ConsoleMessage) {
 	}
 }
 
-// awaitMessage waits until there is news for the other side. It returns nil when the exchange is over.
+// awaitMessage waits until there is something to send, and returns the message. It returns nil when
+// the exchange is over.
 func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -3,31 +3,35 @@ package console
 import "time"
 
 const (
-	// maxQueueDelay is how long data may wait for a slow line, and Ctrl-C and its effect behind that data.
+	// maxQueueDelay is how long data may queue on a slow link. It also bounds how long Ctrl-C, and
+	// the output that follows, wait behind that data.
 	maxQueueDelay = time.Second
-	// minFlightBytes may always be on their way. It lets two full messages pass.
+	// minFlightBytes is the lowest limit on bytes in flight. It lets two full messages pass.
 	minFlightBytes = 32 << 10
-	// maxFlightBytes is so large that only the window holds up a fast line.
+	// maxFlightBytes is the highest limit on bytes in flight. It is so large that only Window
+	// restricts a fast link.
 	maxFlightBytes = 2 * Window
-	// maxGrowth limits the growth in one round trip, since even a slow line may pass a short burst at once.
+	// maxGrowth is the largest factor by which the limit grows in one round trip, because even a
+	// slow link may pass a short burst at once.
 	maxGrowth = 8
-	// probesPerFlight is how many probes are on their way when the line is full.
+	// probesPerFlight is how many probes are in flight when the link is full.
 	probesPerFlight = 4
 )
 
-// pacer limits the bytes in flight on one stream to what its line carries in two round trips and maxQueueDelay.
-// It learns that from probes, which the other side answers when they arrive, whether or not anybody reads the data.
+// pacer limits the bytes in flight on one stream to what the network link carries in two round
+// trips plus maxQueueDelay. It measures the link with probes. The other side answers a probe as
+// soon as it arrives, whether or not the data is read.
 type pacer struct {
-	isOff             bool // the other side answers no probes
+	isOff             bool // no pacing, because the other side answers no probes
 	limit             int64
-	sent, arrived     int64 // bytes
+	sent, arrived     int64 // total bytes sent, and confirmed by probe answers
 	arrivedAt         time.Time
 	lastProbe         probe
 	unanswered        []probe
 	shortestRoundTrip time.Duration
 }
 
-// probe is the state of a pacer when it has sent a probe.
+// probe records the state of a pacer at the time when it sent a probe.
 type probe struct {
 	number            uint64
 	sent, arrived     int64
@@ -36,7 +40,8 @@ type probe struct {
 
 func newPacer() pacer { return pacer{limit: minFlightBytes, arrivedAt: time.Now()} }
 
-// hasRoomAfter reports whether a frame may be sent after so many more bytes.
+// hasRoomAfter reports whether the limit would still allow a frame after sending the given number
+// of bytes.
 func (p *pacer) hasRoomAfter(bytes int64) bool { return p.isOff || p.sent+bytes-p.arrived < p.limit }
 
 func (p *pacer) isProbeDue() bool {
@@ -64,7 +69,7 @@ func (p *pacer) acceptAnswer(number uint64) {
 	}
 }
 
-// adjustLimit learns from a probe whose answer has just arrived.
+// adjustLimit updates the limit on bytes in flight from a probe whose answer has just arrived.
 func (p *pacer) adjustLimit(answered probe) {
 	roundTrip := p.arrivedAt.Sub(answered.sentAt)
 	if answered.number == 1 || roundTrip < p.shortestRoundTrip {
@@ -73,7 +78,7 @@ func (p *pacer) adjustLimit(answered probe) {
 	allowed := 2*p.shortestRoundTrip + maxQueueDelay
 	bytes, span := p.arrived-answered.arrived, p.arrivedAt.Sub(answered.arrivedAt)
 	limit := int64(float64(bytes) * min(allowed.Seconds()/span.Seconds(), maxGrowth))
-	if roundTrip <= allowed { // the line may have had room for more
+	if roundTrip <= allowed { // The answer was in time, so do not lower the limit: the link may have had room for more.
 		limit = max(limit, p.limit)
 	}
 	p.limit = min(max(limit, minFlightBytes), maxFlightBytes)

@@ -13,11 +13,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// line has the same speed in both directions, and a queue without a limit. It needs the fake clock.
+// line simulates a network link with the same speed in both directions and an unlimited queue. It
+// needs the fake clock.
 type line struct {
 	bitsPerSecond int
 	roundTrip     time.Duration
-	dropsProbes   bool // as if the other side were of 0.4.0
+	dropsProbes   bool // behave like release 0.4.0, which has no probes
 }
 
 type travellingMessage struct {
@@ -112,7 +113,8 @@ func TestLittleWaitsForASlowLine(t *testing.T) {
 	}
 }
 
-// Beyond the time that only the window would take, a transfer may need three round trips to learn the line's speed.
+// Pacing may slow a transfer by at most three round trips, which it needs to measure the link's
+// speed.
 func TestPacingKeepsLinesBusy(t *testing.T) {
 	for _, bitsPerSecond := range []int{256_000, 10_000_000, 1_000_000_000} {
 		for _, roundTrip := range []time.Duration{time.Millisecond, 200 * time.Millisecond, 600 * time.Millisecond} {

@@ -24,13 +24,14 @@ func NameSignal(signal syscall.Signal) string {
 	return ""
 }
 
-// AddSignalToReason returns the reason for a cancellation at which a job's command gets this signal. As part
-// of the reason it cannot arrive after the cancellation, and nodes of every release pass it on.
+// AddSignalToReason appends to a cancellation reason the signal that the job's command should get.
+// As part of the reason, the signal cannot arrive after the cancellation, and nodes of every
+// release pass it on.
 func AddSignalToReason(reason string, signal syscall.Signal) string {
 	return fmt.Sprintf("%s (%s)", reason, NameSignal(signal))
 }
 
-// FindSignalInReason returns the signal of AddSignalToReason, or 0.
+// FindSignalInReason returns the signal that AddSignalToReason has added to reason, or 0.
 func FindSignalInReason(reason string) syscall.Signal {
 	for name, signal := range stopSignals {
 		if strings.HasSuffix(reason, " ("+name+")") {

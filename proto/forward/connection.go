@@ -23,16 +23,16 @@ type connection struct {
 	writing sync.Mutex
 
 	mu sync.Mutex
-	// Separate conditions, since each needless wake-up delays a request.
+	// The conditions are separate because each needless wake-up delays a request.
 	hasInput, hasCredit sync.Cond
 	socket              *net.TCPConn // nil: it is not connected yet
 	inbox               bytes.Buffer // received, and not yet written to the socket
-	uncredited          int          // bytes received, for which the other side has not got credit again
+	uncredited          int          // bytes received for which no credit has been returned
 	credit              int          // bytes that may be sent
 	hasEnd              bool         // the other side has sent all its data
 	isReset             bool         // the other side is broken or gone
 	hasWriteFailed      bool
-	grace               *time.Timer // nil: nothing is broken
+	grace               *time.Timer // the resetGrace timer; nil until something breaks
 	isClosed            bool
 }
 
@@ -42,7 +42,7 @@ func newConnection(id uint32, s *sender) *connection {
 	return c
 }
 
-// acceptMessage takes in a message of a kind that both sides send. It never waits.
+// acceptMessage handles a data, credit, end or reset message. It never blocks.
 func (c *connection) acceptMessage(m message) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,25 +68,26 @@ func (c *connection) acceptMessage(m message) error {
 }
 
 // reset tells the connection that its other side is gone.
-func (c *connection) reset() { _ = c.acceptMessage(message{kind: kindReset}) } // which is always allowed
+func (c *connection) reset() { _ = c.acceptMessage(message{kind: kindReset}) } // A reset message is never refused.
 
-// beginGrace closes the socket after resetGrace. The lock is held.
+// beginGrace schedules the socket to be closed after resetGrace. The caller holds mu.
 func (c *connection) beginGrace() {
 	if c.grace == nil && !c.isClosed {
 		c.grace = time.AfterFunc(resetGrace, c.closeSocket)
 	}
 }
 
-// resetIfAbandoned ends a connection whose socket's peer has gone after the end of its data. Nobody reads such a
-// socket, so only a write finds that out. An empty one fails once the peer has refused a keepalive probe.
+// resetIfAbandoned ends the connection if the socket's peer has gone away after sending EOF.
+// Nothing reads the socket after EOF, so only a write can detect that. An empty write fails once
+// the peer has refused a keepalive probe.
 func (c *connection) resetIfAbandoned() {
-	if !c.writing.TryLock() { // that write will tell
+	if !c.writing.TryLock() { // A write is in progress, and will detect it.
 		return
 	}
 	defer c.writing.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.socket == nil || c.hasEnd { // after our own end, every write fails
+	if c.socket == nil || c.hasEnd { // after CloseWrite, every write fails
 		return
 	}
 	if _, err := c.socket.Write(nil); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -112,7 +113,7 @@ func (c *connection) closeSocket() {
 
 // serveSocket copies in both directions until both have ended or one is broken, and closes the socket.
 func (c *connection) serveSocket(socket *net.TCPConn) {
-	_ = socket.SetLinger(0) // so the peer gets a reset even if this process is killed
+	_ = socket.SetLinger(0) // With linger 0, the peer gets a reset even if this process is killed.
 	c.mu.Lock()
 	c.socket = socket
 	if c.isClosed {
@@ -135,7 +136,8 @@ func (c *connection) serveSocket(socket *net.TCPConn) {
 	}
 }
 
-// copyFromSocket reports whether the socket's data has come to a clean end.
+// copyFromSocket sends the socket's data to the other side. It reports whether the data ended with
+// a clean EOF.
 func (c *connection) copyFromSocket() bool {
 	buffer := make([]byte, maxDataBytes)
 	for {
@@ -156,7 +158,8 @@ func (c *connection) copyFromSocket() bool {
 	}
 }
 
-// awaitCredit returns how many bytes may be sent; 0: the socket is closed.
+// awaitCredit waits for credit and returns how many bytes may be sent. It returns 0 if the socket
+// is closed.
 func (c *connection) awaitCredit() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -169,10 +172,12 @@ func (c *connection) awaitCredit() int {
 	return c.credit
 }
 
-// hasWriterSeenReset reports whether a write has failed. The kernel reports a reset only once: if a write gets it,
-// a read finds what looks like a clean end. So this interrupts a write that is under way, and waits for its result.
+// hasWriterSeenReset reports whether a write has failed. The kernel reports a reset only once: if a
+// write gets the error, a read sees what looks like a clean EOF. So hasWriterSeenReset interrupts
+// any write in progress, and waits for its result.
 func (c *connection) hasWriterSeenReset() bool {
-	_ = c.socket.SetWriteDeadline(time.Unix(1, 0)) // it fails only if the socket is closed, and so does the write
+	// This fails only if the socket is closed, and then the write fails too.
+	_ = c.socket.SetWriteDeadline(time.Unix(1, 0))
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	_ = c.socket.SetWriteDeadline(time.Time{})
@@ -181,13 +186,14 @@ func (c *connection) hasWriterSeenReset() bool {
 	return c.hasWriteFailed
 }
 
-// copyToSocket reports whether it has passed on all data of the other side, and its end.
+// copyToSocket writes the other side's data to the socket. It reports whether it has passed on all
+// the data and the EOF.
 func (c *connection) copyToSocket() bool {
 	buffer, written := make([]byte, maxDataBytes), 0
 	for {
 		n, err := c.awaitInput(buffer)
 		if errors.Is(err, io.EOF) {
-			_ = c.socket.SetLinger(-1) // the kernel may still have data to deliver
+			_ = c.socket.SetLinger(-1) // let the kernel deliver buffered data on close
 			_ = c.socket.CloseWrite()  // if it fails, so does the next read
 			return true
 		} else if err != nil {
@@ -208,7 +214,7 @@ func (c *connection) copyToSocket() bool {
 	}
 }
 
-// awaitInput is a Read of the other side's data.
+// awaitInput waits for data from the other side and reads it into buffer, like io.Reader.Read.
 func (c *connection) awaitInput(buffer []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -221,7 +227,8 @@ func (c *connection) awaitInput(buffer []byte) (int, error) {
 	return c.inbox.Read(buffer)
 }
 
-// writeToSocket reports whether it has written all. If not, the socket stays open for what its peer has sent before.
+// writeToSocket reports whether it has written all of data. After a failure, the socket stays open
+// for resetGrace, so that data which its peer sent earlier can still be read.
 func (c *connection) writeToSocket(data []byte) bool {
 	for len(data) > 0 {
 		c.writing.Lock()

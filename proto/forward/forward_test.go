@@ -162,7 +162,8 @@ func TestResetStaysAReset(t *testing.T) {
 	}
 }
 
-// A write that is under way takes the reset from the kernel, so that the read finds only an end.
+// A write in progress consumes the kernel's reset error, so the read sees only EOF. That must not
+// count as a clean end.
 func TestResetDuringAWriteIsNoCleanEnd(t *testing.T) {
 	l, _ := listenOnAnyPort(t, "127.0.0.1")
 	f := &fixture{T: t, local: l.Addr().String(), server: l}
@@ -224,7 +225,7 @@ func TestAbandonedConnectionsMakeRoom(t *testing.T) {
 		user, server := f.connect()
 		testenv.Must(t, user.CloseWrite())
 		_, err := io.ReadAll(server)
-		// Without lingering, the system refuses at once what it would refuse after a minute.
+		// With linger 0, the kernel resets the connection at once instead of after a minute.
 		testenv.Must(t, errors.Join(err, user.SetLinger(0), user.Close()))
 	}
 	testenv.Must(t, f.server.SetDeadline(time.Now().Add(time.Minute)))

@@ -12,10 +12,11 @@ import (
 	"time"
 )
 
-// probeTimeout is ample for a connection on loopback. Windows takes seconds to report a refusal.
+// probeTimeout limits the test connection that checks whether a port is in use. It is ample for
+// loopback. Without it, Windows takes seconds to report a refusal.
 const probeTimeout = 100 * time.Millisecond
 
-// Port is a port of this machine that leads to a port of a job.
+// Port maps a port on this machine to a port in a job.
 type Port struct{ Local, Remote uint16 }
 
 // Loopback returns the addresses to which localhost may resolve.
@@ -36,7 +37,7 @@ type Listeners struct {
 // arrival is a connection that has been accepted.
 type arrival struct {
 	socket *net.TCPConn
-	port   uint16 // in the job
+	port   uint16 // the destination port in the job
 }
 
 // Listen listens on the ports, at each loopback address that this machine has. The caller must call Close.
@@ -49,7 +50,8 @@ func Listen(ports []Port) (*Listeners, error) {
 			case err == nil:
 				l.sockets = append(l.sockets, socket)
 				l.accepting.Go(func() { l.acceptConnections(socket, port.Remote) })
-			case address.Is4() || isAddressInUse(err): // otherwise the machine has no IPv6
+			case address.Is4() || isAddressInUse(err):
+				// Any other error on ::1 means that the machine has no IPv6, which is fine.
 				l.Close()
 				return nil, fmt.Errorf("cannot listen on port %d of this machine (%s)", port.Local, describeDialError(err))
 			}
@@ -59,7 +61,9 @@ func Listen(ports []Port) (*Listeners, error) {
 }
 
 func listenAt(address netip.AddrPort) (*net.TCPListener, error) {
-	if runtime.GOOS != "linux" { // other systems let a socket take one address from a server that listens on all
+	if runtime.GOOS != "linux" {
+		// Check for a server first. Other systems let a socket bind one address even if a server
+		// listens on the wildcard address.
 		if probe, err := net.DialTimeout("tcp", address.String(), probeTimeout); err == nil {
 			return nil, errors.Join(syscall.EADDRINUSE, probe.Close())
 		}
@@ -75,7 +79,7 @@ func isAddressInUse(err error) bool {
 func (l *Listeners) acceptConnections(listener *net.TCPListener, port uint16) {
 	for {
 		socket, err := listener.AcceptTCP()
-		if err != nil { // it is closed, or this process has no file left for now
+		if err != nil { // The listener is closed, or this process is out of file descriptors for now.
 			select {
 			case <-l.closed:
 				return
@@ -83,7 +87,7 @@ func (l *Listeners) acceptConnections(listener *net.TCPListener, port uint16) {
 				continue
 			}
 		}
-		_ = socket.SetLinger(0) // closing it is then a reset
+		_ = socket.SetLinger(0) // make Close send a TCP reset
 		select {
 		case l.arrivals <- arrival{socket, port}:
 		case <-l.closed:

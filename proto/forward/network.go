@@ -6,12 +6,15 @@ import (
 	"os"
 )
 
-// newHello returns a message that is equal for processes that share their loopback interface.
+// newHello returns the hello message. It identifies this process's network, and is equal for
+// processes that share a loopback interface.
 func newHello() message {
 	host, _ := os.Hostname()
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	namespace, _ := os.Readlink("/proc/self/ns/net")
-	if len(boot) > 0 && namespace != "" { // on Linux, a container with the host's network has a name of its own
+	if len(boot) > 0 && namespace != "" {
+		// On Linux, identify the network namespace instead: a container on the host's network can
+		// have a different host name.
 		host = string(boot) + namespace
 	}
 	sum := sha256.Sum256([]byte(host))

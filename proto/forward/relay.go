@@ -18,7 +18,8 @@ const (
 	// listenerWait is how long a connection waits for a server that is starting or restarting.
 	listenerWait = 2 * time.Second
 	dialInterval = 50 * time.Millisecond
-	// dialTimeout is for a server whose queue is full, and for a firewall that drops packets.
+	// dialTimeout limits a connect that hangs, because the server's accept queue is full or a
+	// firewall drops packets.
 	dialTimeout = 30 * time.Second
 )
 
@@ -32,8 +33,8 @@ type relay struct {
 	connections map[uint32]*connection
 }
 
-// Relay serves a tunnel's stream until that ends. It connects only to the targets. Those with the same port are tried
-// in their order.
+// Relay serves a tunnel's stream until the stream ends. It connects only to the targets. Targets
+// with the same port are tried in order.
 func Relay(from io.Reader, to io.Writer, targets []netip.AddrPort) error {
 	r := &relay{targets: targets, sender: sender{to: to}, connections: map[uint32]*connection{}}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -54,7 +55,7 @@ func (r *relay) acceptMessage(ctx context.Context, m message) error {
 	defer r.mu.Unlock()
 	c := r.connections[m.id]
 	switch {
-	case m.kind != kindOpen && c == nil: // it has crossed kindClosed
+	case m.kind != kindOpen && c == nil: // The tunnel sent this before it received kindClosed.
 		return nil
 	case m.kind != kindOpen:
 		return c.acceptMessage(m)
@@ -88,7 +89,8 @@ func (r *relay) awaitListener(ctx context.Context, port uint32) (*net.TCPConn, e
 	}
 }
 
-// dialPort returns the error of the first target, since a machine may lack IPv6.
+// dialPort connects to the first reachable target with the given port. If all fail, it returns the
+// first target's error, because a later target may fail only for lack of IPv6.
 func (r *relay) dialPort(ctx context.Context, port uint32) (*net.TCPConn, error) {
 	dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: -1}
 	var errs []error
@@ -108,7 +110,7 @@ func (r *relay) dialPort(ctx context.Context, port uint32) (*net.TCPConn, error)
 	return nil, errs[0]
 }
 
-// describeDialError leaves out the address, which the user knows.
+// describeDialError returns the text of err without the address, which the user already knows.
 func describeDialError(err error) string {
 	if call, ok := errors.AsType[*os.SyscallError](err); ok {
 		return call.Err.Error()

@@ -8,11 +8,12 @@ import (
 	"time"
 )
 
-// noticeInterval is the least time between two equal notices. A page may ask for its server every second.
+// noticeInterval is the least time between two notices about the same port. Without it, a web page
+// that polls its server would cause a notice every second.
 const noticeInterval = time.Minute
 
-// abandonedCheckInterval is how often a full tunnel looks for connections that their local program has closed. A server
-// that ignores the end of its input would keep those for ever.
+// abandonedCheckInterval is how often a full tunnel looks for connections that the local program
+// has closed. A server that ignores EOF would otherwise keep these connections open forever.
 const abandonedCheckInterval = 500 * time.Millisecond
 
 // Tunnel is the user's end of a stream to a relay.
@@ -20,36 +21,37 @@ type Tunnel struct {
 	Listeners *Listeners
 	// Ready is called when the relay has answered.
 	Ready func()
-	// Notice gets lines for the user, which may quote the relay. Connections do not wait for it.
+	// Notice is called with messages for the user, which may contain text from the untrusted relay.
+	// A slow Notice does not block connections.
 	Notice func(line string)
 
 	sender   sender
 	notices  chan string
-	slots    chan struct{} // has a value for each connection
+	slots    chan struct{} // semaphore that limits the open connections
 	ended    chan struct{} // closed when the stream has ended
 	serving  sync.WaitGroup
 	hasHello bool
 
 	mu          sync.Mutex
 	connections map[uint32]*localConnection
-	noticeTimes map[uint16]time.Time // by the port that the notice was about; 0: the limit on connections
+	noticeTimes map[uint16]time.Time // time of the last notice, by port; 0 is for MaxConnections
 }
 
 type localConnection struct {
 	*connection
 	port       uint16
-	isReleased bool          // the relay has let go of it; the tunnel's lock guards this
-	released   chan struct{} // closed then
+	isReleased bool          // the relay has sent kindClosed; guarded by Tunnel.mu
+	released   chan struct{} // closed when isReleased is set
 }
 
-// Run forwards connections until from ends. It resets those that are unfinished then. It closes both
-// pipes. A tunnel runs only once.
+// Run forwards connections until the stream from the relay ends. It then resets the unfinished
+// connections, and closes from and to. A tunnel runs only once.
 func (t *Tunnel) Run(from io.ReadCloser, to io.WriteCloser) error {
 	t.sender.to, t.notices, t.slots, t.ended = to, make(chan string, 16), make(chan struct{}, MaxConnections), make(chan struct{})
 	t.connections, t.noticeTimes = map[uint32]*localConnection{}, map[uint16]time.Time{}
 	t.serving.Go(t.showNotices)
 	err := readMessages(from, t.acceptMessage)
-	_, _ = from.Close(), to.Close() // so that nobody waits for them
+	_, _ = from.Close(), to.Close() // unblock anything that still uses the pipes
 	t.mu.Lock()
 	close(t.ended)
 	for _, c := range t.connections {
@@ -88,7 +90,8 @@ func (t *Tunnel) acceptHello(m message) error {
 	}
 	if own := newHello(); m.id == own.id && m.value == own.value {
 		for _, port := range t.Listeners.ports {
-			if slices.Contains(t.Listeners.RemotePorts(), uint32(port.Local)) { // the relay would connect to this tunnel
+			if slices.Contains(t.Listeners.RemotePorts(), uint32(port.Local)) {
+				// the relay would connect back to this tunnel
 				return fmt.Errorf("the job runs on this machine's network, where port %d needs no forwarding: leave out --forward", port.Local)
 			}
 		}
@@ -99,7 +102,8 @@ func (t *Tunnel) acceptHello(m message) error {
 	return nil
 }
 
-// openConnections takes connections from the listeners. Beyond the limit, they wait for others to end.
+// openConnections takes connections from the listeners and forwards them. Beyond MaxConnections,
+// new connections wait for others to end.
 func (t *Tunnel) openConnections() {
 	for id := uint32(0); t.awaitSlot(); id++ {
 		select {
@@ -111,7 +115,7 @@ func (t *Tunnel) openConnections() {
 	}
 }
 
-// awaitSlot reports whether another connection may be opened; false: the stream has ended.
+// awaitSlot waits until another connection may be opened. It returns false if the stream has ended.
 func (t *Tunnel) awaitSlot() bool {
 	for {
 		select {
@@ -156,7 +160,8 @@ func (t *Tunnel) openConnection(id uint32, a arrival) {
 	})
 }
 
-// queueNotice never waits. The lock is held.
+// queueNotice queues a message for the user, at most once per noticeInterval for each port. It
+// drops the message rather than block. The caller holds mu.
 func (t *Tunnel) queueNotice(port uint16, line string) {
 	if time.Since(t.noticeTimes[port]) < noticeInterval {
 		return

@@ -1,7 +1,8 @@
-// Package forward carries TCP connections over one stream of bytes. A Tunnel accepts them on the user's machine,
-// and a relay, which is a process in the job, connects them to the job's ports. The stream is that process's
-// input and output, so it outlasts what a console outlasts. The job can take over its relay, so a tunnel does not
-// trust it. See docs/design/streams.md.
+// Package forward carries TCP connections over one stream of bytes. A Tunnel accepts the
+// connections on the user's machine, and a relay, which is a process in the job, connects them to
+// the job's ports. The stream is the relay's standard input and output, so it survives the same
+// failures as a console. The job can take over its relay, so a tunnel does not trust the relay. See
+// docs/design/streams.md.
 package forward
 
 import (
@@ -29,14 +30,14 @@ const headerBytes = 9
 type messageKind byte
 
 const (
-	kindHello   messageKind = iota + 1 // from the relay, first: id and value identify its network
+	kindHello   messageKind = iota + 1 // the relay's first message: id and value identify its network
 	kindOpen                           // from the tunnel: connect to the port in value
-	kindData                           // value bytes follow
-	kindCredit                         // value bytes have been passed on, so as many more may be sent
+	kindData                           // followed by data; value is its length
+	kindCredit                         // the sender may send value more bytes
 	kindEnd                            // no more data in this direction
 	kindReset                          // the connection is broken
-	kindRefused                        // from the relay: it could not connect; value bytes follow, which say why
-	kindClosed                         // from the relay, last: the connection no longer counts
+	kindRefused                        // from the relay: connect failed; followed by an error text of length value
+	kindClosed                         // the relay's last message for a connection: frees its slot
 )
 
 var errProtocol = errors.New("the other side of the forwarded ports does not follow the protocol")
@@ -82,8 +83,9 @@ type sender struct {
 	buffer []byte
 }
 
-// sendMessage may wait for the other side, so the goroutine that reads messages must not call it. It drops
-// errors: that goroutine sees the stream end too.
+// sendMessage writes one message. It may block until the other side reads, so the goroutine that
+// reads messages must not call it. It ignores write errors, because the reading goroutine sees the
+// end of the stream too.
 func (s *sender) sendMessage(m message) {
 	if m.kind.hasData() {
 		m.value = uint32(len(m.data))

@@ -24,7 +24,7 @@ func Create(path string) error {
 	return mtls.CreateSecret(path, []byte(base64.StdEncoding.EncodeToString(key)+"\n"))
 }
 
-// Parse reads the content of the file at path.
+// Parse decodes text, the content of a key file. path is used only in errors.
 func Parse(path string, text []byte) ([]byte, error) {
 	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(textfile.String(text)))
 	if err != nil || len(key) != Size {
@@ -33,7 +33,7 @@ func Parse(path string, text []byte) ([]byte, error) {
 	return key, nil
 }
 
-// ID names a key without giving it away.
+// ID returns a short hash that identifies a key without revealing it.
 func ID(key []byte) string {
 	sum := sha256.Sum256(key)
 	return hex.EncodeToString(sum[:6])

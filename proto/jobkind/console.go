@@ -12,8 +12,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TakesInput reports whether a job's command may get input, and whether its output reaches the client
-// unmasked. Both pass through the nodes, which could learn the job's secrets from them.
+// TakesInput reports whether a job's command may get input, and whether its output reaches the
+// client unmasked. A job with secrets must opt in with allow_shell, because input and output pass
+// through the nodes, which could learn the secrets that way.
 func TakesInput(spec *pb.JobSpec) bool { return spec.GetSealed() == nil || spec.GetAllowShell() }
 
 // TakesGuests reports whether a job's client may start a second process in it.
@@ -21,7 +22,8 @@ func TakesGuests(spec *pb.JobSpec) bool {
 	return spec.GetAllowShell() || (spec.GetStreams() && TakesInput(spec))
 }
 
-// TakesEdits reports whether a job's client may change the files of its workspace while it runs. Edits are input.
+// TakesEdits reports whether a job's client may change the files of its workspace while the job
+// runs. Edits count as input, so TakesInput applies.
 func TakesEdits(spec *pb.JobSpec) bool {
 	return spec.GetWorkspace().GetFollowsEdits() && spec.GetStreams() && TakesInput(spec)
 }

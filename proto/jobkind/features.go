@@ -63,15 +63,15 @@ const (
 	AllFeatures Features = 1<<iota - 1
 )
 
-// announcingLevel is the feature level from which workers announce features by name. One that
-// announces none has the earlier features of its own level.
+// announcingLevel is the feature level from which workers announce features by name. A worker that
+// announces no features is assumed to have all features of earlier levels, up to its own level.
 const announcingLevel = 10
 
 var features = []struct {
 	feature Features
-	name    string // in WorkerHello.features; never change one
+	name    string // as sent in WorkerHello.features; must never change
 	level   uint32 // the feature level of the first release that has it
-	words   string // in messages
+	words   string // how messages to users refer to the feature
 	usedBy  func(*pb.JobSpec) bool
 }{
 	{ConcurrencyKey, "concurrency", 4, "concurrency keys", func(s *pb.JobSpec) bool { return s.GetConcurrency() != nil }},
@@ -133,7 +133,8 @@ func usesPrivateNetwork(s *pb.JobSpec) bool {
 		hasPrivateStep(s.GetObuilder().GetSpec())
 }
 
-// hasPrivateStep reports whether an OBuilder spec asks for a private network. Most need not be parsed.
+// hasPrivateStep reports whether an OBuilder spec asks for a private network. A substring check
+// avoids parsing most specs.
 func hasPrivateStep(text string) bool {
 	if !strings.Contains(text, spec.PrivateNetwork) {
 		return false
@@ -167,8 +168,8 @@ func Required(spec *pb.JobSpec) (set Features) {
 	return set
 }
 
-// RequiredByBytes is Required for a marshalled specification. One that cannot be read requires
-// nothing: its worker refuses it.
+// RequiredByBytes is Required for a marshalled specification. An unreadable specification requires
+// no features, and its worker refuses it.
 func RequiredByBytes(spec []byte) Features {
 	var s pb.JobSpec
 	if proto.Unmarshal(spec, &s) != nil {
@@ -181,7 +182,7 @@ func RequiredByBytes(spec []byte) Features {
 func Supported(hello *pb.WorkerHello) (set Features) {
 	for _, f := range features {
 		isImplied := len(hello.GetFeatures()) == 0 && f.level < announcingLevel && f.level <= hello.GetFeatureLevel()
-		if f.feature == Secrets { // released workers have it, but do not name it
+		if f.feature == Secrets { // Released workers support secrets without announcing the feature.
 			isImplied = WhyMissing(hello.GetMissing(), Secrets) == ""
 		}
 		if isImplied || slices.Contains(hello.GetFeatures(), f.name) {
@@ -245,7 +246,7 @@ func (set Features) Above(level uint32) Features {
 	return set
 }
 
-// String lists the features as users know them.
+// String describes the features in the user's terms, such as flag names.
 func (set Features) String() string {
 	var words []string
 	for _, f := range features {
@@ -256,7 +257,7 @@ func (set Features) String() string {
 	return strings.Join(words, " and ")
 }
 
-// Remedy says how a pool gets workers that have the features.
+// Remedy returns advice on how to get workers that have the features.
 func (set Features) Remedy() string {
 	if set.Has(Limits) {
 		return "limits need an up-to-date worker that is root and can write to cgroups; run weir worker check on the workers"

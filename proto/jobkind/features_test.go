@@ -21,11 +21,12 @@ var firstFields = map[protoreflect.Name]string{
 	"GitContext": "url commits no_history", "EnvVar": "name value", "Label": "name value", "SealedSecrets": "key ids box",
 	"Concurrency": "key most", "Limits": "cpu_millis memory_bytes pids",
 	"Service":     "name image env ports args", // came with JobSpec.services, whose feature covers them
-	"ServiceFile": "source target",             // likewise with Service.files
+	"ServiceFile": "source target",             // came with Service.files, whose feature covers them
 
 	"UploadLayers": "files git tree project", "Workspace": "id command fresh write_back last_worker written_back written_back_ns",
 
-	"Terminal": "term size", "WindowSize": "rows columns", // likewise with JobSpec.terminal
+	// These came with JobSpec.terminal, whose feature covers them.
+	"Terminal": "term size", "WindowSize": "rows columns",
 }
 
 // eachMessage calls visit for each message that a spec can contain, with a spec that contains it.
@@ -51,7 +52,8 @@ func eachMessage(visit func(spec *pb.JobSpec, m protoreflect.Message)) {
 	descend(nil)
 }
 
-// A field without a feature would reach nodes and workers that ignore it.
+// Every new field of a job spec needs a feature. Otherwise older nodes and workers would accept the
+// job and ignore the field.
 func TestFeaturesCoverEveryNewField(t *testing.T) {
 	samples := map[protoreflect.Kind]protoreflect.Value{
 		protoreflect.BoolKind: protoreflect.ValueOfBool(true), protoreflect.StringKind: protoreflect.ValueOfString("x"),

@@ -15,8 +15,9 @@ const MaxForwardedPorts = 32
 
 var errNoForwarding = errors.New("ports are forwarded only into a job with --allow-shell, or one of weir exec that has no secrets")
 
-// NewForwardGuest returns the second process that forwards connections to ports of a job. Earlier releases ignore
-// the ports, and would take an empty command for a shell. So the command is one that they refuse.
+// NewForwardGuest returns the guest process that forwards connections to ports of a job. Earlier
+// releases ignore ForwardedPorts, and would start a shell for an empty command. So the command is a
+// zero byte, which those releases refuse.
 func NewForwardGuest(ports []uint32) *pb.GuestProcess {
 	return &pb.GuestProcess{Argv: []string{"\x00"}, ForwardedPorts: ports}
 }

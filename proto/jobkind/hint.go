@@ -13,16 +13,18 @@ import (
 // maxHintBytes is the longest cache hint that a cluster accepts.
 const maxHintBytes = 256
 
-// workspaceHintPrefix is also known to package fsm.
+// workspaceHintPrefix begins the cache hint of a job with a workspace. Package fsm relies on the
+// same prefix.
 const workspaceHintPrefix = "weir-workspace/"
 
 // IsWorkspaceHint reports whether a hint from CacheHint stands for a workspace.
 func IsWorkspaceHint(hint string) bool { return strings.HasPrefix(hint, workspaceHintPrefix) }
 
 // CacheHint returns the hint by which a job is scheduled. A job that has caches and no hint of its
-// own gets that of its repository. A job with a workspace has that as its hint.
+// own gets a hint made from its repository's address. A job with a workspace gets a hint that
+// identifies the workspace.
 func CacheHint(spec *pb.JobSpec) string {
-	if w := spec.GetWorkspace(); w != nil { // each image and user has a directory of its own
+	if w := spec.GetWorkspace(); w != nil { // A workspace has a separate directory for each image and user.
 		return fmt.Sprintf("%s%.8x", workspaceHintPrefix, sha256.Sum256([]byte(w.Id+spec.GetSandbox().GetImage()+" "+spec.GetSandbox().GetUser())))
 	}
 	if spec.GetCacheHint() != "" || len(spec.GetCaches()) == 0 {
@@ -31,8 +33,9 @@ func CacheHint(spec *pb.JobSpec) string {
 	return ProjectHint(spec.GetGit().GetUrl(), "")
 }
 
-// ProjectHint returns a cache hint such as "example.org/team/app". It is the same for the HTTP and
-// ssh addresses of a repository, and has no credentials. Without a valid address, it is made of name.
+// ProjectHint returns a cache hint such as "example.org/team/app". The hint is the same for the
+// HTTP and ssh addresses of a repository, and has no credentials. If repository is not a valid
+// address, the hint is made from name.
 func ProjectHint(repository, name string) string {
 	if address, err := gitaddress.Parse(gitaddress.WithoutWebUser(repository)); err == nil {
 		path, _, _ := strings.Cut(address.Path, "?")

@@ -24,7 +24,7 @@ const (
 	maxName  = len(customField) + 1 + 63
 )
 
-// Check refuses kinds that no worker may announce.
+// Check validates the list of job kinds that a worker announces.
 func Check(kinds []string) error {
 	if len(kinds) > MaxKinds {
 		return fmt.Errorf("%d kinds of job, at most %d are allowed: give some of them one kind, and tell them apart by the payload", len(kinds), MaxKinds)
@@ -77,7 +77,8 @@ func Custom(kind string) string { return customField + ":" + kind }
 // customField is the name of the field for custom jobs.
 const customField = "custom"
 
-// customKind reads the kind from the field of a custom job, which begins with the kind's length.
+// customKind returns CustomJob.kind from an encoded JobSpec.custom field. field starts at the
+// length prefix.
 func customKind(field []byte) string {
 	job, n := protowire.ConsumeBytes(field)
 	if n < 0 {
@@ -91,7 +92,8 @@ func SealedTo(spec []byte) string {
 	return string(lastFieldValue(lastFieldValue(spec, sealedNumber), sealedKeyNumber))
 }
 
-// KeptOn returns the worker whose kept directory a marshalled job opens, or "".
+// KeptOn returns the kept_on field of a marshalled JobSpec, or "". The field names the worker whose
+// kept job directory this job reopens.
 func KeptOn(spec []byte) string { return string(lastFieldValue(spec, keptOnNumber)) }
 
 // lastFieldValue returns the last value of a field in a marshalled message, or nil if the message is not

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Every kind has the same name in a message and in its bytes, whatever else is in it.
+// Of and OfBytes return the same name for every kind, whatever other fields the spec has.
 func TestKindHasOneName(t *testing.T) {
 	fields := kinds.Fields()
 	for i := range fields.Len() {
@@ -25,7 +25,7 @@ func TestKindHasOneName(t *testing.T) {
 		}
 		want := string(f.Name())
 		if want == customField {
-			want += ":" // of no kind
+			want += ":" // the custom job's own kind is empty
 		}
 		if Of(spec) != want || OfBytes(b) != want {
 			t.Errorf("%s is called %q, and in bytes %q", want, Of(spec), OfBytes(b))
@@ -44,7 +44,7 @@ func TestUnknownKindHasNoName(t *testing.T) {
 	}
 }
 
-// Workers take custom jobs by their own kinds.
+// Each custom job's kind includes its own name, so that workers can choose among custom jobs.
 func TestCustomJobsHaveTheirOwnKinds(t *testing.T) {
 	spec := &pb.JobSpec{CacheHint: "h", Kind: &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: "deploy", Payload: []byte("x")}}}
 	b, err := proto.Marshal(spec)
@@ -54,7 +54,7 @@ func TestCustomJobsHaveTheirOwnKinds(t *testing.T) {
 	if Of(spec) != "custom:deploy" || OfBytes(b) != "custom:deploy" || Custom("deploy") != "custom:deploy" {
 		t.Errorf("%q, %q", Of(spec), OfBytes(b))
 	}
-	for n := range len(b) { // cut anywhere, it has no other name
+	for n := range len(b) { // A truncated spec never yields a different kind.
 		if got := OfBytes(b[:n]); got != "" && got != "custom:" {
 			t.Errorf("of %d bytes: %q", n, got)
 		}

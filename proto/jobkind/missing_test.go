@@ -6,7 +6,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Released workers take secrets without naming that feature.
+// Released workers support secrets without announcing that feature.
 func TestSecretsAreSupportedUnlessMissing(t *testing.T) {
 	needed := Required(&pb.JobSpec{Sealed: &pb.SealedSecrets{Key: "k"}})
 	if needed != Secrets || needed.Above(1) != 0 {

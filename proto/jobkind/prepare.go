@@ -9,17 +9,18 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// JobSpec.prepare is a script that starts at the top of the checkout, and stops at the first line that fails. So its
-// text is the same wherever the job's command runs. A script for another directory begins with a cd that both sh and
-// cmd.exe understand.
+// JobSpec.prepare is a script that starts in the top directory of the checkout, and stops at the
+// first line that fails. Its text therefore does not depend on the directory in which the job's
+// command runs. A script for another directory begins with a cd that both sh and cmd.exe
+// understand.
 
 const maxPrepareBytes = 16 << 10
 
 // PrepareFailure begins the message of a job whose command has not run, since its JobSpec.prepare has failed.
 const PrepareFailure = "prepare has failed, so the command did not run: "
 
-// EmptyWorkspaceNotice is part of the line with which a worker says that a tree's earlier workspace is missing.
-// Clients look for it: never change it.
+// EmptyWorkspaceNotice is part of the message in which a worker says that a working tree's earlier
+// workspace is missing. Clients match this text, so it must never change.
 const EmptyWorkspaceNotice = " starts with an empty workspace, since "
 
 var (

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// OrderServices returns a job's services so that each follows those that it starts after. Otherwise they keep
-// their order.
+// OrderServices sorts a job's services so that each service comes after those in its After list.
+// Otherwise the services keep their order.
 func OrderServices(services []*pb.Service) (ordered []*pb.Service, err error) {
 	var add func(s *pb.Service, waiting []string) error
 	add = func(s *pb.Service, waiting []string) error {

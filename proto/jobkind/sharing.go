@@ -9,28 +9,32 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Clients of 0.6.0, and the planner, recognise these sentences of a worker by their words. Keep the words as they
-// are, and give anything new a field.
+// Clients of release 0.6.0, and the planner, recognise the worker messages below by their text. Do
+// not change the text. Put any new information into a protobuf field instead.
 
-// NeedsOwnSlot is the message with which a worker returns a command that cannot share a workspace after all.
+// NeedsOwnSlot is the message with which a worker hands back a command that turns out to be unable
+// to share a workspace.
 const NeedsOwnSlot = "it cannot share the workspace, so it needs a slot"
 
 // NotSharedNotice begins the line that says why a command does not run in the workspace of another job.
 const NotSharedNotice = "this command does not share the workspace of job "
 
-// SecondWorkspaceNotice begins the line with which a worker says that a command has got a spare workspace.
+// SecondWorkspaceNotice begins the message in which a worker says that a command runs in an
+// additional workspace.
 const SecondWorkspaceNotice = "this is a second workspace"
 
 // DescribeSharing returns the line with which a worker says that a command runs in the workspace of a job.
 func DescribeSharing(job uint64) string { return fmt.Sprintf("shared with job %d", job) }
 
-// DescribeNotSharing returns the line for a command that does not. why follows "since".
+// DescribeNotSharing returns the message for a command that does not share the workspace of job.
+// why is the reason, worded to follow "since".
 func DescribeNotSharing(job uint64, why string) string {
 	return fmt.Sprintf("%s%d, since %s", NotSharedNotice, job, why)
 }
 
-// WhyNotShared says why a command must not run in the workspace of a running job, or returns "". Both have the
-// same CacheHint. The caller must compare their secrets too.
+// WhyNotShared returns the reason why command must not run in the workspace of the running job, or
+// "" if it may. The two specs must have the same CacheHint. The caller must also compare their
+// secrets.
 func WhyNotShared(running, command *pb.JobSpec) string {
 	isSameService := func(a, b *pb.Service) bool { return proto.Equal(a, b) }
 	switch {
@@ -46,7 +50,8 @@ func WhyNotShared(running, command *pb.JobSpec) string {
 		return "their limits differ"
 	case !slices.EqualFunc(running.Services, command.Services, isSameService):
 		return "their services differ"
-	case command.GetSandbox() != nil && !slices.Equal(running.Caches, command.Caches): // they are mounts
+	case command.GetSandbox() != nil && !slices.Equal(running.Caches, command.Caches):
+		// in a container, caches are mounts
 		return "their caches differ"
 	case len(command.Inputs) > 0:
 		return "it has --input"

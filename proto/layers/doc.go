@@ -1,5 +1,5 @@
-// Package layers is what clients and workers share of a directory that is uploaded in layers: its list of
-// files, its digest, and how the layers combine.
+// Package layers contains the code that clients and workers share for a directory that is uploaded
+// in layers: the directory's file list, its digest, and the rules for merging layers.
 //
 // The design is described in docs/design/workspaces.md.
 package layers

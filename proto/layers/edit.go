@@ -16,20 +16,21 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// An edit is a layer for a job that is running already. It does not go through the cluster's store: the client
-// writes it to a stream of the job's console, and waits for its receipt before it writes the next.
+// An edit is a layer for a job that is already running. It does not go through the cluster's file
+// store. The client writes it to a stream of the job's console, and waits for the worker's receipt
+// before it writes the next edit.
 
-// Edit is what a layer changes.
+// Edit describes the changes that one layer makes to the files of a running job.
 type Edit struct {
 	IsGit   bool
-	SavedAt int64       // see pb.TreeEdit
-	Written []tree.File // in order, with the directories above them; regular files have no digest yet
-	Touched []tree.File // only their names and new times
-	Removed []string    // in order
+	SavedAt int64       // see pb.TreeEdit.SavedNs
+	Written []tree.File // sorted, with their parent directories; regular files have no digest yet
+	Touched []tree.File // files with only a new time; just Name and Time are set
+	Removed []string    // sorted by name
 	Reader  *bundle.Reader
 
-	SaveWins bool            // see pb.TreeEdit
-	IsCopied map[string]bool // by the ids of pb.TreeEdit.Copied
+	SaveWins bool            // see pb.TreeEdit.SaveWins
+	IsCopied map[string]bool // the set of ids in pb.TreeEdit.Copied
 }
 
 // SendEdit writes a layer to a stream. It adds the layer's manifest to the header.
@@ -46,14 +47,14 @@ func SendEdit(to io.Writer, header *pb.TreeEdit, layer *bundle.Packed) error {
 	return nil
 }
 
-// SendWithoutLayer writes a message of the client's that has no files.
+// SendWithoutLayer writes a TreeEdit message that has no layer, such as a request for changes.
 func SendWithoutLayer(to io.Writer, message *pb.TreeEdit) error {
 	_, err := protodelim.MarshalTo(to, message)
 	return err
 }
 
-// ReceiveEdit reads the beginning of the next edit, and returns the rest of it, which the caller must read to its end.
-// There is no rest if the header has something in place of a layer.
+// ReceiveEdit reads the header of the next edit, and returns a reader for the layer's pieces, which
+// the caller must read to the end. pieces is nil if the message has no layer.
 func ReceiveEdit(from *bufio.Reader) (header *pb.TreeEdit, pieces io.Reader, err error) {
 	header = &pb.TreeEdit{}
 	if err := protodelim.UnmarshalFrom(from, header); err != nil {
@@ -68,7 +69,8 @@ func ReceiveEdit(from *bufio.Reader) (header *pb.TreeEdit, pieces io.Reader, err
 	return header, io.LimitReader(from, bundle.StoredBytes(header.Layer)), nil
 }
 
-// SendReceipt answers an edit, or requests some. It calls Write once, so that the two can share a stream.
+// SendReceipt writes a receipt, which answers an edit or asks the client for edits. It calls Write
+// only once, so that answers and requests can share a stream.
 func SendReceipt(to io.Writer, receipt *pb.EditReceipt) error {
 	var message bytes.Buffer
 	if _, err := protodelim.MarshalTo(&message, receipt); err != nil {
@@ -78,7 +80,8 @@ func SendReceipt(to io.Writer, receipt *pb.EditReceipt) error {
 	return err
 }
 
-// SendChanges answers a client that fetches a shell's changes.
+// SendChanges sends the client the packed files that a shell has changed: first the manifest, then
+// each piece.
 func SendChanges(ctx context.Context, to io.Writer, packed *bundle.Packed) error {
 	if err := SendReceipt(to, &pb.EditReceipt{Changes: packed.Manifest}); err != nil {
 		return err
@@ -95,7 +98,7 @@ func SendChanges(ctx context.Context, to io.Writer, packed *bundle.Packed) error
 	return nil
 }
 
-// ReceiveReceipt waits for the answer to an edit, or for a request.
+// ReceiveReceipt reads the next receipt, which either answers an edit or asks for edits.
 func ReceiveReceipt(from *bufio.Reader) (*pb.EditReceipt, error) {
 	receipt := &pb.EditReceipt{}
 	return receipt, protodelim.UnmarshalOptions{MaxSize: maxListingBytes}.UnmarshalFrom(from, receipt)
@@ -135,7 +138,7 @@ func OpenEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader, scratc
 	return edit, edit.addListing(listing)
 }
 
-// OpenPieces returns a reader for a bundle whose pieces follow each other in a file.
+// OpenPieces returns a reader for a bundle whose pieces are stored back to back in file.
 func OpenPieces(manifest *pb.Manifest, file *os.File) (*bundle.Reader, error) {
 	offsets := []int64{0}
 	for i, piece := range manifest.Pieces {

@@ -8,32 +8,37 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// Names in bundles that are weir's own.
+// Names that weir reserves in bundles.
 const (
-	// ListingName is the file of a layer that has its pb.LayerListing. No upload has such a file of its own.
+	// ListingName is the file in a layer that contains the layer's pb.LayerListing. An upload never
+	// has a user's file with this name.
 	ListingName = ".git/weir-layer"
-	// IndexDir is the directory in a .git whose files list the entries of git's index, as git ls-files -z --stage -v
-	// does. The tag N stands for git add -N. It comes in parts, so that git add changes only a small file.
+	// IndexDir is a directory in .git whose files list the entries of git's index, in the format of
+	// git ls-files -z --stage -v. The tag N marks an entry from git add -N. The list is split into
+	// several files, so that git add changes only one small file.
 	IndexDir = "weir-index"
 	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.
 	MissedHistory = "weir-missed-history"
-	// HeldBack is the file in a .git with a line that names the older files which the client has kept to itself.
+	// HeldBack is a file in .git with one line, which names the older files that the client has not
+	// sent.
 	HeldBack = "weir-held-back"
 
 	// ChangesDir is the directory in a job's artifacts with what the job has changed in its workspace.
 	ChangesDir = ".weir-changes"
 	// ChangedFiles is the directory with the files that the job has written, under their names in the checkout.
 	ChangedFiles = ChangesDir + "/files"
-	// ChangedGit is the directory with the objects and refs of the commits that were made in a shell, as .git had them.
-	// Those of submodules are below its directory "modules".
+	// ChangedGit is the directory with the objects and refs of the commits that were made in a
+	// shell, laid out as in .git. The objects and refs of submodules are in its subdirectory
+	// "modules".
 	ChangedGit = ChangesDir + "/git"
-	// DeletedList is a text for the user, with a line for each file or link that the job has deleted or renamed.
+	// DeletedList is a text file for the user, with a line for each file or link that the job has
+	// deleted or renamed.
 	DeletedList = ChangesDir + "/deleted"
 	// ChangeList is the file with the pb.WorkspaceChanges. Without it, nothing is written back.
 	ChangeList = ChangesDir + "/list"
 )
 
-// FileOf describes an entry of a bundle. Only a link has its digest.
+// FileOf converts a bundle entry to a tree.File. Digest is set only for a symbolic link.
 func FileOf(e *bundle.Entry) tree.File {
 	f := tree.File{Name: e.Name, Type: tree.Type(e.Type), Size: e.Size}
 	switch e.Type {
@@ -45,7 +50,9 @@ func FileOf(e *bundle.Entry) tree.File {
 	return f
 }
 
-// Digest returns pb.UploadLayers.Tree for the files of both stacks. It does not depend on times or layers.
+// Digest returns the value of pb.UploadLayers.Tree for the given files. It hashes the files outside
+// .git and those inside .git separately. The result does not depend on modification times, or on
+// how the files are split into layers.
 func Digest(lists ...[]tree.File) string {
 	var sums []byte
 	for _, inGit := range []bool{false, true} {

@@ -18,8 +18,9 @@ import (
 // A stored list is listStart, a line of JSON, the files, and a checksum. It is only a cache: a list of
 // another version counts as damaged.
 const (
-	listStart = "weir-files 2 %d\n" // with the number of files
-	// fixedBytes is the size of a file's fields, including the length of its name, which follows them.
+	listStart = "weir-files 2 %d\n" // %d is the number of files
+	// fixedBytes is the size of the fixed part of a file's record. That part ends with the length
+	// of the name, and the name follows.
 	fixedBytes = 5 + 3*8 + len(tree.File{}.Digest) + len(tree.GitID{}) + 2
 )
 
@@ -51,8 +52,9 @@ func WriteList(path string, header any, files []tree.File) error {
 	})
 }
 
-// WalkList calls visit for each file of a stored list. left counts it and those that follow. A damaged list is noticed
-// before header is changed or visit is called.
+// WalkList decodes a stored list's header, and calls visit for each file. left is the number of
+// files that remain, including f. A damaged list is detected before header is changed or visit is
+// called.
 func WalkList(path string, header any, visit func(f *tree.File, left int)) error {
 	file, err := os.Open(path)
 	if err != nil {

@@ -8,19 +8,21 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// ReportName is the file of an upload that has its Report, as JSON. Clients before 0.5.0 send none.
+// ReportName is the file in an upload that contains its Report, as JSON. Clients before 0.5.0 do
+// not send it.
 const ReportName = ".git/weir-report"
 
-// Report is what a workspace must know of a working tree, and cannot see in its files. Names are bytes, since
-// they need not be UTF-8.
+// Report holds the facts about a working tree that a workspace needs and cannot derive from the
+// uploaded files. Names are byte slices because they need not be UTF-8.
 type Report struct {
-	DirName []byte `json:"dir_name,omitempty"` // of the working tree
-	// Receipts are for the last write-back from each workspace, if that has refused something.
+	DirName []byte `json:"dir_name,omitempty"` // the working tree's directory name
+	// Receipts has an entry for each workspace whose last write-back refused some changes.
 	Receipts []Receipt `json:"receipts,omitempty"`
-	// Ignored has the files that the latest commands have written, and the directories above them, if they are still
-	// on the user's disk as they came back, but not in the upload. Names of directories end with a slash.
+	// Ignored lists the files that the latest commands wrote back and that are unchanged on the
+	// user's disk, but are not in the upload. It also lists their parent directories, whose names
+	// end with a slash.
 	Ignored [][]byte `json:"ignored,omitempty"`
-	// Edited has the files that would be in Ignored, had the user not changed or touched them.
+	// Edited lists the files that would be in Ignored if the user had not changed or touched them.
 	Edited [][]byte `json:"edited,omitempty"`
 	// Kept has the sources that git has begun to ignore while a command followed edits, if they are still on the user's
 	// disk as they were sent, but not in the upload. Releases before 0.7.0 neither write nor read it.
@@ -33,21 +35,24 @@ type KeptFile struct {
 	Time int64  `json:"time"` // as it was sent
 }
 
-// Receipt says that the changes of a job have reached the working tree, apart from some.
+// Receipt confirms that a job's changes were written back to the working tree, except for those in
+// Refused.
 type Receipt struct {
 	Job     uint64    `json:"job"`
 	Refused []Refusal `json:"refused"`
 }
 
-// AddRefusal adds a change to a file of which the job was given a version. sent is nil if it was given none.
+// AddRefusal records that the job's change to the file name was not written back. sent is the
+// version of the file that was uploaded to the job, or nil if there was none.
 func (r *Receipt) AddRefusal(name string, sent *tree.File) {
-	if sent != nil && sent.Type == tree.Directory { // which the write-back has deleted, if it could
+	if sent != nil && sent.Type == tree.Directory {
+		// The write-back has deleted the directory if it could, so treat it as not sent.
 		sent = nil
 	}
 	r.Refused = append(r.Refused, Refusal{Name: []byte(name), Sent: IdentifyVersion(sent)})
 }
 
-// Refusal is a change that the working tree does not take.
+// Refusal is a job's change to a file that was not written back to the working tree.
 type Refusal struct {
 	Name []byte `json:"name"`
 	Sent string `json:"sent,omitempty"` // the version that the job was given, see IdentifyVersion
@@ -63,6 +68,8 @@ func IdentifyVersion(f *tree.File) string {
 
 // IsTimeOfWriteBack reports whether a file may have got its time from a write-back, whose latest time is newest.
 func IsTimeOfWriteBack(t, newest int64) bool {
-	const span = int64(10 * time.Second) // its files are microseconds apart, and FAT rounds to two seconds
+	// One write-back gives its files times that are microseconds apart, and FAT rounds times to two
+	// seconds.
+	const span = int64(10 * time.Second)
 	return t <= newest && t > newest-span
 }

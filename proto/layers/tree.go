@@ -18,16 +18,16 @@ import (
 // maxListingBytes is enough for the names and times of more files than a pool allows by default.
 const maxListingBytes = 256 << 20
 
-// maxKeptEntries is the size from which a layer's index is fetched again if it is needed, in place of staying in memory.
-// A kept workspace rarely needs a file from such a layer.
+// maxKeptEntries is the largest layer index that stays in memory. A larger index is dropped, and
+// fetched again if needed. A kept workspace rarely needs a file from such a large layer.
 const maxKeptEntries = 10_000
 
-// Tree is the directory that a job's layers make together.
+// Tree is the directory tree that results from merging a job's layers.
 type Tree struct {
 	Files   []tree.File // regular files have no digest yet
 	Layers  []string
-	Readers []*bundle.Reader // of the layers
-	Digest  string           // what the digest of Files must be
+	Readers []*bundle.Reader // one reader for each of Layers
+	Digest  string           // the expected digest of Files
 }
 
 // Open reads the indexes and listings of a job's layers, but none of their files. readers are in the order of spec.
@@ -82,12 +82,12 @@ func readListing(ctx context.Context, reader *bundle.Reader) (data []byte, err e
 	return data, err
 }
 
-// merger lays layers over each other.
+// merger merges layers. Each layer overrides the earlier layers.
 type merger struct {
 	files  []tree.File
-	sorted int            // how many of them are from the first layer, which has most
-	next   int            // the likely position of the next name among those
-	added  map[string]int // the positions of the others
+	sorted int            // files[:sorted] come from the first layer, which has most files
+	next   int            // index in files[:sorted] where the next lookup will probably match
+	added  map[string]int // index in files of each name that a later layer added
 }
 
 func (m *merger) findFile(name string) *tree.File {
@@ -105,8 +105,8 @@ func (m *merger) findFile(name string) *tree.File {
 	return &m.files[i]
 }
 
-// applyLayer lays a layer over the earlier ones. Those of git speak only for the names in a .git, and the others
-// only for the rest.
+// applyLayer merges a layer on top of the earlier layers. A git layer affects only names inside
+// .git, and any other layer only names outside .git.
 func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, encodedListing []byte) error {
 	listing := &pb.LayerListing{}
 	if err := proto.Unmarshal(encodedListing, listing); err != nil {
@@ -129,7 +129,9 @@ func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, enc
 		if layer == 0 {
 			m.files, m.sorted = append(m.files, f), m.sorted+1
 		} else if old := m.findFile(f.Name); old != nil {
-			f.Time = old.Time // a directory may be in the layer only because of what is in it
+			// Keep the old time: a directory may be in this layer only as the parent of a changed
+			// file.
+			f.Time = old.Time
 			*old = f
 		} else {
 			m.added[f.Name], m.files = len(m.files), append(m.files, f)
@@ -145,7 +147,8 @@ func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, enc
 	return nil
 }
 
-// checkFiles refuses a list in which something lies behind a link or a file.
+// checkFiles returns an error if an entry's parent is not a directory in the list, if an entry is a
+// hard link, or if the files exceed the limits.
 func checkFiles(files []tree.File, limits bundle.Limits) error {
 	var bytes int64
 	dirs := []string{"."}

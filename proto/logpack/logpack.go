@@ -24,8 +24,8 @@ const (
 
 var buffers = sync.Pool{New: func() any { b := make([]byte, s2.MaxEncodedLen(MaxBytes)); return &b }}
 
-// Pack packs a piece into new memory. It returns nil if the piece is small or would shrink by less
-// than an eighth.
+// Pack compresses a piece into newly allocated memory. It returns nil if the piece's size is
+// outside MinBytes to MaxBytes, or if the piece would shrink by less than an eighth.
 func Pack(data []byte) []byte {
 	if len(data) < MinBytes || len(data) > MaxBytes {
 		return nil

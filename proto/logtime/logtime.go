@@ -1,11 +1,12 @@
-// Package logtime records when the parts of a build's log were written, beside the log's bytes.
+// Package logtime records when the parts of a build's log were written. The times are stored
+// separately from the log's bytes.
 //
-// The times of a log of any size take at most MaxBytes. They are right to a tenth of a second for a
-// short build, and to about a thousandth of its duration for a long one. Output that follows a
-// longer silence than that, and the first lines of sections, have their exact times.
+// The times of a log of any size take at most MaxBytes. They are accurate to a tenth of a second
+// for a short build, and to about a thousandth of its duration for a long build. Output that
+// follows a longer silence than that, and the first lines of sections, have their exact times.
 //
-// To read them, set Times in a ReadLogRequest. Each LogData then has the marks for its data, and
-// the message that completes the log has all of them. See docs/design/buildlog.md.
+// To read the times, set Times in a ReadLogRequest. Each LogData then has the marks for its data,
+// and the message that completes the log has all marks. See docs/design/buildlog.md.
 package logtime
 
 import (
@@ -19,19 +20,21 @@ import (
 const MaxBytes = 4 << 10
 
 const (
-	format    = 1       // the first byte
+	format    = 1       // format version, the first byte of the encoding
 	maxOffset = 1 << 50 // beyond any log
 	maxMs     = 1 << 47 // in the year 6429
 )
 
-// Mark says when the byte at an offset was written. It also stands for the bytes up to the next mark.
+// Mark records when the log byte at Offset was written. The time also applies to all bytes up to
+// the next mark.
 type Mark struct {
 	Offset  int64
 	Ms      int64 // since the epoch, by the worker's clock
 	section bool  // a section begins here, so thinning keeps the mark
 }
 
-// Marks are marks of one log. Their offsets rise, and their times never fall. No method changes them.
+// Marks is the list of time marks of one log. Offsets increase, and times never decrease. No method
+// modifies its receiver.
 type Marks []Mark
 
 // countUpTo returns how many marks are at or before an offset.
@@ -48,7 +51,7 @@ func (m Marks) At(offset int64) (t time.Time, ok bool) {
 	return time.UnixMilli(m[n-1].Ms), true
 }
 
-// Covering returns the marks that stand for n bytes at an offset.
+// Covering returns the marks that give the times of the n bytes starting at offset.
 func (m Marks) Covering(offset, n int64) Marks {
 	if n <= 0 {
 		return nil
@@ -56,8 +59,8 @@ func (m Marks) Covering(offset, n int64) Marks {
 	return m[max(m.countUpTo(offset)-1, 0):m.countUpTo(offset+n-1)]
 }
 
-// Merge returns m with its end replaced by newer marks, from the first of those on. It thins the
-// result if it is larger than MaxBytes.
+// Merge returns m with newer appended. Marks of m at or after the first newer mark are dropped. If
+// the encoded result exceeds MaxBytes, Merge drops marks that are close in time.
 func (m Marks) Merge(newer Marks) Marks {
 	if len(newer) == 0 {
 		return m
@@ -76,8 +79,8 @@ func (m Marks) Merge(newer Marks) Marks {
 	return merged
 }
 
-// Encode returns the marks as bytes, or nil if there are none: a format number, and for each mark
-// two varints with its distances from the one before.
+// Encode returns the marks as bytes, or nil if there are none. The encoding is a format number, and
+// then two varints for each mark: its differences in offset and time from the previous mark.
 func (m Marks) Encode() []byte {
 	if len(m) == 0 {
 		return nil

@@ -37,7 +37,7 @@ func TestLongBuildKeepsSilencesAndSections(t *testing.T) {
 	}
 	var r Recorder
 	var writes []write
-	var relayed Marks // as the leader collects them
+	var relayed Marks // the marks as the leader merges them
 	random, now, offset := rand.New(rand.NewPCG(1, 2)), began, int64(0)
 	for i := range 100_000 {
 		line, exact := "--- PASS: TestSomething (0.00s)\n", true

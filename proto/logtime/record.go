@@ -7,20 +7,20 @@ import (
 
 const (
 	finestStep = 100 // milliseconds between the marks of a short build
-	// Marks that are less than a second apart may take fineBytes. The cluster keeps the marks of all
-	// jobs in memory.
+	// fineBytes limits the encoded size of marks while they are less than a second apart. It is
+	// small because the cluster keeps the marks of all jobs in memory.
 	fineBytes = 512
-	// maxSections is how many marks are kept for sections. They fit in MaxBytes however large their
-	// numbers are.
+	// maxSections is how many marks are kept for the starts of log sections. That many marks fit in
+	// MaxBytes, however large their offsets and times are.
 	maxSections  = 200
-	sectionStep  = 10      // milliseconds; a section that begins sooner after a mark needs none
-	scannedBytes = 2 << 10 // of a write, for the start of a section
+	sectionStep  = 10      // milliseconds; a section that starts sooner after a mark gets no mark
+	scannedBytes = 2 << 10 // how much of each write is searched for a section start
 )
 
 func coarserStep(step int64) int64 { return step + step/4 }
 
-// dropCloseMarks returns the marks that are at least step milliseconds after the last one kept, and those
-// of sections. No smaller choice has errors below step.
+// dropCloseMarks returns the marks that are at least step milliseconds after the last mark kept,
+// and the marks of sections. No smaller set of marks keeps the error below step.
 func (m Marks) dropCloseMarks(step int64) Marks {
 	kept, sections := make(Marks, 0, len(m)), 0
 	for i, mark := range m {
@@ -38,10 +38,10 @@ func (m Marks) dropCloseMarks(step int64) Marks {
 // Recorder collects the marks of a log while it is written. The zero value is ready for a new log.
 type Recorder struct {
 	marks    Marks
-	size     int       // of the marks, encoded
+	size     int       // encoded size of marks
 	step     int64     // milliseconds between marks
-	sections int       // marks of sections
-	began    time.Time // later times are measured from it, so that setting the clock changes nothing
+	sections int       // number of section marks
+	began    time.Time // base for monotonic times, so that clock changes have no effect
 }
 
 // Resume returns a recorder that continues after the given marks.
@@ -85,8 +85,8 @@ func (r *Recorder) Record(offset int64, data []byte, now time.Time) bool {
 
 var sectionPrefixes = []string{"::group::", "::endgroup::", "##[group]", "##[endgroup]", "--- ", "+++ ", "~~~ ", "Step ", "(run "}
 
-// mayBeginSection reports whether a line near the start of data looks like the border of a section.
-// A wrong guess only costs a mark, or a little precision.
+// mayBeginSection reports whether a line near the start of data looks like the start or end of a
+// log section. A wrong guess only costs a mark, or a little precision.
 func mayBeginSection(data []byte) bool {
 	for line := range bytes.Lines(data[:min(len(data), scannedBytes)]) {
 		if line[0] == '[' && bytes.Contains(line, []byte("] RUN ")) {

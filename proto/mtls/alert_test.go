@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// What other TLS libraries say when they refuse a certificate: a Go client says
-// bad_certificate, OpenSSL unknown_ca, browsers and Java certificate_unknown.
+// TLS libraries send different alerts when they refuse a certificate: Go sends bad_certificate,
+// OpenSSL sends unknown_ca, and browsers and Java send certificate_unknown.
 func TestAlertsAreUnderstood(t *testing.T) {
 	for alert, want := range map[tls.AlertError]Problem{
 		42: RefusedCertificate, 43: RefusedRole, 44: RefusedCertificate, 45: RefusedExpired, 46: RefusedCertificate,

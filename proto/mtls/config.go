@@ -13,16 +13,17 @@ import (
 const (
 	ProtoGRPC = "h2"
 	ProtoRaft = "raft/1"
-	// ProtoWorker is never chosen. Workers offer it besides gRPC, so that a node can tell them from
-	// clients before it spends time on a handshake.
+	// ProtoWorker is never negotiated. Workers offer it in addition to gRPC, so that a node can
+	// tell them from clients before it spends time on a handshake.
 	ProtoWorker = "weir-worker"
-	// ProtoSpare is never chosen either. Workers also offer it on a spare connection, which a node
-	// refuses first when it is short of file descriptors.
+	// ProtoSpare is never negotiated. Workers also offer it on a spare connection. A node that is
+	// short of file descriptors refuses spare connections first.
 	ProtoSpare = "weir-spare"
 )
 
-// Busy reports whether a node has refused a handshake because too many callers connect, at once or in all.
-// TLS has no alert for that, so it arrives as an internal error alert.
+// Busy reports whether a node has refused a handshake because it has too many handshakes in
+// progress or too many connections. TLS has no alert for that, so the refusal arrives as an
+// internal error alert.
 func Busy(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "remote error: tls: internal error")
 }
@@ -53,9 +54,9 @@ func (n *Node) ServerConfig() *tls.Config {
 }
 
 // ClientConfig returns the configuration for a node that dials another node. It presents this
-// node's certificate, and demands a node's certificate for the dialled host. Callers should get a
-// new one for each dial, so that a changed CA file counts. The host is config.ServerName, which
-// tls.Dialer and gRPC set.
+// node's certificate, and requires a node certificate for the dialled host. Callers should get a
+// new configuration for each dial, so that changes to the CA file take effect. The host is
+// config.ServerName, which tls.Dialer and gRPC set.
 func (n *Node) ClientConfig(protocol string) *tls.Config {
 	m := n.currentMaterial()
 	return &tls.Config{

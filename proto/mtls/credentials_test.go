@@ -53,7 +53,7 @@ func TestGRPC(t *testing.T) {
 	}
 }
 
-// gRPC keeps only the text of an error: the remedy must survive that.
+// gRPC keeps only the text of an error, and Explain must still find the remedy in it.
 func TestExplainThroughGRPC(t *testing.T) {
 	ca, other := newCA(t), newCA(t)
 	addr := serve(t, credentials.NewTLS(newNode(t, ca).ServerConfig()))

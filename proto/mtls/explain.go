@@ -11,7 +11,7 @@ import (
 	"unicode"
 )
 
-// Problem is a problem with a connection.
+// Problem identifies why a TLS connection was refused.
 type Problem int
 
 // Problems that an operator can solve. Names that begin with Refused are problems that the peer
@@ -37,7 +37,8 @@ const (
 
 const marker = "weir tls: "
 
-// remedies says for each problem what happened and what to do. %s is the certificate.
+// remedies says for each problem what happened and what to do. %s stands for the certificate's
+// name.
 var remedies = map[Problem]string{
 	Expired:            "the certificate of %s has expired: run 'weir setup renew', or issue a new one with 'weir tls cert create' and put its files in place, no restart is needed",
 	ExpiredCA:          "the CA certificate %s has expired: create a new CA with 'weir tls ca create' and issue every certificate again",
@@ -81,7 +82,7 @@ var alerts = []struct {
 // stays complete in a gRPC status.
 type Error struct {
 	Problem Problem
-	Peer    string // the certificate; "" if it is not known
+	Peer    string // the name of the certificate; "" if it is not known
 	Detail  string // the dates, names or pins that differ
 	Err     error  // the error of crypto/tls or crypto/x509, if any
 }

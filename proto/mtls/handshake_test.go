@@ -76,7 +76,7 @@ func TestPinnedClientRefuses(t *testing.T) {
 	}
 	t.Run("expired CA", func(t *testing.T) {
 		fresh := *ended.Cert
-		fresh.NotAfter = time.Now().Add(time.Hour) // only what Issue compares with
+		fresh.NotAfter = time.Now().Add(time.Hour) // Only fools Issue; the signed CA certificate stays expired.
 		p := issuePair(t, &Authority{Cert: &fresh, key: ended.key}, nodeRequest())
 		addr, _ := listen(t, staticServerConfig(t, withCA(t, p, ended.Cert), nil))
 		_, err := dial(addr, PinnedConfig([]Pin{Fingerprint(ended.Cert)}, addr, ProtoGRPC))
@@ -84,8 +84,8 @@ func TestPinnedClientRefuses(t *testing.T) {
 	})
 }
 
-// A server that has a CA's public key, but not the CA, can put it in a
-// certificate of its own making. It must gain nothing by that.
+// A server that has a CA's public key, but not its private key, can put the public key in a forged
+// certificate. A client that pins that key must still refuse the server.
 func TestPinnedClientRefusesForgedCA(t *testing.T) {
 	ca, impostor := newCA(t), newCA(t)
 	forged := *ca.Cert

@@ -23,7 +23,7 @@ func newCA(t *testing.T) *Authority {
 	return ca
 }
 
-// expiredCA is an authority that ended an hour ago.
+// expiredCA returns an authority that expired an hour ago.
 func expiredCA(t *testing.T) *Authority {
 	t.Helper()
 	ca := newCA(t)
@@ -74,7 +74,8 @@ func newNode(t *testing.T, ca *Authority) *Node {
 	return n
 }
 
-// staticServerConfig serves a pair as it is, also one that LoadNode would refuse.
+// staticServerConfig returns a server configuration that presents p without checking it, even if
+// LoadNode would refuse it.
 func staticServerConfig(t *testing.T, p *Pair, clientCA *Authority) *tls.Config {
 	t.Helper()
 	cert, err := p.TLS()
@@ -117,8 +118,8 @@ func listen(t *testing.T, config *tls.Config) (addr string, seen <-chan tls.Conn
 	return l.Addr().String(), states
 }
 
-// dial makes a handshake and reads the byte: in TLS 1.3 a client learns only
-// then that its own certificate was refused.
+// dial makes a handshake and reads the server's one byte. In TLS 1.3, a client learns only on that
+// read that its own certificate was refused.
 func dial(addr string, config *tls.Config) (tls.ConnectionState, error) {
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: deadline}, "tcp", addr, config)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// Role says what the holder of a certificate may be. The certificate contains it as the URI
+// Role says what the holder of a certificate may do. The certificate contains the role as the URI
 // weir://role/ROLE, a subject alternative name.
 type Role string
 

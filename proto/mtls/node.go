@@ -23,13 +23,13 @@ const recheckInterval = time.Second
 type Files struct {
 	Cert string // the node's certificate; a chain is allowed
 	Key  string // its key, which other users must not be able to read
-	CA   string // all trusted authorities; two while one replaces the other. Also their revocation lists
+	CA   string // the trusted authorities (two during a rotation) and their revocation lists
 }
 
 // Node is a node's identity: its certificate, its key, and the authorities that it trusts.
 // Handshakes use the current files. If changed files cannot be used, for example because the key
-// does not match, the previous ones stay in use, and the reason is logged once. New revocations
-// count even then.
+// does not match, the previous content stays in use, and the reason is logged once. New revocations
+// take effect even then.
 type Node struct {
 	files Files
 	check *Check // nil if there is none; a pointer keeps Node comparable
@@ -42,7 +42,7 @@ type Node struct {
 	refused string // why the files could not be used the last time, or ""
 }
 
-// material is the content of the files at one moment. It never changes.
+// material is an immutable snapshot of a node's certificate, key and CA files.
 type material struct {
 	cert    tls.Certificate // the chain ends with the authority that signed it
 	pool    *x509.CertPool
@@ -120,7 +120,9 @@ func (n *Node) reloadIfChanged(now time.Time) *material {
 		return n.current
 	}
 	m, err := n.loadChecked(now, n.current.cert.Leaf)
-	if err != nil { // tried again, because the reason may not be in a file
+	if err != nil {
+		// Leave the stamps as they are, so that the next check tries again. The cause may lie
+		// outside the files.
 		if err.Error() != n.refused {
 			n.log.Warn("keep using the previous certificate", "error", err)
 		}
@@ -136,7 +138,7 @@ func (n *Node) reloadIfChanged(now time.Time) *material {
 // withRevocations adds the revocations in a CA file, so that a stolen key is shut out even while
 // the node's other files are refused.
 func (m *material) withRevocations(caFile string) *material {
-	revoked, _ := readRevoked(caFile) // the refusal has reported a damaged file
+	revoked, _ := readRevoked(caFile) // reloadIfChanged has already logged a damaged file
 	maps.Copy(revoked, m.revoked)
 	if len(revoked) == len(m.revoked) {
 		return m

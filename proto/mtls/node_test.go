@@ -71,7 +71,7 @@ func TestBrokenFilesKeepTheLastGoodState(t *testing.T) {
 		if err := change(); err != nil {
 			t.Fatal(err)
 		}
-		if what == "readable key" { // a change of mode alone is no change of content
+		if what == "readable key" { // Changing only the key's mode does not trigger a reload, so touch the certificate.
 			if err := os.Chtimes(files.Cert, now, now); err != nil {
 				t.Fatal(err)
 			}

@@ -24,7 +24,7 @@ const (
 )
 
 // WriteSecret writes a file that only its owner may read (mode 0600). After a crash, the file has
-// either its old content or the new one.
+// either its old or its new content.
 func WriteSecret(path string, data []byte) error {
 	return writeFile(path, data, secretMode, 0)
 }

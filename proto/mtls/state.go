@@ -14,7 +14,8 @@ type State struct {
 	Refused   string   // why the node does not use its present files, or ""
 }
 
-// State describes what is in use. It first reads the files again if they have changed.
+// State returns the authorities and revocations that the node currently uses. It first reloads the
+// files if they have changed.
 func (n *Node) State() State {
 	n.currentMaterial()
 	n.mu.Lock()

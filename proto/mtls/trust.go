@@ -32,7 +32,7 @@ func (n *Node) Trusts(state tls.ConnectionState) error { return n.currentMateria
 
 func (m *material) checkPeer(state tls.ConnectionState) error {
 	if len(state.VerifiedChains) == 0 {
-		return nil // it has no certificate
+		return nil // the peer presented no certificate
 	}
 	leaf := state.PeerCertificates[0]
 	if m.revoked[serialOf(leaf)] {
@@ -151,15 +151,16 @@ func (a *Authority) Revoke(caFile, certFile string) (*x509.Certificate, error) {
 	})
 }
 
-// ErrNotIssued means that an authority cannot revoke a certificate.
+// ErrNotIssued means that an authority cannot revoke a certificate because it did not issue it.
 var ErrNotIssued = errors.New("it is not a certificate that this CA issued: name a node's node.pem")
 
 func (a *Authority) isIssuerOf(l *x509.RevocationList) bool {
 	return bytes.Equal(l.AuthorityKeyId, a.Cert.SubjectKeyId)
 }
 
-// Succeed makes this authority the current one in the files. The others in caFile stay trusted.
-// The caller keeps a copy of the old key.
+// Succeed makes a the current authority: it puts a's certificate first in caFile and overwrites
+// keyFile with a's key. The other authorities in caFile stay trusted. The caller must keep a copy
+// of the old key.
 func (a *Authority) Succeed(caFile, keyFile string) error {
 	der, err := x509.MarshalPKCS8PrivateKey(a.key)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package phasetext says where an attempt's time went and what it used, in the same words in logs, commands and web pages.
+// Package phasetext formats the duration of an attempt's phases and its resource usage, so that
+// logs, commands and web pages use the same words.
 package phasetext
 
 import (
@@ -18,7 +19,8 @@ func Format(phases []*pb.Phase) string {
 	return strings.Join(parts, ", ")
 }
 
-// FormatUsage returns a line such as "processor time 7m2s, peak memory 1.2GiB", without what is unknown.
+// FormatUsage returns a line such as "processor time 7m2s, peak memory 1.2GiB". It leaves out
+// values that are unknown.
 func FormatUsage(u *pb.Usage) string {
 	var parts []string
 	if ms := u.GetCpuMs(); ms > 0 {

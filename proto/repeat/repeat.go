@@ -1,6 +1,7 @@
-// Package repeat says whether a failed build may start again, and why one has. The state stores only an attempt's
-// outcome, so workers name the cause in its message, and nodes and clients read it from there. These texts are
-// stored: they must never change.
+// Package repeat decides whether a failed build may be run again automatically, and tells why a
+// build was. The replicated state stores only an attempt's outcome, so workers name the cause in
+// the outcome's message, and nodes and clients read it from there. These texts are stored, so they
+// must never change.
 package repeat
 
 import (
@@ -21,7 +22,7 @@ const (
 	HealthCheck  Cause = "failed health check"
 )
 
-// The beginnings of the messages of worker errors.
+// These prefixes begin the messages of worker errors that have a Cause.
 const (
 	FullDiskPrefix    = "the worker's disk was full: "
 	HealthCheckPrefix = "the build failed ("
@@ -42,16 +43,16 @@ func CauseOf(o *pb.Outcome) Cause {
 	return ""
 }
 
-// IsAllowed reports whether a build that has failed may run again without anybody asking for that. One that a
-// person may have typed into, or that works in a kept directory, may not. Nor may one with a concurrency key, such
-// as a deployment.
+// IsAllowed reports whether a failed build may be run again automatically. A job may not if a
+// person could have typed into it, or if it works in a kept directory. A job with a concurrency
+// key, such as a deployment, may not either.
 func IsAllowed(spec *pb.JobSpec) bool {
 	isPersonal := spec.GetStreams() || spec.GetWorkspace() != nil || spec.GetAllowShell() || spec.GetReopens() != 0
 	return !isPersonal && spec.GetConcurrency().GetKey() == ""
 }
 
-// DescribeEarlierFailure names the latest attempt that has a Cause, for the last line of a job that has succeeded
-// since. It returns "" if there is none.
+// DescribeEarlierFailure describes the latest attempt that failed with a Cause, for the final
+// message about a job that later succeeded. It returns "" if there is no such attempt.
 func DescribeEarlierFailure(attempts []*pb.Attempt) string {
 	for _, a := range slices.Backward(attempts) {
 		if cause := CauseOf(a.Outcome); cause != "" {

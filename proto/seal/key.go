@@ -76,8 +76,8 @@ func (k Key) MarshalText() ([]byte, error) {
 
 func (k Key) ageIdentity() age.Identity { return k.own }
 
-// keyIDBytes is how much of a SHA-256 an id has: enough that nobody can find another recipient
-// with the same id.
+// keyIDBytes is how many bytes of a SHA-256 make a key id. It is enough that nobody can find
+// another recipient with the same id.
 const keyIDBytes = 16
 
 // KeyID returns the fingerprint of a recipient: 32 hex digits.

@@ -31,7 +31,7 @@ import (
 const (
 	MaxSecrets = 32
 	MaxBytes   = 64 << 10        // all ids and values together
-	MaxBox     = MaxBytes + 8192 // the largest box for them
+	MaxBox     = MaxBytes + 8192 // the largest size of the encrypted secrets
 	MaxID      = 63
 )
 
@@ -92,7 +92,8 @@ func Seal(recipient, pool string, spec *pb.JobSpec, secrets map[string][]byte) e
 	slices.SortFunc(set.Secrets, func(a, b *pb.Secret) int { return cmp.Compare(a.Id, b.Id) })
 	spec.Sealed = sealed
 	for i, hash := range spec.GetGit().GetCommits() {
-		spec.Git.Commits[i] = strings.ToLower(hash) // as the cluster stores them; it cannot change them later
+		// The cluster stores commits in lower case, and cannot change them once the job is sealed.
+		spec.Git.Commits[i] = strings.ToLower(hash)
 	}
 	if set.JobSha256, err = specDigest(pool, spec); err != nil {
 		return fmt.Errorf("encrypt secrets: %w", err)

@@ -57,7 +57,8 @@ func TestSealAndOpen(t *testing.T) {
 	}
 }
 
-// A box is of no use but in the job that it was made for, with the right key.
+// Encrypted secrets can be opened only with the right key, and only in the job that they were
+// sealed for.
 func TestOpenRefuses(t *testing.T) {
 	key, other := newKey(t), newKey(t)
 	spec := sealedSpec(t, key)

@@ -24,11 +24,11 @@ const PerConnection = 1000
 // Conn is a grpc.ClientConnInterface for one address. Its state is that of its first connection.
 type Conn struct {
 	dial    func() (*grpc.ClientConn, error)
-	closing sync.WaitGroup // retired connections
+	closing sync.WaitGroup // tracks the closing of retired connections
 
 	mu     sync.Mutex
 	first  *grpc.ClientConn
-	opened time.Time      // when Redial made first
+	opened time.Time      // when Redial last replaced first
 	conns  []*countedConn // in the order in which they were opened; Close closes them
 	closed bool
 }

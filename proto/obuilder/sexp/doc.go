@@ -31,11 +31,11 @@ type Node struct {
 	End   Pos // position of its last character
 }
 
-// Comment is a comment as it was written, including its marks.
+// Comment is a comment as it was written, including its delimiters.
 type Comment struct {
 	Text  string
 	Start Pos
-	Line  bool // it extends to the end of its line
+	Line  bool // a ";" comment, which extends to the end of its line
 }
 
 // Error is an error at a position of the text.

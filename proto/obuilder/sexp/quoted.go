@@ -43,7 +43,7 @@ func (r *reader) readEscape(at Pos, b *strings.Builder) error {
 	case c == '\n':
 		r.readByte()
 		r.skipIndentation(b)
-	case c == '\r': // kept, without the backslash
+	case c == '\r': // drop the backslash and keep the carriage return
 	case isDigits(r.peekString(0, 3), 3, "0123456789"):
 		return r.readByteCode(at, b, r.peekString(0, 3), 10)
 	case c == 'x' && isDigits(r.peekString(1, 2), 2, "0123456789abcdefABCDEF"):
@@ -55,8 +55,9 @@ func (r *reader) readEscape(at Pos, b *strings.Builder) error {
 	return nil
 }
 
-// skipIndentation skips the indentation after an escaped line break. A backslash there keeps a space at the
-// beginning of a line: earlier versions of weir wrote specs that way.
+// skipIndentation skips the indentation after an escaped line break. At the beginning of a line, a
+// backslash after the indentation preserves the space that follows. Earlier versions of weir wrote
+// specs that way.
 func (r *reader) skipIndentation(b *strings.Builder) {
 	for r.peek(0) == ' ' || r.peek(0) == '\t' {
 		r.readByte()
@@ -89,7 +90,7 @@ func isDigits(s string, n int, of string) bool {
 	return len(s) == n && strings.Trim(s, of) == ""
 }
 
-// Quote writes an atom, with double quotes only if it needs them.
+// Quote returns the text of an atom, with double quotes only if it needs them.
 func Quote(atom string) string {
 	if isBareAtom(atom) {
 		return atom

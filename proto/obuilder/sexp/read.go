@@ -33,8 +33,8 @@ func Read(text string) (Node, []Comment, error) {
 	return node, r.comments, nil
 }
 
-// normalizeText removes a byte order mark, and carriage returns at the ends of lines. They would
-// become part of commands with several lines.
+// normalizeText refuses UTF-16, and removes a byte order mark and carriage returns at the ends of
+// lines. The carriage returns would otherwise become part of multi-line commands.
 func normalizeText(text string) (string, error) {
 	for _, begin := range []string{"\xff\xfe", "\xfe\xff", "(\x00", "\x00("} {
 		if strings.HasPrefix(text, begin) {
@@ -122,7 +122,6 @@ func (r *reader) readList(depth int) (Node, bool, error) {
 	}
 }
 
-// skipBlanksAndComments skips blanks and comments.
 func (r *reader) skipBlanksAndComments(depth int) error {
 	for r.hasMore() {
 		start, from := r.pos, r.off

@@ -30,7 +30,7 @@ func TestRead(t *testing.T) {
 		{`"\n\t\b\r\\\"\'x"`, `"\n\t\b\r\\\"'x"`},
 		{"\"a\\\rb\"", `"a\rb"`},
 		{`"touch a\ b"`, `"touch a\\ b"`},
-		{"\"a\\n\\\n  \\  b\"", `"a\n  b"`}, // as weir formatted before
+		{"\"a\\n\\\n  \\  b\"", `"a\n  b"`}, // the format that earlier versions of weir wrote
 		{"\"a\\\n  \\  b\"", `"a\\  b"`},
 		{"\ufeff(a \"b\r\n\\r\n\")\r\n", `(a "b\n\r\n")`},
 		{`"\065\x42\255"`, `"AB\255"`},

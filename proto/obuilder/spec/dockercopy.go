@@ -39,7 +39,7 @@ func copyDestination(src, dst string) string {
 // globEscaper escapes a name, so that it matches only itself as a pattern.
 var globEscaper = strings.NewReplacer("*", "[*]", "?", "[?]", "[", "[[]", `\`, `[\\]`)
 
-// isBareWord reports whether a word can be written without an array.
+// isBareWord reports whether a word can appear in a COPY line without the JSON array form.
 func isBareWord(word string) bool {
 	return !strings.ContainsAny(word, " \t\n\r\"'\\$[<") && !strings.HasPrefix(word, "--")
 }

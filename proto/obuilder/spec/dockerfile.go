@@ -10,11 +10,12 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/sexp"
 )
 
-// Dockerfile translates a spec. With buildKit, its runs have caches and secrets.
+// Dockerfile translates the spec into a Dockerfile. With buildKit, RUN instructions mount their
+// caches and secrets.
 //
 // Some things are lost, because a Dockerfile cannot express them: what a copy excludes, and
-// networks. Docker also follows links that a copy names, and keeps the modes of files. If a
-// spec names no shell, OBuilder uses bash, but Docker uses the image's shell.
+// networks. Docker also follows links that a copy names, and keeps the modes of files. If a spec
+// names no shell, OBuilder uses bash, but Docker uses the image's shell.
 func (s *Spec) Dockerfile(buildKit bool) (string, error) {
 	d := &dockerfile{buildKit: buildKit, used: map[string]bool{}}
 	if err := d.writeStage(s, "", nil); err != nil {
@@ -34,8 +35,8 @@ func (d *dockerfile) writeLine(format string, args ...any) {
 	fmt.Fprintf(&d.out, format+"\n", args...)
 }
 
-// writeStage writes a spec's nested builds, then the spec. stages maps the names of builds to those
-// of stages, which must be unique in a Dockerfile.
+// writeStage writes a spec's nested builds, then the spec. stages maps build names to stage names,
+// which must be unique in a Dockerfile.
 func (d *dockerfile) writeStage(s *Spec, name string, stages map[string]string) error {
 	inner := map[string]string{}
 	maps.Copy(inner, stages)
@@ -79,7 +80,7 @@ func (d *dockerfile) uniqueStageName(build string) string {
 	return name
 }
 
-// stage is a stage that is being written.
+// stage holds the state of the Dockerfile build stage that is being written.
 type stage struct {
 	*dockerfile
 	stages map[string]string
@@ -126,7 +127,7 @@ func escapeQuoted(text string) string {
 	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`).Replace(text)
 }
 
-// escapeWord escapes text without quotes.
+// escapeWord escapes text that is written without quotes, so that Docker does not expand it.
 func escapeWord(text string) string { return strings.ReplaceAll(escapeQuoted(text), "'", `\'`) }
 
 // jsonArray returns words in JSON form.

@@ -41,7 +41,8 @@ func (c *stage) mountFlag(kind string, m Mount) string {
 	return text + " "
 }
 
-// fitsInFlag reports whether a mount can be written as a flag.
+// fitsInFlag reports whether a mount can be written as a --mount flag, which cannot contain blanks,
+// quotes or separators.
 func fitsInFlag(m Mount) bool {
 	words := []string{m.ID, m.Target}
 	for _, o := range m.Options {
@@ -70,10 +71,11 @@ func canJoinLines(lines []string) bool {
 	return true
 }
 
-// continuesOnNextLine reports whether a shell continues on the next line anyway.
+// continuesOnNextLine reports whether line ends with a shell operator, so that joining it with the
+// next line keeps its meaning.
 func continuesOnNextLine(line string) bool {
 	if strings.Contains(line, "#") {
-		return false // a comment would include the next line
+		return false // a shell comment would swallow the joined line
 	}
 	return strings.HasSuffix(line, "&&") || strings.HasSuffix(line, "|") ||
 		(strings.HasSuffix(line, ";") && !strings.HasSuffix(line, ";;"))

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/sexp"
 )
 
-// The canonical form of each operation.
+// The toNode methods return each operation as an S-expression in canonical form.
 
 func (c Comment) toNode() sexp.Node { return atomList("comment", c.Text) }
 func (w Workdir) toNode() sexp.Node { return atomList("workdir", w.Dir) }

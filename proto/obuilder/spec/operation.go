@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/sexp"
 )
 
-// decodeAtom reads text. It refuses text that the kernel or a log cannot hold.
+// decodeAtom returns the text of an atom. It refuses lists, zero bytes and invalid UTF-8, which the
+// kernel or a log cannot hold. what names the atom in errors.
 func decodeAtom(n sexp.Node, what string) (string, error) {
 	switch {
 	case n.List:
@@ -137,7 +138,7 @@ func decodeNetwork(n sexp.Node) (string, error) {
 	return "", sexp.Errorf(n.Start, "unknown network %s: write (network private) or (network host), or leave the field out for no network", strings.Join(names, " "))
 }
 
-// decodeMounts reads the caches or secrets of a run.
+// decodeMounts reads the caches or secrets of a run operation.
 func decodeMounts(n sexp.Node, kind string) ([]Mount, error) {
 	if len(n.Items) == 0 {
 		return nil, nil

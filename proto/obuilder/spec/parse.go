@@ -23,7 +23,7 @@ func parseWithComments(text string) (*Spec, []sexp.Comment, error) {
 
 const specForm = "a spec is ((build NAME SPEC)... (from IMAGE) OPERATION...)"
 
-// decodeSpec reads a spec that may copy from the builds in scope.
+// decodeSpec decodes a spec. scope lists the names of the builds that the spec may copy from.
 func decodeSpec(n sexp.Node, scope []string) (*Spec, error) {
 	if !n.List {
 		return nil, sexp.Errorf(n.Start, "found %s instead of a spec: %s", sexp.Quote(n.Atom), specForm)
@@ -143,7 +143,8 @@ func decodeOp(n sexp.Node, scope []string) (Op, error) {
 	return nil, sexp.Errorf(n.Start, "unknown operation %s%s", sexp.Quote(headAtom(n)), suggestWord(headAtom(n), operations))
 }
 
-// suggestWord returns the end of a message about an unknown word.
+// suggestWord returns the end of an error message about an unknown word: the most similar known
+// word, or else the list of all known words.
 func suggestWord(word string, known []string) string {
 	if near, ok := nearestWord(word, known); ok {
 		return ": did you mean " + sexp.Quote(near) + "?"

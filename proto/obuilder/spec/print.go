@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/sexp"
 )
 
-// maxWidth is the longest line for a copy. Longer ones are wrapped.
+// maxWidth is the longest line for a copy operation. A longer copy is wrapped.
 const maxWidth = 80
 
 // String returns the spec in canonical form, without comments other than (comment ...) operations.
@@ -48,7 +48,7 @@ type printer struct {
 	column        int            // characters on this line
 	lineEmpty     bool           // this line has no item yet
 	inLineComment bool           // this line ends with a line comment
-	indent        int            // of the current list
+	indent        int            // indentation of the current list
 	limit         sexp.Pos       // end of the current list in the original text
 	comments      []sexp.Comment // not yet written
 }
@@ -144,8 +144,8 @@ func (p *printer) writeNode(n sexp.Node, level int) {
 	p.write(")")
 }
 
-// writeAtom writes text like OBuilder: each line of a long command has its own line, which begins
-// with the line break before it. This keeps the blanks after a line break.
+// writeAtom writes an atom as OBuilder does. Each line of a multi-line command goes on its own
+// output line, which begins with the escape \n. This preserves the blanks after a line break.
 func (p *printer) writeAtom(text string) {
 	if i := strings.IndexByte(text, '\n'); i < 0 || i == len(text)-1 {
 		p.write(sexp.Quote(text))

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/sexp"
 )
 
-// TestFormat compares with testdata: NAME.in formatted is NAME.spec.
+// TestFormat checks that formatting testdata/messy.in gives testdata/messy.spec.
 func TestFormat(t *testing.T) {
 	in, err := os.ReadFile("testdata/messy.in")
 	if err != nil {

@@ -105,7 +105,8 @@ type Run struct {
 // HostNetwork is the network of the machine.
 const HostNetwork = "host"
 
-// PrivateNetwork reaches the outside, but not the machine or other builds. It is an addition of weir.
+// PrivateNetwork reaches the outside, but not the machine or other builds. It is weir's extension
+// to OBuilder.
 const PrivateNetwork = "private"
 
 // Mount is a cache or a secret, and the path where a command finds it.
