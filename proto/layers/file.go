@@ -19,8 +19,8 @@ const (
 	IndexDir = "weir-index"
 	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.
 	MissedHistory = "weir-missed-history"
-	// HeldBack is a file in .git with one line, which names the older files that the client has not
-	// sent.
+	// HeldBack is a file in .git with a one-line message. The message names the files from git's
+	// history that the client has not sent because they may be confidential.
 	HeldBack = "weir-held-back"
 
 	// ChangesDir is the directory in a job's artifacts with what the job has changed in its workspace.

@@ -118,7 +118,7 @@ func (c *Conn) Redial() {
 		return
 	}
 	next, err := c.dial()
-	if err != nil { // New has succeeded with the same arguments
+	if err != nil { // Cannot happen: New has dialed with the same arguments.
 		return
 	}
 	for _, l := range c.conns {
@@ -133,7 +133,8 @@ func (c *Conn) closeRetired() {
 	c.conns = slices.DeleteFunc(c.conns, func(l *countedConn) bool {
 		isDone := l.retired && l.calls == 0
 		if isDone {
-			// Not here: gRPC may be calling release, and Close would wait for that.
+			// Close in another goroutine. gRPC may be calling releaseConn right now, and Close
+			// would wait for that call.
 			c.closing.Go(func() { _ = l.Close() })
 		}
 		return isDone
