@@ -16,9 +16,9 @@ import (
 )
 
 // For a day after a restore, a node keeps the logs that the restored state does not know, so that
-// the restore can be undone. Most stay where they are. Those whose key the restored state uses
-// for another log are set aside: they get an attempt number that no attempt has, which contains
-// their own and the epoch.
+// the restore can be undone. Most of these logs keep their keys. A log whose key the restored state
+// uses for another log is "set aside": it is moved to a key with a special attempt number, which
+// consists of asideFlag, the epoch and the original attempt number.
 const (
 	asideFlag        = 1 << 31
 	asideAttemptBits = 20
@@ -27,8 +27,8 @@ const (
 
 const asideSyncTimeout = time.Minute
 
-// strandedError is a node's answer for a log that it has set aside and cannot bring back yet.
-// Such a log is not lost.
+// strandedError is a node's LogStatus error for a log that it has set aside and cannot move back
+// yet. It tells the leader that the log is not lost.
 const strandedError = "the log is still set aside"
 
 func asideKey(k store.Key, epoch uint64) store.Key {
@@ -37,16 +37,19 @@ func asideKey(k store.Key, epoch uint64) store.Key {
 
 func isAside(k store.Key) bool { return k.Attempt&asideFlag != 0 }
 
-// IsKeptForUndo reports whether undoing a recent restore may need a log whose key no later attempt can get.
+// IsKeptForUndo reports whether a log is kept only so that a recent restore can be undone. This is
+// true of logs that were set aside, and of logs whose job the state reports as expired. No later
+// attempt can get such a log's key.
 func IsKeptForUndo(st *fsm.State, k store.Key) bool {
 	_, err := st.Job(fsm.JobID(k.Job))
 	refusal, isUnknown := errors.AsType[*fsm.Refusal](err)
 	return st.KeepsDisplacedLogs() && (isAside(k) || (isUnknown && refusal.Kind == fsm.Expired))
 }
 
-// dropForeignLogs removes, once for each restore from a backup, the logs whose keys the restored state
-// needs. Otherwise they would pass for the logs of its attempts. A starting node only records that
-// there was a restore: it may not have applied the attempts of its stored logs yet.
+// dropForeignLogs runs once after each restore from a backup. It removes or sets aside the stored
+// logs whose keys the restored state needs, which would otherwise be mistaken for the logs of the
+// restored state's attempts. If complete is false, it only records the epoch: a starting node may
+// not have applied the attempts of its stored logs yet.
 func (s *Service) dropForeignLogs(complete bool) {
 	s.restores.Lock()
 	defer s.restores.Unlock()
@@ -56,7 +59,7 @@ func (s *Service) dropForeignLogs(complete bool) {
 	if epoch == known || !complete {
 		return
 	}
-	s.guard.guarded.replace(nil) // this restore may have undone the one that displaced them
+	s.guard.guarded.replace(nil) // This restore may have undone the restore that displaced the guarded logs.
 	strangers, completeLogs := s.findForeignLogs()
 	if !keep {
 		s.dropLogs(strangers)
@@ -67,7 +70,8 @@ func (s *Service) dropForeignLogs(complete bool) {
 	s.bringBackLogs()
 }
 
-// findDisplaced filters the results of findForeignLogs down to complete logs that the state does not describe.
+// findDisplaced filters the results of findForeignLogs down to the complete stored logs that the
+// state does not know, or records with other content.
 func (s *Service) findDisplaced(strangers []store.Key, completeLogs []completeLog) []store.Key {
 	for _, l := range completeLogs {
 		if !s.hasContent(l.key, l.log) {
@@ -77,8 +81,8 @@ func (s *Service) findDisplaced(strangers []store.Key, completeLogs []completeLo
 	return slices.DeleteFunc(strangers, func(k store.Key) bool { return !s.statLog(k).Complete })
 }
 
-// findForeignLogs returns the stored logs of known jobs whose attempts are unknown, and those for
-// which the state has a digest.
+// findForeignLogs returns two lists of stored logs. strangers belong to known jobs but to unknown
+// attempts. completeLogs are the logs for which the state has a digest.
 func (s *Service) findForeignLogs() (strangers []store.Key, completeLogs []completeLog) {
 	for some := range slices.Chunk(s.storedKeys(false), scanPage) {
 		s.Store.View(func(st *fsm.State) {
@@ -107,17 +111,20 @@ func (s *Service) storedKeys(aside bool) (keys []store.Key) {
 	return keys
 }
 
-// hasContent reports whether a stored log is the one that the state describes.
+// hasContent reports whether a stored log is complete and has the size and digest that the state
+// records.
 func (s *Service) hasContent(k store.Key, log *pb.LogInfo) bool {
 	if info := s.statLog(k); !info.Complete || info.Size != log.GetBytes() {
 		return false
 	}
 	_, digest, err := s.Disk.Digest(k)
-	return err != nil || bytes.Equal(digest[:], log.GetSha256()) // damage is for the repair to find
+	// Treat an unreadable log as a match. The repair loop handles damage.
+	return err != nil || bytes.Equal(digest[:], log.GetSha256())
 }
 
-// setAside moves complete logs out of the way, with those that are guarded already. A log that cannot
-// be moved stays where it is, and guarded. The caller holds s.restores.
+// setAside moves complete logs to their aside keys, together with the logs that are already
+// guarded. A log that cannot be moved stays where it is, and remains guarded (see guardedStore).
+// The caller holds s.restores.
 func (s *Service) setAside(keys []store.Key, epoch uint64) {
 	keys = append(keys, s.guard.guarded.list()...)
 	for len(keys) > 0 {
@@ -154,8 +161,9 @@ func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err 
 	return moved, err
 }
 
-// discardLog frees a key for another log. After a restart, a complete log there may be one that a
-// restore has displaced.
+// discardLog frees a key for another log. After a restart, a complete log under that key may have
+// been displaced by a restore, so it is set aside instead of dropped while the restore can be
+// undone.
 func (s *Service) discardLog(k store.Key) error {
 	if !s.statLog(k).Complete {
 		return s.Disk.Drop(k)
@@ -175,8 +183,9 @@ func (s *Service) restoreState() (epoch uint64, keep bool) {
 	return epoch, keep
 }
 
-// finishRestores moves the logs that could not be moved at a restore, also at one before this node
-// started. It tries less and less often, since each try may fill the disk.
+// finishRestores retries moving the logs that a restore displaced but could not move, including a
+// restore from before this node started. It backs off between tries, because each try may fill the
+// disk.
 func (s *Service) finishRestores(ctx context.Context) error {
 	if err := s.awaitCatchUp(ctx); err != nil {
 		return err
@@ -207,7 +216,7 @@ func (s *Service) retryMoves() {
 	defer s.restores.Unlock()
 	if epoch, keep := s.restoreState(); keep {
 		s.setAside(nil, epoch)
-	} else if s.guard.Store.Drop(s.guard.guarded.list()...) == nil { // otherwise at the next try
+	} else if s.guard.Store.Drop(s.guard.guarded.list()...) == nil { // If the drop fails, the next try repeats it.
 		s.guard.guarded.replace(nil)
 	}
 	s.bringBackLogs()
@@ -222,7 +231,7 @@ func (s *Service) Unmoved() string {
 	return ""
 }
 
-// bringBackLogs returns to their places the logs that were set aside and that the state knows
+// bringBackLogs moves logs that were set aside back to their original keys, if the state knows them
 // again. The caller holds s.restores.
 func (s *Service) bringBackLogs() {
 	var stranded []store.Key
@@ -253,7 +262,8 @@ func (s *Service) bringBackLogs() {
 	s.stranded.replace(stranded)
 }
 
-// copyLog replaces a log by a copy of a complete one. A failed copy is dropped, to free its space.
+// copyLog replaces the log to with a copy of the complete log from. A failed copy is dropped, to
+// free its space.
 func copyLog(disk store.Store, from, to store.Key) (err error) {
 	size, digest, err := disk.Digest(from)
 	if err != nil {
@@ -264,7 +274,7 @@ func copyLog(disk store.Store, from, to store.Key) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			_ = disk.Drop(to) // the next try does it too
+			_ = disk.Drop(to) // if this fails, the next try drops it
 		}
 	}()
 	buf := make([]byte, min(size, 256<<10))

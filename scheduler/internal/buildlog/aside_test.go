@@ -38,8 +38,9 @@ func (c *cluster) restoreState(state []byte) {
 	}
 }
 
-// displaceOnFullDisk restores a state in which a job still waits whose log the only node has.
-// It returns the log, and the state that undoes the restore.
+// displaceOnFullDisk displaces a log on a single node with a full disk: it restores a state in
+// which the log's job is still waiting. It returns the log's key, and the saved state that undoes
+// the restore.
 func displaceOnFullDisk(t *testing.T) (c *cluster, key store.Key, undo []byte) {
 	c = newCluster(t, "n1")
 	c.propose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.UndoLevel}}})
@@ -96,7 +97,7 @@ func TestRestoreSetsALogAsideOnceThereIsRoom(t *testing.T) {
 		n.full.Store(false)
 		testenv.WaitUntil(t, "the key to be free", func() bool { _, taken := n.disk.Stat(key); return !taken && n.Unmoved() == "" })
 
-		n.full.Store(true) // nor is it lost while it cannot be brought back
+		n.full.Store(true) // The log must also survive while it cannot be moved back.
 		c.restoreState(undo)
 		if _, log := n.lookUpLog(key); (&term{Service: n.Service}).copiesOf(completeLog{key: key, log: log}, 0, nil, nil).all {
 			t.Error("the audit would record the log as lost")

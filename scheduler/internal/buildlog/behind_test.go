@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// serviceWithHistory returns a node whose state has only what history does to a cluster without jobs.
+// serviceWithHistory returns the log service of a new one-node cluster, after history has run on
+// that cluster.
 func serviceWithHistory(t *testing.T, history func(*cluster)) *Service {
 	c := newCluster(t, "old")
 	c.createPoolAndWorker(nil)
@@ -18,7 +19,8 @@ func serviceWithHistory(t *testing.T, history func(*cluster)) *Service {
 	return c.node("old").Service
 }
 
-// What a holder that lags says about the job does not reach the reader of a complete log.
+// A reader of a complete log skips a holder whose state lags, and never sees that holder's outdated
+// answer.
 func TestReadPassesALaggingHolderOver(t *testing.T) {
 	t.Parallel()
 	for name, history := range map[string]func(*cluster){
@@ -45,8 +47,8 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 	}
 }
 
-// A new leader may apply a job or its lease later than its follower does, above all after a restart.
-// It must not say that the job waits, or that there is none.
+// A new leader may apply a job or its lease later than its follower does, especially after a
+// restart. Readers must not be told that the job is waiting, or that it does not exist.
 func TestLaggingLeaderDoesNotDenyAnAttempt(t *testing.T) {
 	t.Parallel()
 	testenv.Slow(t, "takes seconds")

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// BenchmarkSmallLogs is the whole life of logs of 1 KiB, many at once: spooled,
-// shipped, stored on three disks, completed by a committed command, dropped.
+// BenchmarkSmallLogs measures the whole life of many concurrent 1 KiB logs: they are spooled,
+// shipped, stored on three disks, completed by a committed command, and dropped.
 func BenchmarkSmallLogs(b *testing.B) {
 	c, w := startCluster(b, "n1", "n2", "n3")
 	line := []byte(strings.Repeat("x", 1023) + "\n")
@@ -48,7 +48,8 @@ func BenchmarkSmallLogs(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "logs/s")
 }
 
-// BenchmarkTail is one log from its worker through the leader to a follower.
+// BenchmarkTail measures the throughput of one log from its worker through the leader to a reader
+// that follows it.
 func BenchmarkTail(b *testing.B) {
 	c := newCluster(b, "n1", "n2", "n3")
 	c.createPoolAndWorker(&pb.PoolConfig{LogLimitBytes: room})
@@ -77,8 +78,8 @@ func BenchmarkTail(b *testing.B) {
 	}
 }
 
-// BenchmarkFailover is the time from a leader's death, with 200 MB written, to
-// new bytes at a reader on another node.
+// BenchmarkFailover measures the time from a leader's death, with 200 MB written, until a reader on
+// another node gets new bytes.
 func BenchmarkFailover(b *testing.B) {
 	for range b.N {
 		b.StopTimer()
@@ -141,8 +142,8 @@ func (c *cluster) proposeMany(n int, make func(int) *pb.Command, done func(int, 
 	wg.Wait()
 }
 
-// BenchmarkCompleteLog is the way of one log when nothing else is under way: from its
-// last byte to its completion.
+// BenchmarkCompleteLog measures the time from a log's last byte to its completion, on an otherwise
+// idle cluster.
 func BenchmarkCompleteLog(b *testing.B) {
 	c, w := startCluster(b, "n1", "n2", "n3")
 	for b.Loop() {

@@ -14,17 +14,17 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// limitSlack is how much a worker may write beyond a log's limit: the line about the limit, and
-// how the attempt ended.
+// limitSlack is how many bytes a worker may write beyond a log's limit. It leaves room for the
+// lines that report the limit and how the attempt ended.
 const limitSlack = 64 << 10
 
-// delivery is a chunk of a log that this stream may send.
+// delivery is a log chunk from a worker, with the flow of its log.
 type delivery struct {
 	*pb.LogChunk
-	size  int64 // bytes of the log
+	size  int64 // uncompressed size of the chunk
 	flow  *flow
 	final *endMarker // size and digest of the whole log; nil unless this is the last chunk
-	end   int64      // bytes stored so far
+	end   int64      // the log's size in the store after this chunk
 }
 
 // storeChunks stores pieces of logs with few writes. An error means that the store is broken, not
@@ -49,7 +49,7 @@ func (h *shipment) storeChunks(chunks []*pb.LogChunk) error {
 		d.end = w.End
 		switch err := w.Err; {
 		case isSpoilt(d):
-		case err != nil && !h.isSourceOf(d.flow): // the worker has a newer stream, which gets the error
+		case err != nil && !h.isSourceOf(d.flow): // The worker has a newer stream, which will hit the error itself.
 		case errors.Is(err, store.ErrGap), errors.Is(err, store.ErrMismatch) && w.End < d.final.bytes:
 			h.requestResend(d.flow, w.End)
 		case errors.Is(err, store.ErrComplete), errors.Is(err, store.ErrMismatch), isLogMissing(err):
@@ -70,14 +70,14 @@ func (h *shipment) storeChunks(chunks []*pb.LogChunk) error {
 	return nil
 }
 
-// admitChunks finds the logs of chunks. It leaves out logs that were refused before, are completed, or
-// come on a newer stream, and refuses invalid ones.
+// admitChunks finds the flow of each chunk. It skips chunks of logs that were refused before, are
+// complete, or now come on a newer stream. It refuses the logs of invalid chunks.
 func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 	admitted := make([]delivery, 0, len(chunks))
 	h.t.mu.Lock()
 	for _, c := range chunks {
 		if f := h.flows[c.Lease]; f != nil {
-			f.mergeTimes(c.Times) // before the bytes are stored, which wakes their readers
+			f.mergeTimes(c.Times) // Merge the times first, because storing the bytes wakes the readers.
 			admitted = append(admitted, delivery{LogChunk: c, flow: f})
 		}
 	}
@@ -118,13 +118,14 @@ func (h *shipment) isSourceOf(f *flow) bool {
 	return f.ship == h
 }
 
-// requestResend asks for missing bytes, only once for all chunks that are already in flight.
+// requestResend asks the worker to resend a log from end. It asks only once, although all chunks
+// that are already in flight hit the same gap.
 func (h *shipment) requestResend(f *flow, end int64) {
 	h.t.mu.Lock()
 	asked := f.gapped
 	f.gapped = true
 	if end < f.end && f.stage < proposed {
-		h.t.restartFlow(f, end) // the disk has failed, and taken back what it could not sync
+		h.t.restartFlow(f, end) // After a disk failure, the store has discarded the bytes that it could not sync.
 	}
 	h.t.mu.Unlock()
 	if asked {
@@ -157,8 +158,9 @@ func (h *shipment) recordGrowth(deliveries []delivery) {
 	h.queueAcks(acks...)
 }
 
-// startOver drops copies that differ from the worker's log, and asks for the log from its
-// beginning. It does so once: the worker's copy is the right one.
+// startOver drops the copies that differ from the worker's log, and asks the worker to send the log
+// from its beginning, since the worker's copy is authoritative. If that has been tried before, it
+// gives up on the log.
 func (h *shipment) startOver(f *flow, cause error) {
 	t := h.t
 	t.mu.Lock()

@@ -38,13 +38,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state/statetest"
 )
 
-// cluster is several nodes' log services over one replicated state: who leads is
-// what the test says.
+// cluster runs the log services of several nodes over one shared replicated state. The test decides
+// which node leads.
 type cluster struct {
 	t     testing.TB
 	store *state.Store
-	opts  disk.Options // but the directory
-	alone bool         // leaders copy no logs again: what is copied, nodes do for themselves
+	opts  disk.Options // options for each node's store; Dir is ignored
+	alone bool         // leaders do not recopy logs, so only refills copy them
 
 	memory *dialtest.Memory // nil: the nodes listen on loopback
 
@@ -65,17 +65,17 @@ type node struct {
 	address string
 	disk    *disk.Store
 	server  *grpc.Server
-	hang    chan struct{} // not nil: copies that are sent to it get no answer until it is closed
+	hang    chan struct{} // if not nil, ReplicateLogs hangs until it is closed
 	reg     *prometheus.Registry
-	full    atomic.Bool             // its store takes nothing
-	put     atomic.Pointer[func()]  // called once, after its store has taken something
-	mute    atomic.Bool             // it takes questions for logs and never answers
+	full    atomic.Bool             // the store refuses all writes
+	put     atomic.Pointer[func()]  // called once, after the next write to the store
+	mute    atomic.Bool             // the node accepts log reads and never answers them
 	misses  atomic.Int32            // how many of the next calls of LogStatus fail
-	behind  atomic.Pointer[Service] // answers questions for logs in its place, from an older state
-	yielded atomic.Int32            // how often it wanted to transfer its leadership
+	behind  atomic.Pointer[Service] // if set, this service with an older state answers log reads
+	yielded atomic.Int32            // how often the node tried to transfer its leadership
 
-	stop   func() // of the whole node
-	resign func() // of its term; nil: it does not lead
+	stop   func() // stops the whole node
+	resign func() // ends the node's term; nil if it does not lead
 }
 
 func newCluster(t testing.TB, names ...raftnode.NodeID) *cluster { return newClusterOn(t, nil, names) }
@@ -147,7 +147,7 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 		Heard:  func(string, string) Liveness { return c.liveness() },
 		Logger: hclog.New(&hclog.LoggerOptions{Name: string(id), Output: testWriter{c.t}, Level: hclog.Debug}),
 	})
-	if _, ok := c.t.(*testing.T); ok { // benchmarks keep the real rhythm
+	if _, ok := c.t.(*testing.T); ok { // Speed up background work in tests. Benchmarks keep the real intervals.
 		n.intervals = intervals{repair: 20 * time.Millisecond, audit: 50 * time.Millisecond, sweep: 300 * time.Millisecond, yield: 100 * time.Millisecond, offer: time.Minute}
 		if c.alone {
 			n.intervals.repair = time.Hour
@@ -162,7 +162,7 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 	pb.RegisterWorkerServiceServer(n.server, face)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	c.mu.Lock() // the node sees the members only once it is one of them
+	c.mu.Lock() // Hold the lock so that the node sees the member list only after it has been added.
 	defer c.mu.Unlock()
 	wg.Go(func() { n.server.Serve(listener) })
 	wg.Go(func() { n.Run(ctx) })
@@ -182,7 +182,7 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 	return n
 }
 
-// kill ends a node; it stays a member.
+// kill stops a node, which stays a member.
 func (c *cluster) kill(n *node) {
 	if n.resign != nil {
 		c.mu.Lock()
@@ -299,7 +299,7 @@ func (d *dialed) close() {
 	}
 }
 
-// face is a node as the network sees it.
+// face implements a test node's gRPC services.
 type face struct {
 	pb.UnimplementedJobServiceServer
 	pb.UnimplementedWorkerServiceServer
@@ -341,7 +341,7 @@ func (f *face) ShipLogs(stream grpc.BidiStreamingServer[pb.LogUp, pb.LogDown]) e
 	return f.n.Ship(stream, up.Hello, leader.Caller{})
 }
 
-// read collects what a node sends of a log, packed where it can be.
+// read returns a log as the node sends it, and the last message. It accepts packed data.
 func (n *node) read(ctx context.Context, req *pb.ReadLogRequest) (data string, last *pb.LogData, err error) {
 	at := req.Offset
 	req.Packed = true
@@ -361,7 +361,7 @@ func (n *node) read(ctx context.Context, req *pb.ReadLogRequest) (data string, l
 	return data, last, err
 }
 
-// unpackedData is what a message has of the log.
+// unpackedData returns the log bytes in a message, decompressed if necessary.
 func unpackedData(d *pb.LogData) ([]byte, error) {
 	if len(d.Packed) == 0 {
 		return d.Data, nil
@@ -383,7 +383,7 @@ func (n *node) readComplete(job fsm.JobID, attempt fsm.AttemptNo, want string) {
 	}
 }
 
-// testWriter is a log of the services, shown when a test fails.
+// testWriter sends the services' log output to the test's output.
 type testWriter struct{ t testing.TB }
 
 func (w testWriter) Write(p []byte) (int, error) {
@@ -392,7 +392,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// storedLog is what a node has of a log.
+// storedLog returns the bytes of a log in the node's own store.
 func (n *node) storedLog(k store.Key) string {
 	data, err := io.ReadAll(io.NewSectionReader(readerAt(func(p []byte, off int64) (int, error) {
 		return n.disk.ReadAt(k, p, off)
@@ -407,7 +407,7 @@ type readerAt func(p []byte, off int64) (int, error)
 
 func (f readerAt) ReadAt(p []byte, off int64) (int, error) { return f(p, off) }
 
-// counterValue is what a counter has counted.
+// counterValue returns the current value of a counter.
 func counterValue(c prometheus.Counter) float64 {
 	var m dto.Metric
 	if err := c.Write(&m); err != nil {
@@ -416,5 +416,5 @@ func counterValue(c prometheus.Counter) float64 {
 	return m.GetCounter().GetValue()
 }
 
-// findRunningNode is the node if it runs.
+// findRunningNode returns the node with this id, or nil if it is not running.
 func (c *cluster) findRunningNode(id string) *node { return c.node(raftnode.NodeID(id)) }

@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// otherZoneTimeout is how long a log that a majority has waits for a peer in another zone, whose disk may be full.
+// otherZoneTimeout is how long the completion of a log waits for a copy in another zone, if a
+// majority already has the log. The wait is limited because that peer's disk may be full.
 const otherZoneTimeout = 30 * time.Second
 
 // markWhole records that this node has the whole log, and queues it for a sync. mu is held.
@@ -36,7 +37,7 @@ type unsynced struct {
 	was *endMarker
 }
 
-// isUnchanged reports whether the log is still the same.
+// isUnchanged reports whether the log has not started over since it was queued for the sync.
 func (u unsynced) isUnchanged() bool { return u.stage == whole && u.final == u.was }
 
 // syncLoop makes whole logs durable. All waiting logs share one sync.
@@ -131,13 +132,14 @@ func (t *term) isMajority(peers []raftnode.NodeID) bool {
 	return voters >= t.quorum
 }
 
-// lacksOtherZone reports whether a log that these peers have must also reach another zone. mu is held.
+// lacksOtherZone reports whether a log needs a copy in another zone, and none of peers is in
+// another zone. mu is held.
 func (t *term) lacksOtherZone(peers []raftnode.NodeID) bool {
 	return t.needsOtherZone && !slices.ContainsFunc(peers, func(id raftnode.NodeID) bool { return t.layout.zones.Apart(t.layout.self, id) })
 }
 
-// proposeCompletion records in the state which logs are complete and who holds them. Raft entries are
-// shared, so there is one command for each log.
+// proposeCompletion records in the state which logs are complete and which nodes hold them. It
+// proposes one command for each log, which is cheap because commands share Raft entries.
 func (t *term) proposeCompletion(ready []*flow) {
 	if len(ready) == 0 {
 		return
@@ -164,7 +166,7 @@ func (t *term) completionCommand(f *flow) *pb.Command {
 	}
 	return &pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
 		Lease: f.lease, Holder: f.holder, Bytes: f.final.bytes, Sha256: f.final.digest[:], Holders: holders,
-		Times: f.marks.Covering(0, f.final.bytes).Encode(), // a state below fsm.LogTimesLevel ignores them
+		Times: f.marks.Covering(0, f.final.bytes).Encode(), // A state below fsm.LogTimesLevel ignores the times.
 	}}}
 }
 
@@ -201,7 +203,7 @@ func (t *term) handleFailedProposal(f *flow, err error) {
 		return
 	}
 	if f.stage == proposed {
-		f.stage = durable // updatePeers tries again
+		f.stage = durable // updatePeers will propose it again
 	}
 }
 

@@ -59,8 +59,8 @@ func TestLogIsCompletedOnAMajority(t *testing.T) {
 	}
 }
 
-// Of three nodes one is not needed for a majority: it gets a log that grows a little
-// later, and none of one that is over by then.
+// With three nodes, the third copy is not needed for a majority. The third node gets a growing log
+// with a delay, and does not get a log that is complete by then.
 func TestThirdCopyTrails(t *testing.T) {
 	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
@@ -72,7 +72,8 @@ func TestThirdCopyTrails(t *testing.T) {
 		}
 		return n
 	}
-	testenv.WaitUntil(t, "both peers take copies", func() bool { // else both get all
+	testenv.WaitUntil(t, "both peers take copies", func() bool {
+		// Wait for both peers. Until both are connected, each gets every log at once.
 		t := c.node("n1").currentTerm()
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -82,7 +83,8 @@ func TestThirdCopyTrails(t *testing.T) {
 	text := strings.Repeat("grows\n", 100_000)
 	writeLog(t, long, text)
 	testenv.WaitUntil(t, "two nodes have what there is", func() bool { return have(id, text) >= 2 })
-	testenv.WaitUntil(t, "a log that is over soon has two copies", func() bool { // on a busy machine it may not be over soon
+	testenv.WaitUntil(t, "a log that is over soon has two copies", func() bool {
+		// Retry, because on a busy machine a short log may not finish in time.
 		short, over := w.beginLog()
 		writeLog(t, short, text)
 		endLog(t, short)

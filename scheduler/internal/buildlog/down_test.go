@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// startWithHoldersDown is a log of a cluster of five that only the nodes away have: two that
-// hold it, and are down. It needs a fake clock.
+// startWithHoldersDown starts a cluster of five nodes with one complete log, whose only two holders
+// are down. It returns their ids in away and their directories in dirs. It needs a fake clock.
 func startWithHoldersDown(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs []string) {
 	t.Helper()
 	c, w := startMemoryCluster(t, "n1", "n2", "n3")
@@ -42,8 +42,8 @@ func startWithHoldersDown(t *testing.T) (c *cluster, id spool.ID, away []raftnod
 	return c, id, away, dirs
 }
 
-// The only nodes that have a complete log are down: its readers hear which, soon, and
-// those who follow it are not kept waiting; it reads when one is back.
+// If the only nodes that have a complete log are down, readers soon learn which nodes these are,
+// even readers that follow. The log is readable again when one holder is back.
 func TestHoldersThatAreDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -72,8 +72,8 @@ func TestHoldersThatAreDown(t *testing.T) {
 	})
 }
 
-// Two nodes of three are down, or the third is cut off: another node may know
-// better, so the answer is one that makes a client ask it.
+// If a node reaches no majority, it may itself be cut off, and another node may have the log. So it
+// answers with an error that makes the client try another node.
 func TestHoldersThatAreOutOfReach(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// numberedLines is a log whose every byte tells where it is.
+// numberedLines returns a log of n numbered lines, so that lost or repeated bytes show up.
 func numberedLines(n int) string {
 	var b strings.Builder
 	for i := range n {
@@ -28,8 +28,7 @@ func numberedLines(n int) string {
 	return b.String()
 }
 
-// tail is a client: it follows a log on one node after the other, and reads on
-// where it stopped.
+// tail is a test client that follows a log. When a node fails, it resumes on the next node.
 type tail struct {
 	mu   sync.Mutex
 	data bytes.Buffer
@@ -169,7 +168,8 @@ func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 	if size := n2.statLog(keyFor(id)).Size; size != 0 {
 		t.Fatalf("n2 has %d bytes of a log that it should have missed", size)
 	}
-	testenv.WaitUntil(t, "n2 reaches n3", func() bool { // which it asks only once
+	testenv.WaitUntil(t, "n2 reaches n3", func() bool {
+		// Wait for the connection, because a new leader asks its peers only once.
 		return len(n2.queryLogStatuses(t.Context(), []raftnode.NodeID{"n3"}, []store.Key{keyFor(id)})) == 1
 	})
 	c.makeLeader("n2")
@@ -185,7 +185,7 @@ func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 	}
 }
 
-// The worker is gone permanently; what its last leader's peers have can be read.
+// If the worker is gone for good, a new leader still serves the part of the log that a peer has.
 func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
 	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")

@@ -20,7 +20,8 @@ type guardedStore struct {
 	guarded keySet
 }
 
-// keySet is read without a lock, and changed by one goroutine at a time.
+// keySet is a copy-on-write set of log keys. Reads need no lock, but only one goroutine may change
+// the set at a time.
 type keySet struct {
 	current atomic.Pointer[map[store.Key]bool]
 }

@@ -9,7 +9,7 @@ import (
 // hub wakes the readers of a job's logs when the job changes in the state.
 type hub struct {
 	mu      sync.Mutex
-	readers map[uint64]map[chan struct{}]struct{} // by job
+	readers map[uint64]map[chan struct{}]struct{} // wake channels, by job id
 }
 
 // addReader registers a reader of a job until leave is called.

@@ -9,10 +9,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/zones"
 )
 
-// layout says who the members are at one moment, and where.
+// layout is a snapshot of the cluster's members and their zones.
 type layout struct {
 	self   raftnode.NodeID
-	others []raftnode.Member // by id
+	others []raftnode.Member // sorted by id
 	quorum int
 	zones  zones.Map
 }
@@ -42,17 +42,19 @@ func (l layout) isSilent(id raftnode.NodeID) bool {
 	return slices.ContainsFunc(l.others, func(m raftnode.Member) bool { return m.ID == id && m.Health == raftnode.Silent })
 }
 
-// ownZoneFirst returns the ids with those of this node's zone first.
+// ownZoneFirst returns the ids sorted so that the nodes in this node's zone come first.
 func (l layout) ownZoneFirst(ids []raftnode.NodeID) []raftnode.NodeID {
 	return slices.SortedStableFunc(slices.Values(ids), func(a, b raftnode.NodeID) int {
 		return falseFirst(!l.zones.Together(l.self, a), !l.zones.Together(l.self, b))
 	})
 }
 
-// chooseReplicaTargets selects the peers that get copies: enough voters for a majority, and two if there are two.
-// If the cluster should survive the loss of a zone, one working peer is in another zone, even if it has no vote.
+// chooseReplicaTargets selects the peers that get copies of logs: enough voters for a majority, and
+// at least two if there are that many. If the cluster should survive the loss of a zone, it
+// includes a working peer in another zone, even a nonvoter.
 func (l layout) chooseReplicaTargets(current []raftnode.NodeID, failedAt map[raftnode.NodeID]time.Time) (chosen []raftnode.NodeID) {
-	// Those that work come first, then those that add no second copy to another zone, then the current ones.
+	// Prefer peers that work, then peers that do not put a second copy into another zone, then the
+	// current targets.
 	compare := func(a, b raftnode.NodeID) int {
 		return cmp.Or(
 			falseFirst(l.isSilent(a), l.isSilent(b)),

@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/zones"
 )
 
-// layoutOfSites is what a1 sees of five nodes whose zones are their first letters.
+// layoutOfSites returns node a1's layout of five nodes. Each node's zone is the first letter of its
+// id.
 func layoutOfSites(voters, silent string) layout {
 	l := layout{self: "a1", zones: zones.Map{"a1": "a"}, quorum: len(strings.Fields(voters))/2 + 1}
 	for _, id := range strings.Fields("a2 b1 b2 c1") {

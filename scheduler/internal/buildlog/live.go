@@ -10,13 +10,15 @@ import (
 )
 
 const (
-	placeWait        = 2 * time.Second // for bytes that other nodes have
-	pauseNoticeDelay = 2 * time.Second // of a worker, before its readers hear of a pause
+	// placeWait is how long a reader waits for the leader to fetch bytes that other nodes have.
+	placeWait = 2 * time.Second
+	// pauseNoticeDelay is how long a worker must be silent before readers are told of a pause.
+	pauseNoticeDelay = 2 * time.Second
 	pollInterval     = time.Second
-	// A reader stops waiting for an incomplete log when the attempt is over and the
-	// worker has been silent for this long.
-	lostWorkerTimeout  = 5 * time.Second  // the attempt ended because the worker was lost
-	endedWorkerTimeout = 10 * time.Second // the worker had reported the end, and may be starting again
+	// A reader stops waiting for an incomplete log when the attempt is over and the worker has been
+	// silent for one of these timeouts.
+	lostWorkerTimeout  = 5 * time.Second  // if the attempt ended because the worker was lost
+	endedWorkerTimeout = 10 * time.Second // if the worker reported the end, and may be restarting
 )
 
 // readLive reads an incomplete log on the leader.
@@ -115,8 +117,8 @@ func (r *reader) explainPause(t *term, pool string, a *fsm.Attempt) (done bool, 
 	return false, nil
 }
 
-// lossReason returns why nobody will ever send the rest of an attempt's log, or "" while its worker
-// still may.
+// lossReason returns why the rest of an attempt's log will never arrive, or "" if its worker may
+// still send it.
 func (r *reader) lossReason(pool string, a *fsm.Attempt) (why string) {
 	r.Store.View(func(st *fsm.State) {
 		switch w, ok := st.Worker(pool, a.Worker); {

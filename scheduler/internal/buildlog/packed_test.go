@@ -17,16 +17,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A log of text goes from the worker to every reader packed once, in a fifth of
-// its bytes; one of noise goes plain; and readers who take no packed data get
-// the same bytes.
+// A text log is compressed once, on the worker, and reaches every reader in a fifth of its size. An
+// incompressible log is sent plain. Readers that do not accept packed data get the same bytes.
 func TestPackedOnce(t *testing.T) {
 	t.Parallel()
 	noise := make([]byte, 1<<20)
 	rand.NewChaCha8([32]byte{1}).Read(noise)
 	for name, c := range map[string]struct {
 		text  string
-		share int // of the bytes, on the wire to a reader; 1: all
+		share int // a reader receives at most 1/share of the log's size
 	}{"text": {strings.Repeat("ok  github.com/example/package 0.1s\n--- PASS: TestReader (0.25s)\n", 8000), 5}, "noise": {string(noise), 1}} {
 		t.Run(name, func(t *testing.T) {
 			c2, w := startCluster(t, "n1", "n2", "n3")
@@ -57,8 +56,8 @@ func TestPackedOnce(t *testing.T) {
 	}
 }
 
-// A worker whose packed pieces are damaged, or claim too much, is refused that
-// log and keeps its stream.
+// If a worker's packed pieces are damaged or claim too large a size, the leader refuses that log
+// but keeps the stream open.
 func TestBadPackedPieces(t *testing.T) {
 	t.Parallel()
 	for name, packed := range map[string][]byte{
@@ -74,7 +73,8 @@ func TestBadPackedPieces(t *testing.T) {
 				testenv.Must(t, s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{all}}))
 				down, err := s.Recv()
 				testenv.Must(t, err)
-				again = slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Resend }) // once, says the leader
+				// The leader asks for a resend once before it refuses.
+				again = slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Resend })
 				refused := slices.ContainsFunc(down.Acks, func(a *pb.LogAck) bool { return a.Refused && strings.Contains(a.Why, "packed piece") })
 				if !refused && !again {
 					t.Errorf("answered %v", down.Acks)
@@ -85,7 +85,7 @@ func TestBadPackedPieces(t *testing.T) {
 	}
 }
 
-// What is kept of the latest pieces is bounded, and found by offset alone.
+// The cache of recent pieces is bounded, and pieces are looked up by their offset.
 func TestRecentPieces(t *testing.T) {
 	t.Parallel()
 	term, f := new(term), new(flow)
@@ -108,7 +108,7 @@ func TestRecentPieces(t *testing.T) {
 			t.Errorf("at %d: %d bytes, packed %v; want %d, %v", c.offset, n, packed != nil, c.n, c.packed)
 		}
 	}
-	term.cacheChunk(f, piece(int(first), 1000)) // it was sent again
+	term.cacheChunk(f, piece(int(first), 1000)) // simulate a resend
 	if len(f.recent.packed) != 1 {
 		t.Errorf("%d pieces are left after a piece was sent again", len(f.recent.packed))
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	askTimeout       = time.Second     // for a peer's LogStatus; it answers from memory
-	pullStallTimeout = 3 * time.Second // without a byte
+	askTimeout       = time.Second     // for a peer's LogStatus, which is answered from memory
+	pullStallTimeout = 3 * time.Second // abort a fetch that gets no bytes for this long
 	pullsAtOnce      = 8
 )
 
@@ -95,8 +95,8 @@ func (t *term) placeLoop(ctx context.Context) error {
 	}
 }
 
-// nodesWithMore returns the nodes that have more of the log than this one, the one with the most
-// first.
+// nodesWithMore returns the nodes that have more bytes of the log than this node, longest copy
+// first. i is the log's index in each node's answer.
 func (t *term) nodesWithMore(f *flow, i int, found statuses) (from []raftnode.NodeID, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,7 +111,7 @@ func (t *term) nodesWithMore(f *flow, i int, found statuses) (from []raftnode.No
 	return from, len(from) > 0
 }
 
-// pullLog fetches the bytes of a log that other nodes have and this one lacks.
+// pullLog fetches the bytes of a log that other nodes have and this node lacks.
 func (t *term) pullLog(ctx context.Context, f *flow, from []raftnode.NodeID) {
 	for _, id := range from {
 		start := t.statLog(f.key).Size
@@ -168,7 +168,8 @@ func (s *Service) keepCopy(k store.Key, d *pb.LogData) error {
 	return w.Err
 }
 
-// markPlaced tells the worker where to continue: no other node has more of the log.
+// markPlaced records that no other node has more of the log, and tells the worker where to
+// continue.
 func (t *term) markPlaced(f *flow) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// BenchmarkPlainStream is what BenchmarkTail is measured against: the same bytes
-// in one gRPC stream, thrown away at its end.
+// BenchmarkPlainStream is the baseline for BenchmarkTail. It sends the same bytes over one gRPC
+// stream, and discards them.
 func BenchmarkPlainStream(b *testing.B) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

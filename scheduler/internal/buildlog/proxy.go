@@ -30,8 +30,8 @@ var errSplit = errors.New("the answer does not start at the reader's offset")
 // errBehind means that a node answers for a complete log as if it were incomplete.
 var errBehind = errors.New("it does not know yet that the log is complete")
 
-// readStallTimeout is how long a node that has all of a log may send nothing. A reader that does not
-// follow gives up soon after.
+// readStallTimeout is how long a node that has all of a log may send nothing before the next node
+// is tried. It is just below readWait, after which a read without Follow gives up.
 const readStallTimeout = 2 * time.Second
 
 // errSilent means that a node has a log but sends nothing.
@@ -72,10 +72,10 @@ func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool
 			return false, err
 		}
 		if stall != nil {
-			stall.Stop() // the reader may be slow
+			stall.Stop() // time spent sending to a slow reader is not a stall
 		}
 		if time.Since(began) > followWait {
-			r.unservedSince = time.Time{} // it was served, if with nothing new
+			r.unservedSince = time.Time{} // The other node served the stream for a while, even if it had no new bytes.
 		}
 		if errors.Is(err, io.EOF) {
 			return false, io.ErrUnexpectedEOF
@@ -140,8 +140,8 @@ func (r *reader) readFromHolders(ctx context.Context, log *pb.LogInfo) (done boo
 	return r.handleUnavailableLog(ctx, log, order, unavailableError("no node sends the %s: %v", logName(r.logKey()), errors.Join(errs...)))
 }
 
-// A node that has the log but does not answer may only be restarting. A reader
-// waits for it this long, and a reader that follows a little longer.
+// A node that has the log but does not answer may only be restarting. A reader waits
+// holderDownTimeout for it, or holderDownFollowTimeout if the reader follows the log.
 const (
 	holderDownTimeout       = 2 * time.Second
 	holderDownFollowTimeout = 4 * time.Second
@@ -179,7 +179,8 @@ func (r *reader) handleUnavailableLog(ctx context.Context, log *pb.LogInfo, othe
 		if 2*len(silent) < len(others)+1 {
 			return true, r.sendIncomplete("%s", why)
 		}
-		return true, unavailableError("%s", why) // this node may be the one that is cut off
+		// Return a retryable error, because this node may be the one that is cut off.
+		return true, unavailableError("%s", why)
 	}
 	return false, r.waitToRetry(ctx, unavailableError("%s", why))
 }
@@ -205,7 +206,8 @@ func (r *reader) describeDownNodes(log *pb.LogInfo, silent []raftnode.NodeID) st
 		logName(r.logKey()), strings.Join(them, " and "), has, do, one)
 }
 
-// orderSources returns the other members, with the recorded holders first, and among them those of this zone.
+// orderSources returns the other members in the order in which to read from them: the log's
+// recorded holders first, and within each group the nodes of this zone first.
 func (r *reader) orderSources(log *pb.LogInfo) (ids []raftnode.NodeID) {
 	for _, m := range r.Peers.Members() {
 		if m.ID != r.Self {

@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	readBytes = 256 << 10 // in one message to a reader
-	// followWait is how long a read that follows waits for a leader, or for a holder of
-	// the log, without a byte; then the caller may ask another node.
+	readBytes = 256 << 10 // most log bytes in one message to a reader
+	// followWait is how long a read with Follow waits for a leader, or for a holder of the log,
+	// without getting a byte. The read then fails, so that the caller can ask another node.
 	followWait = 5 * time.Second
-	// readWait is the same for a read that does not follow: its caller must learn within
-	// 5 s, from any node, why there is no answer.
+	// readWait is like followWait, for a read without Follow. It is shorter because the caller must
+	// learn within 5 s, from any node, why there is no answer.
 	readWait   = 2500 * time.Millisecond
 	retryDelay = 100 * time.Millisecond // between two tries
 )
 
-// Read sends an attempt's log from the request's offset: from this node's store if it has all
-// of a complete log or is the leader, otherwise from another node. With Follow it waits for more
-// until the log is complete, or until nobody can send the rest. The last message says Complete or
-// IncompleteWhy. Without one, or after an error, there may be more: read on from the same
-// offset, on any node.
+// Read sends an attempt's log from the request's offset. It reads from this node's store if the
+// node has all of a complete log or is the leader, and otherwise from another node. With Follow it
+// waits for more until the log is complete, or until nobody can send the rest. The last message has
+// Complete or IncompleteWhy set. If Read ends without such a message, or with an error, the caller
+// should resume at the same offset, on any node.
 func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error {
 	if req.Local {
 		return s.readStored(ctx, req, send)
@@ -60,24 +60,24 @@ func (s *Service) readStored(ctx context.Context, req *pb.ReadLogRequest, send f
 	return r.sendStored(ctx, info.Size)
 }
 
-// reader is one call of Read.
+// reader holds the state of one call of Read.
 type reader struct {
 	*Service
 	job           fsm.JobID
 	attempt       fsm.AttemptNo // 0: not chosen yet
-	lease         uint64        // the attempt's
-	offset        int64         // of the next byte; negative: from the end
+	lease         uint64        // the attempt's lease
+	offset        int64         // offset of the next byte; negative: from the end
 	follow        bool
 	stale         bool
 	passedOn      bool
-	acceptsPacked bool // it takes packed data
+	acceptsPacked bool // the client accepts compressed data
 	wantsTimes    bool
-	marks         logtime.Marks // of the bytes that are sent next; nil unless wantsTimes
+	marks         logtime.Marks // times of the next bytes to send; nil unless wantsTimes
 	recent        func(offset int64) (packed []byte, n int64)
 	to            func(*pb.LogData) error
 	wake          chan struct{} // signalled when the job changes in the state
 	lastSentAt    time.Time     // when the last byte was sent
-	unservedSince time.Time     // zero while some node serves the log
+	unservedSince time.Time     // when the current wait for a source began; zero while a node serves the log
 	noted         bool          // the reader has been told about the pause
 	endSeenAt     time.Time     // when the reader saw that the attempt had ended; zero until then
 }
@@ -115,7 +115,8 @@ func (r *reader) readNextSource(ctx context.Context) (done bool, err error) {
 		return r.readLive(ctx, t, j.Pool, a)
 	}
 	r.marks = nil
-	if r.stale && a.Outcome == nil && !r.needsLeaderForTimes() { // afterwards only the leader knows whether the rest will come
+	if r.stale && a.Outcome == nil && !r.needsLeaderForTimes() {
+		// Once the attempt has ended, only the leader knows whether the rest of the log will come.
 		return r.readOwnCopy(ctx)
 	}
 	return r.readFromLeader(ctx)
@@ -130,7 +131,7 @@ func (r *reader) findJob() (j *fsm.Job, err error) {
 func (r *reader) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, readWait)
 	defer cancel()
-	_ = r.Store.Node().CatchUp(ctx) // without a leader, what is here has to do
+	_ = r.Store.Node().CatchUp(ctx) // without a leader, use the local state as it is
 }
 
 // expiredError returns the error for a log that no node has any more.
@@ -159,7 +160,7 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	switch {
 	case last != nil && r.attempt < last.No:
 		return true, &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("attempt %d of job %d was removed: only the newest %d are kept", r.attempt, j.ID, fsm.MaxAttempts)}
-	case r.passedOn: // the node that asks knows the attempt
+	case r.passedOn: // The forwarding node knows the attempt, so this node's state is behind.
 		return true, unavailableError("node %s does not know attempt %d of job %d yet", r.nodeName(r.Self), r.attempt, j.ID)
 	case last != nil && (!r.follow || !j.Waiting()):
 		return true, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("job %d has no attempt %d; the newest is %d", j.ID, r.attempt, last.No)}
@@ -179,7 +180,7 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	}
 }
 
-// readComplete reads a complete log, from this node or another one.
+// readComplete reads a complete log, from this node or from another node.
 func (r *reader) readComplete(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
 	if err := r.resolveOffset(log.Bytes, true); err != nil {
 		return true, err
@@ -233,7 +234,7 @@ func (r *reader) sendStored(ctx context.Context, end int64) error {
 			continue
 		}
 		if err == nil || errors.Is(err, io.EOF) {
-			err = store.ErrNotFound // it has been dropped meanwhile
+			err = store.ErrNotFound // the log was dropped during the read
 		}
 		return fmt.Errorf("read the %s: %w", logName(r.logKey()), err)
 	}
@@ -289,7 +290,8 @@ func (r *reader) sendNote(format string, args ...any) error {
 	return r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: max(r.offset, 0), Note: fmt.Sprintf(format, args...)})
 }
 
-// waitToRetry pauses before another try, or returns cause if nothing has come for too long.
+// waitToRetry pauses before another try. It returns cause instead if no node has served the log for
+// too long.
 func (r *reader) waitToRetry(ctx context.Context, cause error) error {
 	if r.unservedSince.IsZero() {
 		r.unservedSince = time.Now()

@@ -24,7 +24,7 @@ func readRequest(id spool.ID) *pb.ReadLogRequest {
 	return &pb.ReadLogRequest{Job: id.Job, Attempt: id.Attempt}
 }
 
-// refusalKind is the kind of refusal that an error is, here or from another node.
+// refusalKind returns the kind of refusal in err, whether err is local or from another node.
 func refusalKind(err error) string {
 	if r, ok := errors.AsType[*fsm.Refusal](err); ok {
 		return string(r.Kind)
@@ -55,8 +55,8 @@ func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 	}
 }
 
-// A follower hears of a pause, and continues waiting; the log continues when the
-// worker comes back.
+// A reader that follows is told about a pause, and keeps waiting. The log continues when the worker
+// comes back.
 func TestFollowNotesAPause(t *testing.T) {
 	t.Parallel()
 	testenv.Slow(t, "takes seconds")
@@ -100,8 +100,8 @@ func TestLogOfALostWorker(t *testing.T) {
 	}
 }
 
-// Once a worker is forgotten, or its name is another machine's, its incomplete logs
-// are final: readers need not wait for it, whoever is connected under its name.
+// Once a worker is forgotten, or another machine has taken its name, its incomplete logs are final.
+// Readers do not wait, even if some worker is connected under that name.
 func TestLogOfAForgottenWorker(t *testing.T) {
 	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
@@ -129,8 +129,8 @@ func TestLogOfAForgottenWorker(t *testing.T) {
 	says("is lost: worker w of pool p was forgotten")
 }
 
-// A worker is connected, and has nothing of the log of an attempt that is over:
-// its disk had no room to begin one.
+// A connected worker may never offer the log of a finished attempt, for example because its disk
+// was full. Readers must not wait forever.
 func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")
@@ -250,7 +250,7 @@ func TestPassedOnReadGoesNoFurther(t *testing.T) {
 	}
 }
 
-// A holder goes away in the middle of a read: another continues at the next byte.
+// If a holder goes away in the middle of a read, another holder continues at the next byte.
 func TestReadFromTheHolderThatIsLeft(t *testing.T) {
 	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
@@ -284,7 +284,7 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 	writeLog(t, l, want)
 	endLog(t, l)
 	log := c.awaitCompleteLog(id)
-	c.findRunningNode(log.Holders[0]).mute.Store(true) // before the new node can copy the log from there
+	c.findRunningNode(log.Holders[0]).mute.Store(true) // Mute the holder before the new node can copy the log from it.
 	began := time.Now()
 	c.start("n4", t.TempDir()).readComplete(fsm.JobID(id.Job), 1, want)
 	if took := time.Since(began); took < readStallTimeout {
@@ -292,8 +292,8 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 	}
 }
 
-// A node whose term has just ended does not say that a worker was not heard: it
-// does not hear workers any more.
+// A node whose term has just ended must not report a worker as silent, because workers no longer
+// talk to that node.
 func TestTermEndIsNotWorkerSilence(t *testing.T) {
 	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
@@ -302,7 +302,7 @@ func TestTermEndIsNotWorkerSilence(t *testing.T) {
 	n := c.node("n1")
 	term := n.currentTerm()
 	term.since = time.Now().Add(-time.Hour)
-	c.setLiveness(Liveness{}) // as the leader's part says when it is over
+	c.setLiveness(Liveness{}) // what package leader reports after the term has ended
 	var said *pb.LogData
 	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, to: func(d *pb.LogData) error { said = d; return nil }}
 	a, ok := r.incompleteAttempt()

@@ -3,8 +3,8 @@ package buildlog
 import "github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 
 const (
-	// recentBytes is the largest plain chunk that is kept in memory. There are thousands
-	// of small ones, and each would otherwise be read from disk for each peer.
+	// recentBytes is the size of the largest plain chunk that is cached in memory. There are
+	// thousands of small chunks, and each would otherwise be read from disk for each peer.
 	recentBytes = 4 << 10
 	// Limits on the packed pieces kept in memory, per log and for all logs.
 	recentPacked = 1 << 20
@@ -13,10 +13,10 @@ const (
 
 // recent caches the latest chunks of a log as received, for peers and for readers that follow.
 type recent struct {
-	end    int64 // of data
+	end    int64 // log offset at which data ends
 	data   []byte
-	packed []piecePacked // in their order
-	held   int           // bytes of packed
+	packed []piecePacked // sorted by offset
+	held   int           // total size of packed
 }
 
 type piecePacked struct {
@@ -24,14 +24,14 @@ type piecePacked struct {
 	data      []byte
 }
 
-// cacheChunk keeps a chunk. mu is held.
+// cacheChunk adds a chunk to its flow's cache of recent chunks. mu is held.
 func (t *term) cacheChunk(f *flow, c delivery) {
 	end := c.Offset + c.size
 	f.recent.end, f.recent.data = 0, nil
 	switch r := &f.recent; {
 	case len(c.Packed) > 0:
 		if n := len(r.packed); n > 0 && r.packed[n-1].end > c.Offset {
-			t.forgetRecent(f) // it was sent again
+			t.forgetRecent(f) // the worker is resending earlier bytes
 		}
 		if t.recent+len(c.Packed) > recentTotal {
 			return
@@ -64,8 +64,8 @@ func (r *recent) plainAt(offset, n int64) []byte {
 	return r.data[from : from+n]
 }
 
-// pieceAt returns the packed piece that begins at an offset. next is where it or the next piece
-// begins, or 0 if there is none.
+// pieceAt returns the cached packed piece that begins at offset, if any. next is the start of the
+// first cached piece at or after offset, or 0 if there is none.
 func (r *recent) pieceAt(offset int64) (p piecePacked, next int64) {
 	for i := len(r.packed) - 1; i >= 0 && r.packed[i].from >= offset; i-- {
 		p, next = r.packed[i], r.packed[i].from
@@ -76,8 +76,9 @@ func (r *recent) pieceAt(offset int64) (p piecePacked, next int64) {
 	return p, next
 }
 
-// cutAt returns up to most bytes of the log from an offset: packed as they came, or plain from
-// memory. If it returns neither, they must be read from the store. mu is held.
+// cutAt returns the next n bytes of the log at offset: a cached packed piece, or up to most plain
+// bytes from the cache. If packed and plain are both nil, the caller must read n bytes from the
+// store. mu is held.
 func (f *flow) cutAt(offset, most int64) (n int64, packed, plain []byte) {
 	p, next := f.recent.pieceAt(offset)
 	switch {

@@ -20,14 +20,14 @@ import (
 
 const (
 	recopyAtOnce  = 16
-	recopyTimeout = time.Minute // for one log, beyond what its size takes
+	recopyTimeout = time.Minute // per log, in addition to its size divided by Pace
 )
 
-// shortage is a complete log for which the state lists too few members.
+// shortage is a complete log with too few holders among the current members.
 type shortage struct {
 	completeLog
-	have   []raftnode.NodeID // that have all of it
-	enough bool              // and are a majority: only the record is wrong
+	have   []raftnode.NodeID // the nodes that have the whole log
+	enough bool              // have is a majority, so only the list of holders needs an update
 }
 
 // recopyLogs copies logs to a majority of the members, at the configured pace. It returns how many
@@ -52,7 +52,7 @@ func (t *term) recopyLogs(ctx context.Context, logs []shortage) (left int) {
 			}
 		}
 	}
-	_ = g.Wait() // each failure is counted
+	_ = g.Wait() // failures are counted in failed
 	return int(failed.Load())
 }
 
@@ -142,7 +142,7 @@ func (t *term) startRecopy(l shortage) (*flow, error) {
 		if old.recopyResult != nil || old.ship != nil {
 			return nil, fmt.Errorf("the %s is already being copied", logName(l.key))
 		}
-		t.closeFlow(old, nil) // a reader's
+		t.closeFlow(old, nil) // the old flow was opened only for a reader
 	}
 	f := &flow{
 		key: l.key, end: fin.bytes, final: fin, stage: whole,

@@ -19,21 +19,22 @@ import (
 
 const (
 	refillAtOnce = 4
-	// This many logs or bytes share a sync, since Raft may use the same disk.
+	// A batch of up to refillLogs logs or refillBytes bytes shares one sync, because Raft may use
+	// the same disk.
 	refillLogs  = 500
 	refillBytes = 32 << 20
 
-	refillTries    = 5    // of a node that does not answer, or does not send a log, before it counts as away
+	refillTries    = 5    // failed tries before a node or a log counts as away
 	refillPage     = 4000 // logs asked for at a time
 	refillPause    = 200 * time.Millisecond
-	maxRefillPause = 5 * time.Second // at most, between two rounds
+	maxRefillPause = 5 * time.Second // longest pause between two rounds
 )
 
 // Missing counts the build logs that a node should have and still lacks.
 type Missing struct {
-	Counted bool // the numbers are known: every node has answered, or counts as away
-	Logs    int  // available on other nodes, and being copied
-	Away    int  // unavailable: the nodes that may have them do not answer
+	Counted bool // the counts are final: every node has answered, or counts as away
+	Logs    int  // logs that other nodes have, and that are being copied
+	Away    int  // logs that may be only on nodes that do not answer
 }
 
 // shortfall guards the current Missing.
@@ -82,15 +83,16 @@ func (s *Service) Away() string {
 	return ""
 }
 
-// gap is a log that this node lacks and that too few others have.
+// gap is a log that this node lacks and that too few other nodes have.
 type gap struct {
 	key  store.Key
-	log  *pb.LogInfo       // nil: it was never complete; what there is of it is copied
-	from []raftnode.NodeID // that have it, or the most of it
+	log  *pb.LogInfo       // nil for an incomplete log, whose existing part is copied
+	from []raftnode.NodeID // the nodes that have the whole log, or its longest part
 }
 
-// refillMissingLogs copies to a new node, or one that lost its logs, the logs that fewer than a majority
-// of the other nodes have. It returns when none is left: at once on a node that kept its disk.
+// refillMissingLogs copies to this node the logs that it lacks and that fewer than a majority of
+// the other nodes have. This is needed on a new node, or on a node that lost its disk. It returns
+// when no log is left to copy, which is at once on a node that kept its disk.
 func (s *Service) refillMissingLogs(ctx context.Context) error {
 	if err := s.awaitCatchUp(ctx); err != nil {
 		return err
@@ -102,8 +104,8 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		// A node that misses one question is not down. If this one were ready now, that one might be
-		// replaced next, with the only copies.
+		// Do not treat a peer as down after one missed query. If this node reported ready now, that
+		// peer might be replaced next, although it has the only copies of some logs.
 		silentRounds++
 		if !silent {
 			silentRounds = 0
@@ -272,7 +274,7 @@ func (s *Service) copyBatch(ctx context.Context, gaps []gap) (errs []error) {
 			break
 		}
 	}
-	_ = g.Wait() // errs has each one's
+	_ = g.Wait() // the errors are in errs
 	if err := cmp.Or(context.Cause(ctx), s.Disk.Sync(ctx)); err != nil {
 		for i := range errs {
 			errs[i] = cmp.Or(errs[i], err)

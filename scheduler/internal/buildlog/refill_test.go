@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// startWithoutRecopy is a cluster of three whose leaders copy no logs again.
+// startWithoutRecopy starts a cluster of three nodes whose leaders never recopy logs.
 func startWithoutRecopy(t *testing.T) (*cluster, *worker) {
 	t.Helper()
 	c := newCluster(t)
@@ -27,8 +27,8 @@ func startWithoutRecopy(t *testing.T) (*cluster, *worker) {
 	return c, c.startShipping(spool.Memory(room))
 }
 
-// shipToTwoNodes completes a log that n1 and n2 have, and n3 does not. A node that runs meanwhile may get a
-// third copy at any time.
+// shipToTwoNodes completes a log that n1 and n2 have, and n3 does not. It stops n3 meanwhile,
+// because a running node could get a third copy at any time.
 func (c *cluster) shipToTwoNodes(w *worker) spool.ID {
 	c.t.Helper()
 	n3 := c.node("n3")
@@ -44,8 +44,8 @@ func (c *cluster) awaitRefill(id raftnode.NodeID) {
 	testenv.WaitUntil(c.t, string(id)+" to have its logs", func() bool { return c.node(id).Incomplete() == "" })
 }
 
-// Three disks are replaced one after the other, each as soon as the last node says
-// that it has its logs: none is lost, nor what a lost worker had sent of one.
+// Three disks are replaced one after the other, each as soon as the previous node reports that it
+// has its logs. No log is lost, not even the partial log of a lost worker.
 func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 	t.Parallel()
 	c, w := startWithoutRecopy(t)
@@ -75,8 +75,8 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 	}
 }
 
-// The other nodes miss a new node's first questions. It is not ready until it has asked again and
-// has their logs, complete or not.
+// The other nodes miss a new node's first queries. The new node is not ready until it has asked
+// again and has copied their logs, complete or not.
 func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
 	t.Parallel()
 	for _, complete := range []bool{true, false} {
@@ -107,7 +107,7 @@ func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
 	}
 }
 
-// A node that kept its disk has its logs at once, and copies none that two others have.
+// A node that kept its disk is ready at once, and does not copy logs that two other nodes have.
 func TestRestartedNodeIsComplete(t *testing.T) {
 	t.Parallel()
 	c, w := startWithoutRecopy(t)
@@ -122,8 +122,8 @@ func TestRestartedNodeIsComplete(t *testing.T) {
 	}
 }
 
-// A log that no node has any more keeps none from being complete; one that a node
-// which is down has does not either, is told of, and copied when that one is back.
+// A log that no node has does not keep a node from becoming ready. Neither does a log that only a
+// stopped node has: that log causes a warning, and is copied when the stopped node is back.
 func TestLogsThatCannotBeHad(t *testing.T) {
 	t.Parallel()
 	c, w := startWithoutRecopy(t)

@@ -76,7 +76,7 @@ func TestCompleteLogIsNeverOverwritten(t *testing.T) {
 		t.Errorf("offered again: %v", a)
 	}
 	testenv.Must(t, s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{{Lease: id.Lease, Data: []byte("a lie"), End: &pb.LogEnd{Bytes: 5}}}}))
-	c.shipCompleteLogs(w, 1, 100) // passes the leader after that
+	c.shipCompleteLogs(w, 1, 100) // by the time these are complete, the leader has seen the chunk
 	for _, n := range c.runningNodes() {
 		n.readComplete(fsm.JobID(id.Job), 1, "the truth\n")
 	}
@@ -89,7 +89,7 @@ func TestLogOverItsLimitIsRefused(t *testing.T) {
 	c.makeLeader("n1")
 	w := c.startShipping(spool.Memory(room))
 	within, id := w.beginLog()
-	writeLog(t, within, strings.Repeat("x", 1<<20+100)) // with the line that says it was cut
+	writeLog(t, within, strings.Repeat("x", 1<<20+100)) // the 100 extra bytes stand for the truncation notice
 	endLog(t, within)
 	c.awaitCompleteLog(id)
 	over, id := w.beginLog()
@@ -101,8 +101,8 @@ func TestLogOverItsLimitIsRefused(t *testing.T) {
 	}
 }
 
-// A store that has other bytes than the worker starts over: the leader's own, a
-// peer's, or all.
+// If a stored copy differs from the worker's log, the copy is replaced. The wrong copy may be on
+// the leader, on a peer, or on all nodes.
 func TestDifferingCopies(t *testing.T) {
 	t.Parallel()
 	for _, wrong := range [][]string{{"n1"}, {"n2"}, {"n2", "n3"}, {"n1", "n2", "n3"}} {
@@ -134,8 +134,8 @@ func TestDifferingCopies(t *testing.T) {
 	}
 }
 
-// A leader whose disk takes bytes back may get others instead. Its peers, which complete it on
-// its word, must not keep the first ones.
+// If the leader's disk loses unsynced bytes, the worker may resend different bytes. Peers trust the
+// leader's digest, so they must not keep the earlier bytes.
 func TestBytesThatWereTakenBack(t *testing.T) {
 	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")
@@ -168,14 +168,14 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 	}
 }
 
-// A worker comes back while the leader's disk still has to do with what its old stream
-// brought, which does not fit. That must not touch what the new stream has brought since.
+// A worker reconnects while the leader is still storing a mismatching chunk from the old stream.
+// That chunk's failure must not affect what the new stream has sent since.
 func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(nil)
 	hang, n := make(chan struct{}), c.node("n1")
-	c.node("n2").hang, c.node("n3").hang = hang, hang // nothing is complete until then
+	c.node("n2").hang, c.node("n3").hang = hang, hang // No log completes until hang is closed.
 	c.makeLeader("n1")
 	id := c.startJob()
 	hello := &pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)}
@@ -199,14 +199,14 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	send(young, &pb.LogChunk{Lease: id.Lease, Data: []byte(text), End: &pb.LogEnd{Bytes: int64(len(text)), Sha256: sum[:]}})
 	testenv.WaitUntil(t, "the leader has it", func() bool { return n.statLog(keyFor(id)).Complete })
 	close(goOn)
-	offerLog(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // is answered after that
+	offerLog(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // answered only after the old chunk has been handled
 	close(hang)
 	if log := c.awaitCompleteLog(id); log.GetBytes() != int64(len(text)) {
 		t.Errorf("completed as %v", log)
 	}
 }
 
-// A worker whose end marker never fits is refused, and the log is not complete.
+// If a worker's end marker never matches the log's bytes, the log is refused and stays incomplete.
 func TestWrongDigest(t *testing.T) {
 	t.Parallel()
 	c, _ := startCluster(t, "n1", "n2", "n3")

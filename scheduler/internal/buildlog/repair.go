@@ -15,7 +15,7 @@ import (
 
 const (
 	scanPage  = 500  // jobs looked at in one view of the state
-	auditPage = 1000 // logs asked for at a time
+	auditPage = 1000 // logs in one LogStatus query
 )
 
 // completeLog is a log that the state records as complete.
@@ -28,7 +28,7 @@ type completeLog struct {
 // repairLoop repairs complete logs. It copies a log whose holders left the cluster, and marks a log
 // as expired once every holder has evicted it.
 func (t *term) repairLoop(ctx context.Context) error {
-	var scanned []string // the members when every log was last looked at
+	var scanned []string // the voters at the last full scan that left nothing to repair
 	var audited time.Time
 	var cursor fsm.JobID
 	for {
@@ -137,7 +137,7 @@ func appendCompleteLogs(logs []completeLog, j *fsm.Job, wanted func(*pb.LogInfo)
 	return logs
 }
 
-// copies lists which of the members that answered have a complete log.
+// copies describes which of the members that answered hold a given complete log.
 type copies struct {
 	have    []raftnode.NodeID
 	evicted bool // a member removed it to stay within its log budget

@@ -19,8 +19,8 @@ import (
 // receiver stores the copies that the leader sends to this node over one stream.
 type receiver struct {
 	s       *Service
-	voucher uint64             // the leader, which digests each log, for as long as this stream lasts
-	gapped  map[store.Key]bool // a gap was reported and is still open
+	voucher uint64             // identifies this stream to the store, which trusts the leader's digests
+	gapped  map[store.Key]bool // logs with a gap that was reported and is not yet filled
 	wake    chan struct{}
 
 	mu      sync.Mutex
@@ -34,7 +34,8 @@ type receiver struct {
 func (s *Service) ReplicateLogs(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
 	r := &receiver{s: s, voucher: s.vouchers.Add(1), gapped: make(map[store.Key]bool), wake: make(chan struct{}, 1)}
 	ended := make(chan error, 1)
-	go func() { ended <- r.receivePieces(stream) }() // ends with the handler, whose return ends the stream
+	// The goroutine ends when the handler returns, which ends the stream.
+	go func() { ended <- r.receivePieces(stream) }()
 	return r.sendAcks(stream, ended)
 }
 
@@ -100,8 +101,8 @@ func (r *receiver) writePieces(pieces []*pb.LogReplica) error {
 	return nil
 }
 
-// handleWriteResult handles the outcome of storing a piece. sync means that the leader waits for it to be on
-// disk.
+// handleWriteResult handles the outcome of storing a piece. sync means that the leader is waiting
+// for the piece to be on disk.
 func (r *receiver) handleWriteResult(p store.Piece, w store.Written) (sync bool, err error) {
 	k := p.Key
 	switch {
@@ -120,12 +121,13 @@ func (r *receiver) handleWriteResult(p store.Piece, w store.Written) (sync bool,
 	}
 	r.s.recordWriteResult(nil)
 	delete(r.gapped, k)
-	n, _ := p.Len() // it was stored, so it has one
+	n, _ := p.Len() // cannot fail: the store has accepted the piece
 	r.s.metrics.copied.Add(float64(n))
 	return p.End != nil, nil
 }
 
-// putAgain stores the beginning of a log that was evicted before.
+// putAgain stores a piece of a log that was evicted before. It first drops the record of the
+// eviction.
 func (s *Service) putAgain(p store.Piece) store.Written {
 	if err := s.Disk.Drop(p.Key); err != nil {
 		return store.Written{Err: err}
@@ -133,7 +135,8 @@ func (s *Service) putAgain(p store.Piece) store.Written {
 	return s.Disk.Put([]store.Piece{p})[0]
 }
 
-// dropCopy removes a copy that does not match, unless the cluster relies on it.
+// dropCopy removes a copy that the leader found to differ. It refuses if the state lists this node
+// as a holder of the complete log.
 func (s *Service) dropCopy(k store.Key) error {
 	if _, log := s.lookUpLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.hasWholeLog(k, log) {
 		return fmt.Errorf("the %s is complete, and this node holds it", logName(k))
@@ -225,7 +228,9 @@ func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.Lo
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus)}
 	}
 	if s.Store.Node().Status().Ready {
-		s.dropForeignLogs(true) // or a log that is being brought back would count as lost
+		// Apply a recent restore first. Otherwise a log that is still set aside would count as
+		// lost.
+		s.dropForeignLogs(true)
 	}
 	if req.ListMissing {
 		return &pb.LogStatusReply{Missing: s.listOwnMissingLogs(fsm.JobID(req.MissingBefore))}, nil

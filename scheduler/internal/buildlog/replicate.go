@@ -17,8 +17,8 @@ const (
 	peerTimeout = 3 * time.Second
 	// failureMemory is how long a peer that has failed is the last choice.
 	failureMemory = time.Minute
-	// trailInterval is how often a peer that is not needed for a majority gets the new
-	// part of a log.
+	// trailInterval is how often a peer that is not needed for a majority is sent the new bytes of
+	// a log.
 	trailInterval = time.Second
 )
 
@@ -78,7 +78,7 @@ func (t *term) updatePeers(l layout) (gone, fresh []*replicator) {
 		}
 	}
 	var ready []*flow
-	for _, f := range t.flows { // the quorum may be smaller now, or a proposal may have failed
+	for _, f := range t.flows { // Check every flow again: the quorum may be smaller now, or a proposal may have failed.
 		t.feedTrailingPeers(f)
 		ready = t.appendIfReplicated(f, ready)
 	}
@@ -87,7 +87,7 @@ func (t *term) updatePeers(l layout) (gone, fresh []*replicator) {
 	return gone, fresh
 }
 
-// addPeer adds a peer for every incomplete log. mu is held.
+// addPeer adds a peer, which will get a copy of every incomplete log. mu is held.
 func (t *term) addPeer(r *replicator) {
 	t.peers = append(t.peers, r)
 	for _, f := range t.flows {
@@ -96,7 +96,7 @@ func (t *term) addPeer(r *replicator) {
 	}
 }
 
-// removePeer removes a peer. What it has on disk no longer counts. mu is held.
+// removePeer removes a peer. Its copies no longer count towards a majority. mu is held.
 func (t *term) removePeer(r *replicator) {
 	t.peers = slices.DeleteFunc(t.peers, func(o *replicator) bool { return o == r })
 	for _, f := range t.flows {

@@ -24,8 +24,8 @@ const (
 	messageParts = 2048
 	redialPause  = 100 * time.Millisecond
 	redialMax    = 2 * time.Second
-	// maxBehind is how many logs wait for a slow peer before it misses those that
-	// are completed without it.
+	// maxBehind is how many logs may queue for a slow peer. Beyond that, the peer skips the logs
+	// that were completed without it.
 	maxBehind = 10_000
 )
 
@@ -38,7 +38,7 @@ type replicator struct {
 	wake chan struct{}
 
 	queue []*flow
-	down  time.Time // when the stream was lost; zero while there is one
+	down  time.Time // when the stream was lost; zero while it is connected
 }
 
 func newReplicator(t *term, id raftnode.NodeID) *replicator {
@@ -111,7 +111,7 @@ func (r *replicator) runStream(ctx context.Context) (worked bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("open log copies: %w", err)
 	}
-	if err := stream.Send(&pb.LogReplicas{}); err != nil { // fails while it is not connected
+	if err := stream.Send(&pb.LogReplicas{}); err != nil { // An empty message tests the connection.
 		return false, fmt.Errorf("open log copies: %w", recvError(stream, err))
 	}
 	r.requeueAllFlows()
@@ -141,8 +141,8 @@ func recvError(stream replicaStream, err error) error {
 	return err
 }
 
-// requeueAllFlows queues every incomplete log. The peer may have restarted, so it is not known how much of
-// each it has.
+// requeueAllFlows queues every incomplete log for the peer. The peer may have restarted, so the
+// number of bytes that it has of each log is reset to unknown.
 func (r *replicator) requeueAllFlows() {
 	t := r.t
 	t.mu.Lock()
@@ -155,7 +155,7 @@ func (r *replicator) requeueAllFlows() {
 		}
 		sent := int64(unknown)
 		if c.sent == 0 && !c.asked {
-			sent = 0 // nothing was ever sent: it has nothing
+			sent = 0 // nothing was ever sent, so the peer has nothing
 		}
 		*c = replica{to: r, sent: sent, drop: c.drop, again: c.again, failed: c.failed, whole: c.whole}
 		t.queueForPeers(f)
@@ -195,7 +195,7 @@ func (r *replicator) nextMessage() *pb.LogReplicas {
 	msg := new(pb.LogReplicas)
 	for _, p := range r.nextPieces() {
 		if p.n > 0 && p.out.Data == nil && p.out.Packed == nil && !r.readPiece(p) {
-			continue // it was dropped here: it starts over, or is damaged and not complete
+			continue // The local copy is gone: the log is starting over, or is damaged and incomplete.
 		}
 		msg.Logs = append(msg.Logs, p.out)
 	}
@@ -223,10 +223,10 @@ func (r *replicator) readPiece(p piece) bool {
 
 type piece struct {
 	out *pb.LogReplica
-	n   int64 // bytes of it, to be read unless they are there
+	n   int64 // log bytes in the piece; read from the store if out has no data
 }
 
-// nextPieces cuts the next pieces and counts them as sent.
+// nextPieces takes the next pieces from the queued logs, and counts them as sent.
 func (r *replicator) nextPieces() (cut []piece) {
 	t := r.t
 	t.mu.Lock()

@@ -62,15 +62,18 @@ func (s *Service) handleEvents(events []fsm.Event) {
 	if len(trimmed) == 0 {
 		return
 	}
-	keep := false // the state before a restore may still have these jobs; a later sweep drops the logs
+	// While a restore can be undone, keep the logs: the earlier state may still have these jobs. A
+	// later sweep drops them.
+	keep := false
 	s.Store.View(func(st *fsm.State) { keep = st.KeepsDisplacedLogs() })
 	if !keep {
 		s.dropLogs(trimmed)
 	}
 }
 
-// keysOf adds the logs that this node has of a removed job. The state no longer knows its
-// attempts. Few jobs have more than one, and the sweep finds the rest.
+// keysOf appends the keys of the logs that this node has of a removed job. The state no longer
+// knows the job's attempts, so keysOf probes attempt numbers until three are missing. Few jobs have
+// more than one attempt, and the sweep finds any other logs.
 func (s *Service) keysOf(keys []store.Key, job fsm.JobID) []store.Key {
 	for no, misses := fsm.AttemptNo(1), 0; misses < 3; no++ {
 		k := keyOf(job, no)
@@ -135,8 +138,9 @@ func (s *Service) sweepLogs(last pieces) (left pieces) {
 	return left
 }
 
-// classifyLog decides whether a log is unwanted or an incomplete copy. A log of an unknown job stays:
-// the job may just be new. So does one that a restore has displaced, for a day.
+// classifyLog reports whether a stored log is unwanted, or else a partial copy of a log that was
+// completed without this node. The log of an unknown job is kept, because the job may just be new.
+// A log that a restore has displaced is kept for a day.
 func (s *Service) classifyLog(st *fsm.State, k store.Key, info store.Info) (unwanted, piece bool) {
 	if isAside(k) {
 		return !st.KeepsDisplacedLogs(), false

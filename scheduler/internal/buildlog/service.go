@@ -24,15 +24,15 @@ import (
 
 // Peers provides connections to the other members.
 type Peers interface {
-	Conn(member string) (grpc.ClientConnInterface, error) // by node id
-	Members() []raftnode.Member                           // this node among them
+	Conn(member string) (grpc.ClientConnInterface, error) // member is a node id
+	Members() []raftnode.Member                           // includes this node
 }
 
 // Liveness is what the leader knows about a worker's connection.
 type Liveness struct {
-	Known     bool          // it has been heard since this node became the leader
-	Connected bool          // it has a session
-	Ago       time.Duration // since it was heard
+	Known     bool          // the worker has been heard since this node became the leader
+	Connected bool          // the worker has a session
+	Ago       time.Duration // time since the worker was last heard
 }
 
 // Config connects the log service to the rest of the node.
@@ -41,19 +41,21 @@ type Config struct {
 	Store  *state.Store
 	Disk   store.Store
 	Peers  Peers
-	Leader func() (raftnode.Member, bool) // as this node knows it
-	// WhileLed binds a context to a leader: see raftnode.Node.
+	Leader func() (raftnode.Member, bool) // the leader, as far as this node knows
+	// WhileLed returns a context that is cancelled when leader no longer leads. See raftnode.Node.
 	WhileLed func(ctx context.Context, leader raftnode.NodeID) (context.Context, context.CancelFunc)
-	Heard    func(pool, worker string) Liveness // asked on the leader only
-	Logger   hclog.Logger                       //
-	Meter    prometheus.Registerer              // may be nil
-	Pace     int64                              // bytes a second for copying logs again; 0: DefaultPace
-	HandOver func(context.Context) error        // transfers leadership to another node; nil: as Raft does
+	Heard    func(pool, worker string) Liveness // called only on the leader
+	Logger   hclog.Logger
+	Meter    prometheus.Registerer // may be nil
+	Pace     int64                 // Pace is the rate, in bytes a second, at which the leader recopies logs. 0: DefaultPace.
+	// HandOver transfers leadership to another node. If it is nil, Raft chooses the node.
+	HandOver func(context.Context) error
 
-	RefillLimit *pace.Limiter // for copying logs to this node
+	RefillLimit *pace.Limiter // limits the rate of copying missing logs to this node
 }
 
-// DefaultPace is how fast logs are copied again after a node that had them is gone.
+// DefaultPace is the default rate, in bytes a second, at which logs are recopied after a node that
+// held them is gone.
 const DefaultPace = 32 << 20
 
 // Service handles a node's build logs. Run must run on every node, and Lead for each term in
@@ -66,19 +68,19 @@ type Service struct {
 	intervals intervals
 	trouble   trouble
 	lacks     shortfall
-	failed    chan struct{} // poked by each failure of the store
+	failed    chan struct{} // signalled on each failure of the store
 
 	refreshes refreshes
 	absences  absences
 
 	restores sync.Mutex    // guards epoch, and changes of guard and stranded
-	epoch    uint64        // of the state, when the logs were last compared with it
-	guard    *guardedStore // Disk
+	epoch    uint64        // the state's epoch when dropForeignLogs last ran
+	guard    *guardedStore // the same store as Disk
 	stranded keySet        // logs that the state knows again, and that are still set aside
 
 	counting chan struct{} // full while LocateLogs runs
 
-	vouchers atomic.Uint64 // numbers the streams of logs and copies that this node has taken
+	vouchers atomic.Uint64 // counter for the voucher ids of incoming streams
 
 	mu   sync.Mutex
 	term *term // nil: this node does not lead

@@ -36,7 +36,7 @@ type shipment struct {
 	flows  map[uint64]*flow // by lease; guarded by t.mu
 	// voucher identifies this stream in the log store.
 	voucher uint64
-	began   int64 // the state's time
+	began   int64 // the state's time when the stream began
 
 	wake chan struct{}
 	mu   sync.Mutex
@@ -77,7 +77,7 @@ func (t *term) newShipment(holder *pb.Holder) *shipment {
 	return h
 }
 
-// detachShipment removes a stream that ended. Its logs wait for the worker's next one.
+// detachShipment removes a stream that has ended. Its logs wait for the worker's next stream.
 func (t *term) detachShipment(h *shipment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,7 +117,8 @@ func (h *shipment) takeAcks() []*pb.LogAck {
 	return acks
 }
 
-// queueAcks queues answers to the worker. They replace earlier ones that were not sent yet.
+// queueAcks queues acknowledgements for the worker. Each replaces an unsent acknowledgement for the
+// same lease.
 func (h *shipment) queueAcks(acks ...*pb.LogAck) {
 	if len(acks) == 0 {
 		return
@@ -167,7 +168,7 @@ func (h *shipment) receiveMessages(stream WorkerStream) error {
 type verdict struct {
 	refused  string
 	complete bool
-	fresh    bool // granted in this term
+	fresh    bool // the lease was granted in this term
 }
 
 // handleOffers accepts the logs that the worker may send, and refuses the others.
@@ -207,8 +208,8 @@ func (h *shipment) checkOffer(st *fsm.State, o *pb.LogOffer) verdict {
 	return verdict{complete: a.Log != nil, fresh: a.Started > h.t.began}
 }
 
-// attachLog makes this stream the source of a log. The worker is told where to start once that is
-// known.
+// attachLog makes this stream the source of a log. The worker is told the offset to send from as
+// soon as the leader has checked what the other nodes have.
 func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
 	t, key := h.t, keyOf(fsm.JobID(o.Job), fsm.AttemptNo(o.Attempt))
 	info := t.statLog(key)
@@ -229,6 +230,6 @@ func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
 	select {
 	case <-f.placed:
 		h.queueAcks(&pb.LogAck{Lease: o.Lease, Want: f.end})
-	default: // markPlaced answers
+	default: // markPlaced will send the acknowledgement
 	}
 }

@@ -29,7 +29,8 @@ func (r *reader) readOwnCopy(ctx context.Context) (done bool, err error) {
 	if err := r.sendStored(ctx, size); err != nil && !isLogMissing(err) {
 		return true, err
 	}
-	if _, led := r.Leader(); behind != nil && (led || r.follow) { // this node's disk may be full
+	if _, led := r.Leader(); behind != nil && (led || r.follow) {
+		// The refresh failed, perhaps because this node's disk is full.
 		return r.readFromLeader(ctx)
 	}
 	if !r.follow {
@@ -53,8 +54,9 @@ func (s *Service) refreshCopy(ctx context.Context, k store.Key) error {
 		if !ok || leader.ID == s.Self {
 			return raftnode.ErrNotLeader
 		}
-		_, err := s.fetchLog(context.WithoutCancel(ctx), k, leader.ID) // other readers wait for it too
-		if status.Code(err) == codes.NotFound {                        // the build may have written nothing yet
+		// Do not cancel with this reader: other readers share the fetch.
+		_, err := s.fetchLog(context.WithoutCancel(ctx), k, leader.ID)
+		if status.Code(err) == codes.NotFound { // the build may have written nothing yet
 			return nil
 		}
 		return err

@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// Two of the four followers are sent the log, and two have to fetch it.
+// Stale readers are served from the followers' own copies. The leader pushes the log to two of the
+// four followers, and the other two have to fetch it.
 func TestStaleReadersDoNotReachTheLeader(t *testing.T) {
 	t.Parallel()
 	testenv.Slow(t, "takes seconds")

@@ -21,10 +21,10 @@ import (
 type term struct {
 	*Service
 	ctx   context.Context
-	began int64 // the state's time; leases from before may have bytes elsewhere
+	began int64 // the state's time at the term's start; older leases may have bytes on other nodes
 	since time.Time
 
-	streams   sync.WaitGroup // of workers, and pulls
+	streams   sync.WaitGroup // goroutines that receive from workers
 	wakeSync  chan struct{}
 	wakePlace chan struct{}
 
@@ -33,9 +33,9 @@ type term struct {
 	flows    map[store.Key]*flow
 	peers    []*replicator // the nodes that get copies
 	quorum   int
-	unsynced []unsynced // complete here, not known to be on disk
-	unplaced []*flow    // from before: ask the other nodes first
-	recent   int        // bytes of packed pieces that the flows hold
+	unsynced []unsynced // whole logs that wait for a sync
+	unplaced []*flow    // logs from earlier terms, for which placeLoop must ask the other nodes
+	recent   int        // total size of the packed pieces cached in all flows
 
 	layout         layout
 	needsOtherZone bool                          // a log is complete only once a peer in another zone has it
@@ -86,29 +86,29 @@ func (t *term) startGoroutine(f func()) bool {
 	return true
 }
 
-// flow is one log that is not complete yet. term.mu guards its fields except key, lease, limit
-// and the channels.
+// flow is the leader's state for one log that is not complete yet. term.mu guards its fields except
+// key, lease, limit and the channels.
 type flow struct {
 	key   store.Key
 	lease uint64
 
-	holder    *pb.Holder // the worker that may complete it; nil until it offers the log
+	holder    *pb.Holder // the worker that may complete the log; nil until it offers the log
 	ship      *shipment  // the worker's stream; nil: not connected
-	gapped    bool       // bytes were asked for again and have not come
-	end       int64      // stored here
+	gapped    bool       // a resend was requested and has not arrived
+	end       int64      // bytes stored on this node
 	final     *endMarker // the worker's end marker
 	stage     stage
 	copies    []replica
-	eagerPeer *replicator // the one peer that gets it as it comes; nil: all do
-	upTo      int64       // the others get it up to here
+	eagerPeer *replicator // the only peer that gets new bytes at once; nil: all peers do
+	upTo      int64       // the other peers get the log up to this offset
 	paced     time.Time   // when upTo was last moved
 	recent    recent
-	marks     logtime.Marks // when its parts were written
-	again     bool          // it has been started over, and will not be once more
+	marks     logtime.Marks // when the log's parts were written
+	again     bool          // the log has been restarted once, and will not be again
 
-	limit        atomic.Int64  // bytes it may have; 0: not looked up yet
-	placed       chan struct{} // closed once no other node can have more of it than this one
-	recopyResult chan error    // of a complete log that is copied again; nil for a worker's
+	limit        atomic.Int64  // the log's size limit; 0: not looked up yet
+	placed       chan struct{} // closed once no other node can have more of the log than this node
+	recopyResult chan error    // gets the result of recopying a complete log; nil for a worker's log
 }
 
 // endMarker is the size and digest that a whole log must match.
@@ -118,7 +118,7 @@ type endMarker struct {
 	at     time.Time
 }
 
-// stage is how far a log has come.
+// stage is a log's progress towards completion on the leader.
 type stage uint8
 
 const (
@@ -132,13 +132,13 @@ const (
 // replica is one peer's copy of a flow.
 type replica struct {
 	to     *replicator
-	sent   int64     // bytes sent; if unknown, the peer is asked first
+	sent   int64     // bytes sent, or the constant unknown until the peer has been asked
 	asked  bool      // the peer was asked how much it has
 	ended  bool      // the end marker was sent
 	since  time.Time // when the peer was asked, or was sent the end marker
 	drop   bool      // the peer must drop its copy first
-	again  bool      // the peer has already been told to drop it once
-	failed bool      // the peer cannot be a holder
+	again  bool      // the peer has already been told once to drop its copy
+	failed bool      // the peer cannot store this log
 	whole  bool      // the whole log is on the peer's disk
 	queued bool
 }
@@ -171,9 +171,9 @@ var closedChannel = func() chan struct{} {
 	return c
 }()
 
-// openFlow returns the flow of a log, and makes it if there is none. mu is held. fresh means that
-// the lease was granted in this term, so that no other node has any of the log. end is how much
-// of it is stored here, or was a moment ago: a worker may repeat bytes.
+// openFlow returns the flow of a log, and creates it if there is none. mu is held. fresh means that
+// the lease was granted in this term, so no other node has any of the log. end is the log's size on
+// this node. It may be slightly out of date, which only makes the worker repeat some bytes.
 func (t *term) openFlow(key store.Key, lease uint64, fresh bool, end int64) *flow {
 	if f := t.flows[key]; f != nil {
 		return f
@@ -203,7 +203,7 @@ func startOf(fresh bool) int64 {
 }
 
 // closeFlow removes a flow from the term. A second call does nothing, since an answer may still
-// arrive for a copy that was given up. mu is held; close never blocks, because the commit
+// arrive for a recopy that was abandoned. mu is held. closeFlow never blocks, because the commit
 // goroutine calls it too.
 func (t *term) closeFlow(f *flow, err error) {
 	if f.stage == closed {
@@ -222,11 +222,12 @@ func (t *term) closeFlow(f *flow, err error) {
 	}
 }
 
-// restartFlow makes a log grow again from an offset, because this node has lost the rest. mu is
-// held. The worker may send different bytes if its machine crashed meanwhile. The peers rely on
-// this node to detect that, so they start over.
+// restartFlow rewinds a log to end, because this node has lost the later bytes. mu is held. The
+// worker may resend different bytes if its machine crashed meanwhile. The peers do not check
+// digests themselves, so they must drop their copies and start over.
 func (t *term) restartFlow(f *flow, end int64) {
-	f.stage, f.final, f.end, f.eagerPeer = growing, nil, end, nil // from now on all peers get the log as it comes
+	// Without an eager peer, all peers get new bytes at once.
+	f.stage, f.final, f.end, f.eagerPeer = growing, nil, end, nil
 	t.forgetRecent(f)
 	for i := range f.copies {
 		c := &f.copies[i]
@@ -234,10 +235,10 @@ func (t *term) restartFlow(f *flow, end int64) {
 	}
 }
 
-// selectEagerPeer selects one peer to get a new log as it arrives, if that is enough for a majority.
-// The other peer trails: it gets the new bytes once a second, which costs little and still lets it
-// take over as the leader. It gets nothing of a log that ends sooner. The peers take turns.
-// mu is held.
+// selectEagerPeer selects one peer to get a new log's bytes at once, if one peer is enough for a
+// majority. The other peer trails: it gets the new bytes once a second, which costs little and
+// still lets it take over as the leader. It gets nothing of a log that ends within that second. The
+// eager peer alternates by job id. mu is held.
 func (t *term) selectEagerPeer(f *flow) {
 	if t.quorum != 2 || len(f.copies) < 2 {
 		return
@@ -257,8 +258,8 @@ func (t *term) selectEagerPeer(f *flow) {
 	}
 }
 
-// feedTrailingPeers sends the new part of a log to the peers that trail, when it is time. They get all of
-// it if the selected peer has not answered soon after the end. mu is held.
+// feedTrailingPeers sends a log's new bytes to the trailing peers, once per trailInterval. If the
+// eager peer has not confirmed the log soon after its end, all peers get the whole log. mu is held.
 func (t *term) feedTrailingPeers(f *flow) {
 	switch {
 	case f.eagerPeer == nil:
@@ -270,7 +271,7 @@ func (t *term) feedTrailingPeers(f *flow) {
 	}
 }
 
-// clearEagerPeer makes all peers get the log as it comes. mu is held.
+// clearEagerPeer makes all peers get the log's new bytes at once. mu is held.
 func (t *term) clearEagerPeer(f *flow) {
 	f.eagerPeer = nil
 	t.queueForPeers(f)
@@ -298,7 +299,8 @@ func (f *flow) hasDataFor(c *replica) bool {
 	case c.sent == unknown:
 		return !c.asked && (f.end > 0 || f.stage >= whole)
 	case trails && c.sent >= f.upTo:
-		return f.stage >= whole && c.sent > 0 && !c.ended // what was begun is ended
+		// A trailing peer that already has a part of the log gets the rest when the log is whole.
+		return f.stage >= whole && c.sent > 0 && !c.ended
 	}
 	return c.sent < f.end || (f.stage >= whole && !c.ended)
 }

@@ -2,8 +2,8 @@ package buildlog
 
 import "github.com/weirbuild/weir/proto/logtime"
 
-// mergeTimes adds the marks that came with a chunk. It ignores invalid ones: the log is worth
-// keeping without them. term.mu is held.
+// mergeTimes adds the time marks that came with a chunk. It ignores invalid marks, because the log
+// is worth keeping without them. term.mu is held.
 func (f *flow) mergeTimes(times []byte) {
 	if marks, err := logtime.Decode(times); err == nil && f.stage == growing {
 		f.marks = f.marks.Merge(marks)
@@ -13,11 +13,12 @@ func (f *flow) mergeTimes(times []byte) {
 // useTimes sets the marks of the bytes that are sent next.
 func (r *reader) useTimes(times []byte) {
 	if r.wantsTimes {
-		r.marks, _ = logtime.Decode(times) // a later format reads as no times
+		r.marks, _ = logtime.Decode(times) // an unknown, newer format is treated as no times
 	}
 }
 
-// useLiveTimes takes the marks of a growing log. They cover all that was stored before the call.
+// useLiveTimes copies the time marks of a growing log from its flow. They cover all bytes that were
+// stored before the call.
 func (r *reader) useLiveTimes(t *term, f *flow) {
 	if r.wantsTimes {
 		t.mu.Lock()
@@ -26,8 +27,8 @@ func (r *reader) useLiveTimes(t *term, f *flow) {
 	}
 }
 
-// needsLeaderForTimes reports whether a stale reader must ask the leader all the same: no other node
-// has the marks of a growing log.
+// needsLeaderForTimes reports whether a read with Stale must go to the leader anyway, because it
+// wants times. Only the leader has the time marks of a growing log.
 func (r *reader) needsLeaderForTimes() bool {
 	if !r.wantsTimes {
 		return false

@@ -28,8 +28,8 @@ type trouble struct {
 	since   time.Time // time of the first failure
 	last    time.Time // time of the latest failure
 	yielded time.Time
-	told    time.Time // when it was last logged
-	open    bool      // the end of the trouble has not been logged yet
+	told    time.Time // when the trouble was last logged
+	open    bool      // the trouble was logged, but its end was not yet
 }
 
 // recordWriteResult records whether the store accepted a write.
@@ -49,7 +49,8 @@ func (s *Service) recordWriteResult(err error) {
 	}
 }
 
-// recordResult returns whether to log new trouble or, on the first success, how long it lasted.
+// recordResult records the result of a write. fresh means that a new failure should be logged.
+// after is set on the first success after a logged failure, and is how long the trouble lasted.
 func (t *trouble) recordResult(err error, now time.Time) (fresh bool, after time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// A leader whose disk is full wants to transfer its leadership, once. The next one
-// completes the logs. When there is room again, its warning goes.
+// A leader whose disk is full tries once to transfer its leadership, and the next leader completes
+// the logs. The old leader's warning disappears when it has room again.
 func TestFullLeaderYields(t *testing.T) {
 	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")
@@ -55,14 +55,14 @@ func TestFullLeaderYields(t *testing.T) {
 
 	n1.full.Store(false)
 	l, id = w.beginLog()
-	writeLog(t, l, want) // one that grows goes to all
+	writeLog(t, l, want) // a log that is still growing is copied to all nodes
 	testenv.WaitUntil(t, "the node takes logs again", func() bool { return n1.Trouble() == "" })
 	endLog(t, l)
 	c.awaitCompleteLog(id)
 }
 
-// Leadership does not go round where all disks are full, and a failure of long
-// ago is none.
+// Leadership does not rotate endlessly if all disks are full, and an old failure does not cause a
+// transfer.
 func TestTroubleYieldsOnceInAWhile(t *testing.T) {
 	t.Parallel()
 	var tr trouble
@@ -99,7 +99,7 @@ func TestTroubleYieldsOnceInAWhile(t *testing.T) {
 	}
 }
 
-// choosy is a store whose disk is full at times, or slow.
+// choosy wraps a store so that a test can make it full or slow.
 type choosy struct {
 	store.Store
 	n *node

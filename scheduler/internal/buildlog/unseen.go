@@ -15,16 +15,17 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
-// A worker that never saw a lease has no log to send for it, so the leader records an empty one. It
-// does so only once the worker has reconnected and shown that it has none.
+// A worker that never saw a lease has no log to send for it, so the leader records an empty log.
+// The leader does so only once the worker has reconnected and shown that it has no log.
 
-// absence is a worker's evidence that it has no logs of some leases, except those it has offered.
+// absence is evidence that a worker has no logs for the attempts that covers accepts, other than
+// the logs that it has offered.
 type absence struct {
 	holder *pb.Holder
 	covers func(*fsm.Attempt) bool
 }
 
-// absences wait for the next search through the jobs.
+// absences queues the evidence for the next scan of completeUnseenLoop.
 type absences struct {
 	wake chan struct{}
 
@@ -51,19 +52,21 @@ func (q *absences) takeByWorker() map[string][]absence {
 	return all
 }
 
-// NoteArrival ends the logs of leases that a worker has not recorded and will not be granted again.
-// It does not block.
+// NoteArrival queues empty logs for the leases that a reconnected worker has not recorded and will
+// not be granted again. It does not block.
 func (s *Service) NoteArrival(w leader.Arrival) {
 	s.absences.add(absence{w.Holder, func(a *fsm.Attempt) bool {
 		return a.Lease > w.HighestLease && (endedBy(a, w.At) || slices.Contains(w.Disowned, a.Lease))
 	}})
 }
 
-// wholeSpool is a number of offers that is certain to fit into one message.
+// wholeSpool is a number of offers that is certain to fit into one message. A first message with
+// fewer offers therefore lists the worker's whole spool.
 const wholeSpool = 1000
 
-// noteFirstOffers finishes the work that an earlier leader began at the worker's arrival. It relies on
-// two facts: a stream begins with offers of all logs in the spool, and grants arrive in order.
+// noteFirstOffers infers from a stream's first offers which leases the worker never saw, in case an
+// earlier leader got NoteArrival and did not finish the work. It relies on two facts: a stream
+// begins with offers of all logs in the spool, and grants arrive in order.
 func (h *shipment) noteFirstOffers(offers []*pb.LogOffer) {
 	if len(offers) >= wholeSpool {
 		return
@@ -77,7 +80,8 @@ func (h *shipment) noteFirstOffers(offers []*pb.LogOffer) {
 
 func endedBy(a *fsm.Attempt, at int64) bool { return a.Outcome != nil && a.Ended <= at }
 
-// hasRun reports whether the worker has reported on an attempt. Its log is then lost, not empty.
+// hasRun reports whether the attempt's outcome came from its worker. If such an attempt has no log,
+// the log is lost, not empty.
 func hasRun(a *fsm.Attempt) bool {
 	switch a.Outcome.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
@@ -86,10 +90,11 @@ func hasRun(a *fsm.Attempt) bool {
 	return false
 }
 
-// completeUnseenLoop scans the jobs once for all workers that have arrived since the last scan. It
-// sleeps twenty times as long as the scan took.
+// completeUnseenLoop records empty logs for leases that their workers never saw. One scan of the
+// jobs serves all workers that have arrived since the last scan. It then sleeps twenty times as
+// long as the scan took.
 func (t *term) completeUnseenLoop(ctx context.Context) error {
-	defer t.absences.takeByWorker() // the next term may have another state or time
+	defer t.absences.takeByWorker() // Discard the queue: the next term may have another state or time.
 	for {
 		select {
 		case <-ctx.Done():
@@ -145,7 +150,8 @@ func (t *term) completeEmptyLog(ctx context.Context, u unseenLog) {
 		}
 	}
 	empty := sha256.Sum256(nil)
-	if err := h.storeChunks([]*pb.LogChunk{{Lease: u.offer.Lease, End: &pb.LogEnd{Sha256: empty[:]}}}); err != nil { // ignored unless h has the flow
+	if err := h.storeChunks([]*pb.LogChunk{{Lease: u.offer.Lease, End: &pb.LogEnd{Sha256: empty[:]}}}); err != nil {
+		// storeChunks ignores the chunk unless attachEmptyFlow has attached the flow to h.
 		t.Logger.Warn("cannot end the log of an attempt that its worker never saw", "error", err)
 	}
 }

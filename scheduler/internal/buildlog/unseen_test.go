@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// endedJob is an attempt that has ended this way, without a log.
+// endedJob starts a job and ends its attempt with the given outcome, without a log.
 func (c *cluster) endedJob(kind pb.OutcomeKind) spool.ID {
 	id := c.startJob()
 	c.finishAttempt(id, kind)
@@ -45,7 +45,8 @@ func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
 	}
 }
 
-// The leader to which the worker came back is gone. The next one learns it from the worker's offers.
+// The leader that saw the worker reconnect is gone. The next leader learns from the worker's offers
+// which leases the worker never saw.
 func TestOffersEndTheLogOfAnUnseenLease(t *testing.T) {
 	t.Parallel()
 	c, w := startCluster(t, "n1", "n2", "n3")

@@ -29,7 +29,7 @@ type worker struct {
 	stop  func()
 }
 
-// propose has a command applied.
+// propose commits a command and returns its result.
 func (c *cluster) propose(cmd *pb.Command) fsm.Result {
 	c.t.Helper()
 	r, err := c.store.Propose(c.t.Context(), cmd)

@@ -35,21 +35,23 @@ func (d Digest) String() string { return fmt.Sprintf("sha256:%x", d[:]) }
 
 // Errors that callers distinguish. All others come from the disk.
 var (
-	// ErrNotFound: this node has no part of the log.
+	// ErrNotFound means that this node has no part of the log.
 	ErrNotFound = errors.New("no such log on this node")
-	// ErrGap: bytes before the offset are missing. Continue at the end that Append returned.
+	// ErrGap means that bytes before the offset are missing. Continue at the end that Append
+	// returned.
 	ErrGap = errors.New("bytes before this offset are missing")
-	// ErrComplete: the log is complete and cannot grow.
+	// ErrComplete means that the log is complete and cannot grow.
 	ErrComplete = errors.New("the log is already complete")
-	// ErrMismatch: the log does not have the announced length or digest.
+	// ErrMismatch means that the log does not have the announced length or digest.
 	ErrMismatch = errors.New("the log does not have the announced length or digest")
-	// ErrExpired: the log was removed to stay within the budget.
+	// ErrExpired means that the log was removed to stay within the budget.
 	ErrExpired = errors.New("the log has expired: this node removed it to stay within its log budget")
-	// ErrDamaged: some stored bytes differ from what was written. The others can be read.
+	// ErrDamaged means that some stored bytes differ from what was written. The other bytes can be
+	// read.
 	ErrDamaged = errors.New("the stored log is damaged: drop it and copy it again from another node")
-	// ErrFull: the disk is full. Synced bytes are safe; try again when there is space.
+	// ErrFull means that the disk is full. Synced bytes are safe; try again when there is space.
 	ErrFull = errors.New("the log store's disk is full: free disk space or lower --log-budget")
-	// ErrClosed: the store was closed.
+	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("the log store is closed")
 )
 
@@ -57,7 +59,7 @@ var (
 type Info struct {
 	Size     int64 // bytes that can be read
 	Durable  int64 // bytes that survive a crash
-	Complete bool  // it has all its bytes; this survives a crash after the next Sync
+	Complete bool  // the log has all its bytes; the flag is durable after the next Sync
 	Expired  bool  // removed to stay within the budget; Size is 0
 	Damaged  bool  // some bytes are lost: drop the log and copy it again
 }
@@ -92,14 +94,14 @@ type End struct {
 
 // Written is the result of storing a Piece.
 type Written struct {
-	End int64 // as Append returns it
-	Err error // of Append or, if that succeeded, of Complete
+	End int64 // the log's end, as Append returns it
+	Err error // the error of Append or, if that succeeded, of Complete
 }
 
 // Usage says how full a store is.
 type Usage struct {
 	DiskBytes   int64 // size of all files, with space that is not reclaimed yet
-	LiveBytes   int64 // the part that is needed
+	LiveBytes   int64 // the part of DiskBytes that is still in use
 	BudgetBytes int64 // limit for DiskBytes; only incomplete logs may exceed it
 	Logs        int   // stored logs, complete or not
 	Incomplete  int
@@ -134,9 +136,9 @@ type Store interface {
 	// Stat describes a log, or returns false if the log is unknown.
 	Stat(k Key) (Info, bool)
 
-	// Complete marks a log as complete if it has this length and digest. Otherwise it returns ErrMismatch
-	// and changes nothing. An unknown log can be completed as empty, and a complete one again with the
-	// same values.
+	// Complete marks a log as complete if it has this length and digest. Otherwise it returns
+	// ErrMismatch and changes nothing. An unknown log can be completed as empty. Completing a log
+	// again with the same values succeeds.
 	Complete(k Key, bytes int64, digest Digest) error
 
 	// Digest returns the current length and digest of a log.
@@ -147,7 +149,7 @@ type Store interface {
 	// after each. The log need not exist yet. Call cancel when done.
 	Watch(k Key) (wake <-chan struct{}, cancel func())
 
-	// Drop removes logs, and forgets expired ones. The logs may be unknown.
+	// Drop removes logs, and forgets expired logs. Unknown keys are ignored.
 	Drop(keys ...Key) error
 
 	// Keys returns the logs that exist at the time of the call, including expired ones, in any order. It

@@ -20,11 +20,12 @@ var errOffset = errors.New("the offset is negative or beyond a terabyte")
 // shard serializes changes to a subset of the logs. Logs in different shards are hashed in parallel.
 type shard struct {
 	mu      sync.Mutex
-	digests map[store.Key]digestState // of incomplete logs
+	digests map[store.Key]digestState // digest state of the shard's incomplete logs
 }
 
-// digestState is what an incomplete log's final digest is checked against: the hash of its bytes so
-// far, or the sender that vouches for all of them.
+// digestState is what an incomplete log's final digest is checked against. It is either the running
+// hash of the log's bytes, or the id of the one sender (the voucher) that sent all bytes and whose
+// digest is trusted.
 type digestState struct {
 	digest  hash.Hash
 	voucher uint64
@@ -121,8 +122,8 @@ func dataFrames(frames []frame, r record, data []byte) []frame {
 	return frames
 }
 
-// indexFrames adds written records of a log to the index, the first at a place, and returns the place
-// after them. Store.mu is held.
+// indexFrames adds a log's newly written records to the index. at is the place of the first record,
+// and the result is the place after the last. Store.mu is held.
 func (s *Store) indexFrames(k store.Key, gen uint64, frames []frame, at place) place {
 	e := s.ix.logs[k]
 	if e == nil {
@@ -141,15 +142,16 @@ func (s *Store) indexFrames(k store.Key, gen uint64, frames []frame, at place) p
 	return at
 }
 
-// generationFor returns a log's generation. A new log gets a new one.
+// generationFor returns a log's generation number, and allocates a number for a new log.
 func (s *Store) generationFor(k store.Key) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ix.generationFor(k)
 }
 
-// runningDigest returns the hash of an incomplete log of this size. It rebuilds the hash from the
-// stored bytes after a restart, or if a voucher left before the end.
+// runningDigest returns the running hash of an incomplete log that has size bytes. It rebuilds the
+// hash from the stored bytes after a restart, or if the sender that vouched for the log stopped
+// before the end.
 func (s *Store) runningDigest(sh *shard, k store.Key, size int64) (hash.Hash, error) {
 	if h := sh.digests[k].digest; h != nil {
 		return h, nil

@@ -33,7 +33,7 @@ func TestBudgetExpiresOldestCompleteLogs(t *testing.T) {
 	for job := range uint64(300) {
 		k := logstoretest.Key(job)
 		logstoretest.Put(t, s, k, logstoretest.Text(k, 600))
-		appendAll(t, s, live, text[:30*(job+1)]) // in every segment
+		appendAll(t, s, live, text[:30*(job+1)]) // spread an incomplete log over all segments
 		if job%10 == 9 {
 			tidyStore(t, s)
 			if u := s.Usage(); u.DiskBytes > u.BudgetBytes {
@@ -221,7 +221,7 @@ func checkSameLogs(t *testing.T, s *Store, logs map[store.Key][]byte, seed uint6
 	}
 }
 
-// countdown is a context that ends after it was asked a number of times.
+// countdown is a context that reports cancellation after it has been checked a number of times.
 type countdown struct {
 	context.Context
 	left int
@@ -262,7 +262,7 @@ func TestRunKeepsTheBudget(t *testing.T) {
 	}
 }
 
-// A sidecar lists exactly what a scan finds.
+// A segment's sidecar index lists exactly the records that a scan of the segment finds.
 func TestSidecarEqualsScan(t *testing.T) {
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// movedRecord is a record that was copied forward.
+// movedRecord is a record that compaction has copied to the active segment.
 type movedRecord struct {
 	record
 	from, to place
@@ -61,8 +61,8 @@ func (s *Store) compactionCandidates() []*segment {
 	})
 }
 
-// removeEmptySegments deletes segments without live records. Each deletion may make drops in other
-// segments unnecessary.
+// removeEmptySegments deletes segments without live records. It repeats, because each deletion may
+// make tombstones in other segments unnecessary.
 func (s *Store) removeEmptySegments() error {
 	for again := true; again; {
 		again = false
@@ -104,8 +104,8 @@ func (s *Store) discardSegment(g *segment) {
 	g.closeWhenUnused()
 }
 
-// compactSegment copies a segment's live records to the active one, and removes the original once the
-// copies are durable.
+// compactSegment copies a segment's live records to the active segment. Once the copies are
+// durable, it points the index at them, so that the old segment can be removed.
 func (s *Store) compactSegment(ctx context.Context, g *segment) error {
 	records, err := s.listRecords(g)
 	if err != nil {
@@ -169,8 +169,8 @@ func (s *Store) copyRecords(ctx context.Context, g *segment, records []scannedRe
 	return moves, nil
 }
 
-// copyForward writes a live record again. It holds the log's shard throughout, so that a drop
-// comes entirely before or after.
+// copyForward copies a record to the active segment, if it is live. It holds the lock of the log's
+// shard throughout, so that a drop comes entirely before or after the copy.
 func (s *Store) copyForward(g *segment, r scannedRecord) (m movedRecord, ok bool, err error) {
 	sh := s.shardFor(r.key)
 	sh.mu.Lock()
@@ -181,7 +181,7 @@ func (s *Store) copyForward(g *segment, r scannedRecord) (m movedRecord, ok bool
 	}
 	data, err := s.readRecord(locatedRecord{r.record, g, r.pos})
 	if errors.Is(err, store.ErrDamaged) {
-		return m, false, nil // the log is now marked; the segment stays until the log is dropped
+		return m, false, nil // The log is now marked as damaged. The segment stays until the log is dropped.
 	}
 	if err != nil {
 		return m, false, err

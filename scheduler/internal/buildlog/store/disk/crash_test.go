@@ -21,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
 
-// image is the content of a directory.
+// image is a snapshot of a directory: the content of each file, by name.
 type image map[string][]byte
 
 func readImage(t testing.TB, dir string) image {
@@ -152,7 +152,7 @@ func TestCopyAtRandomPoints(t *testing.T) {
 			switch n := r.IntN(10); {
 			case now[k] == nil && n < 8:
 				now[k] = logstoretest.Text(store.Key{Job: r.Uint64()}, 1+r.IntN(3000))
-				appendAll(t, s, k, now[k]) // in parts, often in two segments
+				appendAll(t, s, k, now[k]) // appended in parts, which often span two segments
 				testenv.Must(t, s.Complete(k, int64(len(now[k])), sha256.Sum256(now[k])))
 			case n < 5:
 				testenv.Must(t, s.Drop(k))

@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
 
-// damagedStore writes logs 1 to 3, the second in parts among others, flips a
-// byte in the middle of the second, and opens the store again.
+// damagedStore writes logs 1 to 3, with log 2 in several parts. It corrupts a byte in the middle of
+// log 2, and reopens the store.
 func damagedStore(t *testing.T, sidecars, complete bool) (s *Store, text []byte, log *strings.Builder) {
 	t.Helper()
 	o := testOptions(t.TempDir())
@@ -86,7 +86,7 @@ func TestDamageInTheMiddle(t *testing.T) {
 	}
 }
 
-// repairByCopy does what the errors advise.
+// repairByCopy drops a damaged log and writes it again, as ErrDamaged advises.
 func repairByCopy(t *testing.T, s *Store, k store.Key, text []byte) {
 	t.Helper()
 	if _, err := s.Append(k, 0, append(bytes.Clone(text), 'x')); !errors.Is(err, store.ErrDamaged) {
@@ -132,7 +132,7 @@ func TestForgedRecordsInALog(t *testing.T) {
 	s := openStore(t, o)
 	logstoretest.Put(t, s, logstoretest.Key(1), []byte("the victim's log"))
 	text := []byte("innocent beginning")
-	at := int(s.writer.active.size) + headerSize // where the text will be
+	at := int(s.writer.active.size) + headerSize // the position in the segment where text will be stored
 	for range 40 {
 		h := make([]byte, headerSize)
 		record{kind: kindDrop, key: logstoretest.Key(1), gen: 1 << 40}.encodeHeader(h, &salt{}, uint32(at+len(text)))
@@ -188,8 +188,8 @@ func TestDamagedFilesOfEveryKind(t *testing.T) {
 	}
 }
 
-// A segment with a damaged record stays after its other logs were copied out of
-// it. When these are dropped and the copies are gone, it must not revive them.
+// A segment with a damaged record is kept after compaction has copied its other logs out. If those
+// logs are then dropped and their copies removed, the kept segment must not bring them back.
 func TestDamagedSegmentRevivesNothing(t *testing.T) {
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)
@@ -211,7 +211,7 @@ func TestDamagedSegmentRevivesNothing(t *testing.T) {
 			tidyStore(t, s)
 		}
 	}
-	drop(2, 40) // log 1 is copied forward, out of the segment that log 0 keeps
+	drop(2, 40) // Compaction copies log 1 out of the segment that the damaged log 0 keeps alive.
 	if at := s.ix.logs[logstoretest.Key(1)].first.seg; at == 1 {
 		t.Fatal("log 1 was not copied forward")
 	}

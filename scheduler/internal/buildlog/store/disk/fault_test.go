@@ -62,7 +62,7 @@ func fillDisk(t *testing.T, s *Store, disk *faults, text []byte) {
 	}
 }
 
-// A small real file system that is really full.
+// This test fills a small real file system instead of simulating a full disk.
 func TestFullFileSystem(t *testing.T) {
 	testenv.NeedRoot(t)
 	dir := t.TempDir()
@@ -168,7 +168,7 @@ func TestStalledSyncEndsWithItsContextAndIsShared(t *testing.T) {
 	s := openStore(t, o)
 	logstoretest.Put(t, s, logstoretest.Key(0), []byte("x"))
 	logstoretest.Sync(t, s)
-	s.flushes.Wait() // also waits for the pause after it
+	s.flushes.Wait() // also waits for the pause after the flush
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		disk.set(func(d *faults) { d.gate, d.syncs = gate, 0 })

@@ -14,7 +14,7 @@ type faults struct {
 	mu      sync.Mutex
 	room    int64 // bytes that may still be written, below 0: no limit
 	syncErr error
-	gate    chan struct{} // syncs wait until it is closed, nil: they do not
+	gate    chan struct{} // if not nil, syncs wait until it is closed
 	syncs   int
 	durable image // the synced content of each file; nil: not tracked
 }

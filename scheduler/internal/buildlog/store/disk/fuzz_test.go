@@ -28,7 +28,7 @@ func FuzzDamage(f *testing.F) {
 	for job := range uint64(12) {
 		k := logstoretest.Key(job)
 		logs[k] = logstoretest.Text(k, int(job)*150)
-		if job%4 == 1 { // as it comes packed from a worker
+		if job%4 == 1 { // Some logs are stored packed, as workers send them.
 			logs[k] = []byte(strings.Repeat("compiling module 17 of 40\n", 300))
 			end := &store.End{Bytes: int64(len(logs[k])), Digest: sha256.Sum256(logs[k])}
 			if w := s.Put([]store.Piece{{Key: k, Packed: logpack.Pack(logs[k]), End: end}}); w[0].Err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// piece is a record with bytes of a log.
+// piece is the index entry of a record that holds bytes of a log.
 type piece struct {
 	off    int64
 	at     place
@@ -37,16 +37,16 @@ func (p piece) storedSize() int64 { return p.toRecord(kindData, store.Key{}, 0).
 
 func (p piece) end() int64 { return p.off + int64(p.size) }
 
-// entry is a stored log. There may be millions, and most are small, complete and have one piece, so
-// the first piece is stored inline.
+// entry is the index entry of a stored log. There may be millions of logs, and most are small,
+// complete and have one piece, so the first piece is stored inline.
 type entry struct {
 	gen        uint64
 	size       int64
-	completion place // of its kindComplete record; zero: incomplete
+	completion place // place of the kindComplete record; zero: incomplete
 	more       *[]piece
-	first      place // of the piece at offset 0
+	first      place // place of the piece at offset 0
 	length     uint32
-	packed     uint32 // of that piece
+	packed     uint32 // piece.packed of the first piece
 	damaged    bool
 }
 
@@ -124,16 +124,16 @@ type index struct {
 	logs       map[store.Key]*entry
 	expired    map[store.Key]expiry
 	segs       map[segmentID]*segment
-	stale      map[segmentID]struct{} // segments that may hold copies that their live bytes do not count
+	stale      map[segmentID]struct{} // segments that may hold duplicate records unknown to the index
 	incomplete int
 	closed     bool // the store was closed
 	nextGen    uint64
 	nextSeg    segmentID
 
-	// durableSizes holds each log's size before its unsynced changes. [0] belongs to the running sync, [1]
-	// to the next one.
+	// durableSizes holds each changed log's size before its unsynced changes. [0] covers the
+	// changes in the running sync, and [1] the changes for the next sync.
 	durableSizes [2]map[store.Key]int64
-	spare        map[store.Key]int64 // an empty map to use next
+	spare        map[store.Key]int64 // an empty map for reuse in durableSizes
 }
 
 func newIndex() *index {
@@ -148,10 +148,10 @@ func newIndex() *index {
 	}
 }
 
-// maxSpareEntries is the size of the largest map that is reused.
+// maxSpareEntries is the size of the largest durableSizes map that is kept for reuse.
 const maxSpareEntries = 1 << 12
 
-// beginSync begins a sync. Later changes belong to the next one.
+// beginSync records that a sync has begun. Later changes belong to the next sync.
 func (ix *index) beginSync() {
 	ix.durableSizes[0], ix.durableSizes[1], ix.spare = ix.durableSizes[1], ix.spare, nil
 	if ix.durableSizes[1] == nil {
@@ -159,7 +159,7 @@ func (ix *index) beginSync() {
 	}
 }
 
-// endSync ends a sync.
+// endSync records that the changes covered by the running sync are durable.
 func (ix *index) endSync() {
 	if m := ix.durableSizes[0]; len(m) <= maxSpareEntries {
 		clear(m)
@@ -224,7 +224,8 @@ func (ix *index) logInfo(k store.Key) (store.Info, bool) {
 	return store.Info{}, false
 }
 
-// appendPosition implements Store.appendable.
+// appendPosition returns a log's end and whether the log is complete. It returns an error for an
+// expired or damaged log.
 func (ix *index) appendPosition(k store.Key) (end int64, complete bool, err error) {
 	info, _ := ix.logInfo(k)
 	switch {
@@ -236,7 +237,7 @@ func (ix *index) appendPosition(k store.Key) (end int64, complete bool, err erro
 	return info.Size, info.Complete, nil
 }
 
-// generationFor implements Store.generation.
+// generationFor returns a log's generation number, and allocates a number for a new log.
 func (ix *index) generationFor(k store.Key) uint64 {
 	if e := ix.logs[k]; e != nil {
 		return e.gen

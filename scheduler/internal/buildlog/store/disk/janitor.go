@@ -16,8 +16,8 @@ const (
 	minTidyInterval = time.Second
 	maxTidyInterval = time.Minute
 
-	// completeLogOverhead is the space that a small complete log takes besides its bytes: two records, the
-	// digest, and two lines in the sidecar.
+	// completeLogOverhead is the space that a small complete log takes besides its bytes: two
+	// record headers, the digest, and two entries in the sidecar.
 	completeLogOverhead = 2*headerSize + 32 + 2*sidecarEntry
 )
 
@@ -88,7 +88,8 @@ func (s *Store) writeSidecars(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// needsSidecar reports whether a closed segment lacks only its sidecar.
+// needsSidecar reports whether a closed segment is durable and has no sidecar yet. It also returns
+// the segment's size and listing.
 func (s *Store) needsSidecar(g *segment) (size int64, l *listing, ok bool) {
 	s.writer.mu.Lock()
 	defer s.writer.mu.Unlock()

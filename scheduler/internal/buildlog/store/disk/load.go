@@ -26,8 +26,8 @@ type loader struct {
 	removed map[store.Key]*lastRemoval
 }
 
-// lastRemoval is the last drop or expiry of a key, and the range of segments where records that it
-// voids were seen.
+// lastRemoval is the last drop or expiry record of a key, with the range of segments that hold
+// records which it invalidates.
 type lastRemoval struct {
 	gen    uint64
 	kind   kind
@@ -43,7 +43,7 @@ func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *se
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, id := range ids { // before anything changes
+	for _, id := range ids { // Check all versions before changing any file.
 		if err := checkVersion(segmentPath(dir, id)); err != nil {
 			return nil, nil, err
 		}
@@ -86,7 +86,8 @@ func listSegments(dir string) ([]segmentID, error) {
 	}
 	var ids []segmentID
 	for _, n := range names {
-		if _, suffix, _ := strings.Cut(n.Name(), sidecarSuffix); suffix == fsutil.TempSuffix || suffix == ".tmp" { // up to 0.3.0
+		if _, suffix, _ := strings.Cut(n.Name(), sidecarSuffix); suffix == fsutil.TempSuffix || suffix == ".tmp" {
+			// Releases up to 0.3.0 used the suffix ".tmp".
 			if err := os.Remove(filepath.Join(dir, n.Name())); err != nil {
 				return nil, fmt.Errorf("remove unfinished segment index: %w", err)
 			}
@@ -207,7 +208,7 @@ func (l *loader) indexRemoval(r scannedRecord, at place) {
 		d = &lastRemoval{}
 		l.removed[r.key] = d
 	}
-	if d.at != (place{}) { // the older mark may have to be voided too
+	if d.at != (place{}) { // The new removal must also cover the older removal's record.
 		d.lo, d.hi = widenRange(d.lo, d.hi, d.at.seg)
 	}
 	d.gen, d.kind, d.at = r.gen, r.kind, at
@@ -248,14 +249,16 @@ func (l *loader) indexLogRecord(r scannedRecord, at place) {
 	l.indexPiece(e, pieceOf(r.record, at))
 }
 
-// markStale records that a segment holds uncounted records: copies left behind by a crash.
+// markStale records that a segment holds duplicate records that the index does not count. A crash
+// during compaction leaves such duplicates.
 func (l *loader) markStale(id segmentID) {
 	if id != 0 {
 		l.ix.stale[id] = struct{}{}
 	}
 }
 
-// indexPiece adds a piece, which may be a later copy of a known one.
+// indexPiece adds a piece to a log's entry. If it is a later copy of a known piece, it replaces
+// that piece.
 func (l *loader) indexPiece(e *entry, p piece) {
 	l.ix.adjustLiveBytes(p.at, p.storedSize())
 	if old, ok := e.findPiece(p.off); ok && old.off == p.off && old.size == p.size && old.packed == p.packed && e.movePiece(p.off, old.at, p.at) {
@@ -308,8 +311,8 @@ func (l *loader) applyRemoval(k store.Key, d *lastRemoval) {
 	l.ix.addTombstone(tombstone{key: k, gen: d.gen, pos: d.at.pos, lo: d.lo, hi: d.hi}, d.at.seg, false)
 }
 
-// contiguousEnd returns the end of the bytes without a hole, and whether that is the end of the
-// log.
+// contiguousEnd returns the offset of the log's first hole, or the log's end with whole set to true
+// if there is no hole.
 func (e *entry) contiguousEnd() (end int64, whole bool) {
 	for p := range e.allPieces {
 		if p.off != end {
@@ -339,7 +342,7 @@ func (l *loader) truncateAtHole(k store.Key, e *entry, end int64) error {
 	return nil
 }
 
-// voidRecord overwrites the header of a record.
+// voidRecord cancels a record by overwriting its header with r, a kindVoid record.
 func (l *loader) voidRecord(r record, at place) error {
 	g := l.ix.segs[at.seg]
 	if err := os.Remove(sidecarPath(g.path)); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics are counted even without a registerer.
+// metrics holds the store's Prometheus metrics. They are counted even without a registerer.
 type metrics struct {
 	reg        prometheus.Registerer
 	bytes      prometheus.Counter

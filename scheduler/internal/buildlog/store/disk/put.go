@@ -29,7 +29,7 @@ func (s *Store) Put(pieces []store.Piece) []store.Written {
 type batch struct {
 	store  *Store
 	puts   []put
-	shards uint64 // a bit for each shard of the logs
+	shards uint64 // a bit mask of the shards that the logs belong to
 	frames []frame
 }
 
@@ -38,19 +38,20 @@ type put struct {
 	*store.Piece
 	*store.Written
 	gen      uint64
-	complete bool    // before this piece
-	size     int64   // of the piece, unpacked
+	complete bool    // the log was complete before this piece
+	size     int64   // unpacked size of the piece
 	added    int64   // how many of its bytes are new
 	fresh    []byte  // the new bytes, unless they came only packed
-	count    int     // number of frames for them
-	frames   []frame // these frames, once they are written
+	count    int     // number of frames for the new bytes
+	frames   []frame // the frames of the new bytes, once they are written
 	whole    bool    // the piece is the whole log, and the next frame is its completion record
 }
 
-// seenKeys holds empty sets for gather.
+// seenKeys pools empty sets for nextBatch.
 var seenKeys = sync.Pool{New: func() any { return map[store.Key]struct{}{} }}
 
-// nextBatch takes pieces until a log repeats or the write is full.
+// nextBatch returns a batch of the leading pieces. It stops before a second piece of the same log,
+// or when the batch is full.
 func (s *Store) nextBatch(pieces []store.Piece, written []store.Written) *batch {
 	b := &batch{store: s, puts: make([]put, 0, len(pieces)), frames: make([]frame, 0, 2*len(pieces))}
 	seen := seenKeys.Get().(map[store.Key]struct{})
@@ -80,7 +81,7 @@ func (b *batch) run() {
 		b.failAll(err)
 		return
 	}
-	for i := range s.shards { // always in this order, to avoid a deadlock
+	for i := range s.shards { // Lock the shards in index order, to avoid a deadlock.
 		if b.shards&(1<<i) != 0 {
 			s.shards[i].mu.Lock()
 			defer s.shards[i].mu.Unlock()
@@ -230,7 +231,9 @@ func (s *Store) updateDigestState(sh *shard, p *put) error {
 	case p.Written.End == 0:
 		sh.setDigestState(p.Key, digestState{voucher: p.Voucher})
 	case sh.digests[p.Key].voucher != p.Voucher:
-		delete(sh.digests, p.Key) // completing the log computes the digest from the stored bytes
+		// The sender has changed, so completing the log must compute the digest from the stored
+		// bytes.
+		delete(sh.digests, p.Key)
 	}
 	return nil
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// locatedRecord is a known record in a segment that stays open until it is released.
+// locatedRecord is a record with its segment and position. The segment's file stays open until
+// seg.release is called.
 type locatedRecord struct {
 	record
 	seg *segment
@@ -52,7 +53,8 @@ func (s *Store) readAt(k store.Key, p []byte, off int64) (n int, err error) {
 	return n, nil
 }
 
-// readPiece copies bytes from off on out of one record.
+// readPiece copies one record's log bytes into p, starting at log offset off. It releases the
+// segment.
 func (s *Store) readPiece(l locatedRecord, p []byte, off int64) (int, error) {
 	defer l.seg.release()
 	if l.plain > 0 {

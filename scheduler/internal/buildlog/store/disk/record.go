@@ -14,8 +14,8 @@ type kind uint8
 const (
 	kindData     kind = 1 + iota // bytes of a log; off is their offset
 	kindComplete                 // the log is complete; off is its length, and the data its digest
-	kindDrop                     // every record of the key up to this generation is void
-	kindExpire                   // the same, and the log is remembered as expired
+	kindDrop                     // invalidates all records of the key up to this generation
+	kindExpire                   // like kindDrop, but the log is remembered as expired
 	kindVoid                     // a record that was cancelled by overwriting its header
 	kindEnd
 )
@@ -44,16 +44,16 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // searches damaged bytes.
 type salt [16]byte
 
-// record is the header of a record. A key's generation grows each time the log is dropped and
-// copied again.
+// record is the header of a record in a segment. gen is the log's generation, which grows each time
+// the key is dropped and written again.
 type record struct {
 	kind   kind
 	key    store.Key
 	gen    uint64
 	off    int64
-	plain  uint32 // bytes of the log if the data is packed, otherwise 0
-	length uint32 // of the data
-	crc    uint32 // of the data
+	plain  uint32 // unpacked size if the data is packed, otherwise 0
+	length uint32 // size of the data as stored
+	crc    uint32 // checksum of the data
 }
 
 func (r record) size() int64 { return headerSize + int64(r.length) }
@@ -110,7 +110,7 @@ func decodeHeader(h []byte, s *salt, pos uint32) (record, bool) {
 	}, true
 }
 
-// headerMAC binds a header to its segment and position.
+// headerMAC returns a salted hash that is valid only for this header, segment and position.
 func headerMAC(h []byte, s *salt, pos uint32) [macSize]byte {
 	var in [len(s) + 8 + headerSize - macSize]byte
 	copy(in[:], s[:])

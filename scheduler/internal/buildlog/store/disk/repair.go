@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// minRepairInterval is the shortest time between two attempts.
+// minRepairInterval is the shortest time between two attempts to repair the store after a failed
+// sync.
 const minRepairInterval = time.Second
 
 var errRolledBack = errors.New("an earlier sync failed: unsynced data was discarded, append it again")
@@ -57,7 +58,8 @@ func (s *Store) repairAfterFailedSync(cause error) error {
 	return nil
 }
 
-// reloadDurable must be called with all locks held.
+// reloadDurable cuts off the unsynced part of each segment, and rebuilds the index from the files.
+// The caller holds all locks.
 func (s *Store) reloadDurable() error {
 	for _, g := range s.ix.segs {
 		if g.durable >= g.size {
@@ -74,7 +76,7 @@ func (s *Store) reloadDurable() error {
 		if err := errors.Join(g.f.Truncate(g.durable), g.f.Datasync()); err != nil {
 			return diskError("truncate segment "+g.path, err)
 		}
-		g.size, g.listing = g.durable, nil // the listing has lines for what was cut off
+		g.size, g.listing = g.durable, nil // the listing includes records that were cut off
 	}
 	ix, active, err := loadIndex(s.opts.open, s.opts.Dir, s.opts.Logger)
 	if err != nil {

@@ -29,8 +29,8 @@ type scanResult struct {
 	end     int64
 }
 
-// scanSegment reads and checks a whole segment. It reports damage between records; damage at the end
-// is a write that a crash cut off.
+// scanSegment reads and checks a whole segment. It reports invalid bytes between records as damage.
+// Invalid bytes at the end are treated as a write that a crash cut off.
 func scanSegment(g *segment, size int64) (scanResult, error) {
 	res := scanResult{end: preambleSize}
 	r := bufio.NewReaderSize(io.NewSectionReader(g.f, preambleSize, size-preambleSize), scanWindow)

@@ -60,8 +60,8 @@ type place struct {
 	pos uint32
 }
 
-// segment is one file of records. The active segment grows under the writer's lock. The others
-// never change, except that their records die.
+// segment is one file of records. The active segment grows under the writer's lock. Closed segments
+// are never appended to, but their records become dead when logs are dropped or moved.
 type segment struct {
 	id   segmentID
 	path string
@@ -76,12 +76,12 @@ type segment struct {
 	size          int64
 	durable       int64    // the size that the last successful sync covers
 	writebackFrom int64    // writeback has been started for the bytes before this position
-	listing       *listing // of all its records; nil: not kept, so the segment must be scanned
+	listing       *listing // sidecar entries for all records; nil: the segment must be scanned
 
 	// Guarded by Store.mu.
 	live       int64 // bytes of live records, without tombstones
 	tombstones []tombstone
-	sidecar    int64 // its size; 0: not written yet
+	sidecar    int64 // size of the sidecar file; 0: not written yet
 	closed     bool
 }
 
@@ -136,8 +136,8 @@ func (e *NewerError) Error() string {
 		e.Path, e.Found, e.Known)
 }
 
-// checkVersion returns a *NewerError for a segment of a later version. All versions have the
-// same checksum in the preamble, which tells a later version from damage.
+// checkVersion returns a *NewerError for a segment of a later format version. All versions compute
+// the preamble's checksum in the same way, so a valid checksum tells a later version from damage.
 func checkVersion(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -145,7 +145,7 @@ func checkVersion(path string) error {
 	}
 	b := make([]byte, preambleSize)
 	_, err = io.ReadFull(f, b)
-	_ = f.Close() // it was only read
+	_ = f.Close() // read-only, so Close cannot lose data
 	if err != nil {
 		return nil // an unreadable segment is handled later
 	}

@@ -13,25 +13,25 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// A sidecar lists the records of a closed segment, so that opening the store need not read the
-// logs. It can be rebuilt from the segment.
+// A sidecar is an index file that lists the records of a closed segment, so that opening the store
+// need not read the logs. It can be rebuilt from the segment.
 const (
 	sidecarMagic    = "weiridx\x01"
 	sidecarPreamble = 40 // magic, salt, size of the segment, number of records
 	sidecarEntry    = 40
 )
 
-// listing holds the lines of a sidecar in pieces, because one long slice would be copied as it
-// grows.
+// listing holds the encoded entries of a sidecar. It keeps them in chunks, because one long slice
+// would be copied as it grows.
 type listing struct{ pieces [][]byte }
 
-// listingPiece is the size of a piece, in whole lines.
+// listingPiece is the size of one chunk of a listing, a whole number of entries.
 const listingPiece = 1000 * sidecarEntry
 
 func (l *listing) add(r scannedRecord) {
 	n := len(l.pieces)
 	if n == 0 || len(l.pieces[n-1]) == listingPiece {
-		room := 16 * sidecarEntry // a quiet node's segments have few records
+		room := 16 * sidecarEntry // start small: an idle node's segments have few records
 		if n > 0 {
 			room = listingPiece
 		}
@@ -69,7 +69,7 @@ func writeSidecar(g *segment, size int64, l *listing) (n int64, err error) {
 		if n, err = l.writeTo(f, g.salt, size); err != nil {
 			return err
 		}
-		return f.Sync() // only the content: a sidecar that a crash loses is written again
+		return f.Sync() // No directory sync is needed: a sidecar that is lost in a crash is written again.
 	})
 	if err != nil {
 		return 0, fmt.Errorf("write segment index: %w", err)
@@ -102,7 +102,9 @@ func (l *listing) writeTo(w io.Writer, s salt, size int64) (n int64, err error) 
 // errNoSidecar means that no sidecar matches the segment, so it must be scanned.
 var errNoSidecar = errors.New("no usable segment index")
 
-// readSidecar returns the salt and the records of a segment of this size.
+// readSidecar returns a segment's salt and records from its sidecar, and the sidecar's own size. It
+// returns errNoSidecar unless the sidecar is intact and was written for a segment of the given
+// size.
 func readSidecar(path string, size int64) (salt, []scannedRecord, int64, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {

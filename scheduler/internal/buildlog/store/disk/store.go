@@ -32,7 +32,7 @@ const (
 type Options struct {
 	Dir          string // created if missing, with mode 0700
 	SegmentBytes int64  // size at which a segment is closed; 4 KiB to 1 GiB, 0: 64 MiB
-	BudgetBytes  int64  // for all files; at least 4 segments, 0: 10 GiB
+	BudgetBytes  int64  // limit for all files; at least 4 segments, 0: 10 GiB
 
 	// OnExpire receives the logs that were removed to stay within the budget. Run calls it
 	// between rounds.
@@ -74,7 +74,7 @@ type Store struct {
 	watchers watchers
 	work     chan struct{} // wakes Run
 	flushes  sync.WaitGroup
-	tidying  sync.Mutex // one round at a time
+	tidying  sync.Mutex // allows only one Tidy at a time
 
 	mu      sync.RWMutex
 	ix      *index

@@ -6,9 +6,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// tombstone is a drop that must be kept as long as another segment from lo to hi may hold records
-// that it voids. Otherwise these records would become a log again when the store is next
-// opened.
+// tombstone is a drop record that must be kept as long as another segment between lo and hi may
+// hold records of the dropped log. Without it, those records would become a log again when the
+// store is next opened.
 type tombstone struct {
 	key    store.Key
 	gen    uint64
@@ -16,8 +16,8 @@ type tombstone struct {
 	lo, hi segmentID
 }
 
-// addTombstone keeps a drop that was written to seg for as long as it is needed. While compaction
-// copies records, there may be copies that the index does not know.
+// addTombstone tracks a drop record that was written to seg, if the record is still needed. copying
+// means that compaction is running, so there may be copies of records that the index does not know.
 func (ix *index) addTombstone(t tombstone, seg segmentID, copying bool) {
 	if copying {
 		t.lo, t.hi = widenRange(t.lo, t.hi, seg)
@@ -30,12 +30,13 @@ func (ix *index) addTombstone(t tombstone, seg segmentID, copying bool) {
 	}
 }
 
-// pruneTombstones forgets a segment's drops that are no longer needed.
+// pruneTombstones forgets a segment's tombstones that are no longer needed.
 func (ix *index) pruneTombstones(g *segment) {
 	g.tombstones = slices.DeleteFunc(g.tombstones, func(t tombstone) bool { return !ix.isTombstoneNeeded(t, g.id) })
 }
 
-// widenRange extends a range of segments. The range from 0 to 0 is empty.
+// widenRange extends the range of segments from lo to hi so that it includes id. The range from 0
+// to 0 is empty.
 func widenRange(lo, hi, id segmentID) (segmentID, segmentID) {
 	if id == 0 {
 		return lo, hi
@@ -87,7 +88,7 @@ func (ix *index) isLiveRecord(m movedRecord) bool {
 	}
 }
 
-// applyMove changes the index to a durable copy, if the record is still live.
+// applyMove points the index at a record's durable copy, if the record is still live.
 func (ix *index) applyMove(m movedRecord) {
 	if !ix.isLiveRecord(m) {
 		return
@@ -107,7 +108,7 @@ func (ix *index) applyMove(m movedRecord) {
 	ix.adjustLiveBytes(m.to, m.size())
 }
 
-// moveTombstones moves a segment's drops to their copies.
+// moveTombstones transfers g's tombstones to the segments that they were copied to.
 func (ix *index) moveTombstones(g *segment, moves []movedRecord) {
 	to := make(map[uint32]place, len(moves))
 	for _, m := range moves {

@@ -24,16 +24,16 @@ const maxBatchBytes = 1 << 20
 // log's writes.
 const writebackBytes = 2 << 20
 
-// After a flush, the writer leaves the disk to others, above all the Raft log, for flushPauseFactor
-// times as long as the flush took. Only workers wait for logs to be durable, and the next flush then
-// serves more of them.
+// After a flush, the writer pauses for flushPauseFactor times as long as the flush took, up to
+// maxFlushPause. This leaves the disk to other users, above all the Raft log. The delay is cheap:
+// only workers wait for logs to be durable, and the next flush then serves more of them.
 const (
 	flushPauseFactor = 4
 	maxFlushPause    = 20 * time.Millisecond
 )
 
-// writer appends records to the active segment. They can be read at once, and are durable after
-// a flush.
+// writer appends records to the active segment. The records can be read at once, and are durable
+// after a flush.
 //
 // Lock order: shard, writer, Store.mu.
 type writer struct {
@@ -42,18 +42,18 @@ type writer struct {
 	mu         sync.Mutex
 	active     *segment
 	dirty      []*segment  // written to since the last flush began
-	newDir     bool        // a segment was created since then
-	running    *flush      // nil: none runs
-	pausing    bool        // waits before the next flush
+	newDir     bool        // a segment was created since the last flush began
+	running    *flush      // the flush in progress, or nil
+	pausing    bool        // the writer is in the pause after a flush
 	next       *flush      // starts after the running flush and the pause; nil: not requested
 	broken     error       // a flush failed: nothing is written until repair succeeds
-	failed     atomic.Bool // the same, readable without the lock
+	failed     atomic.Bool // broken != nil, readable without the lock
 	lastRepair time.Time   // when repair last ran
 	closed     bool
 	buf        []byte
 }
 
-// flush makes records durable, for all callers that wait for it.
+// flush is one fsync of the written segments, shared by all callers that wait for it.
 type flush struct {
 	done chan struct{}
 	err  error // set before done is closed
@@ -90,7 +90,8 @@ func (w *writer) writeFrames(frames ...frame) (place, error) {
 		w.buf = append(w.buf, f.data...)
 	}
 	if _, err := g.f.WriteAt(w.buf, g.size); err != nil {
-		// The next write starts at the same position. The truncation matters if there is none.
+		// The next write overwrites the partial data anyway. Truncate in case there is no next
+		// write.
 		return place{}, diskError("write to segment "+g.path, errors.Join(err, g.f.Truncate(g.size)))
 	}
 	at := place{g.id, uint32(g.size)}
@@ -125,7 +126,7 @@ func (w *writer) checkUsable() error {
 	return w.broken
 }
 
-// makeRoom closes the active segment when it is full, and begins another.
+// makeRoom starts a new active segment if size more bytes do not fit in the current segment.
 func (w *writer) makeRoom(size int64) error {
 	if w.active != nil && (w.active.size+size <= w.store.opts.SegmentBytes || w.active.size == preambleSize) {
 		return nil

@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// testPut puts pieces of all kinds at once. Each must get its own answer.
+// testPut stores pieces of all kinds, each in one Put with pieces of other logs. Each piece must
+// get its own result.
 func testPut(t *testing.T, m Maker) {
 	s := openStore(t, m)
 	text := func(n uint64, size int) []byte { return Text(Key(n), size) }
@@ -94,15 +95,16 @@ func testPacked(t *testing.T, m Maker) {
 	half := text[:200_000]
 	for i, p := range []store.Piece{
 		{Key: Key(2), Data: half[:60_000], Packed: logpack.Pack(half[:60_000])},
-		{Key: Key(2), Offset: 30_000, Data: half[30_000:90_000], Packed: logpack.Pack(half[30_000:90_000])}, // partly known
+		// overlaps stored bytes
+		{Key: Key(2), Offset: 30_000, Data: half[30_000:90_000], Packed: logpack.Pack(half[30_000:90_000])},
 		{Key: Key(2), Offset: 90_000, Data: half[90_000:]},
-		{Key: Key(2), Offset: 0, Data: half[:60_000], Packed: logpack.Pack(half[:60_000])}, // known
+		{Key: Key(2), Offset: 0, Data: half[:60_000], Packed: logpack.Pack(half[:60_000])}, // already stored
 	} {
 		if w := s.Put([]store.Piece{p}); w[0].Err != nil {
 			t.Fatalf("piece %d: %v", i, w[0].Err)
 		}
 	}
-	for range 2 { // the second time after reopening
+	for range 2 { // The second round runs after the store was reopened.
 		Want(t, s, Key(1), text)
 		Want(t, s, Key(2), half)
 		if n := wantPacked(t, s, Key(1), text); n != packed {
@@ -129,8 +131,8 @@ func testPacked(t *testing.T, m Maker) {
 	testenv.Must(t, s.Close())
 }
 
-// testVoucher completes logs whose pieces were only packed. If one voucher sent the whole log, its
-// digest is trusted; otherwise it must match.
+// testVoucher completes logs whose pieces have only packed data. If all pieces have the same
+// Voucher, the store trusts the given digest. Otherwise the digest must match the bytes.
 func testVoucher(t *testing.T, m Maker) {
 	dir := t.TempDir()
 	s := m.Open(t, dir)

@@ -287,7 +287,7 @@ func testWatch(t *testing.T, m Maker) {
 			t.Fatalf("%s woke nobody", what)
 		}
 	}
-	for range 3 { // nobody receives meanwhile, so one value stays
+	for range 3 { // Nobody receives in between, so the wake-ups merge into one.
 		if _, err := s.Append(k, 0, []byte("x")); err != nil {
 			t.Fatal(err)
 		}
