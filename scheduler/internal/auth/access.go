@@ -7,11 +7,11 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// These methods decide what a capability may do within a method that its kind may
-// call. Their errors are refusals for the caller.
+// The methods in this file decide what a capability may do within an RPC that its kind is allowed
+// to call. Their errors are refusals for the caller.
 
-// SeesChange reports whether the caller may see the audit's entries on a pool or, with an empty
-// name, on the whole cluster.
+// SeesChange reports whether the caller may see audit entries about pool. An empty pool means
+// entries about the whole cluster.
 func (id Identity) SeesChange(pool string) bool {
 	return (pool == "" && len(id.Pools) == 0) || (pool != "" && id.InPool(pool))
 }
@@ -29,8 +29,8 @@ func (id Identity) MayUsePool(pool string) error {
 	return newRefusal(reason.Denied, "the capability is for pool %s, not for %s: ask for a capability that includes the pool (weir cap create)", strings.Join(id.Pools, ", "), pool)
 }
 
-// MayRunCluster refuses a capability that is limited to some pools, for calls that concern all
-// of them: members and clients.
+// MayRunCluster refuses a capability that is limited to some pools. It guards the calls that affect
+// the whole cluster, such as changes of members and clients.
 func (id Identity) MayRunCluster() error {
 	if len(id.Pools) == 0 {
 		return nil
@@ -38,8 +38,8 @@ func (id Identity) MayRunCluster() error {
 	return newRefusal(reason.Denied, "this concerns the whole cluster, but the capability is only for pool %s: ask for a capability without a pool (weir cap create)", strings.Join(id.Pools, ", "))
 }
 
-// SubmitsFor returns the client that a submit counts for: the capability's own or, for an admin
-// or operator, the one that the request names.
+// SubmitsFor returns the client on whose behalf a job is submitted. This is the capability's own
+// client or, for an admin or operator, the client named by asked.
 func (id Identity) SubmitsFor(asked string) (string, error) {
 	switch {
 	case id.Kind == Submit && (asked == "" || asked == id.Client):

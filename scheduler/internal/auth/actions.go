@@ -2,7 +2,8 @@ package auth
 
 import "path"
 
-// actionWords say what the methods do, by their names, for refusals. People do not know the names.
+// actionWords maps each RPC's name to a description of it. Refusals use the description, because
+// users do not know the RPC names.
 var actionWords = map[string]string{
 	"Submit": "submitting jobs", "SubmitStream": "submitting jobs", "Cancel": "cancelling jobs",
 	"GetJob": "reading jobs", "ListJobs": "listing jobs", "Explain": "asking why a job waits", "ReportPool": "reading a pool's report",

@@ -56,7 +56,7 @@ func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	}
 	args := []any{"who", id.Name(), "remote", id.Remote, "method", info.FullMethod, "target", formatTarget(req)}
 	if err != nil && info.FullMethod == pb.Membership_Join_FullMethodName && !g.limiter.shouldLog(id.Name(), id.Remote, "join", err.Error(), time.Now()) {
-		return reply, err // a node asks four times a second
+		return reply, err // Rate-limit failed joins: a joining node retries four times a second.
 	}
 	if err != nil {
 		g.audit.Warn("change failed", append(args, "reason", err)...)
@@ -66,7 +66,8 @@ func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	return reply, err
 }
 
-// AuditStream is Audit for streams, which make no administrative changes.
+// AuditStream is Audit for streams. It records only denied calls, because streams make no
+// administrative changes.
 func (g *Guard) AuditStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	err := next(srv, ss)
 	if isDenied(err) {
@@ -96,7 +97,7 @@ func isDenied(err error) bool {
 // targetFields lists the request fields that identify the target of a change.
 var targetFields = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools", "use", "remove"}
 
-// formatTarget formats those fields of a request.
+// formatTarget formats the targetFields of a request as NAME=VALUE pairs.
 func formatTarget(req any) string {
 	m, ok := req.(proto.Message)
 	if !ok {

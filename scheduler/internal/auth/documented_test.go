@@ -61,9 +61,9 @@ var accessRows = map[string][]string{
 	"status of nodes":             {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName, pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
 }
 
-// The manual's table of who may do what says what the nodes enforce: a cell is
-// empty where, and only where, every RPC of its row is refused to its column, and
-// every RPC that any capability may call is in a row.
+// The manual's table of permissions must match what the nodes enforce. A cell is empty if and only
+// if every RPC of its row is refused to its column's kind of capability. Every RPC that any
+// capability may call is in some row.
 func TestManualHasWhoMayDoWhat(t *testing.T) {
 	columns := []auth.Kind{auth.Admin, auth.Operator, auth.Worker, auth.Submit, auth.Read, auth.Backup}
 	told := map[string]auth.Kind{}

@@ -28,13 +28,13 @@ type State interface {
 // Config holds the dependencies of a Guard.
 type Config struct {
 	State   State
-	Leads   func() bool   // this node leads, so its state is up to date
+	Leads   func() bool   // reports whether this node leads, so that its state is up to date
 	Cluster func() string // the cluster's id; empty while this node has none
-	Name    string        // this node's, for messages
+	Name    string        // this node's name, for messages
 	Empty   func() bool   // this node does not belong to a cluster yet
-	Why     func() string // why it is not ready
-	Unfit   func() string // why it must not serve at all; nil or "": it may
-	Logger  hclog.Logger  // gets the audit lines, under the name audit, whatever its level (see New)
+	Why     func() string // why this node is not ready
+	Unfit   func() string // why this node must not serve at all; nil or "": it may serve
+	Logger  hclog.Logger  // gets the audit lines under the name "audit", at any log level (see New)
 }
 
 // Guard checks every call before a handler gets it.
@@ -49,11 +49,11 @@ type Guard struct {
 // the capability as unknown.
 const catchUpTimeout = 500 * time.Millisecond
 
-// New returns a guard. Its Unary and Stream belong in the server's interceptor chain, before
-// everything that acts. Run must be running for revocations to take effect.
+// New returns a guard. Its Unary and Stream interceptors must come before any interceptor that acts
+// on a call. Run must be running for revocations to take effect.
 //
-// No log level silences the audit. If the logger has no separate levels for each name (hclog's
-// IndependentLevels), its level is lowered as a whole.
+// No log level silences the audit. If the logger does not have separate levels for each name
+// (hclog's IndependentLevels), New lowers the level of the whole logger.
 func New(c Config) *Guard {
 	audit := c.Logger.ResetNamed("audit")
 	if !audit.IsInfo() {
@@ -77,7 +77,8 @@ func (g *Guard) admitCall(ctx context.Context, method string) (Identity, error) 
 	return id, err
 }
 
-// checkServing returns an error if this node is unfit to serve, so that the caller tries another.
+// checkServing returns an error if this node is unfit to serve, so that the caller tries another
+// node.
 func (g *Guard) checkServing() error {
 	if g.Unfit == nil || g.Unfit() == "" {
 		return nil
@@ -138,7 +139,9 @@ func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity
 		return id, newRefusal(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s", g.Name, g.notReadySuffix())
 	case !known && empty && !g.Leads():
 		return id, newRefusal(reason.NoLeader, "node %s has its data, but no majority has confirmed it since the node started, so the node cannot check capabilities yet, not even for reads with --stale%s", g.Name, g.notReadySuffix())
-	case !known && empty: // workers and clients of a lost cluster wait until it is restored
+	case !known && empty:
+		// Answer with a retryable reason, so that workers and clients of a lost cluster wait until
+		// it is restored.
 		return id, newRefusal(reason.Empty, "the cluster is new and has no capabilities yet: make the first one (weir admin init), or restore a snapshot (weir snapshot restore)")
 	case !known:
 		return id, newRefusal(reason.Unauthenticated, "this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; ask for a new capability (weir cap create)")
@@ -286,8 +289,11 @@ func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
 	if theirs == "" || ours == "" || theirs == ours || (caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin()) {
 		return nil
 	}
-	if firstMetadata(ctx, reason.MetaAuthorization) != "" { // not a node of another cluster
-		ok := false // in a new cluster, which may be about to be restored, the token decides
+	if firstMetadata(ctx, reason.MetaAuthorization) != "" {
+		// The caller has a token, so it is not a node of another cluster.
+		// Accept a cluster whose snapshot was restored here. In a new cluster, which may be about
+		// to be restored, leave the decision to the token check.
+		ok := false
 		g.State.View(func(s *fsm.State) { ok = s.FormerCluster(theirs) || hasNoCapabilities(s) })
 		if ok {
 			return nil
@@ -328,7 +334,7 @@ func quoteTruncated(text string) string {
 	return fmt.Sprintf("%q", text)
 }
 
-// newRefusal returns a refusal like those of the replicated state.
+// newRefusal returns an error of the same type as the replicated state's refusals.
 func newRefusal(kind, format string, args ...any) error {
 	return &fsm.Refusal{Kind: fsm.Kind(kind), Message: fmt.Sprintf(format, args...)}
 }

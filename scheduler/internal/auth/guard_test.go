@@ -86,7 +86,7 @@ func TestEmptyNodeDoesNotBlameCapability(t *testing.T) {
 	if line := f.audit.last(); !strings.Contains(line, "kind="+reason.Empty) {
 		t.Errorf("audit line %q", line)
 	}
-	f.empty = false // it has a log that nobody has confirmed yet
+	f.empty = false // the node has a Raft log that no majority has confirmed yet
 	_, err = f.guard.Confirm(incomingContext("Bearer "+capability.NewToken().Reveal()), pb.Membership_Status_FullMethodName)
 	if err == nil || strings.Contains(err.Error(), "is empty") || !strings.Contains(err.Error(), "node n1 has its data, but no majority has confirmed it") {
 		t.Errorf("have %v", err)
@@ -230,7 +230,7 @@ func TestSubmitsFor(t *testing.T) {
 	submit, operator := Identity{Kind: Submit, Client: "ci"}, Identity{Kind: Operator}
 	for _, c := range []struct {
 		id          Identity
-		asked, want string // want empty: refused
+		asked, want string // an empty want means that the submit is refused
 	}{
 		{submit, "", "ci"}, {submit, "ci", "ci"}, {submit, "other", ""}, {operator, "ci", "ci"}, {operator, "", ""},
 	} {

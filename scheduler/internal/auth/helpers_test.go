@@ -85,7 +85,7 @@ type fixture struct {
 	sent  chan context.Context // the context of each stream that a handler got
 }
 
-// logBuffer is a log that tests read.
+// logBuffer collects log output for tests to read.
 type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer

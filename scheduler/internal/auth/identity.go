@@ -70,14 +70,16 @@ func kindOf(c pb.CapabilityKind) Kind {
 // Identity is the caller, as far as this node could verify.
 type Identity struct {
 	Kind       Kind
-	Capability string    // its id; empty for a node
-	Client     string    // of a submit capability
-	FirstJob   fsm.JobID // earlier jobs belong to a removed client with the same name
-	Pools      []string  // the pools that it is limited to; empty: every pool
+	Capability string    // the capability's id; empty for a node
+	Client     string    // the client name, for a submit capability
+	FirstJob   fsm.JobID // the client's first job; earlier jobs belong to a removed client of the same name
+	Pools      []string  // the pools that the capability is limited to; empty: every pool
 	Node       string    // the name in a node's certificate
 	Remote     string    // the original caller's address, even if a node forwards the call
 	RelayedBy  string    // the node that relays a worker's session
-	Cluster    string    // the id by which the caller knows this cluster, which may be a former one; empty: none
+	// Cluster is the id by which the caller knows this cluster, or "" if it sent none. It may be a
+	// former id, from before a recovery or restore.
+	Cluster string
 }
 
 // Actor returns the identity as the audit records it.
@@ -110,7 +112,7 @@ func From(ctx context.Context) Identity {
 	return id
 }
 
-// With returns a context of a call made by id.
+// With returns a context that carries id as the caller's identity.
 func With(ctx context.Context, id Identity) context.Context {
 	return context.WithValue(ctx, identityKey{}, id)
 }

@@ -28,7 +28,7 @@ func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 	s.restores = info.FullMethod == pb.BackupService_Restore_FullMethodName
 	defer s.end(context.Canceled)
 	defer g.streams.registerStream(id.Capability, s)()
-	if g.IsRevoked(id.Capability) { // revoked since it was looked up
+	if g.IsRevoked(id.Capability) { // The capability may have been revoked before the stream was registered.
 		err := revokedError(id.Capability)
 		g.auditRefusal(id, info.FullMethod, err)
 		return err

@@ -14,11 +14,12 @@ import (
 
 const noAccess = pb.JobAccess_JOB_ACCESS_UNSPECIFIED
 
-// CoversJob reports whether the capability itself is for a job, without what other clients share. Events
-// and counts are limited to these jobs.
+// CoversJob reports whether the capability gives access to a job by itself, without counting jobs
+// that other clients share. Events and counts are limited to these jobs.
 func (id Identity) CoversJob(job fsm.JobID, client, pool string) bool {
 	if id.Kind == Submit {
-		isOwn := client == id.Client && job >= id.FirstJob // and not of an earlier client with the same name
+		// Jobs before FirstJob belong to a removed client with the same name.
+		isOwn := client == id.Client && job >= id.FirstJob
 		return isOwn && id.InPool(pool)
 	}
 	return id.Kind&(readers|Node) != 0 && id.InPool(pool)
@@ -37,7 +38,8 @@ func (id Identity) SeesJob(st *fsm.State, job *fsm.Job) bool {
 	return id.CoversJob(job.ID, job.Client, job.Pool) || id.SharedAccess(st, job) != noAccess
 }
 
-// MaySee is SeesJob with a refusal. Streams call AdmitReader instead.
+// MaySee is like SeesJob, but returns a refusal that explains why not. Streams call AdmitReader
+// instead.
 func (id Identity) MaySee(st *fsm.State, job *fsm.Job) error {
 	owner, hasOwner := st.Client(job.Client)
 	isOthers := id.Kind == Submit && job.Client != id.Client
@@ -67,12 +69,13 @@ func (id Identity) MayDeleteArtifacts(st *fsm.State, job *fsm.Job) error {
 	return id.mayControl(st, job, fmt.Sprintf("ask an operator to run `weir job delete-artifacts %v`", job.ID))
 }
 
-// MayAttach refuses a job that the caller may not get into.
+// MayAttach refuses a job whose console the caller may not attach to.
 func (id Identity) MayAttach(st *fsm.State, job *fsm.Job) error {
 	return id.mayControl(st, job, "only its own client gets into it while it runs")
 }
 
-// mayControl refuses a job that the capability itself is not for, whether or not it is shared.
+// mayControl refuses a job that the capability does not cover by itself. Sharing a job never gives
+// control over it. advice is appended to the refusal.
 func (id Identity) mayControl(st *fsm.State, job *fsm.Job, advice string) error {
 	if id.SharedAccess(st, job) != noAccess {
 		return newRefusal(reason.Denied, "job %v belongs to client %s, which shares it only for reading: %s", job.ID, job.Client, advice)
@@ -83,8 +86,8 @@ func (id Identity) mayControl(st *fsm.State, job *fsm.Job, advice string) error 
 	return newRefusal(reason.Denied, "job %v belongs to another client, not to %s: %s", job.ID, id.Client, advice)
 }
 
-// ListsJobsOf returns the client whose jobs a listing has, or "" for all. A submit capability lists
-// shared jobs only if it asks for their client.
+// ListsJobsOf returns the client to whose jobs a listing is limited, or "" for all clients. A
+// submit capability lists another client's shared jobs only if asked names that client.
 func (id Identity) ListsJobsOf(st *fsm.State, asked string) (string, error) {
 	switch viewer, ok := st.Client(id.Client); {
 	case id.Kind != Submit:

@@ -9,7 +9,7 @@ import (
 const (
 	// refusalWindow is how long similar refusals are counted together.
 	refusalWindow = time.Minute
-	// refusalBurst is how many similar refusals in a window get a line of their own.
+	// refusalBurst is how many similar refusals in a window are logged individually.
 	refusalBurst = 5
 	// maxRefusalGroups limits the number of groups.
 	maxRefusalGroups = 128
@@ -21,12 +21,12 @@ type refusalGroup struct{ who, host, kind string }
 // overflowGroup is the group for all refusals beyond maxRefusalGroups groups.
 var overflowGroup = refusalGroup{who: "others"}
 
-// refusalCount counts the refusals of one group since its first one.
+// refusalCount counts the refusals of one group in the current window.
 type refusalCount struct {
 	since      time.Time
 	written    int
 	suppressed int
-	last       string // why the last of them was refused
+	last       string // the reason of the last suppressed refusal
 }
 
 // refusalSummary describes refusals that were counted but not written.
@@ -43,7 +43,7 @@ type refusalLimiter struct {
 	counts map[refusalGroup]*refusalCount
 }
 
-// shouldLog reports whether a refusal gets a line of its own.
+// shouldLog counts a refusal, and reports whether it should be logged individually.
 func (p *refusalLimiter) shouldLog(who, remote, kind, why string, now time.Time) bool {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// Run ends the streams of capabilities as they are revoked, until ctx ends, and calls onRevoked with
-// each capability's id. It also ends those of jobs that are no longer shared, and writes the summaries of
-// repeated refusals.
+// Run ends the streams of each capability that is revoked, and calls onRevoked with the
+// capability's id, until ctx ends. It also ends streams that read jobs which are no longer shared
+// with their callers, and logs the summaries of repeated refusals.
 func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capability string)) error {
 	sub := store.Subscribe(fsm.CapabilityRevoked, fsm.ClientChanged, fsm.StateRestored)
 	defer sub.Close()

@@ -7,14 +7,15 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// sharedRead is a job that a stream may send only while its client shares it.
+// sharedRead records that a stream sends another client's job, which is allowed only while that
+// client shares the job with viewer.
 type sharedRead struct {
 	viewer Identity
 	job    *fsm.Job
 }
 
-// AdmitReader is MaySee for the stream with the context ctx, which from then on ends as soon as the job is no
-// longer shared with its caller.
+// AdmitReader is MaySee for a stream, whose context is ctx. If the caller sees the job only because
+// it is shared, the stream ends as soon as the sharing is withdrawn.
 func AdmitReader(ctx context.Context, id Identity, job *fsm.Job) error {
 	if id.CoversJob(job.ID, job.Client, job.Pool) {
 		return nil

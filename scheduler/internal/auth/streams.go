@@ -28,13 +28,13 @@ type stream struct {
 	end context.CancelCauseFunc
 
 	state  State
-	shared atomic.Pointer[sharedRead] // nil: it sends no shared job
+	shared atomic.Pointer[sharedRead] // nil unless the stream sends a shared job
 
-	restores   bool   // it restores a snapshot, and must answer even if that removes its capability
-	capability string // its key in streams.open; guarded by streams.mu
+	restores   bool   // a snapshot restore, which must answer even if it removes its own capability
+	capability string // the stream's key in streams.open; guarded by streams.mu
 }
 
-// endedError is the cause of a stream that was ended from outside its handler.
+// endedError is the cancellation cause of a stream that was ended from outside its handler.
 type endedError struct{ err error }
 
 func (e *endedError) Error() string { return e.err.Error() }
@@ -50,7 +50,7 @@ func newStream(ss grpc.ServerStream, id Identity, state State) *stream {
 	return s
 }
 
-// Context ends with the stream.
+// Context returns a context that is cancelled when the stream ends.
 func (s *stream) Context() context.Context { return s.ctx }
 
 // End ends the stream that has the context ctx, with err as its status, even while its handler
@@ -98,8 +98,8 @@ func (t *streams) removeLocked(s *stream) {
 	}
 }
 
-// runHandler runs the handler in its own goroutine, so that the stream can end while the handler is
-// blocked. If the client ends the stream, serve waits for the handler to return.
+// runHandler runs the handler in its own goroutine, so that the stream can be ended while the
+// handler is blocked. If the client ends the stream, runHandler waits for the handler to return.
 func (t *streams) runHandler(s *stream, handler func() error) error {
 	done := make(chan error, 1)
 	t.handlers.Go(func() { done <- handler() })
@@ -170,7 +170,7 @@ func (g *Guard) EndRevokedStreams() {
 			if id == "" || s.restores {
 				continue
 			}
-			token, _ := bearerToken(s.ctx) // it was checked when the stream began
+			token, _ := bearerToken(s.ctx) // the token was parsed when the stream began
 			if c, _, known, _ := g.findCapability(token); known && c.Revoked == 0 {
 				g.streams.moveStream(s, c.ID)
 				continue
@@ -185,12 +185,12 @@ func (g *Guard) EndRevokedStreams() {
 // Wait returns once no stream handler is running.
 func (g *Guard) Wait() { g.streams.handlers.Wait() }
 
-// IsRevoked reports whether a capability no longer counts.
+// IsRevoked reports whether the capability with this id was revoked or no longer exists.
 func (g *Guard) IsRevoked(capability string) bool {
 	if capability == "" {
 		return false
 	}
-	gone := true // also if the state does not have the capability
+	gone := true // an unknown capability counts as revoked
 	g.State.View(func(s *fsm.State) {
 		if c, ok := s.Capability(capability); ok {
 			gone = c.Revoked != 0

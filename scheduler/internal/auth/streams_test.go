@@ -38,7 +38,7 @@ func TestRevocationEndsStreams(t *testing.T) {
 			stays := <-f.sent
 
 			f.state.revoke(t, id)
-			revoke(f.guard, id) // nothing else would end them
+			revoke(f.guard, id) // Run is not running, so end the streams directly
 			if _, err := mine.Recv(); err == nil || !strings.Contains(err.Error(), "capability "+id+" was revoked") {
 				t.Errorf("the stream ended with %v", err)
 			}

@@ -41,15 +41,18 @@ var methodRules = map[string]rule{
 	pb.FileService_ClearCaches_FullMethodName:     {may: operators | Submit, change: true},
 	pb.FileService_DeleteArtifacts_FullMethodName: {may: operators | Submit, change: true},
 
-	pb.AdminService_AdminInit_FullMethodName:        {may: Node, change: true},
-	pb.AdminService_CreatePool_FullMethodName:       {may: operators, change: true}, // with a worker capability: admin only
-	pb.AdminService_UpdatePool_FullMethodName:       {may: operators, change: true},
-	pb.AdminService_DeletePool_FullMethodName:       {may: operators, change: true},
-	pb.AdminService_PausePool_FullMethodName:        {may: operators, change: true},
-	pb.AdminService_ListPools_FullMethodName:        {may: readers},
-	pb.AdminService_GetPool_FullMethodName:          {may: readers},
-	pb.AdminService_AddClient_FullMethodName:        {may: operators, change: true}, // with a capability: admin only
-	pb.AdminService_RemoveClient_FullMethodName:     {may: Admin, change: true},     // it revokes capabilities
+	pb.AdminService_AdminInit_FullMethodName: {may: Node, change: true},
+	// The handler requires an admin if the request also makes a worker capability.
+	pb.AdminService_CreatePool_FullMethodName: {may: operators, change: true},
+	pb.AdminService_UpdatePool_FullMethodName: {may: operators, change: true},
+	pb.AdminService_DeletePool_FullMethodName: {may: operators, change: true},
+	pb.AdminService_PausePool_FullMethodName:  {may: operators, change: true},
+	pb.AdminService_ListPools_FullMethodName:  {may: readers},
+	pb.AdminService_GetPool_FullMethodName:    {may: readers},
+	// The handler requires an admin if the request also makes a capability.
+	pb.AdminService_AddClient_FullMethodName: {may: operators, change: true},
+	// Admin only, because removing a client revokes its capabilities.
+	pb.AdminService_RemoveClient_FullMethodName:     {may: Admin, change: true},
 	pb.AdminService_SetClientRate_FullMethodName:    {may: operators, change: true},
 	pb.AdminService_SetClientLimit_FullMethodName:   {may: operators, change: true},
 	pb.AdminService_SetCacheGroup_FullMethodName:    {may: operators, change: true},
@@ -93,9 +96,10 @@ var methodRules = map[string]rule{
 	pb.Membership_RemoveMember_FullMethodName:       {may: operators, change: true},
 	pb.Membership_TransferLeadership_FullMethodName: {may: operators, change: true},
 
-	pb.BackupService_Note_FullMethodName:    {may: Admin | Backup},
-	pb.BackupService_Save_FullMethodName:    {may: Admin | Backup | Node},
-	pb.BackupService_Restore_FullMethodName: {may: Admin | Node, change: true}, // the new state may lack the caller's capability
+	pb.BackupService_Note_FullMethodName: {may: Admin | Backup},
+	pb.BackupService_Save_FullMethodName: {may: Admin | Backup | Node},
+	// The restored state may no longer contain the caller's capability.
+	pb.BackupService_Restore_FullMethodName: {may: Admin | Node, change: true},
 
 	pb.NodeService_ReplicateLogs_FullMethodName: {may: Node},
 	pb.NodeService_LogStatus_FullMethodName:     {may: Node},

@@ -118,7 +118,7 @@ func callMethod(ctx context.Context, conn *grpc.ClientConn, name string, m proto
 	if err != nil {
 		return err
 	}
-	// When the server has refused already, receiving says why.
+	// Send returns EOF if the server has already refused. RecvMsg then returns the refusal.
 	if err := s.SendMsg(&emptypb.Empty{}); err != nil && err != io.EOF {
 		return err
 	}

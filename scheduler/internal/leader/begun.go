@@ -7,10 +7,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A worker may come back with an older copy of its state directory, which lacks the leases it has
-// begun since. No lease may run twice, so the cluster remembers which have begun: the leader at once,
-// and the replicated state a moment later, for the next leader. Jobs that have finished by then need
-// no command.
+// A worker may come back with an older copy of its state directory, which lacks the leases that it
+// has begun since. No lease may run twice, so the cluster remembers which leases have begun. The
+// leader records that in memory at once, and in the replicated state a moment later, for the next
+// leader. Leases that have ended by then are not written to the state.
 
 // markBegun records that a worker has started to run a lease. The lock is held.
 func (t *term) markBegun(m *workerState, lease uint64) {

@@ -36,7 +36,8 @@ func (t *term) trackHeldKey(a *fsm.Attempt) {
 	t.heldKeys[a.Lease] = t.elapsed() + wait
 }
 
-// loadHeldKeys calls trackHeldKey for all such attempts when the state is loaded.
+// loadHeldKeys calls trackHeldKey for every ended attempt that still holds its concurrency key. It
+// runs when the state is loaded.
 func (t *term) loadHeldKeys(s *fsm.State) {
 	clear(t.heldKeys)
 	for _, a := range s.Holds() {
@@ -44,7 +45,7 @@ func (t *term) loadHeldKeys(s *fsm.State) {
 	}
 }
 
-// freeDueKeys frees the keys that are due. The lock is held.
+// freeDueKeys proposes to free the held concurrency keys whose wait is over. The lock is held.
 func (t *term) freeDueKeys(now time.Duration) {
 	for lease, at := range t.heldKeys {
 		if now < at {

@@ -9,14 +9,16 @@ import (
 )
 
 const (
-	// maxQueuedTickets is how many tickets may wait in a worker's outbox. The clients of further ones ask again.
+	// maxQueuedTickets is how many console tickets may wait in a worker's outbox. Further tickets
+	// are dropped, and their clients ask again.
 	maxQueuedTickets = 1024
-	// sessionPollInterval is how often a console looks for a worker that has not found this leader yet.
+	// sessionPollInterval is how often RequestConsole checks for the session of a worker that has
+	// not reconnected to this leader yet.
 	sessionPollInterval = 10 * time.Millisecond
 )
 
-// RequestConsole asks a worker to answer a ticket, as soon as it has a session. The returned context ends
-// with that session.
+// RequestConsole sends a worker the ticket of a client that wants to attach, as soon as the worker
+// has a session. The returned context ends with that session.
 func (l *Leader) RequestConsole(ctx context.Context, pool, worker, ticket string) (session context.Context, err error) {
 	for {
 		t, err := l.currentTerm()

@@ -75,8 +75,8 @@ func (t *term) backoffReason(j *fsm.Job) (why string) {
 	return why
 }
 
-// poolBlockReason returns a queued job's pool and, if that pool starts no jobs or the job awaits
-// files, the reason. The lock is held.
+// poolBlockReason returns a queued job's pool. If the pool starts no jobs, or the job is waiting
+// for files, it also returns that reason. The lock is held.
 func (t *term) poolBlockReason(j *fsm.Job) (p *pool, why string) {
 	p, ok := t.pools[j.Pool]
 	switch {
@@ -88,7 +88,8 @@ func (t *term) poolBlockReason(j *fsm.Job) (p *pool, why string) {
 	return p, explainAwaitedFiles(j, t.config.AwaitedFiles())
 }
 
-// countAhead corrects a job's position in the state's queue for the pool's rule. p may be nil.
+// countAhead returns how many jobs are ahead of a job under the pool's share rule. inState is the
+// job's position in the replicated state's queue. p may be nil.
 func (p *pool) countAhead(id fsm.JobID, inState int) int {
 	if p == nil {
 		return inState

@@ -58,7 +58,8 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 	})
 }
 
-// Callers that poll for why jobs wait share one scan of the workers, which is as recent as they ask.
+// Callers that poll for why jobs wait share one scan of the workers. The scan is repeated only if a
+// caller asks for newer data.
 func TestWhySharesOneWorkerScan(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, Config{LeaseTTL: time.Hour})

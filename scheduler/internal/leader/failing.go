@@ -9,11 +9,12 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// ClearFailures forgets what has failed on some workers of a pool, so that they are no longer held back.
+// ClearFailures forgets the recorded failures of some workers of a pool, so that they are no longer
+// held back.
 func (l *Leader) ClearFailures(pool string, workers []string) {
 	t, err := l.currentTerm()
 	if err != nil {
-		return // the next leader begins without any
+		return // the next leader starts with no recorded failures anyway
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -27,7 +28,8 @@ func (l *Leader) ClearFailures(pool string, workers []string) {
 	chans.Wake(t.results.wake)
 }
 
-// mentionBlame adds to the message of a failed attempt that its worker is blamed, if it is.
+// mentionBlame appends a note to a failed attempt's message if the worker keeps failing work that
+// succeeds on other workers.
 func (s *session) mentionBlame(lease fsm.LeaseID, o *pb.Outcome) {
 	if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return
@@ -49,7 +51,8 @@ func (s *session) mentionBlame(lease fsm.LeaseID, o *pb.Outcome) {
 	o.Message += fmt.Sprintf("worker %s has failed %d attempts at work that succeeds elsewhere", s.name, blame.Failures)
 }
 
-// explainBlame returns a line of explanation if the worker of a job's last attempt is blamed.
+// explainBlame returns a line of explanation if the worker of a job's last attempt keeps failing
+// work that succeeds on other workers.
 func (t *term) explainBlame(j *fsm.Job) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -36,7 +36,7 @@ func TestFailingWorkerIsNamedAndHeldBack(t *testing.T) {
 	if shown := c.leader.Worker("p", "broken"); shown.Failing.GetFailures() != 5 || shown.Blame != nil {
 		t.Errorf("before a later job has succeeded, the worker is shown as %v", shown)
 	}
-	for range 2 { // they take the broken worker's slots, so that the sound one gets the next jobs
+	for range 2 { // Fill the broken worker's slots, so that the healthy worker gets the next jobs.
 		c.submit(&pb.JobSpec{})
 	}
 	running := []uint64{broken.awaitGrant().Lease, broken.awaitGrant().Lease}

@@ -31,7 +31,7 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 		t.Errorf("granted job %d, want %d", g.Job, waits)
 	}
 
-	// It returns as an older release, and has never seen the lease.
+	// The worker reconnects as an older release, and has never seen the lease.
 	upgraded.hangUp()
 	c.connect(workerHello("new", 4)).expectNothingSent()
 }

@@ -22,7 +22,8 @@ func explainAwaitedFiles(j *fsm.Job, awaited map[string]string) string {
 	return ""
 }
 
-// takeGrants returns the decisions of a pool's planner, except for jobs that await files. The lock is held.
+// takeGrants returns the grants that a pool's planner has decided on. Jobs that are waiting for
+// files are taken out of the plan instead. The lock is held.
 func (t *term) takeGrants(p *pool) []plan.Grant {
 	grants := p.plan.TakeGrants()
 	if len(grants) == 0 {
@@ -33,7 +34,8 @@ func (t *term) takeGrants(p *pool) []plan.Grant {
 		return grants
 	}
 	var kept []plan.Grant
-	for ; len(grants) > 0; grants = p.plan.TakeGrants() { // a slot that becomes free goes to the next job
+	for ; len(grants) > 0; grants = p.plan.TakeGrants() {
+		// Repeat, because each withheld grant frees a slot for the next job.
 		for _, g := range grants {
 			var j *fsm.Job
 			t.store.View(func(s *fsm.State) { j, _ = s.Job(g.Job) })
@@ -48,7 +50,8 @@ func (t *term) takeGrants(p *pool) []plan.Grant {
 	return kept
 }
 
-// releaseJobsWithFiles plans the jobs again whose files are back, or lost for good. The lock is held.
+// releaseJobsWithFiles returns jobs to the plan once their files are available again, or are lost
+// for good. The lock is held.
 func (t *term) releaseJobsWithFiles() {
 	awaited := t.config.AwaitedFiles()
 	for _, id := range slices.Sorted(maps.Keys(t.awaitingFiles)) {
@@ -65,8 +68,8 @@ func (t *term) releaseJobsWithFiles() {
 	}
 }
 
-// lacksArtifacts reports whether the cluster does not have the artifacts that a result names. A recovery
-// can lose them after the worker has stored them.
+// lacksArtifacts reports whether the artifacts bundle that an outcome names is missing from the
+// cluster. A recovery can lose the bundle after the worker has stored it.
 func (t *term) lacksArtifacts(o *pb.Outcome) (lacks bool) {
 	id := o.GetArtifactsBundle()
 	if id == "" {

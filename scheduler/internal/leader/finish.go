@@ -12,8 +12,8 @@ import (
 )
 
 // proposeFinish proposes the end of an attempt as the worker reports it, and acknowledges what the
-// state has recorded. If nothing could be recorded, it ends the session, and the worker repeats
-// the report in the next one.
+// state has recorded. If nothing could be recorded, it ends the session, and the worker repeats the
+// report in its next session.
 func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	if f.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED && s.holdsLease(fsm.LeaseID(f.Lease)) {
 		s.returnJob(f.Lease, f.Outcome.Message)
@@ -35,8 +35,9 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.ackFinish(lease, r, err) })
 }
 
-// preventRepeat turns a worker error back into the build's failure if the job must not run again. A worker of
-// release 0.6.0 asks for a repeat of a deployment too.
+// preventRepeat turns a worker error back into a build failure if the job must not be retried
+// automatically. This is needed because workers of release 0.6.0 ask for a retry even of such jobs,
+// for example deployments.
 func (s *session) preventRepeat(lease fsm.LeaseID, o *pb.Outcome) {
 	if cause := repeat.CauseOf(o); cause != repeat.HealthCheck && cause != repeat.LackOfMemory {
 		return

@@ -38,8 +38,8 @@ type poolGauge struct {
 type poolStats struct {
 	*fsm.Pool
 	urgent  int
-	wanted  int          // slots
-	waiting []clientJobs // the most first
+	wanted  int          // slots that the pool could use now
+	waiting []clientJobs // waiting jobs of each client
 	workerCounts
 }
 

@@ -32,8 +32,8 @@ func (t *term) proposeGrant(p *pool, g plan.Grant) {
 	})
 }
 
-// exclusion is a worker that gets no grants until the next upkeep, because the state refused
-// one.
+// exclusion is a worker that gets no grants until the next upkeep, because the state refused a
+// grant to it.
 type exclusion struct {
 	pool   *pool
 	worker string
@@ -89,14 +89,16 @@ func (t *term) clearExclusions() {
 	t.excluded = t.excluded[:0]
 }
 
-// suggestWorker decides on the grant that is proposed together with a submit.
+// suggestWorker implements Leader.Suggest: it picks a worker that can start a new job at once, so
+// that the grant can be part of the submit command.
 func (t *term) suggestWorker(name, client string, spec *pb.JobSpec, rerunOf fsm.JobID) (worker string, release func(bool)) {
 	select {
 	case <-t.ready:
 	default: // the state is still loading
 		return "", func(bool) {}
 	}
-	if (spec.Upload != "" || len(spec.Inputs) > 0) && len(t.config.AwaitedFiles()) > 0 { // takeGrants decides
+	if (spec.Upload != "" || len(spec.Inputs) > 0) && len(t.config.AwaitedFiles()) > 0 {
+		// Some files are unavailable. Let takeGrants check whether this job needs them.
 		return "", func(bool) {}
 	}
 	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec),
@@ -158,9 +160,9 @@ func describeEarlierFailure(j *fsm.Job) string {
 	return repeat.DescribeEarlierFailure(ended)
 }
 
-// resolveLimit returns the limit that applies to a job: the default (usual) if it asked for none,
-// otherwise its request capped at most, where 0 means no cap. The cap is needed because the pool may
-// have allowed more when the job was submitted.
+// resolveLimit returns the limit that applies to a job. If asked is 0, that is the default, usual.
+// Otherwise it is asked, capped at most, where 0 means no cap. The cap is needed because the pool
+// may have allowed more when the job was submitted.
 func resolveLimit(asked, usual, most int64) int64 {
 	switch {
 	case asked == 0:
@@ -171,13 +173,13 @@ func resolveLimit(asked, usual, most int64) int64 {
 	return asked
 }
 
-// The fields of pb.JobSpec that a grant resolves.
+// The field numbers of time_limit_ms and log_limit_bytes in pb.JobSpec.
 const (
 	specTimeLimit = protowire.Number(14)
 	specLogLimit  = protowire.Number(16)
 )
 
-// specLimits reads two fields of a marshalled JobSpec without decoding the rest.
+// specLimits reads the time limit and log limit of a marshalled JobSpec without decoding the rest.
 func specLimits(spec []byte) (timeLimit, logLimit int64) {
 	for len(spec) > 0 {
 		field, kind, n := protowire.ConsumeTag(spec)

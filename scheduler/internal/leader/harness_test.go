@@ -108,7 +108,7 @@ func submit(spec *pb.JobSpec, grantTo string) *pb.Command {
 	}}}
 }
 
-// submit makes a job without a suggestion.
+// submit submits a job without granting it to a worker in the same command.
 func (c *cluster) submit(spec *pb.JobSpec) fsm.JobID {
 	c.t.Helper()
 	return c.mustPropose(submit(spec, "")).Job

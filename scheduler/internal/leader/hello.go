@@ -113,7 +113,9 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	t.sendWelcome(s)
 	w, err := t.reconcileLeases(s, g.hello)
 	if err != nil {
-		m.session = previous // it has ended, and detachSession must still remove it from the plan
+		// Put back the previous session. It has ended, but detachSession must still remove it from
+		// the plan.
+		m.session = previous
 		s.end(err)
 		return nil, err
 	}
@@ -131,8 +133,9 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	return s, nil
 }
 
-// sendWelcome sends the worker the leader's name and its timeouts. If this cluster was restored from
-// another one, the worker knows it by that cluster's id and would refuse a different id.
+// sendWelcome sends the worker the leader's name and the timeouts. It echoes the cluster id that
+// the worker sent, if any. After a restore from another cluster, the worker knows that other
+// cluster's id and would refuse a different id.
 func (t *term) sendWelcome(s *session) {
 	node := t.store.Node()
 	s.endOnError(s.out.queueWelcome(&pb.Welcome{
@@ -142,11 +145,13 @@ func (t *term) sendWelcome(s *session) {
 	}))
 }
 
-// reconcileLeases compares the attempts that the worker runs with its leases in the state. A lease
-// newer than any the worker has recorded never arrived, so it is sent again, unless it is known to
-// have begun: then the worker came back with an older copy of its state directory, and the lease is
-// abandoned. The worker itself reports recorded leases that are no longer running. Builds without a
-// lease must be killed.
+// reconcileLeases compares the attempts that the worker runs with its leases in the state:
+//   - A lease newer than any that the worker has recorded never arrived, so it is sent again.
+//   - If such a lease is known to have begun, the worker has come back with an older copy of its
+//     state directory, and the lease is abandoned instead.
+//   - The worker is told to kill builds that have no lease.
+//
+// The worker itself reports recorded leases that are no longer running.
 func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
 	arrival := Arrival{Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, HighestLease: fsm.LeaseID(hello.HighestLease)}
 	t.store.View(func(st *fsm.State) {

@@ -7,7 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The log service ends the logs of leases that a worker lacks, so it must be told exactly those.
+// An Arrival must list exactly the leases that the worker lacks, because the log service records
+// empty logs for them.
 func TestArrivalListsMissingLeases(t *testing.T) {
 	t.Parallel()
 	arrivals, config := make(chan Arrival, 3), noExpiry
@@ -42,7 +43,8 @@ func TestRefusedReconnectLeavesThePlan(t *testing.T) {
 	next := c.newWorker(workerHello("w", 1), Caller{})
 	defer next.cancel()
 	term := c.term()
-	if _, err := term.attachSession(next, registration{hello: next.hello}); !isRefusal(err, fsm.Refused) { // no record has its key
+	if _, err := term.attachSession(next, registration{hello: next.hello}); !isRefusal(err, fsm.Refused) {
+		// The state has no worker with this instance key.
 		t.Fatalf("the new session: %v", err)
 	}
 	_ = old.awaitEnd()

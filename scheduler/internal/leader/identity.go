@@ -127,8 +127,8 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 	return err
 }
 
-// levelForOffer returns the next feature level at which the state could record more of a worker's offer
-// than it has; 0: it has all of it.
+// levelForOffer returns the next feature level at which the state could record the extra slots or
+// resources that a worker has announced. It returns 0 if the state has recorded both.
 func levelForOffer(hello *pb.WorkerHello, recorded *fsm.Worker) uint32 {
 	switch {
 	case recorded.ExtraSlots != hello.ExtraSlots:
@@ -139,8 +139,9 @@ func levelForOffer(hello *pb.WorkerHello, recorded *fsm.Worker) uint32 {
 	return 0
 }
 
-// reconnectForNewLevel ends the sessions of workers that offered something before the cluster could
-// record it, once it can. The lock is held.
+// reconnectForNewLevel ends the sessions of workers that announced extra slots or resources before
+// the cluster's feature level could record them, once the level is high enough. The workers then
+// register again. The lock is held.
 func (t *term) reconnectForNewLevel(p *pool) {
 	var level uint32
 	t.store.View(func(s *fsm.State) { level = s.FeatureLevel() })
@@ -187,7 +188,7 @@ func (t *term) checkKeyReplaceable(known *fsm.Worker) error {
 	sooner := fmt.Sprintf(", or at once with: weir worker forget %s %s", known.Pool, known.Name)
 	if m, ok := p.roster.workers[known.Name]; ok {
 		heard = m.lastHeard()
-		if m.isAwaited(t.elapsed()) { // an awaited worker cannot be forgotten
+		if m.isAwaited(t.elapsed()) { // A worker that is still expected after an election cannot be forgotten.
 			sooner = ""
 		}
 	}

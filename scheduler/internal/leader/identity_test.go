@@ -12,12 +12,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The same process comes back before its old stream is known to be dead.
+// A worker process may reconnect before its old stream is known to be dead. The new session
+// replaces the old session.
 func TestReconnectSupersedes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)
 	old := c.connect(workerHello("w", 1))
-	old.freeze(true) // would not answer a probe, and is not asked
+	old.freeze(true) // the old session would fail a probe, but no probe is needed
 	w := c.connect(workerHello("w", 1))
 	if err := old.awaitEnd(); !errors.Is(err, errSuperseded) {
 		t.Errorf("the old session ended: %v", err)

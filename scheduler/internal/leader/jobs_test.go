@@ -56,8 +56,8 @@ func TestFinishWithInvalidOutcome(t *testing.T) {
 	}
 }
 
-// A suggestion holds the slot until its submit is decided, and then the lease does, so the slot is
-// never given out twice.
+// A suggestion holds the worker's slot until its submit is decided, and then the lease holds it. So
+// the slot is never given out twice.
 func TestSuggestion(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)
@@ -136,7 +136,7 @@ func TestCancel(t *testing.T) {
 	c.awaitFinished(queued, pb.OutcomeKind_OUTCOME_CANCELLED)
 	w.finish(g.Lease, pb.OutcomeKind_OUTCOME_CANCELLED)
 	c.awaitFinished(running, pb.OutcomeKind_OUTCOME_CANCELLED)
-	w.expectNothingSent() // the queued one is not granted
+	w.expectNothingSent() // the cancelled queued job is not granted
 }
 
 // Jobs that need several slots or labels go to workers that have them.

@@ -20,13 +20,14 @@ import (
 // Config sets how long the leader waits for workers. Zero values mean those of raftnode's
 // default profile.
 type Config struct {
-	LeaseTTL     time.Duration // for pools that set none: 15 s
-	Election     time.Duration // the election timeout, on top of the TTL after an election: 500 ms
-	ReconnectMax time.Duration // longest back-off of a reconnecting worker: 1 s
+	LeaseTTL     time.Duration // for pools that set no TTL; default 15 s
+	Election     time.Duration // the election timeout, added to the TTL after an election; default 500 ms
+	ReconnectMax time.Duration // longest back-off of a reconnecting worker; default 1 s
 	Arrived      func(Arrival) // called when a worker begins a session; must not block; may be nil
 
-	// AwaitedFiles says why some bundles, by id, cannot be read until they come back. IsLost reports
-	// whether a bundle is known to be lost. They must not block, and may be nil.
+	// AwaitedFiles returns the ids of the bundles that are temporarily unavailable, each with the
+	// reason. IsLost reports whether a bundle is known to be lost. The functions must not block,
+	// and may be nil.
 	AwaitedFiles func() map[string]string
 	IsLost       func(bundle string) bool
 }
@@ -36,7 +37,7 @@ type Arrival struct {
 	Holder       *pb.Holder
 	At           int64         // the state's time
 	HighestLease fsm.LeaseID   // the highest lease that the worker has recorded
-	Disowned     []fsm.LeaseID // higher leases that have not ended yet, but are not sent again
+	Disowned     []fsm.LeaseID // running leases above HighestLease that will not be sent again
 }
 
 // Timings returns the configuration for a raftnode profile.
@@ -170,7 +171,8 @@ func (l *Leader) Workers(pool string) []*pb.Worker {
 	return list
 }
 
-// AllSupport reports whether a pool has connected workers, and all of them have some features.
+// AllSupport reports whether a pool has connected workers, and all of them support the given
+// features.
 func (l *Leader) AllSupport(pool string, features jobkind.Features) (all bool) {
 	t, err := l.currentTerm()
 	if err != nil {

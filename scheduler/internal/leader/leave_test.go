@@ -7,7 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A worker is forgotten only once it has handed its job back, and the job loses nothing by that.
+// A leaving worker is forgotten only once it has handed its job back. The job does not lose an
+// attempt.
 func TestLeavingWorkerIsForgotten(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)

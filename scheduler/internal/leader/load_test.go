@@ -94,7 +94,7 @@ func (s *instantWorkerStream) Send(m *pb.NodeMessage) error {
 	}
 	for _, stop := range m.Stops {
 		if s.unacked[stop.Lease] && stop.Reason == pb.StopReason_STOP_FENCED {
-			continue // recorded, and the acknowledgement was lost
+			continue // The result was recorded, but its acknowledgement was lost.
 		}
 		s.problems = append(s.problems, fmt.Sprintf("lease %d was stopped", stop.Lease))
 	}

@@ -42,11 +42,11 @@ type subject struct {
 	pool   *fsm.Pool
 	worker *fsm.Worker
 
-	cacheScope string         // of a job whose lease was granted
-	files      *pb.GrantFiles // likewise
+	cacheScope string         // cache scope of the job, for a LeaseGranted event
+	files      *pb.GrantFiles // files of the job, for a LeaseGranted event
 }
 
-// proposal is a decision of one pool's planner.
+// proposal is a grant that one pool's planner has decided on.
 type proposal struct {
 	pool *pool
 	plan.Grant
@@ -165,8 +165,8 @@ func (t *term) handleEvent(e fsm.Event, f subject) {
 	}
 }
 
-// handleLeaseGranted records a new lease and sends it to its worker. If the session breaks before the
-// lease arrives, the next one sends it again.
+// handleLeaseGranted records a new lease and sends it to its worker. If the session breaks before
+// the lease arrives, the worker's next session sends it again.
 func (t *term) handleLeaseGranted(p *pool, e fsm.Event, f subject) {
 	t.metrics.granted.Inc()
 	if !f.IsRunning() {
@@ -197,7 +197,8 @@ func (t *term) handleAttemptEnded(p *pool, e fsm.Event, f subject) {
 	}
 	switch e.Outcome {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
-		if e.Outcome != pb.OutcomeKind_OUTCOME_EVICTED { // an operator evicts on purpose
+		if e.Outcome != pb.OutcomeKind_OUTCOME_EVICTED {
+			// Evictions are deliberate, so they do not count as expired leases.
 			t.metrics.expired.Inc()
 		}
 		p.sendStop(e.Worker, e.Lease, pb.StopReason_STOP_FENCED, "the lease is over: "+fsm.OutcomeName(e.Outcome))
@@ -213,8 +214,8 @@ func (p *pool) handleWorkerPaused(name string, w *fsm.Worker) {
 	}
 }
 
-// handleWorkerForgotten handles a worker that has left or was forgotten, also with its pool. current
-// is the pool's record, or nil if the pool was deleted.
+// handleWorkerForgotten handles the removal of a worker: the worker left, an operator removed it,
+// or its pool was deleted. current is the pool's record, or nil if the pool was deleted.
 func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
 	m, ok := p.roster.workers[name]
 	switch {
@@ -230,7 +231,7 @@ func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
 	}
 }
 
-// handlePoolDeleted handles the deletion of a pool.
+// handlePoolDeleted ends the sessions of a deleted pool's workers, and forgets the pool.
 func (t *term) handlePoolDeleted(p *pool) {
 	for _, m := range p.roster.workers {
 		if m.session != nil {

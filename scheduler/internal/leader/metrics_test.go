@@ -53,8 +53,8 @@ func newClusterWithMetrics(t *testing.T, cfg Config) (*cluster, *prometheus.Regi
 	return c, reg
 }
 
-// A worker that disappears counts as lost, and so do its leases. A paused worker that leaves does not,
-// and neither does an evicted job.
+// A worker that disappears counts as lost, and its leases count as expired. A paused worker that
+// leaves is not counted, and neither is an evicted job.
 func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
 	t.Parallel()
 	c, reg := newClusterWithMetrics(t, shortTTL)

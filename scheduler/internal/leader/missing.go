@@ -16,7 +16,8 @@ const (
 	maxIsolationGaps   = 16
 )
 
-// clipMissing returns what the leader keeps of a worker's missing features. Each text is one line.
+// clipMissing limits the number and length of the missing features that a worker reports. It
+// reduces each text to one line.
 func clipMissing(said []*pb.MissingFeature) (kept []*pb.MissingFeature) {
 	for _, m := range said[:min(len(said), maxMissingFeatures)] {
 		kept = append(kept, &pb.MissingFeature{Name: clipLine(m.GetName(), maxMissingName), Why: clipLine(m.GetWhy(), maxMissingReason)})
@@ -24,7 +25,7 @@ func clipMissing(said []*pb.MissingFeature) (kept []*pb.MissingFeature) {
 	return kept
 }
 
-// clipIsolation returns what the leader keeps of a worker's word on how it keeps clients apart.
+// clipIsolation limits the number and length of the client isolation gaps that a worker reports.
 func clipIsolation(said *pb.ClientIsolation) *pb.ClientIsolation {
 	if said == nil {
 		return nil

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// maxOutboxItems is how many items may be queued for one worker before it counts as not reading.
+	// maxOutboxItems is how many items may be queued for one worker. Beyond that, the worker counts
+	// as not reading, and its session ends.
 	maxOutboxItems = 1 << 15
 	// targetMessageBytes is the size at which a message is full. Its last item may exceed it; the largest
 	// item is a grant, with its spec and secrets.
@@ -33,7 +34,7 @@ type outbox struct {
 	acks         []*pb.FinishAck
 	pruned       []*pb.PrunedHint
 	pages        []*pb.PageRequest
-	tickets      []string // of consoles
+	tickets      []string // console tickets
 	update       *pb.UpdateOrder
 	forgotten    bool
 	redirect     *pb.Redirect // names the new leader; sent last

@@ -21,7 +21,7 @@ func TestOutboxSharesMessages(t *testing.T) {
 		testenv.Must(t, err)
 	}
 	put(o.queueWelcome(&pb.Welcome{Session: "s"}))
-	put(o.queueProbe(7)) // another worker has connected with that name
+	put(o.queueProbe(7)) // as when another worker connects with the same name
 	for i := range uint64(3) {
 		put(o.queueGrant(&pb.Grant{Lease: i}))
 		put(o.queueStop(&pb.Stop{Lease: i}))

@@ -23,8 +23,8 @@ func (c *cluster) pausePool(resume bool) {
 	c.awaitLoopRound()
 }
 
-// A paused worker keeps running its builds but gets no new ones, even after a reconnect or a change of
-// leader.
+// A paused worker keeps running its builds but gets no new jobs, even after a reconnect or a change
+// of leader.
 func TestPausedWorkerStaysPaused(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)

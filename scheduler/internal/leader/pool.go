@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// pool is the leader's memory of one pool. The term's lock guards it.
+// pool is the leader's in-memory state for one pool. The term's lock guards it.
 type pool struct {
 	name              string
 	plan              *plan.Pool
@@ -77,8 +77,8 @@ func (p *pool) syncInactive(m *workerState) {
 	}
 }
 
-// TTL is the time to live of a lease in a pool with these limits: how long the lease outlives
-// its worker's silence. It leaves time for several elections and reconnects.
+// TTL returns the time to live of a lease in a pool with these limits: how long the lease lasts
+// after its worker falls silent. It is always long enough for several elections and reconnects.
 func (c Config) TTL(l *pb.PoolConfig) time.Duration {
 	ttl := c.LeaseTTL
 	if l.LeaseTtlMs > 0 {
@@ -95,7 +95,8 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	for w := range s.Workers(p.Name) {
 		m := r.roster.getOrAdd(w.Name, now, t.initialGrace(r, w.Name))
 		m.capability, m.pause = w.Capability, w.Pause
-		m.knownBefore = w.Key != fsm.Digest{} // without a key, an operator created the entry in advance
+		// A worker without a key never connected: an operator created its entry in advance.
+		m.knownBefore = w.Key != fsm.Digest{}
 		r.syncInactive(m)
 		clear(m.leases)
 	}

@@ -5,8 +5,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// forgetPrunedHints proposes to forget the cache hints whose caches the worker has just removed. The
-// worker repeats those that are not acknowledged.
+// forgetPrunedHints proposes to forget the cache hints whose caches the worker has just removed.
+// The worker repeats any hints that are not acknowledged.
 func (s *session) forgetPrunedHints(hints []*pb.PrunedHint) {
 	level := uint32(0)
 	s.term.store.View(func(st *fsm.State) { level = st.FeatureLevel() })

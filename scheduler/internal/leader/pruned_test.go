@@ -27,7 +27,9 @@ func TestPrunedHintsAreForgotten(t *testing.T) {
 	}
 	tell := func() { w.sendToLeader(&pb.WorkerMessage{Pruned: []*pb.PrunedHint{{Hint: "h", Lease: lease}}}) }
 	tell()
-	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) // its acknowledgement follows any replies to earlier messages
+	// Use a repeated finish as a barrier: its acknowledgement follows any replies to earlier
+	// messages.
+	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	if len(w.pruned) > 0 || !slices.Equal(known(), []string{"w"}) {
 		t.Fatalf("below the level: acknowledged %v, known to have it %v", w.pruned, known())
 	}

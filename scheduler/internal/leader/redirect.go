@@ -8,8 +8,9 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// After a transfer the next leader is known within a few milliseconds. A leader that
-// lost an election may never learn of the next one.
+// These set how long an outgoing leader polls for its successor. After a leadership transfer, the
+// successor is known within a few milliseconds. A leader that lost an election may never learn its
+// successor.
 const (
 	successorTimeout      = 50 * time.Millisecond
 	successorPollInterval = 2 * time.Millisecond

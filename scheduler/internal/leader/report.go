@@ -12,7 +12,8 @@ import (
 // maxReports limits the queue of events. Further events are dropped.
 const maxReports = 1 << 16
 
-// reporter writes the leader's observations to the Raft log, in order and in batches.
+// reporter writes events that only the leader observes, such as workers connecting, to the Raft
+// log. It writes them in order and in batches.
 type reporter struct {
 	wake chan struct{}
 
@@ -45,8 +46,8 @@ func (t *reporter) addWorkerEvent(kind pb.HappeningKind, s *session) {
 	t.add(&pb.Happening{Kind: kind, Pool: s.pool.name, Worker: s.name})
 }
 
-// runReporter runs until ctx ends, and then drops any queued events. The next leader reports its own
-// election and each worker that connects to it.
+// runReporter proposes the queued events until ctx ends, and then drops any that are left. The next
+// leader reports its own election and each worker that connects to it.
 func (t *term) runReporter(ctx context.Context) error {
 	t.reports.add(&pb.Happening{Kind: pb.HappeningKind_HAPPENING_LEADER_CHANGED, Message: t.store.Node().Name()})
 	for {

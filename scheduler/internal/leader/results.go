@@ -8,8 +8,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// proposalResult tells the loop how a proposal ended: a grant, a submit with a suggestion, a Tick, the
-// revocation of a lease, or a NoteBegun. It also carries the calls of AwaitPlanner.
+// proposalResult tells the event loop how a proposal ended: a grant, a submit with a suggested
+// worker, a Tick, the revocation of a lease, or a NoteBegun. AwaitPlanner also queues a
+// proposalResult, as a barrier.
 type proposalResult struct {
 	pool            *pool
 	job             fsm.JobID
@@ -39,7 +40,7 @@ func (n *resultQueue) add(one proposalResult) {
 	chans.Wake(n.wake)
 }
 
-// takeAll returns the queued results, and reuses the memory of empty for the next ones.
+// takeAll returns the queued results. It reuses the memory of empty for the next results.
 func (n *resultQueue) takeAll(empty []proposalResult) []proposalResult {
 	clear(empty)
 	n.mu.Lock()

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// handleRevocation applies the revocation of a capability. The CapabilityRevoked event does the same,
-// and whichever comes first takes effect.
+// handleRevocation applies the revocation of a capability. The event loop does the same for a
+// CapabilityRevoked event, and whichever comes first takes effect.
 func (t *term) handleRevocation(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

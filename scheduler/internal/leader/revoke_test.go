@@ -64,7 +64,8 @@ func TestRevocation(t *testing.T) {
 	}
 }
 
-// A leader revokes a worker's leases with its capability, even if the worker never connected to it.
+// Revoking a worker's capability ends its leases, even if the worker never connected to the current
+// leader.
 func TestRevocationOfDisconnectedWorker(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)
@@ -108,6 +109,6 @@ func TestRevocationBeforeElection(t *testing.T) {
 	if next := w.awaitGrant(); next.Job != uint64(job) || next.Attempt != 2 {
 		t.Errorf("grant: %v", next)
 	}
-	c.leader.CapabilityRevoked(id) // again: the worker has another one now
+	c.leader.CapabilityRevoked(id) // no effect: the worker now has another capability
 	w.expectNothingSent()
 }

@@ -23,8 +23,8 @@ type roster struct {
 type workerState struct {
 	name          string
 	heardAt       atomic.Int64                  // time of its last message, as a time.Duration
-	heardThisTerm bool                          // it has connected to this leader
-	knownBefore   bool                          // it was registered before this term
+	heardThisTerm bool                          // the worker has connected to this leader
+	knownBefore   bool                          // the worker was registered before this term
 	leases        map[fsm.LeaseID]bool          // true once the worker has reported starting the lease
 	unreported    map[fsm.LeaseID]time.Duration // leases missing from its heartbeats, and since when
 
@@ -33,13 +33,13 @@ type workerState struct {
 
 	session    *session   // nil: not connected
 	capability string     // id of the capability that it last connected with
-	revoked    bool       // that capability is revoked, so its remaining leases are ended
+	revoked    bool       // the capability is revoked, so the worker's remaining leases are ended
 	pause      *fsm.Pause // set by an operator; nil: not paused
 }
 
 // silenceReport is the result of checkSilence.
 type silenceReport struct {
-	silent  []*workerState // missed two heartbeats, and get no new jobs
+	silent  []*workerState // workers that missed two heartbeats, and get no new jobs
 	pastTTL []*workerState // silent for the whole TTL
 	expired []*workerState // the subset of pastTTL whose leases must be expired
 	// suspectPartition means that so many leases would expire at once that this node itself may be cut
@@ -66,8 +66,8 @@ func (r *roster) setTTL(ttl time.Duration) {
 	r.heartbeatInterval = min(ttl/5, 3*time.Second)
 }
 
-// getOrAdd returns the named worker. A new one counts as heard from now, and its leases last at least
-// for grace.
+// getOrAdd returns the named worker, and adds it if necessary. A new worker counts as last heard at
+// now, and its leases last at least for grace.
 func (r *roster) getOrAdd(name string, now, grace time.Duration) *workerState {
 	m, ok := r.workers[name]
 	if !ok {
@@ -122,7 +122,8 @@ func (m *workerState) markLeaseBegun(lease uint64) (news bool) {
 	return false
 }
 
-// abandonLease makes the next check expire a lease that the worker has run and no longer knows.
+// abandonLease makes the next checkSilence report a lease as an orphan, so that it expires. It is
+// for a lease that the worker has forgotten or cannot run.
 func (m *workerState) abandonLease(id fsm.LeaseID) { m.unreported[id] = math.MinInt64 / 2 }
 
 // appendOrphans appends the leases that a worker has not reported for two TTLs.
@@ -191,8 +192,9 @@ func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
 
 func (m *workerState) isExtended() bool { return m.extendedAt != 0 && m.extendedAt == m.lastHeard()+1 }
 
-// countSilentLeases counts the leases of silent workers that have had no extension yet. many is true
-// if they are at least three, and more than a third of the pool's leases.
+// countSilentLeases counts the leases of silent workers that have had no extension yet. heard is
+// true if one of those workers has connected to this leader. many is true if there are at least
+// three such leases, and they are more than a third of the pool's leases.
 func (r *roster) countSilentLeases(now time.Duration) (leases int, heard, many bool) {
 	all := 0
 	for _, m := range r.workers {
@@ -205,7 +207,8 @@ func (r *roster) countSilentLeases(now time.Duration) (leases int, heard, many b
 	return leases, heard, leases >= 3 && leases*3 > all
 }
 
-// extendIfManySilent extends the silent workers' leases by one TTL, if there are many of them.
+// extendIfManySilent extends the silent workers' leases by one TTL, if countSilentLeases finds many
+// such leases. In that case this node may be the one that is cut off.
 func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
 	silent, heard, many := r.countSilentLeases(now)
 	if !many {
@@ -249,7 +252,8 @@ func (r *roster) explainDeadline(m *workerState, now time.Duration) string {
 	return text
 }
 
-// jitterFor returns a duration below most that depends on the name, so that deadlines do not coincide.
+// jitterFor returns a duration below most that is derived from a worker's name, so that the
+// deadlines of different workers do not coincide.
 func jitterFor(name string, most time.Duration) time.Duration {
 	h := fnv.New32a()
 	h.Write([]byte(name))

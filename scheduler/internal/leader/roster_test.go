@@ -58,7 +58,7 @@ func (w *rosterFixture) runUntil(end time.Duration, alive ...*workerState) (told
 		if len(v.expired) > 0 || v.suspectPartition {
 			told, at = append(told, v), append(at, w.now)
 			for _, m := range v.expired {
-				clear(m.leases) // as expiring them would
+				clear(m.leases) // simulate the expiry of the leases
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func TestSuspicion(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name         string
-		silent, live int // leases of workers that fall silent, and of one that stays alive
+		silent, live int // number of leases on the silent workers, and on one live worker
 		suspect      bool
 	}{
 		{"two of two", 2, 0, false},
@@ -154,7 +154,8 @@ func TestSuspicion(t *testing.T) {
 	}
 }
 
-// Workers that are heard from again keep their leases, and a later silence is treated as a new one.
+// Workers that are heard from again keep their leases. If they fall silent again later, that counts
+// as a new silence.
 func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
 	t.Parallel()
 	w := newRosterFixture()
@@ -172,7 +173,8 @@ func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
 	}
 }
 
-// A new leader reports that it never heard from the silent workers: another leader would not either.
+// The report says if the silent workers never connected to this leader. A leadership transfer would
+// not help then.
 func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
 	t.Parallel()
 	w := newRosterFixture()
@@ -216,7 +218,7 @@ func TestOrphans(t *testing.T) {
 		a.markHeard(w.now)
 		return w.checkSilence(w.now, w.heartbeatInterval).orphans
 	}
-	for range 20 { // each is missing now and then, neither for long
+	for range 20 { // Each lease is missing from some heartbeats, but never for long.
 		a.recordReportedLeases([]uint64{uint64(ids[0])}, w.now)
 		beat()
 		a.recordReportedLeases([]uint64{uint64(ids[1])}, w.now)

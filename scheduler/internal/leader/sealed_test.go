@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A job with sealed secrets goes, with the secrets, to a worker that holds the key. Until there is
-// one, it waits with an explanation.
+// A job with sealed secrets goes, with the secrets, to a worker that holds the key. Until such a
+// worker connects, the job waits with an explanation.
 func TestSealedJobNeedsWorkerWithKey(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)

@@ -2,16 +2,17 @@ package leader
 
 import "sync"
 
-// sender sends a session's messages. It has a goroutine only while there are some: most of a large
-// pool's workers are idle, and a goroutine that waits for each would take much memory.
+// sender sends a session's messages. It runs a goroutine only while there are messages to send.
+// Most of a large pool's workers are idle, and a waiting goroutine for each would take much memory.
 type sender struct {
 	mu      sync.Mutex
 	send    func()        // empties the outbox; nil before start and after stop
 	hasWork bool          // send must be called again
-	done    chan struct{} // closed when the goroutine ends; nil: there is none
+	done    chan struct{} // closed when the goroutine ends; nil if none is running
 }
 
-// start sends what has been queued so far, and from then on whatever wake announces.
+// start sends what has been queued so far. From then on, each call of wake makes the sender call
+// send.
 func (s *sender) start(send func()) {
 	s.mu.Lock()
 	s.send = send
@@ -52,7 +53,8 @@ func (s *sender) takeWork() bool {
 	return false
 }
 
-// stop ignores later messages. It returns a channel that is closed once the earlier ones are sent.
+// stop makes the sender ignore later calls of wake. It returns a channel that is closed once the
+// messages queued earlier are sent.
 func (s *sender) stop() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()

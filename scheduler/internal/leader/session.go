@@ -33,9 +33,9 @@ type session struct {
 	update        updateSupport
 	kinds         []string             // job kinds that the worker accepts
 	features      jobkind.Features     // job features that the worker supports
-	missing       []*pb.MissingFeature // job features that it cannot enforce
-	isolation     *pb.ClientIsolation  // nil: it has not said
-	revision      *pb.Revision         // of the worker's binary
+	missing       []*pb.MissingFeature // job features that the worker cannot enforce
+	isolation     *pb.ClientIsolation  // nil: the worker did not report it
+	revision      *pb.Revision         // the commit of the worker's binary
 	slots         uint32
 	awaitedLevel  uint32      // see levelForOffer
 	updateOrdered atomic.Bool // an update order was sent in this session
@@ -46,14 +46,14 @@ type session struct {
 	ctx context.Context // ends with the session; its cause says why
 	end context.CancelCauseFunc
 
-	silent       atomic.Bool // it missed heartbeats
+	silent       atomic.Bool // the worker has missed heartbeats
 	sendingSince atomic.Int64
 	prober       prober
 	pages        pageRequests
 
 	// Guarded by the term's lock.
 	status        *pb.WorkerStatus
-	disk          *pb.Disk    // from its last heartbeat
+	disk          *pb.Disk    // from the worker's last heartbeat
 	lastSentLease fsm.LeaseID // leases up to this one were already sent or reconciled
 }
 
@@ -61,7 +61,9 @@ type session struct {
 func (s *session) start(stream SessionStream) {
 	var sendErr error
 	s.out.sender.start(func() {
-		if sendErr == nil { // the worker must never get a grant after one that was lost
+		if sendErr == nil {
+			// Send nothing after an error: the worker must never get a grant after an earlier grant
+			// was lost.
 			sendErr = s.drainOutbox(stream)
 			s.endOnError(sendErr)
 		}
@@ -241,10 +243,10 @@ func (t *term) applyStatus(s *session) {
 		return
 	}
 	inactive := s.inactiveReason()
-	if inactive != "" { // first, so that a higher job limit cannot get it a job
+	if inactive != "" { // Mark the worker inactive first. Otherwise a higher job limit could get it a job.
 		s.pool.plan.SetInactive(s.name, inactive)
 	}
 	s.pool.plan.SetMaxJobs(s.name, s.maxJobs())
 	s.pool.plan.SetInactive(s.name, inactive)
-	chans.Wake(t.results.wake) // the loop proposes what was planned
+	chans.Wake(t.results.wake) // wake the event loop to propose any new grants
 }

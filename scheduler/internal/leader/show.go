@@ -7,9 +7,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// ShowPool describes a pool as only the leader can: which jobs wait and why, what each worker
-// does, and what the clients hold of their shares. It lists at most limit jobs of
-// the queue and of each worker. The caller adds the pool's own record.
+// ShowPool returns the details of a pool that only the leader knows: which jobs wait and why, what
+// each worker is doing, and each client's share and use of the slots. It lists at most limit jobs
+// for the queue and for each worker. The caller adds the pool's own record.
 func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 	t, err := l.currentTerm()
 	if err != nil {

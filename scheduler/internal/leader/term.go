@@ -15,32 +15,32 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// term is the time from winning an election to losing leadership.
+// term holds the leader's state from winning an election until losing leadership.
 type term struct {
 	*Leader
 	leadership context.Context
 	number     uint64
 	startedAt  time.Time
-	ready      chan struct{} // closed when the memory has been loaded from the state
+	ready      chan struct{} // closed when loadState has finished
 
 	events     *state.Subscription
 	results    resultQueue
 	reports    reporter
-	goroutines sync.WaitGroup // those of sessions, leadership transfers and lease expiries
+	goroutines sync.WaitGroup // goroutines of sessions, leadership transfers and lease expiries
 
 	mu                sync.Mutex
 	pools             map[string]*pool
 	registering       map[workerName]chan struct{} // names with a registration in progress
 	reconnects        reconnectPacer
-	nodeAddresses     []string           // as of the last upkeep
-	nextUpkeep        time.Duration      // in time since the term began
+	nodeAddresses     []string           // the members' addresses, as of the last upkeep
+	nextUpkeep        time.Duration      // measured from the start of the term
 	due               int64              // cluster time at which the next back-off or wait limit ends; 0: none
 	ticking           bool               // a Tick is in flight
 	transferring      bool               // leadership is being transferred
 	excluded          []exclusion        // workers whose grant was refused
 	failedRevocations []fsm.LeaseID      // leases of revoked workers, for retryRevocations
-	unrecordedBegun   []fsm.LeaseID      // begun leases that the state does not know as such yet
-	awaitingFiles     map[fsm.JobID]bool // queued jobs that are left out of the plans
+	unrecordedBegun   []fsm.LeaseID      // begun leases that NoteBegun has yet to record
+	awaitingFiles     map[fsm.JobID]bool // queued jobs kept out of the plans until their files are available
 	// heldKeys maps ended leases that still hold their concurrency key to when the key is freed.
 	heldKeys map[fsm.LeaseID]time.Duration
 
@@ -82,7 +82,7 @@ func (t *term) run() error {
 
 var errLeadershipLost = errors.Join(raftnode.ErrNotLeader, errors.New("it lost the leadership"))
 
-// loadState rebuilds the leader's memory from the current state.
+// loadState rebuilds the leader's in-memory data from the replicated state.
 func (t *term) loadState() {
 	s := t.store.Copy(t.events.Reset)
 	t.mu.Lock()
@@ -115,7 +115,7 @@ func (t *term) endSessions(match func(*session) bool, cause error) {
 	}
 }
 
-// proposeAndForget proposes a command whose outcome only matters to the state.
+// proposeAndForget proposes a command without waiting for it. A failure is only logged.
 func (t *term) proposeAndForget(what string, c *pb.Command) {
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
 		if err != nil && t.leadership.Err() == nil {

@@ -198,7 +198,7 @@ func TestSlowWorker(t *testing.T) {
 	}
 }
 
-// A short silence costs nothing.
+// A worker that is silent only briefly suffers no lasting effect.
 func TestSilenceEnds(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, Config{LeaseTTL: 3 * time.Second, Election: time.Millisecond, ReconnectMax: time.Millisecond})

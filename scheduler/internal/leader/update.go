@@ -8,14 +8,14 @@ import (
 
 // updateSupport is what a worker reported about updates when it connected.
 type updateSupport struct {
-	enabled bool   // it has an update command
+	enabled bool   // the worker has an update command
 	err     string // why its last update failed
 }
 
-// Update tells a worker to finish its jobs, update itself and restart. fresh is true if
-// this is the first time in this session; over is true if the process with that boot id
-// is gone. Repeating the call does no harm, and is necessary after a change of leader,
-// since the new one does not know of the update.
+// Update tells a worker to finish its jobs, update itself and restart. fresh is true if this is the
+// first update order in this session. over is true if the process with that boot id is gone.
+// Repeating the call does no harm, and is necessary after a change of leader, since the new leader
+// does not know of the update.
 func (l *Leader) Update(pool, worker, boot string) (fresh, over bool, err error) {
 	t, err := l.currentTerm()
 	if err != nil {

@@ -77,7 +77,8 @@ func (t *term) proposeTickIfDue() {
 	})
 }
 
-// handleSilence acts on the silence of a pool's workers. The lock is held.
+// handleSilence checks a pool for silent workers. It stops giving them jobs, ends their sessions
+// after the TTL, and expires their leases. The lock is held.
 func (t *term) handleSilence(p *pool, now time.Duration) {
 	v := p.roster.checkSilence(now, t.upkeepInterval())
 	for _, m := range v.silent {
@@ -102,9 +103,9 @@ func (t *term) handleSilence(p *pool, now time.Duration) {
 	t.expireLeases(t.leasesToExpire(p, v, now))
 }
 
-// handleSuspectedPartition transfers leadership, because so many workers fell silent at once that this
-// node itself may be cut off. It does not if none of them ever connected in this term: they have not
-// come back since the election, and another leader would not help.
+// handleSuspectedPartition transfers leadership, because so many workers fell silent at once that
+// this node itself may be cut off. There is no transfer if none of those workers ever connected in
+// this term: they have been away since the election, so another leader would not help.
 func (t *term) handleSuspectedPartition(p *pool, v silenceReport) {
 	t.metrics.suspected.Inc()
 	t.log.Warn("many workers fell silent at once; this node may be cut off, so their leases hold for one more time to live",

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A job that no worker takes within its wait limit finishes automatically, even under the next leader.
-// A running job does not.
+// A job that no worker takes within its wait limit times out, even after a change of leader. The
+// wait limit does not end a running job.
 func TestWaitLimitSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, noExpiry)

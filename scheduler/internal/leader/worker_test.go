@@ -22,13 +22,13 @@ type worker struct {
 	down   chan *pb.NodeMessage
 	ended  chan error
 
-	seq      atomic.Uint64 // of the latest heartbeat
+	seq      atomic.Uint64 // sequence number of the latest heartbeat
 	answered uint64
 	welcome  *pb.Welcome
-	grants   []*pb.Grant // not yet awaited
+	grants   []*pb.Grant // received, but not yet returned by awaitGrant
 	stops    []*pb.Stop
 	acks     []*pb.FinishAck
-	pruned   []*pb.PrunedHint // acknowledged
+	pruned   []*pb.PrunedHint // pruned hints that the leader has acknowledged
 
 	isForgotten bool
 
@@ -233,7 +233,7 @@ func (w *worker) awaitStop() *pb.Stop {
 	return s
 }
 
-// finish reports an end and returns the acknowledgement.
+// finish reports the end of an attempt and returns the leader's acknowledgement.
 func (w *worker) finish(lease uint64, kind pb.OutcomeKind) *pb.FinishAck {
 	w.c.t.Helper()
 	w.sendToLeader(&pb.WorkerMessage{Finished: []*pb.FinishedAttempt{{Lease: lease, Outcome: &pb.Outcome{Kind: kind}}}})

@@ -5,8 +5,8 @@ import "github.com/weirbuild/weir/proto/pb"
 // Silent is the state of a worker that is connected and has missed heartbeats.
 const Silent = "silent"
 
-// Awaited is the state of a worker that an earlier leader knew and that may still be looking
-// for the new one.
+// Awaited is the state of a worker that an earlier leader knew and that may still be looking for
+// the new leader.
 const Awaited = "awaited"
 
 // addLiveStatus adds the details that only the leader knows to a list of workers.
@@ -65,8 +65,8 @@ type workerCounts struct {
 	states                       map[string]int
 	connected, lost, slots, free int
 	heldBack                     int
-	streaks                      map[string]int // failures in a row, of the ready workers that keep failing
-	blames                       map[string]int // failures of work that succeeds elsewhere, of the ready workers that are blamed
+	streaks                      map[string]int // consecutive failures, by name, of ready workers that keep failing
+	blames                       map[string]int // failures of work that succeeds elsewhere, by name, of ready workers
 }
 
 // countWorkers returns the counts for a pool with the given number of registered workers.
@@ -94,8 +94,9 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 	return c
 }
 
-// addFailures counts a connected worker if it keeps failing. An operator has already dealt with one that is
-// paused, and one that is not ready has an alert of its own.
+// addFailures records the failures of a worker that keeps failing, if the worker is ready. An
+// operator has already dealt with a paused worker, and a worker that is not ready has an alert of
+// its own.
 func (c *workerCounts) addFailures(m *workerState, streak *pb.FailureStreak, blame *pb.WorkerBlame) {
 	if m.session.stateName() != "ready" {
 		return

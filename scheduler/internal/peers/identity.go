@@ -11,8 +11,9 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// namedCredentials accept only the node with one name. After a move, another member may be at its
-// address, and would be counted twice, for example as the holder of two copies of a build log.
+// namedCredentials accepts a connection only if the peer's certificate has the expected node name.
+// After an address change, another member may answer at the old address. It would be counted twice,
+// for example as the holder of two copies of a build log.
 type namedCredentials struct {
 	credentials.TransportCredentials
 	name string

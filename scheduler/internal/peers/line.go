@@ -9,13 +9,15 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Line is what the connections to a member have shown about the network in between.
+// Line holds measurements of the network link to a member.
 type Line struct {
-	Heard     time.Time     // when bytes last arrived; a member that is receiving sends some, see package receipts
-	RoundTrip time.Duration // the shortest time that a TCP connection took; 0: none was made
+	// Heard is when bytes last arrived from the member. A member that is only receiving still sends
+	// a few bytes; see package receipts.
+	Heard     time.Time
+	RoundTrip time.Duration // the shortest TCP connect time so far; 0: never connected
 }
 
-// Line returns what is known about the line to a member, given by its node id or address.
+// Line returns the measurements of the link to a member, given by its node id or address.
 func (s *Set) Line(member string) Line {
 	to, err := s.findTarget(member)
 	if err != nil {
@@ -55,7 +57,8 @@ func (w *lineWatcher) dialAndMeasure(ctx context.Context, address string) (net.C
 	return conn, nil
 }
 
-// watchedCredentials wrap the connection only in the handshake: gRPC sets its timeout on the dialer's, if that is plain TCP.
+// watchedCredentials wraps the connection in a watchedConn during the TLS handshake. It cannot be
+// wrapped in the dialer: gRPC sets TCP_USER_TIMEOUT only on a bare TCP connection.
 type watchedCredentials struct {
 	credentials.TransportCredentials
 	watcher *lineWatcher
@@ -69,7 +72,7 @@ func (c watchedCredentials) Clone() credentials.TransportCredentials {
 	return watchedCredentials{c.TransportCredentials.Clone(), c.watcher}
 }
 
-// watchedConn notes its reads.
+// watchedConn is a connection that updates Line.Heard whenever it reads any bytes.
 type watchedConn struct {
 	net.Conn
 	watcher *lineWatcher

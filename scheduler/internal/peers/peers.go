@@ -26,10 +26,10 @@ const MaxMessage = 64 << 20
 
 // Config configures a Set.
 type Config struct {
-	Credentials credentials.TransportCredentials                            // this node's, for dialing nodes
+	Credentials credentials.TransportCredentials                            // this node's credentials for dialing other nodes
 	Cluster     func() string                                               // the cluster's id; empty while there is none
-	Members     func() []raftnode.Member                                    // as this node knows them
-	Dial        func(ctx context.Context, address string) (net.Conn, error) // nil: package dial
+	Members     func() []raftnode.Member                                    // the members, as this node knows them
+	Dial        func(ctx context.Context, address string) (net.Conn, error) // nil: use package dial
 }
 
 // Set holds the connections to the other members.
@@ -56,8 +56,9 @@ func New(c Config) *Set {
 // Members returns the members of the cluster, this node among them.
 func (s *Set) Members() []raftnode.Member { return s.Config.Members() }
 
-// Conn returns the connection to a member, given by its node id or address. It does not wait
-// until the connection is up; calls on it do, or fail. They fail if another node is at the member's address.
+// Conn returns the connection to a member, given by its node id or address. Conn does not wait
+// until the connection is up; calls on the connection wait or fail. Calls also fail if a different
+// node answers at the member's address.
 func (s *Set) Conn(member string) (grpc.ClientConnInterface, error) {
 	to, err := s.findTarget(member)
 	if err != nil {
@@ -101,12 +102,13 @@ func (s *Set) findTarget(member string) (target, error) {
 const (
 	// pruneInterval is how long a connection to a former member may stay.
 	pruneInterval = time.Minute
-	// learnInterval is how long a new member's IP address may be unknown.
+	// learnInterval is how often Run looks up the IP addresses of new members.
 	learnInterval = 2 * time.Second
 )
 
 // Run closes connections to addresses that no longer belong to a member, until ctx ends. It also
-// learns the members' IP addresses: a follower needs them for an election, whatever name servers do then.
+// resolves and remembers the members' IP addresses, so that a follower can hold an election even if
+// DNS is down then.
 func (s *Set) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
 	tick := time.Tick(pruneInterval)
@@ -159,7 +161,7 @@ func (s *Set) dialOptions(to target, line *lineWatcher) []grpc.DialOption {
 		creds = namedCredentials{creds, to.name}
 	}
 	return []grpc.DialOption{
-		grpc.WithContextDialer(line.dialAndMeasure), // gRPC's own would use HTTPS_PROXY
+		grpc.WithContextDialer(line.dialAndMeasure), // gRPC's default dialer would use HTTPS_PROXY
 		grpc.WithTransportCredentials(watchedCredentials{creds, line}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},

@@ -40,7 +40,7 @@ func newNode(t *testing.T, ca *mtls.Authority, name string, hosts ...string) *mt
 	return n
 }
 
-// status answers with what came along with the call.
+// status is a Membership server whose Status echoes the cluster id in the call's metadata.
 type status struct {
 	pb.UnimplementedMembershipServer
 }
@@ -124,7 +124,7 @@ func TestRunPrunes(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- set.Run(ctx) }()
-		<-time.After(pruneInterval + time.Second) // in the bubble's own time
+		<-time.After(pruneInterval + time.Second) // on synctest's fake clock
 		synctest.Wait()
 		set.mu.Lock()
 		if len(set.conns) != 0 {

@@ -1,5 +1,5 @@
-// Package recentlog keeps the latest lines of a node's own log in memory, and sends them and new
-// ones to readers. A slow reader loses lines; it never delays the node.
+// Package recentlog keeps the latest lines of a node's own log in memory, and sends recent and new
+// lines to readers. A slow reader loses lines; it never delays the node.
 //
 // The design is described in docs/design/scheduler.md.
 package recentlog
@@ -58,7 +58,7 @@ func (l *lineQueue) push(line *pb.NodeLogLine, limit int) (dropped int) {
 	return dropped
 }
 
-// reader follows the log.
+// reader is the state of one call of Read.
 type reader struct {
 	level   hclog.Level
 	pending lineQueue
@@ -102,7 +102,7 @@ func (l *Log) Accept(name string, level hclog.Level, msg string, args ...any) {
 }
 
 // Read sends the recent lines at or above a level. With follow, it then sends new lines until ctx
-// ends. An empty level means the node's own.
+// ends. An empty level means the node's own log level.
 func (l *Log) Read(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error {
 	from := hclog.LevelFromString(level)
 	if level == "" {

@@ -59,7 +59,7 @@ func (r *backgroundReader) stop(t *testing.T) {
 	}
 }
 
-// A reader gets the levels that it asked for, also those that the node does not write itself.
+// A reader gets the levels that it asked for, even levels below the node's own log level.
 func TestReadersChooseTheirLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, l := newNodeLogger()

@@ -9,11 +9,11 @@ import (
 type verdict int
 
 const (
-	undecided   verdict = iota // it still runs, or somebody has stopped it
-	succeeded                  // the build
+	undecided   verdict = iota // the attempt still runs, or somebody has stopped it
+	succeeded                  // the build succeeded
 	failed                     // the build failed or timed out
-	workerError                // the worker has failed the build
-	personEnded                // a shell, or a command with a person's input: its exit code judges nothing
+	workerError                // the attempt failed through its worker's fault
+	personEnded                // an interactive shell or command, whose exit code says nothing
 )
 
 // attempt is an attempt that ran in the period.
@@ -34,14 +34,15 @@ func runTime(a *fsm.Attempt, now int64) interval {
 	if a.Outcome == nil {
 		return interval{a.Started, now}
 	}
-	if wasEndedByRestore(a) { // nobody knows when it really ended, and the restore may have come days later
+	if wasEndedByRestore(a) { // Count no time: the real end is unknown, and the restore may have come days later.
 		return interval{a.Started, a.Started}
 	}
 	return interval{a.Started, a.Ended}
 }
 
-// wasEndedByRestore reports whether an attempt was running in a snapshot that has been restored. Only
-// the message that fsm gives it tells it from one whose worker was lost.
+// wasEndedByRestore reports whether an attempt was still running in a snapshot that was then
+// restored. Such an attempt differs from an attempt whose worker was lost only in the message that
+// fsm gives it.
 func wasEndedByRestore(a *fsm.Attempt) bool {
 	return a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST && a.Outcome.GetMessage() == "the cluster was restored from a snapshot"
 }
@@ -71,7 +72,7 @@ func judgeAttempt(j *fsm.Job, spec *pb.JobSpec, a *fsm.Attempt) verdict {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		result = succeeded
 	case pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT:
-		if j.Cancel != nil && a == j.Last() { // it may have failed of the signal
+		if j.Cancel != nil && a == j.Last() { // The cancellation's signal may have caused the failure.
 			return undecided
 		}
 		result = failed

@@ -16,7 +16,7 @@ type clientTally struct {
 // clientTallies collects what each client used, by name.
 type clientTallies map[string]*clientTally
 
-// fillReport lists the clients. The report must have its load.
+// fillReport adds the clients to the report. r.Load must already be set.
 func (t clientTallies) fillReport(r *pb.PoolReport, rateOf func(client string) float64) {
 	names := slices.Sorted(maps.Keys(t))
 	var rates float64

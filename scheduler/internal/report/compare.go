@@ -6,23 +6,26 @@ import (
 	"slices"
 )
 
-// A worker stands out if it differs from the others both by much and by more than chance explains.
+// A worker is flagged as slow or failing only if its difference from the other workers is both
+// large and statistically significant.
 const (
-	minDeviations   = 3 // standard deviations; chance reaches that for one worker in 700
+	minDeviations   = 3 // standard deviations; one worker in 700 reaches this by chance
 	minFailures     = 5
 	minFailureRatio = 1.5
 	minTimeRatio    = 1.25
 	minUsualMs      = 100 // shorter runs measure only the overhead of a job
 )
 
-// deviation sums, over all work, how far a statistic is above what chance would give.
+// deviation sums, over all kinds of work, how far a test statistic is above its expected value, and
+// the statistic's variance.
 type deviation struct{ excess, variance float64 }
 
 func (d deviation) isSignificant() bool {
 	return d.variance > 0 && d.excess >= minDeviations*math.Sqrt(d.variance)
 }
 
-// failureComparison compares a worker's failures with those of the others: the Mantel-Haenszel test.
+// failureComparison compares a worker's failures with those of the other workers, using the
+// Mantel-Haenszel test.
 type failureComparison struct {
 	attempts, observed int64
 	expected           float64
@@ -35,7 +38,8 @@ func (c *failureComparison) standsOut() bool {
 
 type failureCount struct{ attempts, failures int64 }
 
-// compareFailures adds the attempts of one work to the comparisons of their workers.
+// compareFailures adds attempts to the failure comparisons of their workers. All samples must have
+// the same work.Key.
 func compareFailures(samples []sample) {
 	all := failureCount{attempts: int64(len(samples))}
 	byWorker := map[*workerTally]*failureCount{}
@@ -64,9 +68,10 @@ func (c *failureComparison) add(own, all failureCount) {
 	c.variance += attempts * rate * (1 - rate) * fraction(others, all.attempts-1)
 }
 
-// timeComparison compares a worker's durations with those of the others: van Elteren's rank test.
+// timeComparison compares a worker's durations with those of the other workers, using van Elteren's
+// rank test.
 type timeComparison struct {
-	ratios []float64 // of each run to the others' median
+	ratios []float64 // each run's duration divided by the other workers' median
 	deviation
 }
 
@@ -74,7 +79,8 @@ func (c *timeComparison) standsOut() bool {
 	return median(c.ratios) >= minTimeRatio && c.isSignificant()
 }
 
-// compareTimes adds successful runs of one work to the comparisons of their workers.
+// compareTimes adds successful runs to the time comparisons of their workers. All runs must have
+// the same work.Key.
 func compareTimes(runs []sample) {
 	slices.SortFunc(runs, func(a, b sample) int { return cmp.Compare(a.duration, b.duration) })
 	ranks := map[*workerTally][]int{}
@@ -88,13 +94,14 @@ func compareTimes(runs []sample) {
 	}
 }
 
-// add takes runs that are sorted by duration, and the ascending indexes of the worker's own.
+// add compares this worker's runs with the other runs of the same work. runs is sorted by duration,
+// and own has the ascending indexes of this worker's runs.
 func (c *timeComparison) add(runs []sample, own []int) {
 	usual := medianWithout(runs, own)
 	if usual < minUsualMs {
 		return
 	}
-	var slowerPairs int // pairs of an own run and a faster one of another worker
+	var slowerPairs int // pairs of this worker's run and a faster run on another worker
 	for i, rank := range own {
 		c.ratios = append(c.ratios, fraction(runs[rank].duration, usual))
 		slowerPairs += rank - i
@@ -104,7 +111,8 @@ func (c *timeComparison) add(runs []sample, own []int) {
 	c.variance += weight * pairs / 12
 }
 
-// medianWithout returns the median duration of sorted runs, without those at some ascending indexes.
+// medianWithout returns the median duration of the sorted runs, leaving out the runs at the
+// ascending indexes in without.
 func medianWithout(runs []sample, without []int) int64 {
 	middle := (len(runs) - len(without) - 1) / 2
 	for _, index := range without {

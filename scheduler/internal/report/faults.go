@@ -7,9 +7,10 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// findWorkersFaults returns the failed attempts that say nothing about their builds. Their work has succeeded on
-// another worker, and their own worker fails more often than the others, or had a spell of failures then.
-// It must run after fillReport.
+// findWorkersFaults returns the failed attempts that are probably the worker's fault, not the
+// build's. For these attempts, the same work has succeeded on another worker, and their own worker
+// either fails more often than the others or had a streak of failures at the time. It must run
+// after fillReport.
 func (t *workerTallies) findWorkersFaults() map[fsm.LeaseID]bool {
 	faults := map[fsm.LeaseID]bool{}
 	for _, w := range t.byName {
@@ -26,9 +27,10 @@ func (t *workerTallies) findWorkersFaults() map[fsm.LeaseID]bool {
 	return faults
 }
 
-// findSpells returns the failures of one worker that belong to a spell: at least minFailures of them, until work
-// succeeds that has failed in the spell, or as many attempts have succeeded as failed. A worker that is soon held
-// back or repaired has such a spell, but does not stand out over a whole week.
+// findSpells returns the failures of one worker that belong to a streak ("spell") of at least
+// minFailures failures. A streak ends when work that failed in it succeeds, or when as many
+// attempts have succeeded as failed. This finds a worker that was soon held back or repaired, and
+// so does not stand out over a whole week.
 func findSpells(samples []sample) (inSpells []sample) {
 	slices.SortFunc(samples, func(a, b sample) int { return cmp.Compare(a.lease, b.lease) })
 	var spell []sample

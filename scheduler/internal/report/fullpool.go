@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// measureFullPool finds out how much of the waiting fell into times when a pool with so many slots had no room
-// for the job. It must run after findPeaks, which sorts the changes.
+// measureFullPool computes how much of the jobs' waiting fell into times when a pool with the given
+// number of slots had no room for the job. It must run after findPeaks, which sorts the changes.
 func (t *loadTally) measureFullPool(slots int64) *pb.FullPoolWaits {
 	r := &pb.FullPoolWaits{Slots: slots}
 	slices.SortFunc(t.waits, func(a, b wait) int { return cmp.Compare(a.slots, b.slots) })
@@ -29,15 +29,15 @@ type fullTimes []fullTime
 
 type fullTime struct {
 	interval
-	before int64 // the sum of the earlier intervals
+	before int64 // total length of the earlier intervals
 }
 
-// findFullTimes appends the intervals in which more than so many slots were in use.
+// findFullTimes appends to full the intervals in which more than mostInUse slots were in use.
 func findFullTimes(changes []change, mostInUse int64, full fullTimes) fullTimes {
 	var inUse, sum int64
 	for i, c := range changes {
 		inUse += c.by
-		if inUse > mostInUse { // nothing is in use after the last change
+		if inUse > mostInUse { // changes[i+1] exists, because nothing is in use after the last change.
 			until := changes[i+1].at
 			full = append(full, fullTime{interval{c.at, until}, sum})
 			sum += until - c.at
@@ -46,7 +46,7 @@ func findFullTimes(changes []change, mostInUse int64, full fullTimes) fullTimes 
 	return full
 }
 
-// sumUntil returns how long the pool had been full by a time.
+// sumUntil returns the total time for which the pool was full before at.
 func (f fullTimes) sumUntil(at int64) int64 {
 	next, _ := slices.BinarySearchFunc(f, at, func(t fullTime, at int64) int { return cmp.Compare(t.from, at) })
 	if next == 0 {

@@ -9,7 +9,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/report"
 )
 
-// Caches keep a long project on w0, and a short one with the same command on w1.
+// Cache hints keep a slow project on w0, and a quick project with the same command on w1. That must
+// not make w0 count as slower.
 func TestProjectsOnDifferentWorkersMakeNoneSlower(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -35,7 +36,8 @@ func TestProjectsOnDifferentWorkersMakeNoneSlower(t *testing.T) {
 	}
 }
 
-// w0 is broken for six jobs, each of which succeeds in a rerun. That is too few to make it stand out.
+// w0 is broken for six jobs, each of which succeeds in a rerun. Six failures are too few to make w0
+// stand out, but the builds must still not count as flaky.
 func TestBrokenWorkerMakesNoBuildFlaky(t *testing.T) {
 	t.Parallel()
 	var jobs []job

@@ -13,19 +13,22 @@ const (
 	hoursPerDay = 24
 )
 
-// change is a step in the number of things in use.
+// change is a step in a count of slots or running attempts: at time at, the count changes by the
+// amount by.
 type change struct{ at, by int64 }
 
-// compareChanges puts ends before starts, so that an attempt does not overlap the one that it follows.
+// compareChanges orders changes by time. At equal times it puts ends before starts, so that
+// back-to-back attempts do not overlap.
 func compareChanges(a, b change) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.by, b.by)) }
 
-// loadBucket collects the load of an hour, of an hour of all days, or of the period.
+// loadBucket collects the load for one hour, for one hour of the day across all days, or for the
+// whole period.
 type loadBucket struct {
-	length    int64 // of its time in the period
+	length    int64 // milliseconds of the period that the bucket covers
 	slotTime  int64
 	peakSlots int64
 	jobs      int64
-	lastJob   int64 // the one that was counted last, by loadTally.jobs
+	lastJob   int64 // loadTally.jobs when a job was last counted, to count each job once
 	waits     waitTally
 }
 
@@ -43,7 +46,7 @@ type loadTally struct {
 	whole          loadBucket
 	hours          []loadBucket
 	hoursOfDay     [hoursPerDay]loadBucket
-	changes        []change // of the slots in use
+	changes        []change // changes in the number of slots in use
 	waits          []wait
 	jobs           int64
 }
@@ -61,7 +64,7 @@ func newLoadTally(period interval, utcOffsetMinutes int32) *loadTally {
 	return t
 }
 
-// hourAt returns the index of the hour that has a time. The period's end belongs to its last hour.
+// hourAt returns the index of the hour that contains at. The period's end belongs to its last hour.
 func (t *loadTally) hourAt(at int64) int { return int((min(at, t.period.to-1) - t.firstHour) / hourMs) }
 
 // timeOf returns the part of the period that lies in an hour.
@@ -113,7 +116,9 @@ func (t *loadTally) findPeaks() {
 	var inUse int64
 	for i, c := range t.changes {
 		inUse += c.by
-		if inUse == 0 || t.changes[i+1].at == c.at { // nothing is in use after the last change
+		if inUse == 0 || t.changes[i+1].at == c.at {
+			// changes[i+1] exists if inUse is not 0, because nothing is in use after the last
+			// change.
 			continue
 		}
 		last := t.hourAt(t.changes[i+1].at - 1)

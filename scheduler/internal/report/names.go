@@ -27,7 +27,7 @@ type buildKey struct {
 	digest fsm.Digest
 }
 
-// buildTally collects the runs that should have the same result.
+// buildTally collects the runs of one build, that is, of jobs that should have the same result.
 type buildTally struct {
 	runs                      int
 	lastFailed, lastSucceeded fsm.JobID // 0: none
@@ -35,11 +35,11 @@ type buildTally struct {
 
 func (b *buildTally) isFlaky() bool { return b.lastFailed != 0 && b.lastSucceeded != 0 }
 
-// nameTallies collects what the jobs of each name took, and how they ended.
+// nameTallies collects the resource use and the outcomes of the jobs, grouped by work.Title.
 type nameTallies struct {
-	list       []*nameTally // by their first jobs
+	list       []*nameTally // ordered by each title's first job
 	byTitle    map[work.Title]*nameTally
-	runs       []buildRun // by job
+	runs       []buildRun // ordered by job id
 	identifier buildIdentifier
 }
 
@@ -53,7 +53,8 @@ type buildRun struct {
 
 func newNameTallies() *nameTallies { return &nameTallies{byTitle: map[work.Title]*nameTally{}} }
 
-// addJob counts a job that ran in the period. Jobs must come by id. It changes spec.
+// addJob counts a job that ran in the period. Jobs must be added in order of id. addJob modifies
+// spec.
 func (t *nameTallies) addJob(j *fsm.Job, title work.Title, spec *pb.JobSpec, attempts []attempt) {
 	name := entryOf(t.byTitle, title)
 	if name.first == nil {
@@ -145,7 +146,8 @@ func (t *nameTallies) fillReport(r *pb.PoolReport) {
 	r.FlakyNames, r.FlakyNameCount = t.rankBy(func(n *nameTally) int64 { return n.flakyBuilds })
 }
 
-// rankBy lists the names with the highest figure, and counts all for which it is above 0.
+// rankBy returns the names for which figure is highest, and the number of names for which figure is
+// above 0.
 func (t *nameTallies) rankBy(figure func(*nameTally) int64) (top []*pb.NameReport, count int64) {
 	names := slices.DeleteFunc(slices.Clone(t.list), func(n *nameTally) bool { return figure(n) == 0 })
 	slices.SortFunc(names, func(a, b *nameTally) int {

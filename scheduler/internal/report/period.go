@@ -10,14 +10,15 @@ type interval struct{ from, to int64 }
 
 func (i interval) length() int64 { return i.to - i.from }
 
-// clip returns the part of another interval that lies in i. It is empty if there is none.
+// clip returns the intersection of i and other, which is empty if they do not overlap.
 func (i interval) clip(other interval) interval {
 	from := min(max(other.from, i.from), i.to)
 	return interval{from, min(max(other.to, from), i.to)}
 }
 
-// choosePeriod returns the part of the requested period in which the pool existed, and of which it has
-// all jobs. Otherwise the first hours would look quieter than they were. The period is never empty.
+// choosePeriod returns the part of the requested period in which the pool existed, and from which
+// no jobs have been removed. Otherwise the first hours would look quieter than they were. The
+// period is never empty.
 func choosePeriod(st *fsm.State, req Request) (period interval, shortened bool) {
 	from := max(req.Since, req.Pool.Created)
 	oldest := oldestKeptEnd(st, req.Pool, req.Now)
@@ -43,8 +44,9 @@ func oldestKeptEnd(st *fsm.State, pool *fsm.Pool, now int64) int64 {
 	return oldest
 }
 
-// lacksJobsSubmittedIn reports whether an id is missing that may have been given out in an interval. The
-// state does not remember the pool of such a job.
+// lacksJobsSubmittedIn reports whether a job that may have been submitted in the interval has been
+// removed, which shows as a gap in the job ids. It checks all pools, because the state does not
+// remember a removed job's pool.
 func lacksJobsSubmittedIn(st *fsm.State, submitted interval) bool {
 	var previous fsm.JobID
 	for j := range st.AllJobs() {

@@ -10,10 +10,10 @@ import (
 	"github.com/weirbuild/weir/proto/repeat"
 )
 
-// repeatTallies counts the attempts that were followed by another, by their cause.
+// repeatTallies counts the attempts that were retried, by their cause.
 type repeatTallies map[string]*pb.RepeatReport
 
-// addJob counts the attempts of one job. Jobs must come by id.
+// addJob counts the retried attempts of one job. Jobs must be added in order of id.
 func (t repeatTallies) addJob(j *fsm.Job, attempts []attempt) {
 	for _, a := range attempts {
 		if a.Attempt == j.Last() {

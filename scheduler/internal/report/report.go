@@ -28,11 +28,11 @@ type Request struct {
 	Sees             func(*fsm.Job) bool // reports whether the caller may see a job
 	SeesAll          bool
 	WithShares       bool
-	Slots            int64 // of the workers that are connected now; 0: unknown
+	Slots            int64 // slots of the workers that are connected now; 0: unknown
 }
 
-// Compute makes a report, without the field only_clients. It reads all jobs, so st should be a
-// copy that no command waits for. It fails only if ctx ends.
+// Compute makes a report, without the field only_clients. It reads all jobs, so st should be a copy
+// of the state, which does not block commands. It fails only if ctx ends.
 func Compute(ctx context.Context, st *fsm.State, req Request) (*pb.PoolReport, error) {
 	var jobs []*fsm.Job
 	for j := range st.AllJobs() {
@@ -117,7 +117,7 @@ func (t *tally) addJob(j *fsm.Job) {
 	t.repeats.addJob(j, attempts)
 }
 
-// entryOf returns the value of a key, which it adds if it is missing.
+// entryOf returns m[key], and first adds a zero value if the key is missing.
 func entryOf[K comparable, V any](m map[K]*V, key K) *V {
 	v := m[key]
 	if v == nil {
@@ -127,8 +127,8 @@ func entryOf[K comparable, V any](m map[K]*V, key K) *V {
 	return v
 }
 
-// percentile returns the lowest value that is at least as high as so many percent of all, or 0 if there
-// is none. It sorts the values.
+// percentile returns the given percentile of values by the nearest-rank method, or 0 if there are
+// no values. It sorts values.
 func percentile[T int64 | float64](values []T, percent int) T {
 	if len(values) == 0 {
 		return 0
@@ -139,7 +139,7 @@ func percentile[T int64 | float64](values []T, percent int) T {
 
 func median[T int64 | float64](values []T) T { return percentile(values, 50) }
 
-// fraction divides, and returns 0 for an empty whole.
+// fraction returns part/whole, or 0 if whole is 0.
 func fraction[T int64 | float64](part, whole T) float64 {
 	if whole == 0 {
 		return 0

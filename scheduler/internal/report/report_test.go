@@ -137,7 +137,7 @@ func TestPeriodBeginsWhereJobsAreComplete(t *testing.T) {
 			t.Errorf("since %d: the period begins at %d, shortened: %v", since, r.SinceMs-midnight, r.Shortened)
 		}
 	}
-	check(-24*hour, 0, false) // the pool is younger
+	check(-24*hour, 0, false) // the pool is younger than the requested period
 	fsmtest.Apply(t, st, fsmtest.At(midnight+4*hour, fsmtest.Trim(1)))
 	check(0, 2*hour, true)
 	check(150*minute, 150*minute, false)
@@ -166,7 +166,7 @@ func TestEmptyPoolHasAReport(t *testing.T) {
 
 func TestFlakyNeedsTheSameBuild(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*pb.JobSpec) // of the job that succeeds
+		change func(*pb.JobSpec) // applied to the spec of the job that succeeds
 		flaky  int64
 	}{
 		"nothing":   {nil, 1},
@@ -203,7 +203,7 @@ func TestFlakyIgnoresTheOrderOfVariables(t *testing.T) {
 func TestFlakyNeedsTheBuildsOwnFailure(t *testing.T) {
 	retried := func(s *pb.JobSpec) { s.RetryExitCodes = []int32{1} }
 	for name, c := range map[string]struct {
-		first job // an equal job succeeds later
+		first job // an identical job succeeds later
 		flaky int64
 	}{
 		"timed out":      {job{runs: ran("w0", 1, 9, timedOut)}, 1},
@@ -224,8 +224,9 @@ func TestFlakyNeedsTheBuildsOwnFailure(t *testing.T) {
 	}
 }
 
-// busyPool returns jobs of 30 names on 20 workers. w1 takes 1.6 times as long as the others, and w2 fails five
-// times as often. w3 only gets the name that takes longest and fails most, and so does not stand out.
+// busyPool returns jobs of 30 names on 20 workers. w1 takes 1.6 times as long as the others, and w2
+// fails five times as often. w3 gets only the jobs that take longest and fail most on every worker,
+// so w3 must not stand out.
 func busyPool() (jobs []job) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for n := range int64(3000) {
@@ -284,7 +285,7 @@ func TestFewRunsConvictNoWorker(t *testing.T) {
 	}
 }
 
-// The load of each hour is what a count at every minute gives.
+// The reported load of each hour equals a brute-force count of the slots in use at every minute.
 func TestLoadAgreesWithCounting(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	var jobs []job
@@ -311,7 +312,7 @@ func TestLoadAgreesWithCounting(t *testing.T) {
 
 func TestLongestReportIsSmall(t *testing.T) {
 	var jobs []job
-	for n := range int64(366 * 24) { // each is a name of its own
+	for n := range int64(366 * 24) { // Each job has its own command, and so counts as a separate name.
 		jobs = append(jobs, job{submitted: n * hour, change: withSource(n, fmt.Sprint("test ", n)), runs: ran("w0", n*hour+minute, (n+1)*hour, ok)})
 	}
 	r := compute(t, play(t, jobs...), 0, 366*24*hour)

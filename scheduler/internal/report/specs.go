@@ -14,16 +14,18 @@ import (
 
 func parseSpec(j *fsm.Job) *pb.JobSpec {
 	spec := new(pb.JobSpec)
-	_ = proto.Unmarshal(j.Spec, spec) // the leader has marshalled it
+	_ = proto.Unmarshal(j.Spec, spec) // cannot fail: the leader marshalled the spec
 	return spec
 }
 
-// buildIdentifier reuses its buffer, since garbage would slow down the whole node.
+// buildIdentifier computes the digests of builds. It reuses one buffer, because garbage would slow
+// down the whole node.
 type buildIdentifier struct{ buffer []byte }
 
-// identifyBuild returns a digest that is equal for jobs which should have the same result, and clears
-// the fields that do not matter for that. Any other field counts, so a build that succeeds once it has more
-// memory or time is not flaky. Jobs in a workspace have no digest, because they depend on earlier ones.
+// identifyBuild returns a digest that is equal for jobs which should have the same result. It
+// clears the fields of spec that do not affect the result. All other fields count, so a build that
+// succeeds once it has more memory or time is not flaky. Jobs in a workspace have no digest,
+// because they depend on earlier jobs.
 func (b *buildIdentifier) identifyBuild(spec *pb.JobSpec) (_ fsm.Digest, ok bool) {
 	if spec.Workspace != nil {
 		return fsm.Digest{}, false
@@ -31,14 +33,15 @@ func (b *buildIdentifier) identifyBuild(spec *pb.JobSpec) (_ fsm.Digest, ok bool
 	spec.CacheHint, spec.CacheKey, spec.Urgent, spec.Priority, spec.Concurrency = "", "", false, 0, nil
 	spec.WaitLimitMs, spec.LogLimitBytes, spec.KeepFailedMs, spec.RetryExitCodes = 0, 0, 0, nil
 	spec.CancelOnDisconnect, spec.AllowShell, spec.ForwardsPorts = false, false, false
-	spec.Layers = nil // Upload identifies their files
+	spec.Layers = nil // spec.Upload already identifies the files
 	if !spec.RequireArtifacts {
 		spec.Artifacts = nil
 	}
 	if spec.Sealed != nil { // equal secrets are encrypted differently each time
 		spec.Sealed = &pb.SealedSecrets{Ids: spec.Sealed.Ids}
 	}
-	if kind := kinds.Of(spec); kind != nil && kind.Command != nil { // of two values of one name, the later counts
+	if kind := kinds.Of(spec); kind != nil && kind.Command != nil {
+		// Use a stable sort: if a variable is set twice, the later value counts.
 		slices.SortStableFunc(kind.Command(spec).GetEnv(), func(a, b *pb.EnvVar) int { return strings.Compare(a.Name, b.Name) })
 	}
 	data, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(b.buffer[:0], spec)

@@ -11,12 +11,12 @@ import (
 // wait is how long a job waited for a worker.
 type wait struct {
 	ended, length int64
-	slots         int64 // that the job needed
+	slots         int64 // slots that the job needed
 	hasStarted    bool
 }
 
-// firstWait returns a job's wait for its first attempt, unless that attempt is no longer kept. Jobs that
-// have not started count too: in a full pool, theirs are the longest waits.
+// firstWait returns a job's wait for its first attempt. ok is false if that attempt is no longer
+// kept. Jobs that have not started count too, because in a full pool they have the longest waits.
 func firstWait(j *fsm.Job, keys fullKeys, now int64) (w wait, ok bool) {
 	w.slots = int64(j.Slots)
 	switch {
@@ -51,8 +51,8 @@ func (t *waitTally) summarize() *pb.WaitTimes {
 	return &pb.WaitTimes{Jobs: int64(len(t.lengths)), NotStarted: t.notStarted, MedianMs: median(t.lengths), P95Ms: percentile(t.lengths, 95)}
 }
 
-// fullKeys has the intervals in which each concurrency key was at its limit, in order. Another machine
-// would not have started a job then.
+// fullKeys lists, in order, the intervals in which each concurrency key was at its limit. These do
+// not count as waiting, because more workers would not have started the job.
 type fullKeys map[string][]interval
 
 // keyChange is the start or the end of an attempt with a concurrency key.
@@ -93,7 +93,8 @@ func findFullIntervals(changes []keyChange) (full []interval) {
 	return full
 }
 
-// lastFullUntil returns the end of the last interval in which a key was full and that began before a time, or 0.
+// lastFullUntil returns the end of the last interval in which key was at its limit, among the
+// intervals that began earlier than before. It returns 0 if there is none.
 func (k fullKeys) lastFullUntil(key string, before int64) int64 {
 	full := k[key]
 	next, _ := slices.BinarySearchFunc(full, before, func(i interval, at int64) int { return cmp.Compare(i.from, at) })

@@ -27,10 +27,11 @@ type workerTallies struct {
 	byWork map[work.Key]*attemptGroup
 }
 
-// attemptGroup has the attempts of one work that have a verdict.
+// attemptGroup holds the attempts that have the same work.Key, except those with an undecided
+// verdict.
 type attemptGroup struct {
 	samples     []sample
-	succeededOn []*workerTally // the first two
+	succeededOn []*workerTally // the first two workers on which the work succeeded
 }
 
 func (g *attemptGroup) add(s sample) {
@@ -56,8 +57,9 @@ type sample struct {
 
 func (s sample) isFailure() bool { return s.verdict == failed || s.verdict == workerError }
 
-// cacheUse tells runs apart whose times say nothing about their workers. A hint keeps its jobs on a few workers,
-// and those jobs may be longer than others with their name. A new worker has few caches, but is not slow.
+// cacheUse groups runs whose durations are comparable: those with the same cache hint and the same
+// cache warmth. A hint keeps its jobs on a few workers, and those jobs may take longer than other
+// jobs with the same name. A new worker has cold caches, but is not slow.
 type cacheUse struct {
 	hint   string
 	isWarm bool
@@ -125,7 +127,7 @@ func (t *workerTallies) fillReport(r *pb.PoolReport) {
 	r.Workers, r.WorkerCount = firstOf(list, maxWorkers), int64(len(list))
 }
 
-// groupSuccesses returns the successful runs in groups with the same use of a cache, in a fixed order.
+// groupSuccesses returns the successful runs, grouped by cacheUse, in a fixed order.
 func groupSuccesses(samples []sample) (groups [][]sample) {
 	indexes := map[cacheUse]int{}
 	for _, s := range samples {

@@ -49,7 +49,7 @@ type run struct {
 	outcome  pb.OutcomeKind
 	memory   int64
 	kill     pb.MemoryKill
-	reserved uint32 // slots
+	reserved uint32 // slots reserved for the attempt
 	message  string
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// BenchmarkApply is a job's three commands as a follower sees them, a hundred
-// commands an entry.
+// BenchmarkApply measures how fast a follower applies the three commands of a job, with a hundred
+// commands in each entry.
 func BenchmarkApply(b *testing.B) {
 	m := newMachine(hclog.NewNullLogger())
 	key := make([]byte, 32)

@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// The cluster's time runs faster or slower by 1/slewDivisor to approach the voters' clocks.
+	// slewDivisor limits slewing: the cluster's time runs faster or slower by 1/slewDivisor to
+	// approach the voters' clocks.
 	slewDivisor = 10
 	// maxSlew is the largest lag behind the voters' clocks that the cluster's time makes up gradually.
 	// With a larger lag, all nodes were probably down, and the time jumps.
@@ -18,16 +19,16 @@ const (
 const MaxAhead = time.Minute
 
 // clock is the cluster's time on this node: the latest time in the state, plus the time that has
-// passed since then on this machine's monotonic clock. It follows the wall clocks of most voters, and
-// not that of this machine alone.
+// passed since then on this machine's monotonic clock. It follows the wall clocks of a majority of
+// voters, not only this machine's wall clock.
 type clock struct {
 	mu   sync.Mutex
 	time time.Duration // since the Unix epoch
-	mono time.Duration // of the latest reading
+	mono time.Duration // monotonic time of the latest reading
 
 	stateTime  time.Duration // the latest time in the state
-	observedAt time.Duration // when this node learned of it, on the monotonic clock
-	epoch      uint64        // how often the time was set back
+	observedAt time.Duration // monotonic time at which this node saw stateTime
+	epoch      uint64        // how many times the time has been set back
 
 	// Most voters' clocks lie between from+mono and to+mono, where mono is the monotonic time.
 	known    bool
@@ -71,7 +72,8 @@ func (c *clock) advanceTo(mono time.Duration) {
 	}
 }
 
-// setVoterRange sets the range of times that most voters' clocks showed at a moment.
+// setVoterRange records that most voters' clocks were between from and to at the monotonic time
+// mono.
 func (c *clock) setVoterRange(from, to time.Time, mono time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,7 +87,7 @@ func (c *clock) observeStateTime(ms int64, epoch uint64, mono time.Duration) {
 	c.advanceTo(mono)
 	at := time.Duration(ms) * time.Millisecond
 	switch {
-	case epoch != c.epoch: // it was set back
+	case epoch != c.epoch: // the time was set back
 		c.epoch, c.time = epoch, at
 	case at <= c.stateTime:
 		return

@@ -94,7 +94,7 @@ func TestClockNeverGoesBack(t *testing.T) {
 func TestClockOfANewLeader(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start, 0, 10*time.Second)
-	readClock(c, 40*time.Second) // somebody asks the follower
+	readClock(c, 40*time.Second) // a read while the node is still a follower
 	c.startTerm(60*time.Second, timeAt(0))
 	if got := readClock(c, 60*time.Second) - start; got != 50_000 {
 		t.Errorf("50 s after the state's latest time the clock shows %d ms", got)

@@ -50,7 +50,8 @@ func newHasher() *hasher {
 	return h
 }
 
-// isDue reports whether a hash follows an entry that moved the time from before to after, in ms.
+// isDue reports whether the state must be hashed after an entry that moved the time from before to
+// after, in milliseconds.
 func (h *hasher) isDue(before, after int64) bool {
 	every := h.interval.Load()
 	return before/every != after/every
@@ -66,14 +67,14 @@ func (h *hasher) queueState(index uint64, state *fsm.State) {
 	h.next <- snapshotAt{index, state}
 }
 
-// run takes the hashes until ctx ends.
+// run hashes the queued states until ctx ends.
 func (h *hasher) run(ctx context.Context) {
 	for {
 		select {
 		case s := <-h.next:
 			sum := sha256.New()
 			if _, err := s.state.WriteTo(raftnode.Slowly(sum, ctx.Done())); err != nil {
-				return // the node stops
+				return // the node is stopping
 			}
 			h.recordHash(Hash{s.index, fsm.Digest(sum.Sum(nil))})
 		case <-ctx.Done():

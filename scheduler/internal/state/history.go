@@ -21,11 +21,11 @@ type Position struct {
 type Past struct {
 	fsm.Event
 	Index    uint64
-	Position uint32 // in its entry
+	Position uint32 // position among the events of its entry
 	At       int64  // cluster time, in milliseconds
 }
 
-// GoneError means that the node no longer has these events.
+// GoneError means that the node no longer keeps the requested events.
 type GoneError struct{ Asked, First uint64 }
 
 // Error includes the index to resume from.
@@ -45,9 +45,9 @@ func (e *AheadError) Error() string {
 // reader that is too slow gets a GoneError.
 type history struct {
 	mu      sync.Mutex
-	memory  []chunk // chunks is the end of this slice
-	chunks  []chunk // in order; they begin with the first event of an entry
-	events  int     // in chunks
+	memory  []chunk // backing array; chunks is its tail
+	chunks  []chunk // in order; starts at the first event of an entry
+	events  int     // number of events in chunks
 	base    uint64  // history has all events from this entry on
 	next    uint64  // index after the newest entry
 	waiting chan struct{}
@@ -56,7 +56,7 @@ type history struct {
 // chunk is the events of one command.
 type chunk struct {
 	index    uint64
-	position uint32 // of the first
+	position uint32 // position of the first event in its entry
 	at       int64
 	events   []fsm.Event
 }
@@ -81,7 +81,8 @@ func (h *history) addEntry(index uint64, pieces [][]fsm.Event, st *fsm.State) {
 	}
 }
 
-// appendChunk reuses the memory of trimmed chunks once they make up half of it.
+// appendChunk appends a chunk to the history. It reuses the memory of trimmed chunks once they make
+// up half of h.memory.
 func (h *history) appendChunk(c chunk) {
 	if len(h.memory) == cap(h.memory) && len(h.chunks) < len(h.memory)/2 {
 		n := copy(h.memory, h.chunks)
@@ -93,7 +94,8 @@ func (h *history) appendChunk(c chunk) {
 	h.chunks = h.memory[len(h.memory)-n-1:]
 }
 
-// trimOldest removes the oldest events, always all events of an entry.
+// trimOldest removes the oldest events beyond maxHistory. It always removes all events of an entry
+// together.
 func (h *history) trimOldest() {
 	gone := 0
 	for h.events > maxHistory && gone < len(h.chunks) {
@@ -118,8 +120,8 @@ func (h *history) resetAt(index uint64) {
 	}
 }
 
-// withPauseMessages adds to pool and worker events whether they are paused, which only the state
-// knows.
+// withPauseMessages returns the events with a message on pool and worker events that says whether
+// the pool or worker is paused. Only the state knows that.
 func withPauseMessages(events []fsm.Event, st *fsm.State) []fsm.Event {
 	own := events
 	for i := range events {

@@ -22,11 +22,11 @@ type machine struct {
 	mono  func() time.Duration // this machine's monotonic clock
 	subs  *subscriptions
 
-	unreadable func(error) // see raftnode.Config; may be nil
+	unreadable func(error) // see raftnode.Config.Unreadable; may be nil
 
 	history  *history
 	hashes   *hasher
-	restored bool // by a command of the current entry
+	restored bool // a command in the current entry has restored a snapshot
 
 	cloning sync.Mutex // two calls of Clone must not overlap
 	state   *fsm.State // guarded by the node's lock
@@ -51,7 +51,7 @@ func (m *machine) Apply(index uint64, commands [][]byte) []any {
 	}
 	m.clock.observeStateTime(m.state.Now(), m.state.TimeEpoch(), m.mono())
 	events := m.state.Events()
-	if m.restored { // there are no events for most changes
+	if m.restored { // A restore emits no events for most of its changes, so subscribers must reload.
 		m.restored = false
 		m.subs.markAllLost()
 		m.log.Info("the state was restored from a snapshot file", "index", index)

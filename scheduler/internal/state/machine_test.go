@@ -56,7 +56,8 @@ func TestUnknownCommandsStopTheNode(t *testing.T) {
 	}
 }
 
-// A node that is too old stays down. One with a bug must crash, so that it is started again.
+// Only a node that is too old should stay down. A panic from a bug must crash the node normally, so
+// that it is restarted.
 func TestPanicFromBugDoesNotAskForUpgrade(t *testing.T) {
 	m := newMachine(hclog.NewNullLogger())
 	m.unreadable = func(err error) { t.Errorf("the node was told %v", err) }

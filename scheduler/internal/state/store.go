@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// Store is the state on one node. Open, then Run.
+// Store is the replicated state on one node. Call Open to create it, and then Run.
 type Store struct {
 	node     *raftnode.Node
 	machine  *machine
@@ -166,8 +166,8 @@ func (s *Store) Read(ctx context.Context, f func(*fsm.State)) error {
 	return nil
 }
 
-// Copy returns a copy of the state that can be read without a lock. If together is not nil, Copy calls
-// it before another command is applied.
+// Copy returns a copy of the state that can be read without a lock. If together is not nil, Copy
+// calls it atomically with the copy, before another command is applied.
 func (s *Store) Copy(together func()) *fsm.State {
 	var c *fsm.State
 	s.View(func(*fsm.State) {

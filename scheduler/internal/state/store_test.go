@@ -63,7 +63,7 @@ func TestProposeAsync(t *testing.T) {
 	}
 }
 
-// The state is on disk: another process finds it.
+// The state is stored on disk, so a reopened store has it.
 func TestReopen(t *testing.T) {
 	dir := t.TempDir()
 	s, stop := statetest.Run(t, dir, nil)

@@ -8,7 +8,8 @@ import (
 	"github.com/weirbuild/weir/internal/chans"
 )
 
-// maxPending is how many events may wait for a subscriber. If there are more, it loses them.
+// maxPending is how many events may wait for a subscriber. If there are more, all are dropped, and
+// Take reports the loss.
 const maxPending = 1 << 17
 
 // Subscription receives the events that this node applies after Subscribe, in order.
@@ -16,11 +17,11 @@ type Subscription struct {
 	all   *subscriptions
 	kinds [1 << 8]bool
 	wake  chan struct{}
-	spare [][]fsm.Event // memory of pending, for the next Take
+	spare [][]fsm.Event // an empty slice that the next Take reuses as pending
 
 	// Guarded by all.mu.
-	pending [][]fsm.Event // batches with at least one event of its kinds; Take filters out the rest
-	count   int           // events in pending that are of its kinds
+	pending [][]fsm.Event // batches with at least one subscribed event; Take filters out the rest
+	count   int           // number of subscribed events in pending
 	lost    bool
 }
 
@@ -57,7 +58,7 @@ func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 	lost, s.lost = s.lost, false
 	s.all.mu.Unlock()
 	events = buf[:0]
-	for _, some := range pending { // the batches are immutable
+	for _, some := range pending { // No lock is needed, because the batches are immutable.
 		for i := range some {
 			if s.kinds[some[i].Kind] {
 				events = append(events, some[i])
@@ -110,7 +111,7 @@ func (all *subscriptions) markAllLost() {
 
 func (s *Subscription) queueEvents(events []fsm.Event) {
 	if s.lost {
-		return // until Take
+		return // drop events until Take has reported the loss
 	}
 	wanted := 0
 	for i := range events {

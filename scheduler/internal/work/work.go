@@ -1,4 +1,5 @@
-// Package work says which jobs do the same work, whatever their commits. Workers are compared only on such jobs.
+// Package work decides which jobs do the same work, regardless of their commits. Workers are
+// compared only on such jobs.
 package work
 
 import (
@@ -12,13 +13,15 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// Title is what people know a job by: its client, its project, and its name or else its command.
+// Title is how users recognize a job: by its client, its project, and its name or else its command.
 type Title struct {
-	Client     string
-	repository string // of a checkout, in the same form for all its addresses; of an upload, see UploadedProject
+	Client string
+	// repository is the normalized git address of a checkout or, for an upload, the result of
+	// UploadedProject.
+	repository string
 	directory  string // tells uploads with the same repository apart
 	name       string
-	command    fsm.Digest // only without a name
+	command    fsm.Digest // set only if the job has no name
 }
 
 // Key is equal for jobs that do the same work. Their labels count too, since the same tests may fail on one
@@ -28,7 +31,7 @@ type Key struct {
 	labels string
 }
 
-// Identify returns a job's work. spec may be nil.
+// Identify returns the Key of a job's work. spec may be nil.
 func Identify(j *fsm.Job, spec *pb.JobSpec) Key {
 	key := Key{Title: Title{Client: j.Client, name: j.About.GetName()}}
 	if url := spec.GetGit().GetUrl(); url != "" {
@@ -45,8 +48,8 @@ func Identify(j *fsm.Job, spec *pb.JobSpec) Key {
 	return key
 }
 
-// UploadedProject returns the name of the project that a job has uploaded, or "" if it is unknown. Clients put it
-// into the cache hint or, for a job without caches, into the layers.
+// UploadedProject returns the name of the project that a job has uploaded, or "" if it is unknown.
+// Clients put the name into the cache hint or, for a job without caches, into UploadLayers.Project.
 func UploadedProject(spec *pb.JobSpec) string {
 	if spec.GetUpload() == "" {
 		return ""
@@ -55,7 +58,8 @@ func UploadedProject(spec *pb.JobSpec) string {
 	return cmp.Or(spec.CacheHint, name)
 }
 
-// identifyCommand avoids the cost of a summary where it can.
+// identifyCommand returns a digest of a job's command. It hashes the directory and arguments
+// directly if the job has them, which is cheaper than kinds.Summarize.
 func identifyCommand(spec *pb.JobSpec) fsm.Digest {
 	if kind := kinds.Of(spec); kind != nil && kind.Command != nil {
 		command := kind.Command(spec)

@@ -17,8 +17,8 @@ import (
 // testTimeout limits the wait for a node to become the leader.
 const testTimeout = 30 * time.Second
 
-// Start runs a cluster of one node until the test ends, and returns its
-// store once it leads. lead is called for the term; nil does nothing.
+// Start runs a cluster of one node until the test ends, and returns the node's store once it leads.
+// lead, if not nil, is called when the term begins.
 func Start(t testing.TB, lead func(s *state.Store, term context.Context) error) *state.Store {
 	t.Helper()
 	s, stop := Run(t, t.TempDir(), lead)
@@ -30,7 +30,8 @@ func Start(t testing.TB, lead func(s *state.Store, term context.Context) error) 
 // returns it as the leader.
 func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Context) error) (s *state.Store, stop func()) {
 	t.Helper()
-	listener := new(dialtest.Memory).Listen() // nobody connects, and a socket would stop a fake clock
+	// Listen in memory: nobody connects, and a real socket would stop a fake clock.
+	listener := new(dialtest.Memory).Listen()
 	s, err := state.Open(raftnode.Config{
 		DataDir: dir, Name: "n1", Advertise: listener.Addr().String(), BootstrapExpect: 1, Profile: raftnode.Local,
 		Raft: listener, DialTLS: func(string) *tls.Config { return &tls.Config{MinVersion: tls.VersionTLS13} },
