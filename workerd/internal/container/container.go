@@ -34,13 +34,13 @@ type Store interface {
 	// empty directory that belongs to owner. Committing the draft makes it the newest version,
 	// unless another draft was committed meanwhile: then this one is dropped.
 	Cache(scope, name string, owner spec.User) (Draft, error)
-	// DropCache removes the least recently copied cache, if that was before a time and no copy
-	// is in use. It reports whether there was one.
+	// DropCache removes the least recently copied cache, provided that it was last copied before
+	// the given time and no copy is in use. It reports whether it removed a cache.
 	DropCache(before time.Time) (bool, error)
 	// DropUnscoped removes the caches without a scope. None may be in use.
 	DropUnscoped() error
-	// Sync makes everything kept so far survive a crash of the machine. Without it, only a
-	// crash of the process is harmless.
+	// Sync makes everything committed so far survive a crash of the machine. Without Sync,
+	// committed data survives only a crash of the process.
 	Sync() error
 	Close() error
 }
@@ -102,9 +102,9 @@ type Command struct {
 	ServeGuests func(ctx context.Context, run RunGuest)
 	// Kill ends a running grace period when it is closed. It may be nil.
 	Kill <-chan struct{}
-	// OnStart is called once, from another goroutine, when the program is seen running. That never happens if it
-	// cannot be started, and may not if it ends at once. It may be nil. listProcesses returns the machine's ids
-	// of the container's processes.
+	// OnStart, if set, is called once, from another goroutine, when the program is seen running. It
+	// is not called if the program cannot be started, and may not be called if the program ends at
+	// once. listProcesses returns the host's process ids of the container's processes.
 	OnStart func(listProcesses func() []int)
 }
 
@@ -120,8 +120,8 @@ type RunGuest func(ctx context.Context, g supervise.Guest) (Exit, error)
 // caller also sets its sysctls, such as ip_unprivileged_port_start.
 type JoinedNetwork struct {
 	Path     string // of the namespace's file
-	Hosts    string // further lines of /etc/hosts
-	Resolver string // the text of /etc/resolv.conf; "": the image's
+	Hosts    string // additional lines for /etc/hosts
+	Resolver string // the text of /etc/resolv.conf; "": keep the image's file
 }
 
 // Bind is a directory of the host that the command can write to.
@@ -162,7 +162,8 @@ func (e Exit) MemoryKill() pb.MemoryKill {
 // HadMemoryKill reports whether the kernel has killed one of the command's processes for lack of memory.
 func (e Exit) HadMemoryKill() bool { return e.OutOfMemory > 0 || e.MachineOutOfMemory }
 
-// DescribeMemoryKill says why the kernel has killed a process of what, such as "the command".
+// DescribeMemoryKill returns a failure that says why the kernel killed a process for lack of
+// memory. what is the subject of the message, such as "the command".
 func (e Exit) DescribeMemoryKill(what string) *jobfault.Failure {
 	text := jobfault.DescribeMachineKill(what)
 	if e.OutOfMemory > 0 {
@@ -173,21 +174,21 @@ func (e Exit) DescribeMemoryKill(what string) *jobfault.Failure {
 
 // Fetcher fetches base images. Package fetchtest tests implementations.
 type Fetcher interface {
-	// Fetch unpacks the image ref into the empty directory dir, and writes messages for people
-	// to out. A *jobfault.Failure means that the reference is wrong, or that access is denied with both
-	// the logins and the machine's own credentials.
+	// Fetch unpacks the image ref into the empty directory dir, and writes progress messages to
+	// out. A *jobfault.Failure means that the reference is wrong, or that access is denied with
+	// both the job's logins and the machine's own credentials.
 	Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (Image, error)
-	// Describe returns what Fetch would, without the image's files.
+	// Describe returns the same Image as Fetch, but does not download the image's files.
 	Describe(ctx context.Context, ref string, l *logins.Set, out io.Writer) (Image, error)
 	// Resolve returns the digest of the image that Fetch would fetch now. Fetch accepts
 	// REF@DIGEST.
 	Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error)
-	// IsPrivate reports whether access to an image needs these logins, so that other jobs may not
-	// have it. It asks the registry, and writes messages for people to out. A *jobfault.Failure means
-	// that the logins give no access.
+	// IsPrivate reports whether access to an image needs the job's logins, in which case other jobs
+	// must not get the image. It asks the registry, and writes progress messages to out. A
+	// *jobfault.Failure means that the logins give no access.
 	IsPrivate(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error)
-	// CheckAccess returns a *jobfault.Failure unless the logins could fetch REF@DIGEST. It may remember that they
-	// could, so it does not notice a login that has been revoked; IsPrivate does.
+	// CheckAccess returns a *jobfault.Failure unless the logins can fetch REF@DIGEST. It may cache
+	// a success, and then does not notice that a login has been revoked. IsPrivate does notice.
 	CheckAccess(ctx context.Context, ref, digest string, l *logins.Set, out io.Writer) error
 }
 
@@ -197,10 +198,11 @@ type Image struct {
 	Env    []string // variables NAME=VALUE from its configuration
 	// Architecture is the image's architecture, by its Go name; "": unknown.
 	Architecture string `json:",omitempty"`
-	Entry        *Entry `json:",omitempty"` // nil: an earlier release has stored the image
+	Entry        *Entry `json:",omitempty"` // nil if the image was stored by an earlier release
 }
 
-// Entry is how an image wants to be started. Jobs ignore it, but services follow it.
+// Entry is the part of an image's configuration that says how to start it. Jobs ignore it, but
+// services follow it.
 type Entry struct {
 	Entrypoint []string `json:",omitempty"`
 	Cmd        []string `json:",omitempty"`
@@ -210,7 +212,8 @@ type Entry struct {
 	Volumes    []string `json:",omitempty"`
 }
 
-// JoinPrivate describes a private network to a sandbox. The names lead to its loopback interface.
+// JoinPrivate returns the settings with which a container joins the private network n. The given
+// host names resolve to the network's loopback interface.
 func JoinPrivate(n *privatenet.Network, names ...string) *JoinedNetwork {
 	return &JoinedNetwork{Path: n.Path(), Hosts: n.Hosts(append(names, Hostname)...), Resolver: n.Resolver()}
 }

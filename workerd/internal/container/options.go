@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
-// Limits are a command's resource limits. Zero means the sandbox's own limit, which no command
-// may exceed.
+// Limits are a command's resource limits. A zero field means the sandbox's own limit, which no
+// command may exceed.
 type Limits = cgroup.Limits
 
 // Options are what a job may choose for all of its containers, whatever its kind. They pass unchanged
@@ -17,11 +17,11 @@ type Limits = cgroup.Limits
 // Their JSON is part of the id of an OBuilder step. So a new option needs omitzero, or "-" if it cannot
 // change a step's result.
 type Options struct {
-	Limits   Limits `json:",omitzero"` // a command may succeed under limits and yet produce less
+	Limits   Limits `json:",omitzero"` // in the id, because a command may succeed under limits and yet produce less
 	ShmBytes int64  `json:",omitzero"` // the size of /dev/shm; 0: the default
 	Pull     bool   `json:"-"`         // resolve the tags of base images again
 
-	IsMemoryReserved bool `json:"-"` // the cluster has set Limits.Memory aside
+	IsMemoryReserved bool `json:"-"` // the cluster has reserved Limits.Memory for the job
 }
 
 // OptionsOf returns a job's options.

@@ -24,14 +24,15 @@ type Groups interface {
 	// Kills returns how often the kernel has killed a process in a group for lack of memory, whether at the
 	// group's limit or because the machine had run out.
 	Kills(group string) (int64, error)
-	// WatchLimit watches whether a group runs out of memory at its own limit. The group need not exist yet, but
-	// must be removed afterwards. Call stop exactly once; it reports whether that has happened.
+	// WatchLimit watches whether a group runs out of memory at its own limit. The group need not
+	// exist yet, but must be removed afterwards. Call stop exactly once; it reports whether the
+	// group ran out.
 	WatchLimit(group string) (stop func() (wasExhausted bool))
-	// OwnMemoryGroup returns the group that the memory of this process counts for.
+	// OwnMemoryGroup returns the group to which this process's memory is charged.
 	OwnMemoryGroup() (string, error)
 	// UsedMemory returns the bytes that a group's processes use, without the page cache.
 	UsedMemory(group string) (int64, error)
-	// Processes returns the processes of a group, without those of groups in it.
+	// Processes returns the processes of a group, without those of its subgroups.
 	Processes(group string) ([]int, error)
 	// Start calls fork, which starts a process with attr, so that the process begins in a group. An
 	// error that does not come from fork wraps no other error. The calling process should end
@@ -43,7 +44,7 @@ type Groups interface {
 	Sweep(prefix string) error
 }
 
-// Files are the files of control groups, of this machine or recorded ones.
+// Files gives access to cgroup files: this machine's, or recorded copies in tests.
 type Files interface {
 	ReadFile(path string) ([]byte, error)
 	WriteFile(path string, text []byte) error
@@ -63,7 +64,7 @@ var Machine Files = machine{}
 // Here returns this machine's groups.
 func Here() Groups { return In(Machine) }
 
-// In returns the groups in these files.
+// In returns the control groups that f describes, of version 1 or 2.
 func In(f Files) Groups {
 	if _, err := f.ReadFile(root + "/cgroup.controllers"); err == nil {
 		return version2{f}
@@ -77,7 +78,7 @@ func (machine) ReadFile(path string) ([]byte, error) { return os.ReadFile(path) 
 func (machine) MkdirAll(path string) error           { return os.MkdirAll(path, 0o755) }
 
 func (machine) WriteFile(path string, text []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0) // only the kernel makes these files
+	f, err := os.OpenFile(path, os.O_WRONLY, 0) // no O_CREATE: only the kernel creates these files
 	if err != nil {
 		return err
 	}
@@ -101,7 +102,7 @@ func removeGroupDir(dir string) error {
 
 // removeGroupDirs removes the directories whose paths begin with prefix.
 func removeGroupDirs(prefix string) (err error) {
-	all, _ := filepath.Glob(prefix + "*") // the prefix has no pattern
+	all, _ := filepath.Glob(prefix + "*") // the prefix has no wildcards, so Glob cannot fail
 	for _, dir := range all {
 		err = errors.Join(err, removeGroupDir(dir))
 	}
@@ -111,7 +112,7 @@ func removeGroupDirs(prefix string) (err error) {
 // period is the period of the processor quota, in microseconds.
 const period = 100_000
 
-// formatLimit formats a limit for the kernel.
+// formatLimit formats a limit for the kernel. For 0, which means no limit, it returns none.
 func formatLimit(n int64, none string) string {
 	if n == 0 {
 		return none
@@ -157,7 +158,7 @@ func readCounter(f Files, file string, keys ...string) (sum int64, err error) {
 	return sum, nil
 }
 
-// readPIDs reads a file of process ids.
+// readPIDs returns the process ids in cgroup.procs of the group directory that file names.
 func readPIDs(f Files, file string) ([]int, error) {
 	text, err := f.ReadFile(filepath.Join(file, "cgroup.procs"))
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// recorded are files of a machine, as they were read there.
+// recorded maps the paths of cgroup files to contents that were recorded on a real machine.
 type recorded map[string]string
 
 func (r recorded) ReadFile(path string) ([]byte, error) {
@@ -29,12 +29,13 @@ func (r recorded) ReadFile(path string) ([]byte, error) {
 	return nil, &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
 }
 
-// WriteFile takes what the kernel has a file for: those of a directory that was made.
+// WriteFile writes only to files that exist, as the kernel's cgroup file system does.
 func (r recorded) WriteFile(path string, text []byte) error {
 	if _, ok := r[path]; !ok {
 		return &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
 	}
-	if strings.HasSuffix(path, "cgroup.subtree_control") { // it takes all of a write or nothing
+	if strings.HasSuffix(path, "cgroup.subtree_control") {
+		// The kernel applies all of a write to this file, or none of it.
 		for change := range strings.FieldsSeq(string(text)) {
 			if !strings.Contains(r[root+"/cgroup.controllers"], change[1:]) {
 				return &fs.PathError{Op: "write", Path: path, Err: fs.ErrNotExist}
@@ -43,7 +44,7 @@ func (r recorded) WriteFile(path string, text []byte) error {
 		r[path] += string(text)
 		return nil
 	}
-	if strings.HasSuffix(path, "cgroup.procs") { // a process leaves its group
+	if strings.HasSuffix(path, "cgroup.procs") { // A process that joins a group leaves its old group.
 		for file, pids := range r {
 			if strings.HasSuffix(file, "cgroup.procs") {
 				r[file] = strings.Replace(pids, string(text)+"\n", "", 1)
@@ -56,7 +57,7 @@ func (r recorded) WriteFile(path string, text []byte) error {
 	return nil
 }
 
-// MkdirAll makes the files that the kernel makes.
+// MkdirAll creates the files that the kernel would create in a new group.
 func (r recorded) MkdirAll(path string) error {
 	for file, text := range maps.Clone(r) {
 		if name, ok := strings.CutPrefix(file, "new:"); ok && r["without"] != name {
@@ -104,7 +105,7 @@ func machineOf(version string) recorded {
 	}
 }
 
-// Both versions, as recorded, give the same answers.
+// The recorded files of cgroup versions 1 and 2 give the same answers.
 func TestAnswers(t *testing.T) {
 	for _, version := range []string{"1", "2"} {
 		g := In(machineOf(version))
@@ -165,7 +166,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-// A kernel that does not count swap limits memory all the same.
+// A memory limit can be set even if the kernel does not account for swap.
 func TestNoSwap(t *testing.T) {
 	for version, file := range map[string]string{"1": "/memory memory.memsw.limit_in_bytes", "2": " memory.swap.max"} {
 		files := machineOf(version)
@@ -176,7 +177,8 @@ func TestNoSwap(t *testing.T) {
 	}
 }
 
-// A limit without its controller is refused; no limit needs none.
+// Setting a limit fails if its controller is missing. A controller is not needed if its limit is
+// not set.
 func TestMissingController(t *testing.T) {
 	files := machineOf("2")
 	delete(files, "new:"+root+" memory.max")
@@ -204,7 +206,7 @@ func TestHome(t *testing.T) {
 		t.Errorf("where nothing is delegated: %q, %v", home, err)
 	}
 	files[root+"/system.slice/weir.service"] = "delegated"
-	for _, own := range []string{"", "/worker"} { // the second time it has moved already
+	for _, own := range []string{"", "/worker"} { // In the second round, the process has already moved to the subgroup.
 		files["/proc/self/cgroup"] = "0::/system.slice/weir.service" + own + "\n"
 		if home, err := g.Home(); home != "/system.slice/weir.service" || err != nil {
 			t.Errorf("in a service, %q: %q, %v", own, home, err)
@@ -226,7 +228,7 @@ func TestHome(t *testing.T) {
 	}
 }
 
-// The machine that this runs on takes limits, and processes into groups.
+// On the real machine, groups can be given limits, and processes can be started in them.
 func TestHere(t *testing.T) {
 	testenv.NeedRoot(t)
 	g := Here()
@@ -242,7 +244,8 @@ func TestHere(t *testing.T) {
 			t.Errorf("the group is left: %v", err)
 		}
 	})
-	for _, memory := range []int64{32 << 20, 0, 128 << 20, 64 << 20} { // up and down, with and without swap
+	for _, memory := range []int64{32 << 20, 0, 128 << 20, 64 << 20} {
+		// Raise, lower and remove the memory limit; the swap limit changes with it.
 		testenv.Must(t, g.Limit(group, Limits{CPUs: 1, Memory: memory, PIDs: 2}))
 	}
 	kills, err := g.Kills(group)

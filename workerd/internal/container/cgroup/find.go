@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Find returns the version of a machine's groups, the controllers that limits need, and those of
-// them that are missing.
+// Find returns the machine's cgroup version, the controllers that limits need, and those of them
+// that are missing.
 func Find(f Files) (version string, needed, missing []string, err error) {
 	version = "2"
 	text, err := f.ReadFile(root + "/cgroup.controllers")
@@ -29,7 +29,8 @@ func Find(f Files) (version string, needed, missing []string, err error) {
 	return version, controllers, missing, nil
 }
 
-// mountedControllers returns the mounted controllers of version 1 below the root, from mountinfo.
+// mountedControllers parses mountinfo and returns the version 1 controllers that are mounted below
+// /sys/fs/cgroup.
 func mountedControllers(mountinfo string) (has []string) {
 	for line := range strings.Lines(mountinfo) {
 		before, after, ok := strings.Cut(line, " - cgroup ")
@@ -46,7 +47,7 @@ func mountedControllers(mountinfo string) (has []string) {
 // IsReadOnly reports whether the groups that limits need are mounted read-only, as they are in an
 // unprivileged container.
 func IsReadOnly(f Files) bool {
-	text, _ := f.ReadFile("/proc/self/mountinfo") // without it, nothing is known to be read-only
+	text, _ := f.ReadFile("/proc/self/mountinfo") // if the file cannot be read, assume that the groups are writable
 	readOnly := map[string]bool{}                 // by controller; the last mount hides earlier ones
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line)

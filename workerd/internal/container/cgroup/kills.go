@@ -4,8 +4,10 @@ package cgroup
 
 import "github.com/weirbuild/weir/proto/pb"
 
-// WatchKills watches the new group of a command, which has a memory limit unless that is 0. Call stop exactly once,
-// before the group is removed. It says why the kernel has killed a process in the group, if it has.
+// WatchKills watches a command's new group for out-of-memory kills. limit is the group's memory
+// limit, or 0 for none. Call stop exactly once, before the group is removed. stop reports whether
+// the kernel killed a process, and whether the group's limit or the machine's lack of memory was
+// the cause.
 func WatchKills(g Groups, group string, limit int64) (stop func() (pb.MemoryKill, error)) {
 	wasExhausted := func() bool { return false }
 	if limit > 0 {

@@ -9,7 +9,7 @@ type Limits struct {
 	PIDs   int64
 }
 
-// Within returns the limits, lowered to others where these are lower.
+// Within returns, for each resource, the lower of the limits in l and in others.
 func (l Limits) Within(others Limits) Limits {
 	return Limits{CPUs: lowerLimit(l.CPUs, others.CPUs), Memory: lowerLimit(l.Memory, others.Memory), PIDs: lowerLimit(l.PIDs, others.PIDs)}
 }

@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// FindMemory returns how many bytes of memory there are for this process and those that it starts: the
-// machine's, or less if its group or one above has a limit. In a container, /proc/meminfo alone would
-// show the host's.
+// FindMemory returns how many bytes of memory are available to this process and its children. That
+// is the machine's memory, or less if the process's cgroup or one of its ancestors has a limit. In
+// a container, /proc/meminfo alone would show the host's memory.
 func FindMemory(f Files) (int64, error) {
 	meminfo, err := f.ReadFile("/proc/meminfo")
 	if err != nil {
@@ -23,7 +23,8 @@ func FindMemory(f Files) (int64, error) {
 	if memory <= 0 {
 		return 0, errors.New("find the machine's memory: /proc/meminfo has no MemTotal")
 	}
-	// A container may see its own group as the root, and none of those that /proc/self/cgroup names.
+	// Check every group up to the root. A container may see its own group mounted as the root, and
+	// none of the groups that /proc/self/cgroup names.
 	for group := ownMemoryGroup(f); ; group = path.Dir(group) {
 		if limit := memoryLimitOf(f, group); limit > 0 {
 			memory = min(memory, limit)

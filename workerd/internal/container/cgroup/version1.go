@@ -17,7 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// version1 has a tree of groups for each controller. A group need not be in all trees.
+// version1 implements Groups for cgroup v1, which has a tree of groups for each controller. A group
+// need not be in all trees.
 type version1 struct{ Files }
 
 func (v version1) filePath(controller, group, name string) string {
@@ -27,8 +28,9 @@ func (v version1) filePath(controller, group, name string) string {
 // Home returns the root, because in version 1 groups never lose their controllers.
 func (version1) Home() (string, error) { return "", nil }
 
-// swapAllowance is the size of the largest page. A group may have this much swap, so that it reaches its
-// memory limit first: Linux 6.18 does not count failures at the limit for memory and swap together.
+// swapAllowance is how much swap a group may use: the size of the largest page. It makes the group
+// reach its memory limit before its limit for memory plus swap, at which Linux 6.18 does not count
+// failures.
 const swapAllowance = 2 << 20
 
 func (v version1) Limit(group string, l Limits) error {
@@ -46,7 +48,8 @@ func (v version1) Limit(group string, l Limits) error {
 		most = l.Memory + swapAllowance
 	}
 	return writeSettings(v, []setting{
-		{withSwap, "-1", false}, // it must never be lower than the next one
+		// Lift the limit for memory plus swap first: it must never be lower than the memory limit.
+		{withSwap, "-1", false},
 		{v.filePath("memory", group, "memory.limit_in_bytes"), formatLimit(l.Memory, "-1"), l.Memory > 0},
 		{withSwap, formatLimit(most, "-1"), false}, // otherwise processes above the limit would use swap
 		{v.filePath("pids", group, "pids.max"), formatLimit(l.PIDs, "max"), l.PIDs > 0},
@@ -63,7 +66,7 @@ func (v version1) Start(group string, _ *syscall.SysProcAttr, fork func() (int, 
 	if err != nil {
 		return 0, fmt.Errorf("start a process in a cgroup: %v", err)
 	}
-	for line := range strings.Lines(string(text)) { // 5:cpu,cpuacct:/path
+	for line := range strings.Lines(string(text)) { // A line looks like 5:cpu,cpuacct:/path.
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		of := slices.IndexFunc(controllers, func(c string) bool {
 			return len(fields) == 3 && slices.Contains(strings.Split(fields[1], ","), c)
@@ -106,24 +109,28 @@ func (v version1) Kills(group string) (int64, error) {
 	return readCounter(v, v.filePath("memory", group, "memory.oom_control"), "oom_kill")
 }
 
-// WatchLimit has the kernel count the group's failures to get memory, since no file does: memory.failcnt also
-// grows when the page cache reaches the limit. A group also hears of the failures of the groups around it, so
-// only those count that its parent has not heard of.
+// WatchLimit subscribes to the group's out-of-memory events, because no file counts them:
+// memory.failcnt also grows when the page cache reaches the limit. A group also gets the events of
+// its ancestors, so the parent's count is subtracted.
 func (v version1) WatchLimit(group string) (stop func() bool) {
-	_ = v.MkdirAll(v.filePath("memory", group, "")) // the subscription fails without it
+	_ = v.MkdirAll(v.filePath("memory", group, "")) // the subscription fails if the group does not exist
 	outer, outerErr := v.subscribeToFailures(filepath.Dir(filepath.Join("/", group)))
 	own, ownErr := v.subscribeToFailures(group)
 	return func() bool {
-		ownCount := closeSubscription(own) // first, because the kernel tells the parent first
+		// Read this count first, because the kernel notifies the parent before the group.
+		ownCount := closeSubscription(own)
 		outerCount := closeSubscription(outer)
 		if ownErr != nil || outerErr != nil {
-			return true // the likelier cause of a kill, and one that repeats no build
+			// In doubt, blame the group's own limit. It is the likelier cause of a kill, and does
+			// not make the build run again.
+			return true
 		}
 		return ownCount > outerCount
 	}
 }
 
-// subscribeToFailures returns an eventfd that counts how often a group, or one around it, runs out of memory.
+// subscribeToFailures returns an eventfd that counts how often a group, or one of its ancestors,
+// runs out of memory.
 func (v version1) subscribeToFailures(group string) (fd int, err error) {
 	control, err := unix.Open(v.filePath("memory", group, "memory.oom_control"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -136,7 +143,7 @@ func (v version1) subscribeToFailures(group string) (fd int, err error) {
 	return fd, v.WriteFile(v.filePath("memory", group, "cgroup.event_control"), fmt.Appendf(nil, "%d %d", fd, control))
 }
 
-// closeSubscription returns the count of an eventfd; fd may be -1.
+// closeSubscription closes an eventfd and returns its count. If fd is -1, it returns 0.
 func closeSubscription(fd int) uint64 {
 	if fd < 0 {
 		return 0

@@ -13,25 +13,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// version2 has one tree of groups.
+// version2 implements Groups for cgroup v2, which has one tree of groups.
 type version2 struct{ Files }
 
 func (v version2) filePath(group, name string) string { return filepath.Join(root, group, name) }
 
-// self is the group for our own processes within a home. The kernel lets only groups without
-// processes pass controllers on.
+// self names the subgroup of Home that holds the worker's own processes. They must move there
+// because the kernel lets only groups without processes pass controllers to their subgroups.
 const self = "worker"
 
 // Home returns the group that systemd has delegated to our service (Delegate=yes), or a container's
-// own group, after it has moved our processes into a group below. Groups elsewhere lose their
-// controllers when systemd no longer needs them.
+// own group. It first moves our processes into a subgroup. Groups anywhere else would lose their
+// controllers when systemd no longer needs those controllers itself.
 func (v version2) Home() (string, error) {
 	own, err := v.ownGroup()
 	if err != nil {
 		return "", err
 	}
 	if parent, ok := strings.CutSuffix(own, "/"+self); ok && v.isDelegated(parent) {
-		return parent, nil // it is done
+		return parent, nil // our processes have already been moved
 	}
 	if !v.isDelegated(own) {
 		return "", nil
@@ -39,7 +39,7 @@ func (v version2) Home() (string, error) {
 	if err := v.MkdirAll(v.filePath(own, self)); err != nil {
 		return "", fmt.Errorf("make cgroup: %w", err)
 	}
-	for range 100 { // there may be new ones meanwhile
+	for range 100 { // Repeat, because new processes may appear while we move the others.
 		pids, err := v.Processes(own)
 		if err != nil || len(pids) == 0 {
 			return own, err
@@ -81,7 +81,9 @@ func (v version2) ownGroup() (string, error) {
 func (v version2) Limit(group string, l Limits) error {
 	dir := root
 	for name := range strings.SplitSeq(strings.Trim(group, "/"), "/") {
-		for _, controller := range controllers { // one by one, because the kernel accepts all of a write or nothing
+		for _, controller := range controllers {
+			// Enable the controllers one by one, because the kernel accepts all of a write or
+			// nothing.
 			// If a controller cannot be enabled, setting a limit below fails.
 			_ = v.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+controller))
 		}
@@ -120,8 +122,9 @@ func (v version2) Kills(group string) (int64, error) {
 	return readCounter(v, v.filePath(group, "memory.events"), "oom_kill")
 }
 
-// WatchLimit reads the event "oom". Unlike "max", the page cache does not cause it, and unlike "oom_kill", only the
-// group's own limit does.
+// WatchLimit compares the group's count of the event "oom" before and after. The event "max" would
+// also count page cache that reaches the limit, and "oom_kill" would also count kills that are not
+// due to the group's own limit.
 func (v version2) WatchLimit(group string) (stop func() bool) {
 	before, _ := v.countExhaustions(group) // the group may not exist yet
 	return func() bool {
@@ -130,8 +133,9 @@ func (v version2) WatchLimit(group string) (stop func() bool) {
 	}
 }
 
-// countExhaustions leaves out the limits of subgroups, which memory.events includes. Linux before 5.2 has only that
-// file, and does not include them.
+// countExhaustions returns how often the group ran out of memory at its own limit. It prefers
+// memory.events.local, because memory.events includes the events of subgroups. Linux before 5.2 has
+// only memory.events, but does not include subgroups in it.
 func (v version2) countExhaustions(group string) (int64, error) {
 	if count, err := readCounter(v, v.filePath(group, "memory.events.local"), "oom"); err == nil {
 		return count, nil

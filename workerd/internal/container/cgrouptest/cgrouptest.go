@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
-// SmallMachine returns a group with a memory limit, which stands for a machine to the groups in it.
+// SmallMachine returns a group with a memory limit. To its subgroups, it acts like a machine with
+// that little memory.
 func SmallMachine(t *testing.T, memory int64) (group string) {
 	t.Helper()
 	testenv.NeedRoot(t)
@@ -22,7 +23,8 @@ func SmallMachine(t *testing.T, memory int64) (group string) {
 	testenv.Must(t, err)
 	group = filepath.Join("/", home, fmt.Sprint("weir-test-machine-", os.Getpid()))
 	t.Cleanup(func() {
-		trees, _ := filepath.Glob("/sys/fs/cgroup/*" + group) // with version 1, runc uses all of them
+		// with cgroup v1, runc creates the group in every controller's tree
+		trees, _ := filepath.Glob("/sys/fs/cgroup/*" + group)
 		for _, dir := range trees {
 			if err := os.RemoveAll(dir); err != nil {
 				t.Error(err)
@@ -36,17 +38,20 @@ func SmallMachine(t *testing.T, memory int64) (group string) {
 	return group
 }
 
-// Touch returns a shell command that uses some mebibytes for a moment, and fails if it is killed.
+// Touch returns a shell command that briefly uses the given amount of memory, and fails if it is
+// killed.
 func Touch(mebibytes int) string {
 	return fmt.Sprintf("dd if=/dev/zero bs=%dM count=1 >/dev/null", mebibytes)
 }
 
-// Hold returns a shell command that uses some mebibytes while another command runs.
+// Hold returns a shell command that holds the given amount of memory while it runs the command
+// during.
 func Hold(mebibytes int, during string) string {
 	return fmt.Sprintf(`dd if=/dev/zero bs=%dM count=1 | { head -c 1 >/dev/null; %s; [ "$(wc -c)" -gt 1000000 ]; }`, mebibytes, during)
 }
 
-// FillPageCache returns a shell command that reads a file of some mebibytes in the working directory.
+// FillPageCache returns a shell command that creates a file of the given size in the working
+// directory, and reads it.
 func FillPageCache(mebibytes int) string {
 	return fmt.Sprintf("truncate -s %dM holes && cat holes >/dev/null", mebibytes)
 }

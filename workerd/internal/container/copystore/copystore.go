@@ -63,7 +63,7 @@ type draft struct {
 	base     string // directory of its base
 	work, fs string
 	copied   map[string]stamp
-	last     stamp // of the last copies
+	last     stamp // stamp of the file that was copied last
 }
 
 // stamp detects whether a file was changed. Every change gives a file a new ctime, once the clock has
@@ -87,7 +87,8 @@ func (d *draft) recordCopy(path, copied string) error {
 	return err
 }
 
-// waitForClockTick waits until changes get a later time than the copies. That takes milliseconds, or a
+// waitForClockTick waits until the file system's clock has passed the ctime of the last copied
+// file, so that any later change gives a file a different stamp. That takes milliseconds, or a
 // second on some file systems.
 func (d *draft) waitForClockTick() error {
 	clock := filepath.Join(d.work, "clock")
@@ -100,7 +101,7 @@ func (d *draft) waitForClockTick() error {
 			return err
 		}
 		time.Sleep(time.Millisecond)
-		if err := os.Chmod(clock, 0o600); err != nil { // this sets its time
+		if err := os.Chmod(clock, 0o600); err != nil { // Chmod updates the file's ctime.
 			return err
 		}
 	}
@@ -108,7 +109,7 @@ func (d *draft) waitForClockTick() error {
 
 func (d *draft) Dir() string { return d.fs }
 
-// Commit links unchanged files to those of the base, and keeps the tree.
+// Commit replaces unchanged files by hard links to the base's files, and stores the tree.
 func (d *draft) Commit() error {
 	for path, before := range d.copied {
 		if err := d.linkIfUnchanged(path, before); err != nil {

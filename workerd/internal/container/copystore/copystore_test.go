@@ -30,7 +30,8 @@ func TestUntouchedFilesAreShared(t *testing.T) {
 		d, err := s.Create(step.id, step.base)
 		testenv.Must(t, err)
 		for _, name := range []string{"same", "touched"} {
-			if step.base == "" || name == "touched" { // with equal content and length
+			if step.base == "" || name == "touched" {
+				// The second step rewrites "touched" with the same content and length.
 				testenv.Must(t, os.WriteFile(filepath.Join(d.Dir(), name), []byte("x"), 0o644))
 			}
 		}
@@ -57,7 +58,7 @@ func TestImmediateReplacementIsDetected(t *testing.T) {
 		d, err := s.Create(id, base)
 		testenv.Must(t, err)
 		file := filepath.Join(d.Dir(), "f")
-		_ = os.Remove(file) // the first has none
+		_ = os.Remove(file) // the file does not exist in the first tree
 		testenv.Must(t, errors.Join(os.WriteFile(file, []byte(id), 0o644), d.Commit()))
 	}
 	make("base", "")

@@ -21,29 +21,32 @@ import (
 // ImageRequest names a base image.
 type ImageRequest struct {
 	Ref    string
-	Logins *logins.Set // in addition to the machine's own
+	Logins *logins.Set // the job's registry logins, in addition to the machine's own
 	container.Options
 
-	// mayUseTagged lets NAME@DIGEST be the image that was stored for NAME. Builds do without, because the ids of
-	// their steps would depend on what is stored.
+	// mayUseTagged lets a reference NAME@DIGEST use the image that was stored for NAME, if it has
+	// that digest. Builds of specs do not set it, because the ids of their steps would then depend
+	// on which images are stored.
 	mayUseTagged bool
 }
 
 // Base is a stored base image.
 type Base struct {
 	container.Image
-	ID   string // of its tree
+	ID   string // id of the image's tree in the store
 	Name string // NAME@DIGEST
 }
 
-// UseImage fetches an image, unless it is stored.
+// UseImage returns a base image, which it fetches first unless it is already stored.
 func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	defer phase.Begin(ctx, phase.Pulling)()
 	if err := s.Log.WriteNote("(from %s)", r.Ref); err != nil {
 		return Base{}, err
 	}
 	kind := "base"
-	if s.areLoginsLimited { // an image from before the limit may have needed the machine's login
+	if s.areLoginsLimited {
+		// Store these images under separate ids. An image that was fetched before the machine's
+		// logins were limited to some jobs may have needed such a login.
 		kind = "public base"
 	}
 	isPrivate, err := s.fetcher.IsPrivate(ctx, r.Ref, r.Logins, s.Log)
@@ -62,8 +65,10 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	return base, err
 }
 
-// obtainPrivateBase returns an image that jobs without a login do not find. Another login may have fetched it,
-// perhaps before its tag was moved, so the registry must grant this very image to the job.
+// obtainPrivateBase returns an image that needs a login. Such images are stored under ids that jobs
+// without a login never look up. The stored image may have been fetched with another login, perhaps
+// before its tag was moved, so the registry must confirm that this job may access that exact
+// digest.
 func (s *Session) obtainPrivateBase(ctx context.Context, r ImageRequest) (Base, error) {
 	name, _, isPinned := strings.Cut(r.Ref, "@")
 	for {
@@ -84,7 +89,8 @@ func (s *Session) obtainPrivateBase(ctx context.Context, r ImageRequest) (Base, 
 	}
 }
 
-// obtainBase finds or fetches an image among those of a kind.
+// obtainBase finds a stored image or fetches it. kind goes into the image's id, which keeps private
+// and public images apart.
 func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (Base, error) {
 	tag := ComputeID(kind, r.Ref)
 	step, err := s.chooseBase(ctx, tag, r)
@@ -109,14 +115,15 @@ func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (
 	return Base{Image: image, ID: step.ID, Name: name + "@" + image.Digest}, nil
 }
 
-// baseStep makes or finds a base image.
+// baseStep is the step that fetches a base image, or finds it in the store.
 type baseStep struct {
 	Step
-	resolved time.Time // when this build asked the registry for the tag; zero: it did not have to
+	resolved time.Time // when this build resolved the tag at the registry; zero if it did not need to
 }
 
-// chooseBase decides which image a reference resolves to. tag is the id of the first image that was fetched
-// for it. Later images have their digest in their id, so that they share no results.
+// chooseBase decides which image a reference resolves to. tag is the id of the first image that was
+// fetched for the reference. Later images for the same reference have their digest in their id, so
+// that steps on different images share no results.
 func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (baseStep, error) {
 	image := r.Ref
 	id, last := s.lastResolved(tag)
@@ -124,7 +131,8 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (b
 	switch {
 	case strings.Contains(image, "@sha256:"):
 		digest = ""
-	case r.Pull || last.Outdated: // outdated: the newer image has been pruned
+	case r.Pull || last.Outdated:
+		// Outdated means that the tag has moved to a newer image, which has since been pruned.
 		step.resolved = time.Now()
 		var err error
 		if digest, err = s.fetcher.Resolve(ctx, image, r.Logins, s.Log); err != nil {
@@ -147,7 +155,9 @@ func (s *Session) chooseBase(ctx context.Context, tag string, r ImageRequest) (b
 		}
 		known := fmt.Sprintf("%s is %s", image, img.Digest)
 		_, err = fmt.Fprintf(log, "%s (resolved just now)\n", known)
-		return result{Image: img, Tag: tag, log: known + "\n"}, err // later builds do not need the messages about registry outages
+		// Store only this line as the step's log. Later builds do not need the messages about
+		// registry outages.
+		return result{Image: img, Tag: tag, log: known + "\n"}, err
 	}
 	return step, nil
 }
@@ -157,7 +167,8 @@ func (r result) resolvedAt() time.Time { return cmp.Or(r.Resolved, r.Created) }
 // hasTag reports whether a result is an image that a tag points or once pointed to.
 func (r result) hasTag(id, tag string) bool { return id == tag || r.Tag == tag }
 
-// lastResolved returns the kept image that a tag most recently resolved to; "": none is kept.
+// lastResolved returns the stored image that a tag most recently resolved to. id is "" if no image
+// of the tag is stored.
 func (e *Engine) lastResolved(tag string) (id string, last result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -169,7 +180,8 @@ func (e *Engine) lastResolved(tag string) (id string, last result) {
 	return id, last
 }
 
-// findDigest returns the id of a tag's kept image with a digest; "": there is none.
+// findDigest returns the id of the tag's stored image that has the given digest, or "" if there is
+// none.
 func (e *Engine) findDigest(tag, digest string) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -181,15 +193,18 @@ func (e *Engine) findDigest(tag, digest string) string {
 	return ""
 }
 
-// moveTag records that a tag resolved to the image current at the given time, unless the registry has
-// answered more recently. The tag's other images stay until they are pruned.
+// moveTag records that at the time at, the tag resolved to the image with the id current. It does
+// nothing if a later answer of the registry is already recorded. The tag's other images stay until
+// they are pruned.
 func (e *Engine) moveTag(tag, current string, at time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var images []string
 	for id, x := range e.index.entries {
 		if x.hasTag(id, tag) {
-			if x.Resolved.After(at) && x.Resolved.Before(time.Now()) { // else the clock was set back
+			if x.Resolved.After(at) && x.Resolved.Before(time.Now()) {
+				// A recorded time in the future does not count: it means that the clock was set
+				// back.
 				return nil
 			}
 			images = append(images, id)

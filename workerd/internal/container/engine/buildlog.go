@@ -16,7 +16,7 @@ import (
 type Log struct {
 	to       io.Writer
 	atStart  bool
-	tail     *sidelog.Tail     // for hints about a failure
+	tail     *sidelog.Tail     // the last lines, which are searched for the cause of a failure
 	showHint func(line string) // may be nil
 	writeErr error             // first error of the underlying writer
 }
@@ -30,13 +30,13 @@ func (l *Log) Write(p []byte) (int, error) {
 	n, err := l.to.Write(p)
 	if n > 0 {
 		l.atStart = p[n-1] == '\n'
-		_, _ = l.tail.Write(p[:n]) // it never fails
+		_, _ = l.tail.Write(p[:n]) // writing to a Tail never fails
 	}
 	l.writeErr = cmp.Or(l.writeErr, err)
 	return n, err
 }
 
-// WriteNote writes a line of weir's own.
+// WriteNote writes a line from weir itself, as opposed to a command's output.
 func (l *Log) WriteNote(format string, args ...any) error {
 	text := fmt.Sprintf(format, args...) + "\n"
 	if !l.atStart {
@@ -48,7 +48,8 @@ func (l *Log) WriteNote(format string, args ...any) error {
 	return nil
 }
 
-// ReportKilledProcess reports that a process was killed although its command succeeded.
+// ReportKilledProcess writes a note if a command succeeded although one of its processes was killed
+// for lack of memory.
 func (l *Log) ReportKilledProcess(exit container.Exit) error {
 	if exit.Code != 0 || !exit.HadMemoryKill() {
 		return nil

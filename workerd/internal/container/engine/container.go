@@ -27,8 +27,9 @@ type Container struct {
 	draft   container.Draft
 }
 
-// Prepare makes a container. The image is cached, as for a spec, and messages about it go to out. A
-// *jobfault.Failure is the job's fault, such as an image that does not exist.
+// Prepare creates a container. Its image is cached like the base image of an OBuilder spec, and
+// messages about fetching it go to out. A *jobfault.Failure is the job's fault, such as an image
+// that does not exist.
 func (e *Engine) Prepare(ctx context.Context, r ImageRequest, out io.Writer) (_ *Container, err error) {
 	c := &Container{session: e.Begin(out), logins: r.Logins}
 	r.mayUseTagged = true
@@ -53,13 +54,14 @@ func (e *Engine) Prepare(ctx context.Context, r ImageRequest, out io.Writer) (_ 
 // Root returns the container's root directory on the host.
 func (c *Container) Root() string { return c.draft.Dir() }
 
-// Environment returns the image's variables with a command's own, and with defaults for what neither sets.
+// Environment returns a command's environment: the image's variables, overridden by own, plus those
+// defaults that neither sets.
 func (c *Container) Environment(own, defaults []string) []string {
 	return Environment{}.With(c.Env...).With(own...).WithDefaults(defaults)
 }
 
-// FindEntry returns how the image wants to be started. If an earlier release has stored the image without
-// that, the registry is asked once.
+// FindEntry returns the image's entry point and related settings. If an earlier release stored the
+// image without them, FindEntry asks the registry and stores the answer.
 func (c *Container) FindEntry(ctx context.Context) (*container.Entry, error) {
 	if c.Entry != nil {
 		return c.Entry, nil
@@ -83,7 +85,7 @@ func (c *Container) Run(ctx context.Context, command container.Command, out io.W
 	if err != nil {
 		return exit, c.ExplainMismatch(err)
 	}
-	if log.writeErr != nil { // the command was killed because of it
+	if log.writeErr != nil { // The failed write to the log is what killed the command.
 		return exit, fmt.Errorf("write log: %w", log.writeErr)
 	}
 	if exit.Code != 0 {

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// CopyKey finds the result of a copy without reading files.
+// CopyKey identifies the result of a copy step, so that the result can be found without reading the
+// source files.
 type CopyKey struct {
 	Sources string `json:"sources"` // a hash of the sources' fingerprints
 	Target  string `json:"target"`  // a hash of everything else that the result depends on
@@ -17,7 +18,7 @@ type CopyKey struct {
 // repositories or merges.
 const maxCopyKeys = 64
 
-// HasCopyOf reports whether any result is a copy of some sources.
+// HasCopyOf reports whether any result has a CopyKey with the given Sources hash.
 func (e *Engine) HasCopyOf(sources string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -29,7 +30,8 @@ func (e *Engine) HasCopyOf(sources string) bool {
 	return false
 }
 
-// FindCopy returns the result with a key, which stays until the session ends; "": there is none.
+// FindCopy returns the id of the result that has the key, or "" if there is none. The result is not
+// pruned until the session ends.
 func (s *Session) FindCopy(key CopyKey) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

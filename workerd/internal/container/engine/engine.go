@@ -112,5 +112,5 @@ func (e *Engine) Count() int {
 // Store returns the store of the engine's trees and caches.
 func (e *Engine) Store() container.Store { return e.store }
 
-// Sandbox returns what runs the engine's commands.
+// Sandbox returns the sandbox that runs the engine's commands.
 func (e *Engine) Sandbox() container.Sandbox { return e.sandbox }

@@ -26,8 +26,8 @@ func (env Environment) With(variables ...string) Environment {
 	return env
 }
 
-// WithDefaults returns a copy that has the variables and PATH, unless they are set already. The first
-// value of a name wins.
+// WithDefaults returns a copy of env with the given variables and a default PATH added, where they
+// are not set already. The first value of a name wins.
 func (env Environment) WithDefaults(variables []string) Environment {
 	env = slices.Clone(env)
 	for _, v := range slices.Concat(variables, []string{defaultPath}) {

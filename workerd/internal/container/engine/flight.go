@@ -20,15 +20,15 @@ import (
 // flight is an operation in flight, which builds can wait for: a running step, or the removal of a result.
 // Each id has at most one.
 type flight struct {
-	users   int // builds that wait for it; 0: it is being stopped
+	users   int // number of builds that wait for the flight; 0: it is being stopped
 	cancel  context.CancelCauseFunc
 	log     *stepLog
 	done    chan struct{}
-	err     error // once done
+	err     error // the flight's error, set before done is closed
 	pending bool  // not done yet
 
 	inspectors int             // builds that want to read failedTree
-	failedTree container.Draft // what the step has left, if it has failed
+	failedTree container.Draft // the tree that the step left, if the step failed
 }
 
 // errAbandoned stops a step that no build waits for any more.
@@ -130,9 +130,12 @@ func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a step's log: %w", err)
 	}
-	// Only the build that has started the step knows the secrets that its processes may show.
+	// Report process lists only to the build that started the step. Only that build knows the
+	// secrets that must be masked in them.
 	observed := proclist.WithObserver(context.Background(), func(list func() []proclist.Process) { proclist.ReportProcesses(starter, list) })
-	ctx, cancel := context.WithCancelCause(usage.WithMeter(observed, usage.MeterOf(starter))) // builds that only wait for it use nothing
+	// The step's resource usage counts for the build that started it, not for builds that wait for
+	// it.
+	ctx, cancel := context.WithCancelCause(usage.WithMeter(observed, usage.MeterOf(starter)))
 	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
 	e.flights[s.ID] = f
 	e.metrics.misses.Inc()
@@ -163,10 +166,13 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 	return r, e.index.writeResult(s.ID, r)
 }
 
-// withDiskError adds to a step's error that the disk was full, or that the log could not be written.
+// withDiskError adds to a step's error that the disk was full, or that the step's log could not be
+// written. fault is the log's write error, or nil.
 func withDiskError(err, fault error, dir string) error {
 	full := diskspace.Full(dir)
-	if full != "" && diskspace.IsFull(fault) { // the step's own complaint may be missing from its log
+	if full != "" && diskspace.IsFull(fault) {
+		// Mention the log's error too, because the step's own message about the full disk may be
+		// missing from the log.
 		full += "; keep the step's log: " + fault.Error()
 	}
 	var failure *jobfault.Failure
@@ -175,7 +181,8 @@ func withDiskError(err, fault error, dir string) error {
 		return &diskspace.FullError{Dir: dir, Err: &jobfault.Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted, MemoryKill: failure.MemoryKill}}
 	case diskspace.IsFull(err):
 		return &diskspace.FullError{Dir: dir, Err: err}
-	case fault != nil && failure != nil: // the command may have been killed because of that
+	case fault != nil && failure != nil:
+		// The log's write error may be what killed the command, so do not blame the job.
 		return fmt.Errorf("keep the step's log: %w; %v", fault, err)
 	case fault != nil:
 		return errors.Join(err, fmt.Errorf("keep the step's log: %w", fault))
@@ -220,7 +227,7 @@ func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *Lo
 		f.users--
 		last = f.users == 0
 	case f.err == nil:
-		e.index.entries[id].pins-- // it succeeded just now
+		e.index.entries[id].pins-- // the step has just succeeded and pinned the result for us
 	}
 	e.mu.Unlock()
 	if last {
@@ -244,7 +251,8 @@ func (e *Engine) holdFailedTree(f *flight, tree container.Draft) error {
 	return tree.Discard()
 }
 
-// inspectFailedTree calls inspect if a flight has failed. The last build to do so discards the tree.
+// inspectFailedTree calls inspect with the tree of a failed step, if the flight has one. The last
+// build to call it discards the tree.
 func (e *Engine) inspectFailedTree(f *flight, inspect func(dir string)) error {
 	e.mu.Lock()
 	tree := f.failedTree

@@ -28,7 +28,7 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 	if !ok {
 		return nil // there is no built-in test program for this architecture
 	}
-	if err := e.store.Delete(checkBase); err != nil { // a crash may have left it
+	if err := e.store.Delete(checkBase); err != nil { // A crash may have left the tree of an earlier check.
 		return fmt.Errorf("remove the tree of an earlier check: %w", err)
 	}
 	base, err := e.store.Create(checkBase, "")

@@ -32,8 +32,9 @@ var (
 	gvisorSigns  = lazyregexp.New(`function not implemented|enosys`)
 )
 
-// ExplainFailure adds hints to the log of a command that has failed, if its last output points to the worker's
-// isolation or to a missing network. getNetwork says how to give it one.
+// ExplainFailure adds hints to the log of a failed command, if its last output suggests that the
+// worker's isolation or a missing network is the cause. getNetwork is the advice on how to give the
+// command a network.
 func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Exit, getNetwork string) (err error) {
 	if exit.Code == 0 || exit.HadMemoryKill() || exit.DiskFull != "" {
 		return nil
@@ -42,7 +43,8 @@ func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Ex
 	for _, hint := range listIsolationHints(e.Isolation(), c, output) {
 		err = errors.Join(err, log.writeHint("this worker's isolation may be the cause: "+hint))
 	}
-	lacksHistory := strings.Contains(output, "weir: git needs older files") // git then says that it could not fetch them
+	// With missing history, git reports a failed fetch, which would look like a missing network.
+	lacksHistory := strings.Contains(output, "weir: git needs older files")
 	if c.Network == "" && c.Join == nil && !lacksHistory && noNetworkSigns.MatchString(output) {
 		err = errors.Join(err, log.writeHint("the command ran without a network; if it needs one, "+getNetwork))
 	}
@@ -64,7 +66,8 @@ func (l *Log) writeHint(hint string) error {
 	return l.WriteNote("[%s]", hint)
 }
 
-// watchStreams returns streams whose errors are searched for causes too, although they bypass the log. s may be nil.
+// watchStreams returns a copy of s that also writes the command's error output to l.tail. That
+// output bypasses the log, but should still be searched for the cause of a failure. s may be nil.
 func (l *Log) watchStreams(s *supervise.Streams) *supervise.Streams {
 	if s == nil {
 		return nil
@@ -80,7 +83,7 @@ func (l *Log) watchStreams(s *supervise.Streams) *supervise.Streams {
 
 func listIsolationHints(on container.Isolation, c container.Command, output string) (hints []string) {
 	const withoutUserns = "a worker with --isolate-except userns"
-	isRoot := c.User.UID == 0 // others lack these rights on any worker
+	isRoot := c.User.UID == 0 // Some hints are only for root: other users lack these rights on any worker.
 	if on.UserNamespace && highIDSigns.MatchString(output) {
 		hints = append(hints, "its containers have no user or group ids above 65535; use lower ones, tar --no-same-owner, or "+withoutUserns)
 	}

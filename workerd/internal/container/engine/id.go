@@ -12,7 +12,7 @@ import (
 
 // ComputeID hashes everything that a result depends on into its id.
 func ComputeID(kind string, of any) string {
-	text, err := json.Marshal([]any{kind, 1, of}) // 1: the version of what is hashed
+	text, err := json.Marshal([]any{kind, 1, of}) // 1 is the version of the hashed format
 	if err != nil {
 		panic(fmt.Sprintf("engine: hash %T: %v", of, err)) // cannot happen: inputs are only strings and numbers
 	}

@@ -16,18 +16,21 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
-// result describes a kept tree in the index. Its file is written last and removed first.
+// result is the index's record of a stored tree. Its file is written after the tree and the log,
+// and removed before them.
 type result struct {
 	Base    string          `json:"base,omitempty"`
 	Created time.Time       `json:"created"`
 	Image   container.Image `json:"image,omitzero"` // of a base image
 
-	// See chooseBase. Releases up to 0.2.0 wrote none of these.
+	// Tag, Resolved and Outdated track which image a reference resolves to: see chooseBase.
+	// Releases up to 0.2.0 did not write them.
 	Tag      string    `json:"tag,omitempty"`
 	Resolved time.Time `json:"resolved,omitzero"`  // when the tag last resolved to this image; zero: Created
 	Outdated bool      `json:"outdated,omitempty"` // the tag has since resolved to another image
 
-	CopyKeys []CopyKey `json:"copyKeys,omitempty"` // of a copy, oldest first; releases up to 0.2.0 wrote none
+	// keys of a copy step's result, oldest first; releases up to 0.2.0 wrote none
+	CopyKeys []CopyKey `json:"copyKeys,omitempty"`
 
 	log string // replaces the step's log in the cache; "": the whole log is kept
 }
@@ -139,7 +142,7 @@ func (x *index) writeResult(id string, r result) error {
 	if err != nil {
 		return err
 	}
-	if r.log != "" { // current readers keep the old file open
+	if r.log != "" { // Replace the step's log. Its current readers still have the old file open.
 		if err := fsutil.ReplaceFile(x.logPath(id), []byte(r.log)); err != nil {
 			return err
 		}

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// Prune removes up to n results that were last used before a time, the least recently used
-// first. It keeps results that others are based on, or that a build uses. It returns how many
-// it removed.
+// Prune removes up to n results that were last used before the given time, the least recently used
+// first. It keeps results that others are based on, or that a build uses. It returns how many it
+// removed.
 func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error) {
 	for removed := range n {
 		if ctx.Err() != nil {
@@ -41,8 +41,9 @@ func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error
 // pruneBatchSize is how many results are removed between two checks of the disk.
 const pruneBatchSize = 10
 
-// PruneUntil removes results, then caches, until enough returns true. It keeps those that a
-// build uses or has used since a time. It returns how many results it removed.
+// PruneUntil removes results, then caches, until enough returns true. It keeps those that are in
+// use, or were last used at or after the time before. It returns how many results and caches it
+// removed.
 func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time.Time) (removed int, err error) {
 	for !enough() {
 		n, err := e.Prune(ctx, before, pruneBatchSize)

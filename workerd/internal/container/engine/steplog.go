@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	maxStepLog  = 256 << 20 // output kept of a step
-	maxOverflow = 64 << 10  // output kept in memory after the disk failed
+	maxStepLog  = 256 << 20 // most bytes of a step's output that are kept
+	maxOverflow = 64 << 10  // most bytes of output kept in memory after a disk write has failed
 )
 
 // stepLog is the log of a running step. One writer appends; many readers read from the start.
@@ -22,7 +22,7 @@ type stepLog struct {
 	mu       sync.Mutex
 	size     int64
 	fileErr  error  // write error, after which nothing more goes to the file
-	overflow []byte // output since then, which may explain why the command fails
+	overflow []byte // output after fileErr, which may explain why the command fails
 	complete bool
 	changed  chan struct{} // closed at the next change
 	readers  int
@@ -37,8 +37,8 @@ func createLog(path string) (*stepLog, error) {
 	return &stepLog{file: f, changed: make(chan struct{}), readers: 1}, nil
 }
 
-// Write keeps output up to the limit, then adds one line about it. It only fails if the disk
-// has failed and too much output follows.
+// Write appends to the log up to maxStepLog, then adds one line to say that the rest was dropped.
+// It fails only if a write to the disk has failed and more than maxOverflow bytes follow.
 func (l *stepLog) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,7 +20,7 @@ func TestStepLogIsLimited(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "log")
 	l, err := createLog(file)
 	testenv.Must(t, err)
-	l.size = maxStepLog - 5 // as if so much had been written
+	l.size = maxStepLog - 5 // pretend that the log is 5 bytes short of its limit
 	for _, text := range []string{"123", "45789", "89"} {
 		if n, err := l.Write([]byte(text)); n != len(text) || err != nil {
 			t.Errorf("write %q: %d, %v", text, n, err)
@@ -34,7 +34,7 @@ func TestStepLogIsLimited(t *testing.T) {
 	}
 }
 
-// An error of a disk that is not full is never the step's fault, however the step ended.
+// A disk error other than a full disk is never the step's fault, however the step ended.
 func TestDiskErrorIsWorkersFault(t *testing.T) {
 	err := withDiskError(jobfault.Failed("the command exited with code 137"), syscall.EIO, t.TempDir())
 	var failure *jobfault.Failure

@@ -20,14 +20,16 @@ import (
 )
 
 const (
-	maxGrants         = 10_000 // some CI systems make a login for each job
+	maxGrants         = 10_000 // a limit is needed, since some CI systems make a new login for each job
 	maxParallelChecks = 8
 )
 
-// grant is the hash of a login, a repository, and the digest of an image that the login could download from there.
+// grant records that a login could download an image. It is a hash of the login, the repository and
+// the image's digest.
 type grant [sha256.Size]byte
 
-// grantSet remembers grants, since Docker Hub counts each request for a manifest as a pull.
+// grantSet caches successful access checks, since Docker Hub counts each request for a manifest as
+// a pull.
 type grantSet struct {
 	mu     sync.Mutex
 	grants map[grant]bool
@@ -48,8 +50,8 @@ func (s *grantSet) addGrant(g grant) {
 	s.grants[g] = true
 }
 
-// IsPrivate implements container.Fetcher. An image that a mirror or the machine's own credentials
-// give all jobs access to is not private.
+// IsPrivate implements container.Fetcher. An image is not private if all jobs can get it, from a
+// mirror or with the machine's own credentials.
 func (f *Fetcher) IsPrivate(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error) {
 	if _, _, ok := localRef(ref); ok || l == nil {
 		return false, nil
@@ -84,8 +86,8 @@ func (f *Fetcher) hasPrivateLogin(ctx context.Context, repo name.Repository, l *
 	return err == nil && keys != authn.Anonymous, err
 }
 
-// CheckAccess implements container.Fetcher. It downloads the manifest and the configuration, which their
-// digests prove, and the first byte of each layer.
+// CheckAccess implements container.Fetcher. It downloads the manifest and the configuration, which
+// are verified by their digests, and the first byte of each layer.
 func (f *Fetcher) CheckAccess(ctx context.Context, ref, digest string, l *logins.Set, out io.Writer) error {
 	g, err := f.computeGrant(ctx, ref, digest, l)
 	if err != nil || f.granted.hasGrant(g) {
@@ -113,7 +115,7 @@ func checkLayers(ctx context.Context, img v1.Image) error {
 	for _, layer := range manifest.Layers {
 		checks.Go(func() error {
 			d := &download{ctx: ctx, from: pulled.from, digest: layer.Digest, size: layer.Size, sum: sha256.New()}
-			defer func() { _ = d.Close() }() // it never fails
+			defer func() { _ = d.Close() }() // download.Close never fails
 			_, err := io.CopyN(io.Discard, d, min(1, layer.Size))
 			return err
 		})
@@ -121,7 +123,8 @@ func checkLayers(ctx context.Context, img v1.Image) error {
 	return checks.Wait()
 }
 
-// recordDownload spares a login that has just fetched a private image the requests of CheckAccess.
+// recordDownload remembers that a login has just fetched an image, so that CheckAccess need not ask
+// the registry again.
 func (f *Fetcher) recordDownload(ctx context.Context, ref, digest string, l *logins.Set) {
 	if l == nil {
 		return

@@ -38,7 +38,8 @@ type Config struct {
 	RedirectTargets []netip.Prefix
 	// Keychain has the credentials for registries. It may be nil.
 	Keychain authn.Keychain
-	// IsKeychainLimited keeps Keychain from mirrors, and from jobs without logins.Set.HasWorkerLogins.
+	// IsKeychainLimited means that Keychain is used only for jobs with logins.Set.HasWorkerLogins,
+	// and never for mirrors.
 	IsKeychainLimited bool
 	// Outages waits for unavailable registries.
 	Outages outage.Waiter
@@ -197,7 +198,7 @@ func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.S
 		return jobfault.Failed("image %s: %s", ref, none)
 	case errors.Is(err, remote.ErrSchema1):
 		return jobfault.Failed("image %s has the outdated manifest schema 1: push it again with a current Docker", ref)
-	case errors.As(err, &away): // its text has been masked
+	case errors.As(err, &away): // Secrets are already masked in the text of an outage.Error.
 		return fmt.Errorf("fetch image %s: %w", ref, away)
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusNotFound:
 		return jobfault.Failed("image %s does not exist in its registry: check the name and the tag%s", ref, explainLogins(ref, l))

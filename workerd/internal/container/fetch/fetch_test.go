@@ -162,7 +162,8 @@ func TestMirrorGetsNoLogins(t *testing.T) {
 	l, err := logins.Of(map[string][]byte{logins.Secret: enginetest.DockerConfig(mirror, "ann", "hunter2")})
 	testenv.Must(t, err)
 	c := fetch.Config{Mirrors: []fetch.Mirror{{Registry: origin, Host: mirror, Plain: true}}}
-	for from, keys := range map[string]authn.Keychain{"registry": nil, "mirror": keychain{}} { // the machine's own credentials may be used
+	for from, keys := range map[string]authn.Keychain{"registry": nil, "mirror": keychain{}} {
+		// The machine's own credentials may be used for the mirror.
 		c.Keychain = keys
 		img, err := fetch.New(c).Fetch(t.Context(), origin+"/a:v1", l, t.TempDir(), io.Discard)
 		if err != nil || !slices.Equal(img.Env, []string{"FROM=" + from}) {

@@ -133,8 +133,9 @@ func FuzzLayers(f *testing.F) {
 	})
 }
 
-// An opaque mark may follow its layer's own entries in the directory; only those stay, at any depth. A
-// whiteout that names no entry is refused.
+// An opaque whiteout may come after its own layer's entries in the directory. Those entries stay,
+// and the lower layers' entries are removed at any depth. A whiteout that names no entry is
+// refused.
 func TestWhiteouts(t *testing.T) {
 	testenv.NeedRoot(t)
 	below := []fetchtest.Entry{fetchtest.File("a/b/old", "1", 0o644), fetchtest.File("a/c/old", "1", 0o644)}

@@ -67,7 +67,7 @@ type download struct {
 	digest v1.Hash
 	size   int64
 	offset int64         // bytes read so far
-	sum    hash.Hash     // their hash
+	sum    hash.Hash     // hash of the bytes read so far
 	body   io.ReadCloser // of the current request; nil: none
 }
 
@@ -85,7 +85,8 @@ func (d *download) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// readChunk reads more of the layer. The next call handles errors.
+// readChunk reads more of the layer. If a read returns both data and an error, it returns the data
+// and leaves the error to the next call.
 func (d *download) readChunk(p []byte) (int, error) {
 	if d.body == nil {
 		if err := d.requestRemainder(); err != nil {
@@ -99,7 +100,7 @@ func (d *download) readChunk(p []byte) (int, error) {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	_ = d.Close() // it never fails
+	_ = d.Close() // download.Close never fails
 	return 0, d.from.outageError(fmt.Errorf("the connection ended after %d of the %d bytes of a layer: %w", d.offset, d.size, err))
 }
 
@@ -128,7 +129,7 @@ func (d *download) verifyDigest() error {
 
 func (d *download) Close() error {
 	if d.body != nil {
-		_ = d.body.Close() // the bytes read so far are good
+		_ = d.body.Close() // an error here does not affect the bytes already read
 	}
 	d.body = nil
 	return nil
@@ -140,11 +141,12 @@ func (r *registry) blobURL(digest v1.Hash) string {
 	return page.String()
 }
 
-// grantsBlob reports whether the repository sends the first bytes of a kept blob for this login. A status proves
-// nothing: some registries answer HEAD for every blob that they have, and others redirect to a sign-in page.
+// grantsBlob reports whether this login may download a cached blob from the repository. It requests
+// the blob's first bytes and compares them with kept. An HTTP status alone proves nothing: some
+// registries answer HEAD for every blob that they have, and others redirect to a sign-in page.
 func (r *registry) grantsBlob(ctx context.Context, digest v1.Hash, kept io.ReaderAt) bool {
 	want := make([]byte, 4096)
-	n, _ := kept.ReadAt(want, 0) // it may be shorter
+	n, _ := kept.ReadAt(want, 0) // the blob may be shorter than the buffer
 	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, r.blobURL(digest), nil)
 	if err != nil || n == 0 {
 		return false
@@ -180,14 +182,14 @@ func (r *registry) openBlob(ctx context.Context, digest v1.Hash, from, size int6
 		_, err = io.CopyN(io.Discard, answer.Body, from)
 	}
 	if err != nil {
-		_ = answer.Body.Close() // err has the cause
+		_ = answer.Body.Close() // report err, not an error of Close
 		return nil, r.classifyError(err)
 	}
 	return answer.Body, nil
 }
 
-// withoutURL removes the URL from an error. It may contain a signature that gives access to the
-// layer.
+// withoutURL removes the URL from an error, because the URL may contain a signature that gives
+// access to the layer.
 func withoutURL(err error) error {
 	if at, ok := errors.AsType[*url.Error](err); ok {
 		return at.Err

@@ -26,13 +26,16 @@ const partialSuffix = ".partial"
 // maxSharedStall is how long a job waits for another job's download that makes no progress.
 const maxSharedStall = 3 * time.Second
 
-// freeSpacePerLayer is how many times its size must be free for a layer to be kept. Images and jobs come first.
+// freeSpacePerLayer is a factor: a layer is cached only if the disk has this many times the layer's
+// size free. Unpacked images and jobs need the space more.
 const freeSpacePerLayer = 10
 
-// LayerCache keeps downloaded layers, so that images which share one need not download it again.
+// LayerCache keeps downloaded layers, so that a layer which several images share is downloaded only
+// once.
 //
-// A digest is no secret, and anybody can write a manifest that names one. So a layer is kept under the host that
-// sent it, and is used only if that host would send it again, from the job's repository and for the job's login.
+// A digest is no secret, and anybody can write a manifest that names one. So a layer is kept under
+// the host that sent it, and is used only if that host would send it again, from the job's
+// repository and for the job's login.
 type LayerCache struct {
 	dir   string
 	limit int64
@@ -55,7 +58,8 @@ func OpenLayerCache(dir string, limit int64) (*LayerCache, error) {
 	return &LayerCache{dir: dir, limit: limit, busy: map[string]chan struct{}{}}, err
 }
 
-// openLayer returns the kept copy of what d would download, or else d, whose content it then keeps.
+// openLayer returns the cached copy of the layer that d would download. If there is no usable copy,
+// it returns the download, and caches its content if possible.
 func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 	if d.size > c.limit {
 		return d
@@ -75,10 +79,10 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 		case kept == nil:
 			return d
 		case !d.from.grantsBlob(d.ctx, d.digest, kept):
-			_ = kept.Close() // it was only read
-			return d         // which fails with the registry's reason, unless only ranges do not work
+			_ = kept.Close() // the file was only read
+			return d         // The download will fail with the registry's reason, or succeed if only the range request failed.
 		}
-		_ = os.Chtimes(file, time.Time{}, time.Now()) // at worst, it is pruned early
+		_ = os.Chtimes(file, time.Time{}, time.Now()) // if this fails, the layer is only pruned early
 		return kept
 	}
 	if disk, err := fsutil.StatDisk(c.dir); err == nil && d.size > disk.Free/freeSpacePerLayer {
@@ -86,14 +90,15 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 		return d
 	}
 	partial, err := os.OpenFile(file+partialSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil { // the image does not need the copy
+	if err != nil { // The image can be fetched without caching the layer.
 		release()
 		return d
 	}
 	return &keptDownload{download: d, cache: c, file: file, partial: partial, release: release}
 }
 
-// claimFile waits until nobody else downloads to a file. It returns nil if that download stalls or ctx ends.
+// claimFile waits until no other job is downloading to file, and claims the file until release is
+// called. It returns nil if the other download stalls or ctx ends.
 func (c *LayerCache) claimFile(ctx context.Context, file string, log io.Writer) (release func()) {
 	tick := time.Tick(maxSharedStall)
 	for seen := int64(0); ; {
@@ -128,7 +133,8 @@ func (c *LayerCache) claimFile(ctx context.Context, file string, log io.Writer) 
 	}
 }
 
-// openIntact opens a file that has a digest, or returns nil. Files are not synced, so a crash can damage them.
+// openIntact opens a file if its content has the given SHA-256 digest, and otherwise returns nil.
+// Cached files are not synced, so a crash can damage them.
 func openIntact(name, digest string) *os.File {
 	file, err := os.Open(name)
 	if err != nil {
@@ -139,7 +145,7 @@ func openIntact(name, digest string) *os.File {
 		_, err = file.Seek(0, io.SeekStart)
 	}
 	if err != nil || hex.EncodeToString(sum.Sum(nil)) != digest {
-		_ = file.Close() // it was only read
+		_ = file.Close() // the file was only read
 		return nil
 	}
 	return file
@@ -179,7 +185,8 @@ func (k *keptDownload) Close() error {
 	return k.download.Close()
 }
 
-// unpackWithoutCache starts again with an image that did not fit, and gives it the room of all kept layers.
+// unpackWithoutCache retries an image that did not fit on the disk. It empties dir and the layer
+// cache, and unpacks the image again without caching its layers.
 func unpackWithoutCache(ctx context.Context, img resumableImage, dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -192,13 +199,15 @@ func unpackWithoutCache(ctx context.Context, img resumableImage, dir string) err
 	return unpackImage(ctx, img, dir)
 }
 
-// PruneUntil removes layers that were last used before a time, the oldest first, until enough returns true.
+// PruneUntil removes layers that were last used before the given time, the oldest first, until
+// enough returns true.
 func (c *LayerCache) PruneUntil(enough func() bool, before time.Time) error {
 	return c.removeOldest(func(oldest fs.FileInfo, _ int64) bool { return oldest.ModTime().Before(before) && !enough() })
 }
 
-// removeOldest removes the least recently used layer for as long as shouldRemove says so, given the bytes of all.
-// A job that is reading one can finish.
+// removeOldest removes layers, the least recently used first, until shouldRemove returns false.
+// total is the size in bytes of all remaining layers. A job that is reading a removed layer can
+// still finish.
 func (c *LayerCache) removeOldest(shouldRemove func(oldest fs.FileInfo, total int64) bool) error {
 	entries, err := os.ReadDir(c.dir)
 	if err != nil {

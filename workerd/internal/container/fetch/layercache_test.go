@@ -32,7 +32,7 @@ func TestLayerCache(t *testing.T) {
 	size, _ := layers[0].Size()
 	var downloads atomic.Int32
 	var isDenied atomic.Bool
-	var deny atomic.Value // of http.HandlerFunc
+	var deny atomic.Value // holds an http.HandlerFunc
 	watch := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, digest.Hex) {
@@ -49,7 +49,7 @@ func TestLayerCache(t *testing.T) {
 	}
 	first, second := serve(t, "a:v1", img, watch)+"/a:v1", serve(t, "a:v1", img, watch)+"/a:v1"
 	dir := t.TempDir()
-	cache, err := fetch.OpenLayerCache(dir, size) // room for one
+	cache, err := fetch.OpenLayerCache(dir, size) // room for one layer
 	testenv.Must(t, err)
 	f := fetch.New(fetch.Config{Layers: cache})
 	pull := func(ref string) {

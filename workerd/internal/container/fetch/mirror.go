@@ -17,7 +17,7 @@ import (
 
 // Mirror is a mirror of a registry.
 type Mirror struct {
-	Registry string // as in references: docker.io
+	Registry string // the mirrored registry, as image references name it: docker.io
 	Host     string // host or host:port
 	Path     string // "" or /a/b
 	Plain    bool   // http, not https
@@ -25,7 +25,7 @@ type Mirror struct {
 
 // ParseMirror parses REGISTRY=URL.
 func ParseMirror(text string) (Mirror, error) {
-	if strings.Contains(text, "@") { // it may have a password
+	if strings.Contains(text, "@") { // Do not quote text in this error: it may contain a password.
 		return Mirror{}, errors.New("the address of a registry mirror contains a login: remove it, and run docker login for the mirror as the worker's user")
 	}
 	registry, address, _ := strings.Cut(text, "=")
@@ -39,7 +39,7 @@ func ParseMirror(text string) (Mirror, error) {
 	return Mirror{Registry: registry, Host: u.Host, Path: strings.TrimRight(u.Path, "/"), Plain: u.Scheme == "http"}, nil
 }
 
-// route leads to a mirror's repositories: HOST/root/v2/project/REPOSITORY.
+// route says where a mirror keeps its repositories: at HOST/root/v2/project/REPOSITORY.
 type route struct{ root, project string }
 
 // candidateRoutes returns the possible meanings of the mirror's path. Unless it contains /v2, it is either
@@ -90,7 +90,8 @@ func (f *Fetcher) connectMirror(ctx context.Context, m Mirror, route route, ref 
 	return f.connectRegistry(ctx, mirrored, nil, pathPrefixTransport{f.network, mirrored.Context(), route.root}, out)
 }
 
-// pathPrefixTransport sends the requests for a repository to a registry below a path of its server.
+// pathPrefixTransport puts root in front of the path of each request for repo. It is for a registry
+// that lives below a path on its web server.
 type pathPrefixTransport struct {
 	next http.RoundTripper
 	repo name.Repository

@@ -16,7 +16,7 @@ import (
 // platformRank ranks how well this processor runs programs of a platform. 0 means not at all; otherwise, a
 // lower number is better.
 func platformRank(p *v1.Platform) int {
-	if p == nil { // old registries do not name it
+	if p == nil { // Old registries do not name the platform.
 		p = &v1.Platform{OS: "linux", Architecture: "amd64"}
 	}
 	if p.OS != "linux" || p.Architecture != runtime.GOARCH {
@@ -26,7 +26,7 @@ func platformRank(p *v1.Platform) int {
 	case p.Variant == "", p.Variant == "v1" && p.Architecture == "amd64", p.Variant == "v8" && p.Architecture == "arm64":
 		return 1
 	case p.Architecture != "amd64":
-		return 2 // unknown: it may run
+		return 2 // an unknown variant, which may still run
 	}
 	if i := slices.Index(amd64Levels(), p.Variant); i >= 0 {
 		return 2 + i

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// If a busy registry does not say when to try again, the pauses double from the first to the
-// longest.
+// If a busy registry does not say when to try again, the pauses double from initialBackoff up to
+// maxBackoff.
 const (
 	initialBackoff = time.Second
 	maxBackoff     = 5 * time.Minute
@@ -62,8 +62,8 @@ func cloneForRetry(r *http.Request) (*http.Request, error) {
 	return next, err
 }
 
-// retryAfter returns how long an answer asks to wait, in seconds or until a date; 0: it does
-// not say.
+// retryAfter returns how long the Retry-After header asks to wait. The header holds either seconds
+// or a date. It returns 0 if the header is missing or invalid.
 func retryAfter(h http.Header, now time.Time) time.Duration {
 	text := h.Get("Retry-After")
 	if seconds, err := strconv.ParseInt(text, 10, 32); err == nil {

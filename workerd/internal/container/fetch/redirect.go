@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// A registry may redirect to any name, but not to a private IP address other than its own, unless the
-// operator allows that one.
+// A registry may redirect to any host name. It may redirect to a private IP address only if that is
+// its own, or the operator allows the address.
 
 const (
 	maxRedirects   = 10
@@ -36,8 +36,8 @@ func ParseRedirectTargets(texts []string) (targets []netip.Prefix, err error) {
 	return targets, nil
 }
 
-// redirectTransport follows the redirects to allowed addresses itself, because the library's client
-// refuses all private ones and has no setting for that.
+// redirectTransport follows redirects to allowed private addresses itself, because
+// go-containerregistry's client refuses all private addresses and has no setting to change that.
 type redirectTransport struct {
 	next    http.RoundTripper
 	allowed []netip.Prefix
@@ -52,13 +52,15 @@ func (t redirectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		target, err := answer.Location()
 		if err != nil {
-			return answer, nil // the client reports it
+			return answer, nil // the HTTP client reports the bad Location
 		}
 		if host := target.Hostname(); host == first.URL.Hostname() || !t.isAllowed(host) {
-			answer.Header.Set("Location", target.String()) // the client does not know what a relative one refers to
+			// Make the Location absolute. The client has not seen our redirects, so it would
+			// resolve a relative one against the wrong URL.
+			answer.Header.Set("Location", target.String())
 			return answer, nil
 		}
-		_ = answer.Body.Close() // it has nothing of use
+		_ = answer.Body.Close() // a redirect's body is not needed
 		r = r.Clone(r.Context())
 		r.URL, r.Host = target, ""
 		r.Header.Del("Authorization") // the login is only for the registry
@@ -71,8 +73,8 @@ func (t redirectTransport) isAllowed(host string) bool {
 	return err == nil && slices.ContainsFunc(t.allowed, func(p netip.Prefix) bool { return p.Contains(ip.Unmap()) })
 }
 
-// checkRedirect refuses redirects to addresses that only this machine or its network can reach.
-// The library does the same for other requests.
+// checkRedirect refuses redirects to addresses that only this machine or its network can reach. It
+// is for our own requests; go-containerregistry does the same for the requests that it makes.
 func checkRedirect(next *http.Request, before []*http.Request) error {
 	host := next.URL.Hostname()
 	if len(before) >= maxRedirects {
@@ -89,7 +91,8 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// explainRefusedRedirect adds advice to the library's refusal of a redirect, which has no type of its own.
+// explainRefusedRedirect adds advice to go-containerregistry's refusal of a redirect. It matches
+// the error's text, because that error has no type of its own.
 func explainRefusedRedirect(err error) error {
 	if err != nil && strings.Contains(err.Error(), "SSRF protection: redirect") {
 		return fmt.Errorf("%w: %s", withoutURL(err), redirectAdvice)

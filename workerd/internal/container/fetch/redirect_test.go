@@ -42,7 +42,9 @@ func TestRedirectToPrivateAddressMustBeAllowed(t *testing.T) {
 	layer, err := layers[0].Digest()
 	must(err)
 
-	for _, redirected := range []string{"/blobs/", layer.Hex} { // the library fetches the configuration, and weir the layers
+	for _, redirected := range []string{"/blobs/", layer.Hex} {
+		// Test both clients: go-containerregistry fetches the configuration, and weir fetches the
+		// layers.
 		front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if _, _, ok := r.BasicAuth(); !ok {
 				w.Header().Set("WWW-Authenticate", `Basic realm="registry"`)

@@ -48,7 +48,8 @@ func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *lo
 	return r, r.classifyError(err)
 }
 
-// findLogin returns the login for a repository. The library may run a credential helper, which it cannot stop.
+// findLogin returns the login for a repository. The lookup may run a credential helper, which
+// go-containerregistry cannot stop, so findLogin waits for it only for a limited time.
 func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins.Set) (keys authn.Authenticator, err error) {
 	if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
 		return l.Resolve(repo)
@@ -91,7 +92,7 @@ func (r *registry) fetchImage(ctx context.Context) (v1.Image, error) {
 		img, err = found.Image()
 	}
 	if err == nil {
-		_, err = img.ConfigFile() // caches it
+		_, err = img.ConfigFile() // fetch it now; the image caches the configuration
 	}
 	return resumableImage{img, ctx, r}, r.classifyError(err)
 }
@@ -104,10 +105,11 @@ func (r *registry) classifyError(err error) error {
 	var slow net.Error
 	switch {
 	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
-	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests: // only from a mirror: see rateLimitTransport
+	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests:
+		// Only a mirror gets here. For a registry, rateLimitTransport retries such requests.
 	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 	case errors.Is(err, errStalled):
-	case errors.As(err, &slow) && slow.Timeout(): // as in a TLS handshake
+	case errors.As(err, &slow) && slow.Timeout(): // A timeout, for example in a TLS handshake.
 	default:
 		return explainRefusedRedirect(err)
 	}

@@ -127,7 +127,8 @@ func TestMirrorFailureFallsBackToRegistry(t *testing.T) {
 	}
 }
 
-// A registry outage is the worker's failure, not the job's, and only after a wait.
+// A registry outage counts as the worker's failure, not the job's, and is reported only after
+// waiting for the registry.
 func TestRegistryOutage(t *testing.T) {
 	s := httptest.NewServer(http.NotFoundHandler())
 	s.Close()
@@ -144,7 +145,8 @@ func TestRegistryOutage(t *testing.T) {
 func TestRegistryWithoutAHost(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := fetch.Config{Outages: outage.Waiter{Limit: time.Minute}}
-	_, err := fetch.New(c).Fetch(t.Context(), "registry..nowhere/a:v1", nil, t.TempDir(), io.Discard) // no name server is asked for such a name
+	// this name is invalid, so no name server is asked
+	_, err := fetch.New(c).Fetch(t.Context(), "registry..nowhere/a:v1", nil, t.TempDir(), io.Discard)
 	var failure *jobfault.Failure
 	if !errors.As(err, &failure) || !strings.Contains(err.Error(), "host registry..nowhere does not exist") {
 		t.Errorf("%v", err)
@@ -166,7 +168,8 @@ func rateLimit(times int32, header string) func(http.Handler) http.Handler {
 	}
 }
 
-// A busy registry is retried when it asks to be, and the log explains the wait.
+// A busy registry is retried after the time in its Retry-After header, and the log explains the
+// wait.
 func TestTooManyRequests(t *testing.T) {
 	img := fetchtest.Image(t, []string{"A=1"})
 	ref := serve(t, "a:v1", img, rateLimit(2, "1")) + "/a:v1"
@@ -199,7 +202,7 @@ func TestBusyMirror(t *testing.T) {
 	}
 }
 
-// An image from before 2017 is the job's mistake.
+// An image with the outdated manifest schema 1, from before 2017, fails as the job's mistake.
 func TestOldManifest(t *testing.T) {
 	host := serve(t, "a:v1", fetchtest.Image(t, nil), nil)
 	put, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+host+"/v2/a/manifests/old", strings.NewReader(`{"schemaVersion":1}`))
@@ -272,7 +275,7 @@ func TestPlatforms(t *testing.T) {
 	}
 }
 
-// lostNetwork leads to a registry without images. Until a given time, all requests fail.
+// lostNetwork is a transport to a registry without images. Until a given time, all requests fail.
 type lostNetwork struct {
 	until time.Time
 	err   error

@@ -11,7 +11,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
-// defaultStallTimeout is how long a registry may send nothing. A transfer that moves may take any time.
+// defaultStallTimeout is how long a registry may send nothing. There is no time limit on a transfer
+// that makes progress.
 const defaultStallTimeout = 90 * time.Second
 
 var errStalled = errors.New("it sent nothing")
@@ -32,8 +33,8 @@ func (t stallTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer, nil
 }
 
-// stallWatch is the body of an answer. Its timer runs only during a wait for the server, because the reader
-// may be slow.
+// stallWatch wraps a response body to detect stalls. Its timer runs only while Read waits for the
+// server, so that a slow reader does not count as a stall.
 type stallWatch struct {
 	body    io.ReadCloser
 	timeout time.Duration

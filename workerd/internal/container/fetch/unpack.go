@@ -88,8 +88,8 @@ func (r *contextReader) Read(p []byte) (int, error) {
 // unpacker unpacks one layer.
 type unpacker struct {
 	root *inroot.Root
-	made map[string]bool              // entries of this layer and their parents, which an opaque mark keeps
-	dirs map[string]inroot.Attributes // they get their times at the end
+	made map[string]bool              // this layer's entries and their parents, which an opaque whiteout does not remove
+	dirs map[string]inroot.Attributes // directories, whose times are set after the whole layer is unpacked
 }
 
 func (u *unpacker) unpackEntry(h *tar.Header, content io.Reader) error {
@@ -122,7 +122,8 @@ func (u *unpacker) unpackEntry(h *tar.Header, content io.Reader) error {
 func (u *unpacker) createEntry(name string, h *tar.Header, content io.Reader) error {
 	if h.Typeflag != tar.TypeDir {
 		delete(u.dirs, name)
-		if err := u.root.RemoveAll(name); err != nil { // it may be a directory of a lower layer
+		if err := u.root.RemoveAll(name); err != nil {
+			// Remove whatever is at this path: it may be a directory of a lower layer.
 			return err
 		}
 	}
@@ -179,7 +180,8 @@ func headerAttributes(h *tar.Header) inroot.Attributes {
 	a := inroot.Attributes{Mode: h.FileInfo().Mode() & modes, UID: h.Uid, GID: h.Gid, ModTime: h.ModTime}
 	for key, value := range h.PAXRecords {
 		attr, ok := strings.CutPrefix(key, "SCHILY.xattr.")
-		if ok && (attr == "security.capability" || strings.HasPrefix(attr, "user.")) { // overlayfs interprets some of the others
+		if ok && (attr == "security.capability" || strings.HasPrefix(attr, "user.")) {
+			// Keep only these extended attributes, because overlayfs interprets some of the others.
 			if a.Xattrs == nil {
 				a.Xattrs = map[string]string{}
 			}

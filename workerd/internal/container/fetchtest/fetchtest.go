@@ -22,12 +22,12 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container"
 )
 
-// Publish returns a fetcher that finds the image under ref.
+// Publish makes img available, and returns a fetcher that finds it under ref.
 type Publish func(t *testing.T, img v1.Image) (f container.Fetcher, ref string)
 
 // Run tests a fetcher.
 func Run(t *testing.T, publish Publish) {
-	testenv.NeedRoot(t) // to unpack images
+	testenv.NeedRoot(t) // unpacking images needs root
 	t.Run("layers", func(t *testing.T) { testLayers(t, publish) })
 	t.Run("links", func(t *testing.T) { testLinks(t, publish) })
 	t.Run("kinds", func(t *testing.T) { testKinds(t, publish) })

@@ -57,7 +57,8 @@ func (r *Root) openDir(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// Resolve returns the path of a directory in a tree without links, relative to the tree.
+// Resolve resolves the symbolic links in the path of a directory in a tree, and returns the path
+// relative to the tree.
 func Resolve(tree, name string) (string, error) {
 	r, err := Open(tree)
 	if err != nil {
@@ -77,8 +78,8 @@ func Resolve(tree, name string) (string, error) {
 	return filepath.Rel(top, found)
 }
 
-// maxLookups limits how often one path is tried. A try takes microseconds, so all fail only if
-// something renames files without a pause.
+// maxLookups limits how often Openat2 tries one path. A try takes microseconds, so all tries fail
+// only if something renames files without a pause.
 const maxLookups = 10_000
 
 // Openat2 calls openat2(2). The kernel returns EAGAIN if any file on the machine is renamed or
@@ -308,9 +309,9 @@ func setAttributes(host string, a Attributes) error {
 	return setTime(host, a.ModTime)
 }
 
-// IsDispensable reports whether a tree may do without an extended attribute that could not be
-// set. As in Docker, it may if the file system has no such attributes. But a program without its
-// file capabilities would behave differently.
+// IsDispensable reports whether the failure to set an extended attribute can be ignored. As in
+// Docker, it can if the file system does not support such attributes. File capabilities are the
+// exception: a program would behave differently without them.
 func IsDispensable(attribute string, err error) bool {
 	return err == unix.ENOTSUP && attribute != "security.capability"
 }

@@ -101,7 +101,8 @@ func TestEntries(t *testing.T) {
 		if err != nil || info.Mode() != mode {
 			t.Errorf("%s: %v, %v, want %v", name, info.Mode(), err, mode)
 		}
-		if name != "d" && !info.ModTime().Equal(time.Unix(1e9, 5)) { // its entries changed it
+		if name != "d" && !info.ModTime().Equal(time.Unix(1e9, 5)) {
+			// Skip the directory d: creating its entries has changed its time.
 			t.Errorf("%s: time %v", name, info.ModTime())
 		}
 	}
@@ -129,7 +130,8 @@ func TestEntries(t *testing.T) {
 	}
 }
 
-// The kernel refuses to follow ".." while anything on the machine is renamed.
+// Links with ".." are resolved while other files are being renamed, although openat2 then fails
+// with EAGAIN.
 func TestLinksWhileOthersRename(t *testing.T) {
 	root, dir := open(t)
 	if err := os.MkdirAll(filepath.Join(dir, "real/dir"), 0o755); err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
-// Cache is a cache with its scope and name. Each version is a list of directories, the
-// uppermost first. Their meaning is up to the store.
+// Cache is one cache, identified by its scope and name. Each version of it is a list of layer
+// directories, the uppermost first. The container.Store decides what the layers mean.
 type Cache struct {
 	store   *Store
 	dirName string // name of its directory
@@ -86,7 +86,7 @@ func (s *Store) openCache(place string) (*Cache, error) {
 		return nil, err
 	}
 	var last currentVersion
-	if json.Unmarshal(text, &last) == nil { // otherwise it is new or damaged, and starts empty
+	if json.Unmarshal(text, &last) == nil { // If the record is missing or damaged, the cache starts empty.
 		c.version, c.layers = last.Version, last.Layers
 	}
 	return c, c.removeOld()
@@ -108,8 +108,9 @@ func (c *Cache) acquireVersion() (version int, layers []string) {
 	return c.version, layers
 }
 
-// Publish makes work the upper layer of a new version, above the layers below. It does nothing
-// if the newest version is no longer the one that the caller began with.
+// Publish creates a new version of the cache, with the directory work as its top layer above the
+// layers in below. It does nothing and returns false if the newest version is no longer began, the
+// one that the caller started from.
 func (c *Cache) Publish(name string, began int, work string, below []string) (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -191,7 +192,7 @@ func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
 			continue
 		}
 		info, err := os.Stat(filepath.Join(s.root, cachesDir, place, "current"))
-		if err != nil { // it never had a version, so it is empty
+		if err != nil { // The cache never had a version, so it is empty.
 			continue
 		}
 		if info.ModTime().Before(before) {
@@ -202,14 +203,14 @@ func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
 }
 
 func (c *Cache) isBusy() bool {
-	if !c.mu.TryLock() { // its last user is removing old versions
+	if !c.mu.TryLock() { // If the lock is held, the cache's last user is removing old versions.
 		return true
 	}
 	defer c.mu.Unlock()
 	return c.users > 0
 }
 
-// Release releases a cache.
+// Release ends one use of the cache. After the last use, it removes the layers of old versions.
 func (c *Cache) Release() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

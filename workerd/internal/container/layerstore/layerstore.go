@@ -34,17 +34,17 @@ type Store struct {
 	caches map[string]*Cache
 }
 
-// Parts of the directory.
+// Names of the entries in the store's root directory.
 const (
-	treesDir    = "trees"    // by id
-	cachesDir   = "caches"   // by the hashes of their scopes and names
-	workDir     = "work"     // private to drafts; emptied at the start
+	treesDir    = "trees"    // trees, by id
+	cachesDir   = "caches"   // caches, by the hashes of their scopes and names
+	workDir     = "work"     // the drafts' private directories; emptied by Open
 	unsyncedDir = "unsynced" // marks for trees and caches that may not be on the disk yet
 	bootFile    = "boot"     // the id of the boot during which the marks were made
 )
 
-// Open creates and locks a directory, and removes what a crash may have damaged. Earlier
-// processes' mounts below it must be gone.
+// Open creates and locks a store's directory, and removes what a crash may have damaged. Any mounts
+// that earlier processes made below the directory must already be unmounted.
 func Open(root string) (*Store, error) {
 	root, err := filepath.Abs(root)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *Store) Has(id string) bool {
 	return err == nil
 }
 
-// Work creates a private directory.
+// Work creates a new, empty scratch directory in the store.
 func (s *Store) Work() (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,10 +114,10 @@ func (s *Store) makeWorkDir() (string, error) {
 // UseTrash lets Discard delete in the background. Call it before the store is used.
 func (s *Store) UseTrash(b *trash.Bin) { s.trash = b }
 
-// Discard deletes a directory from Work.
+// Discard deletes a directory that Work returned.
 func (s *Store) Discard(dir string) error { return s.trash.Discard(dir) }
 
-// Keep makes a directory the tree id.
+// Keep stores the directory from as the tree with the given id, by renaming it.
 func (s *Store) Keep(id, from string) error {
 	s.publishMu.RLock()
 	defer s.publishMu.RUnlock()
@@ -160,8 +160,9 @@ func (s *Store) Sync() error {
 	return err
 }
 
-// syncFileSystem fails for good once it has failed: the system reports lost writes only once, so the next
-// sync would succeed without them.
+// syncFileSystem syncs the store's file system. After one failure, it always returns that error:
+// the kernel reports lost writes only once, so the next sync would succeed although they are still
+// lost.
 func (s *Store) syncFileSystem() error {
 	s.syncMu.Lock()
 	defer s.syncMu.Unlock()
@@ -171,9 +172,10 @@ func (s *Store) syncFileSystem() error {
 	return s.syncErr
 }
 
-// markUnsynced records that something may not be on the disk yet. On a file system that keeps the order of
-// directory changes, the mark is durable whenever the rename that follows it is. Marks have unique names,
-// so that Sync only removes those that existed when it began.
+// markUnsynced creates a mark file to record that the named tree or cache may not be on the disk
+// yet. On a file system that keeps the order of directory changes, the mark is durable whenever the
+// rename that follows it is. Marks have unique names, so that Sync only removes those that existed
+// when it began.
 func (s *Store) markUnsynced(name string) error {
 	f, err := os.CreateTemp(filepath.Join(s.root, unsyncedDir), name+".*")
 	if err != nil {
@@ -182,7 +184,8 @@ func (s *Store) markUnsynced(name string) error {
 	return f.Close()
 }
 
-// dropUnsynced removes the marked trees and caches if the machine has been restarted since.
+// dropUnsynced removes the trees and caches that are marked as unsynced, if the machine has
+// rebooted since they were marked.
 func (s *Store) dropUnsynced() error {
 	now, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

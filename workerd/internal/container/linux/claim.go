@@ -10,9 +10,10 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// claimDir claims the engine's directory, in which the engine deletes whatever it does not need. Names such
-// as "results" and "store" prove nothing, but every release starts by creating the lock and the sandbox's
-// state.
+// claimDir marks the engine's directory as weir's own, since the engine deletes whatever it does
+// not need there. It recognizes an earlier release's directory by the lock and the sandbox's state,
+// which every release creates first. Common names such as "results" and "store" would prove
+// nothing.
 func claimDir(dir string) error {
 	return misconfig.Path(owndir.Layout{
 		Mode:  0o700,

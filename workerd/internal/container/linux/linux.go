@@ -34,7 +34,8 @@ const (
 	Copy    = "copy"
 )
 
-// maxKeptLayers limits the bytes of downloaded layers, which are kept besides the unpacked images.
+// maxKeptLayers limits the size in bytes of the cache of downloaded layers, which is kept in
+// addition to the unpacked images.
 const maxKeptLayers = 10 << 30
 
 // Config configures an engine.
@@ -45,7 +46,7 @@ type Config struct {
 	Redirects []netip.Prefix // see fetch.Config.RedirectTargets
 	Local     bool           // images may be files of this machine
 	FastSync  bool           // in builds, calls such as fsync do nothing
-	Scoped    bool           // builds have scopes: remove older caches without one
+	Scoped    bool           // builds use cache scopes, so Open removes older caches that have no scope
 	Limits    container.Limits
 	Trash     *trash.Bin // deletes discarded trees in the background; nil: at once
 	Metrics   prometheus.Registerer
@@ -81,7 +82,8 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if e.lock, err = layerstore.Lock(filepath.Join(c.Dir, "lock")); err != nil {
 		return nil, fmt.Errorf("open build engine in %s: %w", c.Dir, err)
 	}
-	// The sandbox comes first: it stops containers that still write to trees that the store will remove.
+	// Open the sandbox before the store. It stops leftover containers, which may still be writing
+	// to trees that the store is about to remove.
 	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits,
 		Program: c.Runtime, Protections: c.Protections}); err != nil {
 		return nil, errors.Join(err, e.lock.Close())
@@ -110,7 +112,8 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	return e, nil
 }
 
-// PruneUntil is that of engine.Engine, but first removes downloaded layers, which no stored image needs.
+// PruneUntil is like engine.Engine.PruneUntil, but first removes downloaded layers, since stored
+// images do not need them.
 func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time.Time) (removed int, err error) {
 	err = e.layers.PruneUntil(enough, before)
 	removed, fault := e.Engine.PruneUntil(ctx, enough, before)
@@ -164,7 +167,7 @@ func resolveStoreKind(kind, dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("open store: %w", err)
 	}
-	if isDamagedKind(string(text)) { // nobody knows how to read the trees
+	if isDamagedKind(string(text)) { // Without the kind, the trees cannot be read, so remove the store.
 		return kind, owndir.RemoveAll(dir)
 	}
 	if kind != Auto && kind != string(text) {

@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// TestMain lets the test binary supervise what it runs.
+// TestMain lets the test binary act as the supervisor of the processes that the tests start.
 func TestMain(m *testing.M) {
 	supervise.Main()
 	os.Exit(m.Run())
@@ -40,7 +40,7 @@ func TestOpen(t *testing.T) {
 	if err := open("zfs"); err == nil || !strings.Contains(err.Error(), "use auto, overlay or copy") {
 		t.Errorf("an unknown kind: %v", err)
 	}
-	for _, kind := range []string{linux.Copy, "", linux.Copy} { // once copies, always copies
+	for _, kind := range []string{linux.Copy, "", linux.Copy} { // A store that was created as a copy store stays one.
 		if err := open(kind); err != nil {
 			t.Errorf("%q: %v", kind, err)
 		}
@@ -83,7 +83,8 @@ func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
 	root := filepath.Join(dir, "store/work/1")
 	testenv.Must(t, os.MkdirAll(filepath.Dir(root), 0o700))
 	testenv.Must(t, os.Rename(enginetest.BusyboxTree(t), root))
-	if err := os.WriteFile(filepath.Join(dir, "lock"), nil, 0o600); err != nil { // as an engine leaves it
+	if err := os.WriteFile(filepath.Join(dir, "lock"), nil, 0o600); err != nil {
+		// Create the lock file that a real engine would have left.
 		t.Fatal(err)
 	}
 	left, err := runc.Open(t.Context(), runc.Config{Dir: filepath.Join(dir, "sandbox")})
@@ -95,7 +96,7 @@ func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
 		defer close(ended)
 		const write = "echo begun; while :; do i=$((i+1)); : > /$i; done"
 		_, err := left.Run(ctx, root, container.Command{Argv: []string{"/bin/sh", "-c", write}, Dir: "/"}, in)
-		_ = in.CloseWithError(err) // it is killed, one way or the other
+		_ = in.CloseWithError(err) // the container is killed, by the cleanup or by the test's end
 	}()
 	defer func() {
 		cancel()

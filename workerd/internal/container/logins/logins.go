@@ -67,7 +67,7 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	s := &Set{}
 	err := json.Unmarshal([]byte(textfile.String(text)), &c)
 	if err == nil {
-		_ = json.Unmarshal([]byte(textfile.String(text)), &s.stores) // they only serve to explain errors
+		_ = json.Unmarshal([]byte(textfile.String(text)), &s.stores) // the store names are only used in error messages
 	}
 	if err == nil && len(c.Auths) == 0 && (s.stores.Default != "" || len(s.stores.ByRegistry) > 0) {
 		return nil, fmt.Errorf("the secret %s has no credentials, because Docker keeps them in a credential store (credsStore or credHelpers): %s", Secret, loginAdvice)
@@ -75,7 +75,7 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	if err == nil && len(c.Auths) > 0 {
 		err = s.loadConfig(c)
 	}
-	if err != nil || len(c.Auths) == 0 { // the error could quote a value
+	if err != nil || len(c.Auths) == 0 { // Leave err out of the message: it could quote a credential.
 		return nil, fmt.Errorf("the secret %s must be a config.json with credentials under auths, as docker login writes it when no credential helper is configured", Secret)
 	}
 	for _, l := range c.Auths {
@@ -84,8 +84,8 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	return s, nil
 }
 
-// WithWorkerLogins returns a set whose job may also use the logins that its worker keeps for some
-// clients, if isAllowed is true.
+// WithWorkerLogins returns s unchanged unless isAllowed is true. Then it returns a copy that also
+// lets the job use the worker's own registry logins, which the worker limits to some clients.
 func (s *Set) WithWorkerLogins(isAllowed bool) *Set {
 	if !isAllowed {
 		return s
@@ -95,13 +95,14 @@ func (s *Set) WithWorkerLogins(isAllowed bool) *Set {
 	return &with
 }
 
-// HasWorkerLogins reports whether the job may use the logins that its worker keeps for some clients.
+// HasWorkerLogins reports whether the job may use the worker's own registry logins where the worker
+// limits them to some clients.
 func (s *Set) HasWorkerLogins() bool { return s != nil && s.hasWorkerLogins }
 
 // hasFile reports whether the job has supplied credentials.
 func (s *Set) hasFile() bool { return s != nil && s.store != nil }
 
-// loadConfig stores a configuration that contains only credentials.
+// loadConfig initializes the set from of, a Docker configuration that contains only credentials.
 func (s *Set) loadConfig(of any) (err error) {
 	if s.config, err = json.Marshal(of); err != nil {
 		return err
@@ -135,7 +136,7 @@ func (s *Set) Config() []byte {
 	return s.config
 }
 
-// Values returns the values that no log may show.
+// Values returns the passwords and tokens that must be masked in logs.
 func (s *Set) Values() [][]byte {
 	if s == nil {
 		return nil

@@ -34,7 +34,7 @@ func TestConfigKeepsOnlyCredentials(t *testing.T) {
 	}
 }
 
-// PowerShell saves files with a byte order mark.
+// A config.json may begin with a byte order mark, as files that PowerShell saves do.
 func TestByteOrderMark(t *testing.T) {
 	if s := mustParse(t, "\ufeff{\"auths\":{\"b\":{\"username\":\"u\",\"password\":\"password2\"}}}"); s.Mask("password2") != "***" {
 		t.Errorf("the configuration is %s", s.Config())

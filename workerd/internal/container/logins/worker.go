@@ -30,9 +30,12 @@ func WorkerDir() string {
 	return filepath.Join(home, ".docker")
 }
 
-// ConfigWithWorkerLogins returns a config.json with the job's credentials and, for other registries, the worker's
-// from dir. A credential helper can take seconds, so it is asked only for Docker Hub and for the registries that isNamed accepts.
-// After an error, which only the operator may see, the result has the credentials that could be read.
+// ConfigWithWorkerLogins returns a config.json with the job's credentials and, for other
+// registries, the worker's credentials from dir. A credential helper can take seconds, so it is
+// asked only for Docker Hub and for the registries that isNamed accepts.
+//
+// If there is an error, the result still has the credentials that could be read. Only the operator
+// may see the error.
 func (s *Set) ConfigWithWorkerLogins(dir string, isNamed func(registry string) bool) ([]byte, error) {
 	file, err := config.Load(dir)
 	if err != nil {
@@ -72,7 +75,8 @@ func (s *Set) ConfigWithWorkerLogins(dir string, isNamed func(registry string) b
 	return text, errors.Join(errs...)
 }
 
-// canonicalKey returns the key under which docker looks for the registry that a key of a config.json names.
+// canonicalKey normalizes a registry's key in a config.json to the key that docker uses to look the
+// registry up.
 func canonicalKey(key string) string {
 	host := credentials.ConvertToHostname(key)
 	if host == name.DefaultRegistry || host == "docker.io" {

@@ -42,8 +42,8 @@ func (d *cacheDraft) Commit() error {
 	return errors.Join(err, d.Discard())
 }
 
-// finalizeLayers returns the layers of the new version: the new one and those below or, if there are
-// many, a merged copy.
+// finalizeLayers unmounts the draft and returns the layers of the cache's new version. These are
+// the new layer and those below it or, from maxCacheLayers on, one merged copy of them all.
 func (d *cacheDraft) finalizeLayers() (layer string, below []string, err error) {
 	if len(d.below) < maxCacheLayers {
 		return d.upper, d.below, d.unmount()

@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// mountFunc is a way to mount the layers lowers, the uppermost first. If writable, they are below a
-// new upper layer; otherwise the mount is read-only.
+// mountFunc mounts an overlay of the layers in lowers, which lists the uppermost first. If writable
+// is set, m.upper becomes a writable layer above them; otherwise the mount is read-only.
 type mountFunc func(m *mount, lowers []string, writable bool) error
 
 // mount is a private directory with a new upper layer and a mount point.
@@ -28,8 +28,8 @@ type mount struct {
 	upper      string
 	merged     string
 	mounted    bool
-	lowers     []string // of a writable mount
-	generation int      // see mountAgain
+	lowers     []string // the lower layers; set only for a writable mount
+	generation int      // number of the current scratch directory; see mountAgain
 }
 
 func (s *Store) prepareMount() (*mount, error) {
@@ -43,7 +43,7 @@ func (s *Store) prepareMount() (*mount, error) {
 			return nil, errors.Join(err, m.cleanUp())
 		}
 	}
-	if err := os.Chmod(m.upper, 0o755); err != nil { // builds see it, whatever the umask
+	if err := os.Chmod(m.upper, 0o755); err != nil { // Builds see this mode, so the umask must not affect it.
 		return nil, errors.Join(err, m.cleanUp())
 	}
 	return m, nil
@@ -93,7 +93,7 @@ func mountWithFsopen(m *mount, lowers []string, writable bool) error {
 	} else {
 		set("upperdir", m.upper)
 		set("workdir", m.scratchDir())
-		set("redirect_dir", "on") // without it, directories of the base cannot be renamed
+		set("redirect_dir", "on") // without this option, directories of the base cannot be renamed
 		if err == nil {
 			// Builds need no fsync, because a crash discards them. Without this, unmounting
 			// would sync the whole disk.
@@ -106,8 +106,8 @@ func mountWithFsopen(m *mount, lowers []string, writable bool) error {
 	return m.attachFilesystem(fsfd, writable)
 }
 
-// copyRootAttributes gives a new layer's root the attributes of the one below, since those of the
-// uppermost layer are visible.
+// copyRootAttributes gives a new layer's root directory the owner and mode of the root of the layer
+// below, since an overlay shows those of its uppermost layer.
 func copyRootAttributes(lower, upper string) error {
 	var stat unix.Stat_t
 	if err := unix.Stat(lower, &stat); err != nil {
@@ -145,8 +145,9 @@ func kernelMessage(fsfd int) string {
 	return " (" + strings.TrimSpace(string(text[2:n])) + ")" // without the prefix "e ", "w " or "i "
 }
 
-// busyTimeout is how long unmount waits for open files to be closed. Each process that the worker starts has
-// copies of the worker's open files until it runs its program.
+// busyTimeout is how long unmount waits for open files to be closed. Files can stay open briefly
+// because each process that the worker starts holds copies of the worker's file descriptors between
+// fork and exec.
 const busyTimeout = 30 * time.Second
 
 func (m *mount) unmount() error {

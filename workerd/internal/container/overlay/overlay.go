@@ -22,8 +22,8 @@ import (
 // MaxLayers is how many layers the kernel allows.
 const MaxLayers = 500
 
-// Store is an open store. A tree is a directory with its layer in fs and the id of its base in
-// base.
+// Store is an open store. Each tree is a directory that holds the tree's layer in the subdirectory
+// "fs", and the id of its base in the file "base".
 type Store struct {
 	*layerstore.Store
 	mountFunc mountFunc // the way to mount that works here
@@ -45,7 +45,7 @@ func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	var why error // the first way has the best error message
+	var why error // keep the first method's error, which is the most informative
 	for _, c := range calls {
 		s := &Store{Store: d, mountFunc: c}
 		if err := s.probeMount(func(string) error { return nil }); err == nil {

@@ -15,11 +15,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 )
 
-// Remap lends the draft in dir to a container with its own ids, and returns the path for the container; "":
-// dir is no mount of this store. Most kernels cannot idmap an overlay, so Remap unmounts it, and mounts
-// the same layers again from an idmapped mount of the store.
+// Remap makes the draft in dir available to a container that has its own range of user ids, and
+// returns the path for the container. It returns "" if dir is not a mount of this store. Most
+// kernels cannot idmap an overlay, so Remap unmounts the draft, and mounts the same layers again
+// from an idmapped mount of the store.
 //
-// Unless restore is nil, the caller must call it after releasing ids, even if Remap fails. Until then, dir is empty.
+// Unless restore is nil, the caller must call it after releasing ids, even if Remap fails. Until
+// then, dir is empty.
 func (s *Store) Remap(dir string, ids *userns.Range) (mapped string, restore func() error, err error) {
 	found, ok := s.drafts.Load(dir)
 	if !ok {
@@ -30,7 +32,8 @@ func (s *Store) Remap(dir string, ids *userns.Range) (mapped string, restore fun
 	if err != nil {
 		return "", nil, err
 	}
-	// The overlay keeps what it needs. The rest of the store is not for the container.
+	// Unmount the idmapped store afterwards. The new overlay keeps its own references to the
+	// layers, and the container must not reach the rest of the store.
 	defer func() { err = errors.Join(err, unix.Unmount(root, unix.MNT_DETACH)) }()
 	if mapped, err = ids.MakeMountPoint(); err != nil {
 		return "", nil, err
@@ -54,7 +57,8 @@ func (s *Store) Remap(dir string, ids *userns.Range) (mapped string, restore fun
 	return mapped, restore, lent.mountAgain(lowers)
 }
 
-// mountAgain mounts layers with a new scratch directory: overlayfs refuses one that a volatile mount has used.
+// mountAgain mounts the layers with a new scratch directory, because overlayfs refuses a work
+// directory that a volatile mount has used.
 func (m *mount) mountAgain(lowers []string) error {
 	m.generation++
 	if err := os.Mkdir(m.scratchDir(), 0o755); err != nil {
@@ -63,13 +67,14 @@ func (m *mount) mountAgain(lowers []string) error {
 	return m.store.mountFunc(m, lowers, true)
 }
 
-// ProbeRemap returns why a store on the file system of the directory scratch could not lend its drafts.
+// ProbeRemap checks that Remap would work for a store on the file system of the directory scratch.
+// It returns the reason if not.
 func ProbeRemap(scratch string) (err error) {
-	dir := filepath.Join(scratch, "remap-probe") // always the same, so that Open cleans up after a crash
+	dir := filepath.Join(scratch, "remap-probe") // a fixed name, so that Open cleans up after a crash
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	s, err := Open(dir)
 	if err != nil {
-		return userns.Probe(dir) // the store will use copies
+		return userns.Probe(dir) // without overlayfs the store uses copies, which need only idmapped mounts
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
 	return s.probeMount(func(merged string) error {

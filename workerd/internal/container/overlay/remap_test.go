@@ -52,7 +52,8 @@ func TestRemapShiftsOwnersAndRestoresThem(t *testing.T) {
 	noMounts(t)
 }
 
-// While the worker starts a process, that process has all the worker's open files for a moment.
+// Commit waits for files that are open only briefly. A process that the worker starts holds all the
+// worker's open files for a moment.
 func TestCommitWaitsForBrieflyOpenFiles(t *testing.T) {
 	testenv.NeedRoot(t)
 	check := func(err error) {

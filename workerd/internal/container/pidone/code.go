@@ -2,7 +2,8 @@
 
 package pidone
 
-// findCode returns the instructions of run, in this program's own text.
+// findCode returns the machine code of the assembly function run, in this program's own text
+// segment.
 func findCode() *[codeSize]byte
 
 func init() { code = findCode() }

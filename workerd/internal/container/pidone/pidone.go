@@ -1,14 +1,16 @@
-// Package pidone makes the program that is process 1 of a container, like that of
-// `docker run --init`. It starts the command, passes signals on to it, reaps orphans, and exits
-// with the command's code, or with 128 and the number of the signal that ended it.
+// Package pidone makes the program that is process 1 of a container, like that of `docker run
+// --init`. It starts the command, passes signals on to it, reaps orphans, and exits with the
+// command's code, or with 128 plus the number of the signal that ended the command.
 //
-// The program is some dozen instructions in run_GOARCH.s, which never run in this process: Program
-// copies them into an executable. It thus needs nothing from the image or the machine, and takes
-// no threads and hardly any memory from the job's limits, as a Go program would.
+// The program is a few dozen instructions in run_GOARCH.s, which never run in this process: Program
+// copies them into an executable. It thus needs nothing from the image or the machine. Unlike a Go
+// program, it takes no threads and hardly any memory from the job's limits.
 //
-// If its input is its controlling terminal, it puts the command's process group into the foreground, as a shell does.
+// If its input is its controlling terminal, it puts the command's process group into the
+// foreground, as a shell does.
 //
-// Its arguments are the command's. Its file descriptor 3 is for ReadFailure, HasStopped and HasLeftovers.
+// Its arguments are the command's. It reports on file descriptor 3: see ReadFailure, HasStopped and
+// HasLeftovers.
 package pidone
 
 import (
@@ -18,35 +20,38 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/tinyelf"
 )
 
-// Addresses in the program. The code comes first, then the file descriptor that process 1 closes, a
-// list of pointers that ends with 0, and the paths that they point to.
+// Memory layout of the program. The code comes first. Then follow the number of the file descriptor
+// that process 1 closes, a list of pointers that ends with 0, and the paths that they point to.
 const (
-	codeSize      = 1152 // at most
+	codeSize      = 1152 // bytes reserved for the code
 	closedAddress = tinyelf.CodeAddress + codeSize
 	pathsAddress  = closedAddress + 8
 )
 
-// HasLeftovers is the byte that a program which awaits leftovers writes to its file descriptor 3 if it still
-// has children when the command has ended. It then exits only when they have.
+// HasLeftovers is the byte that process 1 writes to file descriptor 3 if it still has children when
+// the command has ended. It then exits only when those children have. This happens only if Program
+// was called with awaitsLeftovers.
 const HasLeftovers = 0
 
-// HasStopped is the byte that such a program writes whenever the command has stopped. It is no error number.
+// HasStopped is the byte that process 1 writes to file descriptor 3 whenever the command is
+// suspended, if Program was called with awaitsLeftovers. The value is not a valid errno.
 const HasStopped = 255
 
-// Linger is the signal after which the program only reaps, and no longer exits with the command.
-// Nothing else uses SIGSTKFLT, and it is delivered before a SIGCHLD that is pending too.
+// Linger is the signal that tells process 1 to keep reaping children and not to exit when the
+// command does. It is SIGSTKFLT, which nothing else uses, and which is delivered before a SIGCHLD
+// that is pending too.
 const Linger = 16
 
-// code is set if there is code for this architecture.
+// code is the program's machine code, or nil if this architecture has none.
 var code *[codeSize]byte
 
 // Available reports whether Program works on this architecture.
 func Available() bool { return code != nil }
 
-// Program returns an executable that runs the first of these files that can be run, as execvp does
-// with the directories of PATH. It stops at a file that is not a program.
+// Program returns an executable for process 1. It tries to run each of paths in turn, as execvp
+// does with the directories of PATH, but gives up at a file that is not a program.
 func Program(paths []string, awaitsLeftovers bool) []byte {
-	closed := uint64(3) // it cannot report leftovers then, and does not wait
+	closed := uint64(3) // With descriptor 3 closed, process 1 cannot report leftovers, and does not wait for them.
 	if awaitsLeftovers {
 		closed = math.MaxInt32
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 )
 
-// bootFile has the id of the boot in which the sandbox was last opened. Releases up to 0.4.0 wrote none.
+// bootFile names the file with the id of the boot in which the sandbox was last opened. Releases up
+// to 0.4.0 did not write it.
 const bootFile = "boot"
 
 // removeLeftovers ends the containers of an earlier process, and removes their files.
@@ -29,7 +30,9 @@ func (s *Sandbox) removeLeftovers(ctx context.Context) error {
 		return err
 	}
 	if !bytes.Equal(lastBoot, boot) && os.WriteFile(s.pathTo(bootFile), boot, 0o600) != nil {
-		_ = os.Remove(s.pathTo(bootFile)) // a full disk must not prevent a start; without the file, the runtime is asked
+		// A full disk must not prevent a start. Without the file, the next start assumes no reboot
+		// and asks the runtime to delete leftover containers.
+		_ = os.Remove(s.pathTo(bootFile))
 	}
 	return os.Mkdir(s.pathTo("bundles"), 0o700)
 }
@@ -41,7 +44,7 @@ func (s *Sandbox) removeRuncState(ctx context.Context, hasRebooted bool) error {
 	}
 	program := s.cfg.Program
 	if s.gvisor {
-		program = "runc" // the earlier process had another runtime
+		program = "runc" // this state is from an earlier worker process that used runc
 	}
 	for _, e := range left {
 		dir := filepath.Join(s.pathTo("state"), e.Name())
@@ -50,7 +53,7 @@ func (s *Sandbox) removeRuncState(ctx context.Context, hasRebooted bool) error {
 				return err
 			}
 		} else {
-			_ = s.groups.Remove(filepath.Join("/", s.home, e.Name())) // a container that was only half made may have one
+			_ = s.groups.Remove(filepath.Join("/", s.home, e.Name())) // a half-created container may have a cgroup
 		}
 		if err := os.RemoveAll(dir); err != nil {
 			return err
@@ -59,9 +62,10 @@ func (s *Sandbox) removeRuncState(ctx context.Context, hasRebooted bool) error {
 	return nil
 }
 
-// mayStillRun reports whether the runtime must be asked to delete the container of a state file. After a reboot,
-// the process id in that file may be another program's, and a power cut may have emptied it.
+// mayStillRun reports whether the container of a state file may still be running, so that the
+// runtime must delete it. It is false after a reboot, when the process id in the file may be
+// another program's, and for an invalid file, as a power cut may leave.
 func mayStillRun(stateFile string, hasRebooted bool) bool {
-	text, _ := os.ReadFile(stateFile) // missing: the container was only half made
+	text, _ := os.ReadFile(stateFile) // the file is missing if the container was only half created
 	return !hasRebooted && json.Valid(text)
 }

@@ -18,8 +18,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
-// allowedCapabilities returns root's capabilities in the container. They are Docker's, but on the machine's
-// network without the two that would let a job read its traffic or pose as its services.
+// allowedCapabilities returns root's capabilities in the container, which are Docker's defaults. On
+// the host's network it leaves out the two that would let a job read the host's traffic or pose as
+// its services.
 func (k *instance) allowedCapabilities() []string {
 	all := []string{
 		"CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FSETID", "CAP_FOWNER", "CAP_MKNOD", "CAP_SETGID", "CAP_SETUID",
@@ -38,7 +39,7 @@ const pingGroups = "net.ipv4.ping_group_range"
 func networkSysctls() map[string]string {
 	settings := map[string]string{"net.ipv4.ip_unprivileged_port_start": "0"}
 	if groups, err := os.ReadFile("/proc/self/gid_map"); err != nil || strings.Contains(string(groups), "4294967295") {
-		settings[pingGroups] = "0 2147483647" // invalid in a user namespace
+		settings[pingGroups] = "0 2147483647" // this range would be invalid if the worker ran in a user namespace
 	}
 	for name := range settings {
 		if _, err := os.Stat("/proc/sys/" + strings.ReplaceAll(name, ".", "/")); err != nil {
@@ -101,7 +102,7 @@ func (k *instance) processConfig() *specs.Process {
 		Cwd:          k.Dir,
 		Capabilities: &specs.LinuxCapabilities{Bounding: capabilities, Effective: capabilities, Permitted: capabilities},
 		OOMScoreAdj:  &k.oomScore,
-		Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // core dumps: see package supervise
+		Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // package supervise sets the limit on core dumps
 	}
 }
 
@@ -164,7 +165,7 @@ func (k *instance) resourceConfig() *specs.LinuxResources {
 	if k.Limits.Memory > 0 {
 		r.Memory = &specs.LinuxMemory{Limit: new(k.Limits.Memory)}
 		if k.limitSwap {
-			r.Memory.Swap = r.Memory.Limit // of memory and swap together
+			r.Memory.Swap = r.Memory.Limit // runc's Swap limits memory plus swap, so this allows no swap
 		}
 	}
 	if k.Limits.CPUs > 0 {
@@ -174,8 +175,9 @@ func (k *instance) resourceConfig() *specs.LinuxResources {
 	return r
 }
 
-// canLimitSwap reports whether the kernel can limit memory and swap together. If it cannot, runc before 1.2
-// fails. With cgroup version 2, this can only be seen in an existing group.
+// canLimitSwap reports whether the kernel can limit memory and swap together. If it cannot, runc
+// before 1.2 fails when given a swap limit. With cgroup version 2, only an existing group shows
+// this, so canLimitSwap creates group for a moment.
 func canLimitSwap(f cgroup.Files, group string) bool {
 	const root = "/sys/fs/cgroup"
 	file := filepath.Join(root, "memory/memory.memsw.limit_in_bytes")
@@ -183,7 +185,7 @@ func canLimitSwap(f cgroup.Files, group string) bool {
 		file = filepath.Join(root, group, "memory.swap.max")
 		groups := cgroup.In(f)
 		if err := groups.Limit(group, cgroup.Limits{Memory: 1 << 30}); err != nil {
-			return true // runc reports the problem better
+			return true // runc will report the problem with a better message
 		}
 		defer func() { _ = groups.Remove(group) }() // an empty group does no harm
 	}

@@ -16,21 +16,23 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// addTerminal asks for a terminal in a process's configuration, if its streams have one. They may be nil.
+// addTerminal asks for a terminal in a process's configuration, if the streams s have one. s may be
+// nil.
 func addTerminal(p *specs.Process, s *supervise.Streams) {
 	if s != nil && s.Terminal != nil {
 		p.Terminal, p.ConsoleSize = true, &specs.Box{Height: uint(s.Terminal.Size.Rows), Width: uint(s.Terminal.Size.Columns)}
 	}
 }
 
-// connectStreams gives a call of runc a process's streams, and returns the arguments that runc needs for
-// them. runc makes a terminal inside the container, and sends it to a socket in the bundle with this name.
+// connectStreams attaches a process's streams to the runc call c, and returns the arguments that
+// runc needs for them. If the streams have a terminal, runc creates one inside the container and
+// sends it to a Unix socket. socket is the name of that socket in the bundle.
 func (k *instance) connectStreams(c *supervise.Command, streams supervise.Streams, socket string) (args []string, err error) {
 	c.Streams = &streams
 	if streams.Terminal == nil {
 		return nil, nil
 	}
-	// The path of a socket has at most 107 bytes, so neither side uses that of the bundle.
+	// A socket's path is limited to 107 bytes, so neither we nor runc use the bundle's full path.
 	dir, err := os.Open(k.bundle)
 	if err != nil {
 		return nil, err
@@ -40,13 +42,13 @@ func (k *instance) connectStreams(c *supervise.Command, streams supervise.Stream
 	if streams.TerminalSocket, err = net.ListenUnix("unix", address); err != nil {
 		return nil, fmt.Errorf("make a socket for the terminal: %w", err)
 	}
-	streams.TerminalSocket.SetUnlinkOnClose(false) // it goes with the bundle
+	streams.TerminalSocket.SetUnlinkOnClose(false) // the socket is removed with the bundle
 	c.Dir = k.bundle
 	return []string{"--console-socket", socket}, nil
 }
 
-// heldInput gives no input before the container's program runs. A script without "#!" needs a second
-// container, and the first must not have taken any.
+// heldInput holds back input until the container's program runs. A script without "#!" fails to
+// start and is run again in a second container, so the first container must not consume any input.
 type heldInput struct {
 	io.Reader
 	started, hasLeftovers, ended <-chan struct{}
@@ -86,16 +88,16 @@ func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io
 
 // resumeCommand continues the process group of a command that has stopped.
 func (k *instance) resumeCommand() {
-	pids, _ := k.groups.Processes(k.group) // none: it has ended
+	pids, _ := k.groups.Processes(k.group) // on error, the container has ended
 	for _, pid := range pids {
 		if k.leadsTerminalGroup(pid) {
-			_ = syscall.Kill(-pid, syscall.SIGCONT) // it may just have ended
+			_ = syscall.Kill(-pid, syscall.SIGCONT) // the process may just have ended
 		}
 	}
 }
 
-// leadsTerminalGroup reports whether a process has a terminal, and is what weir has started on it: the leader of its
-// session, or a child of process 1 that leads a process group.
+// leadsTerminalGroup reports whether a process has a terminal and is one that weir started on it.
+// That is the leader of the session, or a child of process 1 that leads a process group.
 func (k *instance) leadsTerminalGroup(pid int) bool {
 	const parent, group, session, terminal = 1, 2, 3, 4
 	fields, own := readStatFields(pid), strconv.Itoa(pid)

@@ -43,7 +43,7 @@ func (k *instance) serveGuests() {
 // filter of system calls.
 type guest struct {
 	*instance
-	dir string // its files, relative to the bundle
+	dir string // directory of the guest's files, relative to the bundle
 }
 
 func (g guest) file(name string) string { return filepath.Join(g.bundle, g.dir, name) }
@@ -51,7 +51,7 @@ func (g guest) file(name string) string { return filepath.Join(g.bundle, g.dir, 
 // runGuest implements container.RunGuest.
 func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (container.Exit, error) {
 	g := guest{instance: k, dir: fmt.Sprint("guest-", k.next.Add(1))}
-	defer func() { _ = os.RemoveAll(g.file("")) }() // or it goes with the bundle
+	defer func() { _ = os.RemoveAll(g.file("")) }() // if this fails, the files are removed with the bundle
 	c, err := g.prepareCommand(wanted)
 	if err != nil {
 		return container.Exit{}, fmt.Errorf("prepare a second process: %w", err)
@@ -59,7 +59,7 @@ func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (contai
 	killCtx, kill := context.WithCancel(context.Background())
 	var hangingUp sync.WaitGroup
 	hangingUp.Go(func() { g.hangUpOnCancel(ctx, wanted.Streams, killCtx.Done()); kill() })
-	status, err := k.runner.Run(killCtx, c, io.Discard) // runc's log has its errors too
+	status, err := k.runner.Run(killCtx, c, io.Discard) // discard runc's own output: its errors are in its log too
 	kill()
 	hangingUp.Wait()
 	if err == nil {
@@ -99,7 +99,7 @@ func (g guest) prepareCommand(wanted supervise.Guest) (c supervise.Command, err 
 	}
 	c = supervise.Command{Env: runcEnv, Dir: "/", View: supervise.View{Network: g.inheritedNetwork()}, Grace: func(error) time.Duration { return 0 }}
 	args, err := g.connectStreams(&c, *wanted.Streams, filepath.Join(g.dir, "terminal"))
-	if g.gvisor { // runsc itself waits for the process
+	if g.gvisor { // Do not detach: runsc itself waits for the process.
 		args = append(args, "--internal-pid-file", g.file("pid"))
 	} else {
 		c.PIDFile = g.file("pid")
@@ -124,13 +124,13 @@ func (g guest) hangUpOnCancel(ctx context.Context, streams *supervise.Streams, e
 	select {
 	case <-ended:
 	case <-time.After(supervise.HangupGrace):
-		if g.gvisor { // whose processes are not the supervisor's
+		if g.gvisor { // The supervisor cannot kill processes inside gVisor, so send SIGKILL here.
 			g.signalGuest(syscall.SIGKILL)
 		}
 	}
 }
 
-// readPID returns 0 if the guest has not started yet.
+// readPID returns the guest's process id, or 0 if the guest has not started yet.
 func (g guest) readPID() int {
 	text, _ := os.ReadFile(g.file("pid"))
 	pid, _ := strconv.Atoi(string(text))
@@ -139,7 +139,7 @@ func (g guest) readPID() int {
 
 func (g guest) signalGuest(signal syscall.Signal) {
 	switch pid := g.readPID(); {
-	case pid <= 1: // it has not started yet
+	case pid <= 1: // The guest has not started yet.
 	case g.gvisor:
 		g.signalGroupInGVisor(pid, signal)
 	default:
@@ -147,8 +147,8 @@ func (g guest) signalGuest(signal syscall.Signal) {
 	}
 }
 
-// isEnding reports whether the container's command has ended, which kills the guests. They may be seen to
-// end before the container does.
+// isEnding reports whether the container's command has ended. That kills the guests, and their end
+// may be noticed before the container's.
 func (k *instance) isEnding() bool {
 	select {
 	case <-k.ended:

@@ -32,7 +32,8 @@ func IsGVisor(program string) bool { return strings.HasPrefix(filepath.Base(prog
 // ErrNoTerminals says why containers have no terminals in gVisor.
 var ErrNoTerminals = errors.New("containers have no terminals with --runtime runsc")
 
-// gvisorState is the directory in which gVisor keeps its containers. runc cannot read them.
+// gvisorState is the directory for the state of gVisor's containers. It is separate from runc's,
+// because runc cannot read gVisor's state.
 const gvisorState = "gvisor"
 
 // findGVisorFlags returns the flags that every container needs with this version of gVisor.
@@ -53,36 +54,39 @@ func findGVisorFlags(ctx context.Context, program string) ([]string, error) {
 	return flags, nil
 }
 
-// runInGVisor is startAndWait for gVisor, whose processes are not the machine's: runsc itself waits for
-// the command.
+// runInGVisor is startAndWait for gVisor. Processes in gVisor are not processes of the host, so
+// runsc itself waits for the command.
 func (k *instance) runInGVisor(ctx context.Context, out io.Writer) (supervise.Exit, error) {
-	// runsc removes a cgroup that it has made, with its count of kills.
+	// Create the cgroup ourselves. If runsc created it, runsc would also remove it, and we would
+	// lose its count of kills.
 	if err := k.groups.Limit(k.group, k.Limits); err != nil {
 		return supervise.Exit{}, err
 	}
-	network := "--network=host" // the sockets of the namespace that the configuration names
+	network := "--network=host" // "host" means the network namespace that the container's configuration names.
 	if k.makesNetwork() {
 		network = "--network=none"
 	}
 	status, err := k.superviseRunc(ctx, out, supervise.Command{},
 		slices.Concat(k.gvisorFlags, []string{network, "--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle})...)
-	// Process 1 has no way to report here.
+	// In gVisor, process 1 cannot report a failed exec, so check whether the program exists.
 	if err == nil && status.Code == 127 && !slices.ContainsFunc(k.programPaths(), func(file string) bool { return k.readHead(file) != nil }) {
 		err = &execError{errno: syscall.ENOENT}
 	}
 	return status, err
 }
 
-// listInGVisor is listProcesses for gVisor, which tells only the names of programs.
+// listInGVisor is listProcesses for gVisor, which reports only the names of programs, without
+// arguments.
 func (k *instance) listInGVisor() []proclist.Process {
 	var table bytes.Buffer
 	c := exec.Command(k.cfg.Program, k.runcArguments("ps", k.id)...)
 	c.Env, c.Stdout = runcEnv, &table
-	_ = outage.RunWithin(context.Background(), outage.AnswerTimeout, c) // then nothing is listed
+	_ = outage.RunWithin(context.Background(), outage.AnswerTimeout, c) // on failure, the list is empty
 	var entries []proclist.Entry
 	for line := range strings.Lines(table.String()) {
 		var e proclist.Entry
-		if _, err := fmt.Sscan(line, new(int), &e.ID, &e.Parent); err == nil && (e.ID != 1 || !pidone.Available()) { // UID PID PPID ... CMD
+		if _, err := fmt.Sscan(line, new(int), &e.ID, &e.Parent); err == nil && (e.ID != 1 || !pidone.Available()) {
+			// The columns are UID PID PPID ... CMD.
 			fields := strings.Fields(line)
 			e.PID, e.Name = e.ID, fields[len(fields)-1]
 			entries = append(entries, e)
@@ -91,7 +95,8 @@ func (k *instance) listInGVisor() []proclist.Process {
 	return proclist.ArrangeAsTree(entries)
 }
 
-// terminateInGVisor is terminateProcesses for gVisor. It waits for the command alone.
+// terminateInGVisor is terminateProcesses for gVisor. It waits only for the command, not for other
+// processes.
 func (k *instance) terminateInGVisor(grace time.Duration, ended <-chan struct{}) {
 	if k.callRunc(context.Background(), "kill", "--all", k.id, "TERM") != nil {
 		return // not started yet, or already ended
@@ -103,19 +108,22 @@ func (k *instance) terminateInGVisor(grace time.Duration, ended <-chan struct{})
 	}
 }
 
-// signalGroupInGVisor signals a process group. runsc signals only one process or all, so the image's shell does it.
-// If that cannot reach the group's leader, as in an image without a shell, only the leader gets the signal.
+// signalGroupInGVisor signals a process group. runsc can signal only one process or all of them, so
+// this runs kill in the image's shell. If that fails, as in an image without a shell, only the
+// group's leader gets the signal.
 func (k *instance) signalGroupInGVisor(leader int, signal syscall.Signal) {
 	user := fmt.Sprintf("%d:%d", k.User.UID, k.User.GID)
 	script := fmt.Sprintf("kill -0 %d && kill -%d -%[1]d", leader, int(signal))
 	err := k.callRunc(context.Background(), "exec", "--user", user, "--cwd", "/", k.id, "/bin/sh", "-c", script)
-	if err != nil || signal == syscall.SIGKILL { // which must not depend on the job's files
-		_ = k.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(leader), k.id, strconv.Itoa(int(signal))) // it may just have ended
+	if err != nil || signal == syscall.SIGKILL {
+		// SIGKILL is always sent directly too, since it must not depend on the job's shell.
+		// the process may just have ended
+		_ = k.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(leader), k.id, strconv.Itoa(int(signal)))
 	}
 }
 
-// removeGVisorState ends the containers that gVisor still has, and removes its files. They may be from an
-// earlier process with another runtime.
+// removeGVisorState deletes gVisor's remaining containers and state files. They may be from an
+// earlier worker process, even if this one uses runc.
 func (s *Sandbox) removeGVisorState(ctx context.Context, hasRebooted bool) error {
 	dir, program := s.pathTo(gvisorState), "runsc"
 	if s.gvisor {
@@ -134,6 +142,6 @@ func (s *Sandbox) removeGVisorState(ctx context.Context, hasRebooted bool) error
 	if err != nil {
 		return err
 	}
-	_ = unix.Unmount(filepath.Join(dir, "null-netns"), unix.MNT_DETACH) // only newer versions mount it
+	_ = unix.Unmount(filepath.Join(dir, "null-netns"), unix.MNT_DETACH) // only newer versions of gVisor mount this
 	return os.RemoveAll(dir)
 }

@@ -86,7 +86,9 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	status, err := k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
 	close(ended)
 	err = errors.Join(err, write.Close())
-	_ = read.SetReadDeadline(time.Now().Add(time.Second)) // the job may have passed the pipe to an outsider
+	// Do not wait long for EOF: the job may have passed the pipe to a process outside the
+	// container.
+	_ = read.SetReadDeadline(time.Now().Add(time.Second))
 	reading.Wait()
 	if isInterrupted {
 		k.Streams.Notice(supervise.InterruptNotice)
@@ -124,7 +126,7 @@ func (k *instance) logFile() string { return filepath.Join(k.bundle, "runc.log")
 
 // execError is the kernel's reason for not running a file.
 type execError struct {
-	file  string // "": none of the files exists, or their interpreters do not
+	file  string // empty if none of the candidate files exists, or their interpreters do not
 	errno syscall.Errno
 }
 

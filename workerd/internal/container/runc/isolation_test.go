@@ -97,7 +97,8 @@ func TestIsolatedContainerRefusesHighIDs(t *testing.T) {
 	}
 }
 
-// A container sees the network that it joins, also in /sys, where lo is down (0x8), but cannot change it.
+// A container sees the network that it joins, but cannot change it. Its /sys shows that network
+// too, in which lo is down (flags 0x8).
 func TestIsolatedContainerJoinsNetwork(t *testing.T) {
 	s := openIsolated(t)
 	root := enginetest.BusyboxTree(t)
@@ -119,7 +120,8 @@ func TestIsolatedContainerJoinsNetwork(t *testing.T) {
 // A worker in a container, or under a hardened unit, has mounts over parts of /proc and /sys.
 func TestIsolatedContainerStartsWhereProcAndSysAreCovered(t *testing.T) {
 	testenv.NeedRoot(t)
-	disktest.Disk(t, 1<<20, func(t *testing.T, cover string) { // for its mount namespace
+	disktest.Disk(t, 1<<20, func(t *testing.T, cover string) {
+		// Disk is used only because it gives the test its own mount namespace.
 		for _, dir := range []string{"/proc/tty", "/sys/class"} {
 			testenv.Must(t, syscall.Mount(cover, dir, "", syscall.MS_BIND, ""))
 		}

@@ -15,14 +15,15 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// awaitsLeftovers reports whether process 1 waits for processes that outlive the command. In gVisor it has
-// no way to report them.
+// awaitsLeftovers reports whether process 1 waits for processes that outlive the command. In gVisor
+// it does not, because it has no way to report them.
 func (k *instance) awaitsLeftovers() bool {
 	return k.Streams != nil && k.Streams.Notice != nil && !k.gvisor
 }
 
-// awaitLeftovers is called when process 1 has begun to wait for leftovers. After their grace period or Ctrl-C, it
-// kills them and returns their names. Process 1 is spared, because it has the command's exit code.
+// awaitLeftovers is called when process 1 has begun to wait for leftovers, the processes that
+// outlive the command. After their grace period or Ctrl-C, it kills them and returns their names.
+// Process 1 is spared, because it has the command's exit code.
 func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string, isInterrupted bool) {
 	close(k.hasLeftovers)
 	graceOver, stop := supervise.StartLeftoverGrace(func() bool { return k.writing.Load() > 0 })
@@ -36,14 +37,14 @@ func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string, isInte
 	}
 	for {
 		first := k.firstProcess()
-		pids, _ := k.groups.Processes(k.group) // none: it has ended
+		pids, _ := k.groups.Processes(k.group) // on error, the container has ended
 		pids = slices.DeleteFunc(pids, func(pid int) bool { return pid == first || first == 0 })
 		if names == nil {
 			names = proclist.ListNames(pids)
 		}
 		k.isStopping.Store(true)
 		for _, pid := range pids {
-			_ = unix.Kill(pid, unix.SIGKILL) // it may just have ended
+			_ = unix.Kill(pid, unix.SIGKILL) // the process may just have ended
 		}
 		select {
 		case <-ended:
@@ -53,7 +54,8 @@ func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string, isInte
 	}
 }
 
-// interruptLeftovers ends the wait for leftovers, and reports whether it had begun.
+// interruptLeftovers ends the wait for processes that outlive the command. It returns false if that
+// wait has not begun.
 func (k *instance) interruptLeftovers() bool {
 	select {
 	case <-k.hasLeftovers:

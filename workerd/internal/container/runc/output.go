@@ -14,7 +14,8 @@ type outputs struct {
 	all    []*output
 }
 
-// watch returns a writer that never fails.
+// watch wraps to in a writer that never returns an error. If a write fails, it stops the container
+// instead.
 func (o *outputs) watch(to io.Writer) io.Writer {
 	w := &output{to: to, cancel: o.cancel}
 	o.all = append(o.all, w)

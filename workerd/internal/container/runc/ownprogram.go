@@ -17,18 +17,21 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// ownProgram also names the file after an upgrade has replaced it.
+// ownProgram is the path of the running executable. It stays valid after an upgrade has replaced
+// the file.
 const ownProgram = "/proc/self/exe"
 
-// ownProgramDir returns the directory that containers with guests share, read-only. It is empty until a guest
-// needs the worker's program. They get a copy, so that no flaw of a runtime lets them change the worker's.
+// ownProgramDir returns the directory that all containers with guests mount read-only. It is empty
+// until a guest needs the worker's program. It then holds a copy, so that no flaw in a runtime lets
+// a container change the worker's real executable.
 func (s *Sandbox) ownProgramDir() string { return filepath.Join(s.pathTo("bundles"), "program") }
 
-// mountOwnProgramDir must be called before the container starts, since gVisor cannot add a mount later.
+// mountOwnProgramDir adds ownProgramDir to the container's mounts. Call it before the container
+// starts, since gVisor cannot add a mount later.
 func (k *instance) mountOwnProgramDir() error {
 	dir := k.ownProgramDir()
 	k.files = append(k.files, mountEntry("bind", dir, path.Dir(container.OwnProgram), "bind", "ro", "rprivate", "nosuid", "nodev"))
-	return errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)) // whatever the umask
+	return errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)) // Chmod overrides the umask
 }
 
 // provideOwnProgram copies the worker's program into ownProgramDir, unless it is there.

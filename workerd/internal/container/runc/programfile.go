@@ -28,7 +28,7 @@ func (k *instance) readHead(file string) []byte {
 		return nil
 	}
 	defer root.Close()
-	head, _ := root.ReadHead(name, 256) // it only serves to explain another error
+	head, _ := root.ReadHead(name, 256) // the content is only used to explain another error
 	return head
 }
 

@@ -49,7 +49,7 @@ type Config struct {
 type Protections struct {
 	UserNamespace bool // each container has user ids of its own
 	Seccomp       bool // Docker's filter of system calls, plus nestingCalls
-	ForbidNesting bool // without nestingCalls
+	ForbidNesting bool // the seccomp filter does not allow nestingCalls
 }
 
 // DefaultPIDs limits the number of a command's processes if nothing else does.
@@ -58,7 +58,7 @@ const DefaultPIDs = 16384
 // Sandbox runs commands.
 type Sandbox struct {
 	cfg       Config
-	prefix    string // of container names, because all containers of the machine share the cgroups
+	prefix    string // of container names; unique to this sandbox, since all containers of the machine share the cgroups
 	secrets   *tmpfsDir
 	runner    *supervise.Runner
 	groups    cgroup.Groups
@@ -82,7 +82,7 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	if _, err := exec.LookPath(c.Program); err != nil {
 		return nil, misconfig.Errorf("set up the container runtime: %w: install the package %s", err, filepath.Base(c.Program))
 	}
-	if strings.Contains(c.Program, "/") { // it runs in another directory
+	if strings.Contains(c.Program, "/") { // Make the path absolute, because the runtime runs in another directory.
 		program, err := filepath.Abs(c.Program)
 		if err != nil {
 			return nil, fmt.Errorf("set up the container runtime: %w", err)
@@ -201,13 +201,13 @@ type instance struct {
 	writing     atomic.Int32 // how many writes to Streams are under way
 	suspensions chan func()  // buffer 1; see supervise.Streams
 
-	hasLeftovers chan struct{} // closed when process 1 waits for them
-	interrupts   chan struct{} // buffer 1; gets a value for Ctrl-C during that wait
+	hasLeftovers chan struct{} // closed when process 1 begins to wait for processes that outlive the command
+	interrupts   chan struct{} // buffer 1; gets a value for Ctrl-C during the wait for leftovers
 
-	isStopping atomic.Bool // set before weir signals its processes, which include the guests
+	isStopping atomic.Bool // set before weir signals the container's processes, including the guests
 
-	ids      *userns.Range  // nil: the machine's
-	restores []func() error // see Remapper
+	ids      *userns.Range  // the container's range of user ids; nil: it uses the host's
+	restores []func() error // restore functions that Remapper returned
 }
 
 func (s *Sandbox) newContainer(root string, c container.Command) *instance {
@@ -259,17 +259,18 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 	exit := container.Exit{Code: exitCode(status), MachineOutOfMemory: kill == pb.MemoryKill_MEMORY_KILL_MACHINE}
 	if kill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT {
 		exit.OutOfMemory = k.Limits.Memory
-		usage.MeterOf(ctx).AddCommand(k.Limits.Memory, 0) // which the samples may have missed
+		// Record the limit as the peak memory use, since sampling may have missed the peak.
+		usage.MeterOf(ctx).AddCommand(k.Limits.Memory, 0)
 	}
 	if err := startError(k.logFile()); err != nil {
-		if k.gvisor && exit.HadMemoryKill() { // its kernel was killed
+		if k.gvisor && exit.HadMemoryKill() { // The out-of-memory kill hit gVisor's own kernel.
 			exit.Code = 128 + int(syscall.SIGKILL)
 			return exit, nil
 		}
 		return container.Exit{}, err
 	}
 	if k.Limits.Memory == 0 {
-		return exit, nil // its group need not count memory
+		return exit, nil // without a memory limit, the cgroup may have no kill counter to read
 	}
 	return exit, unknownKill
 }
@@ -300,7 +301,7 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	}
 	ended := make(chan struct{})
 	killed := make(chan struct{})
-	go func() { // ends with the command
+	go func() { // This goroutine ends when the command does.
 		defer close(killed)
 		select {
 		case <-ctx.Done():
@@ -309,7 +310,8 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 		case <-ended:
 		}
 	}()
-	// The command ends with the container. Only stopContainer ends it, unless this process dies.
+	// The supervised process ends when the container does. Cancelling ctx must not kill it: only
+	// stopContainer stops it, or the death of this process.
 	c.Argv = slices.Concat([]string{program}, k.runcArguments(args...), more, []string{k.id})
 	exit, err := k.runner.Run(context.WithoutCancel(ctx), c, outputs.watch(out))
 	close(ended)
@@ -331,7 +333,7 @@ func (k *instance) removeContainer() error {
 		err = k.callRunc(context.Background(), "delete", "--force", k.id)
 	}
 	if err == nil && k.Limits.Memory > 0 {
-		err = k.groups.Remove(k.group) // which WatchKills may have made, and runc never seen
+		err = k.groups.Remove(k.group) // WatchKills may have created the group without runc ever using it
 	}
 	return errors.Join(err, k.releaseIDs(), os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// TestMain lets the test binary supervise what it runs.
+// TestMain lets the test binary act as the supervisor of the processes that the tests start.
 func TestMain(m *testing.M) {
 	supervise.Main()
 	os.Exit(m.Run())

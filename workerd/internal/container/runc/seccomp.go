@@ -24,11 +24,12 @@ var architectures = map[string][]specs.Arch{
 // syncCalls succeed at once with Config.FastSync. A crash of the machine discards the build anyway.
 var syncCalls = []string{"fsync", "fdatasync", "msync", "sync", "syncfs", "sync_file_range"}
 
-// nestingCalls are what bubblewrap needs beyond Docker's profile. The kernel still refuses to mount
-// anything outside a user namespace that the command has made.
+// nestingCalls are the system calls that bubblewrap needs beyond Docker's profile. Even with them,
+// the kernel refuses to mount anything outside a user namespace that the command has made.
 var nestingCalls = []string{"clone", "unshare", "mount", "umount2", "pivot_root"}
 
-// seccompConfig returns the filter of system calls for a container that is otherwise complete; nil: none.
+// seccompConfig returns the container's filter of system calls, or nil if it needs none. The rest
+// of config must already be filled in.
 func (c Config) seccompConfig(config *specs.Spec) (filter *specs.LinuxSeccomp, err error) {
 	switch {
 	case c.Seccomp:
@@ -59,9 +60,9 @@ func replaceRules(filter *specs.LinuxSeccomp, rule specs.LinuxSyscall) {
 	filter.Syscalls = append(rules, rule)
 }
 
-// ProbeSeccomp returns why the kernel cannot filter system calls.
+// ProbeSeccomp returns an error if the kernel cannot filter system calls.
 func ProbeSeccomp() error {
-	// A kernel that has filters complains about the missing one.
+	// Pass a null filter. A kernel that supports filters answers with EFAULT.
 	if err := unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, 0, 0, 0); !errors.Is(err, unix.EFAULT) {
 		return fmt.Errorf("this kernel has no seccomp filters: %w", err)
 	}

@@ -25,7 +25,7 @@ func mountTmpfs(dir string) (*tmpfsDir, error) {
 	}
 	const flags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 	err := unix.Mount("tmpfs", dir, "tmpfs", flags, "mode=0700,size=64m,noswap")
-	if errors.Is(err, unix.EINVAL) { // before Linux 6.4
+	if errors.Is(err, unix.EINVAL) { // Linux before 6.4 does not know the option noswap.
 		err = unix.Mount("tmpfs", dir, "tmpfs", flags, "mode=0700,size=64m")
 	}
 	if err != nil {

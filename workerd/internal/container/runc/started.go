@@ -25,7 +25,8 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 	if k.OnStart == nil && k.Streams == nil && k.ServeGuests == nil {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a command that is being stopped still gets input
+	// Keep watching after ctx ends, because a command that is being stopped still gets input.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}
@@ -39,7 +40,7 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 			return
 		}
 		k.OnStart(func() []int {
-			pids, _ := k.groups.Processes(k.group) // none: it has ended
+			pids, _ := k.groups.Processes(k.group) // on error, the container has ended
 			return pids
 		})
 	})
@@ -48,7 +49,9 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 
 // isProgramRunning reports whether the kernel has accepted the command's program.
 func (k *instance) isProgramRunning(ctx context.Context) bool {
-	if k.gvisor { // it only lists processes, but one whose exec fails does not last for two calls
+	if k.gvisor {
+		// gVisor can only list processes. Ask twice, because a process whose exec fails does not
+		// last for two calls.
 		wasListed := k.hasCommandInGVisor(ctx)
 		return wasListed && k.hasCommandInGVisor(ctx)
 	}
@@ -56,7 +59,7 @@ func (k *instance) isProgramRunning(ctx context.Context) bool {
 	if first == 0 {
 		return false
 	}
-	pids, _ := k.groups.Processes(k.group) // none: it has ended
+	pids, _ := k.groups.Processes(k.group) // on error, the container has ended
 	return slices.ContainsFunc(pids, func(pid int) bool { return (pid != first || !pidone.Available()) && hasExecuted(pid) })
 }
 

@@ -53,19 +53,20 @@ func (k *instance) passSignal(cause error, grace time.Duration, ended <-chan str
 		if group == 0 {
 			return
 		}
-		_ = unix.Kill(k.firstProcess(), pidone.Linger) // each may just have ended
+		_ = unix.Kill(k.firstProcess(), pidone.Linger) // each of these processes may just have ended
 		_ = unix.Kill(-group, signal)
 		_ = unix.Kill(-group, unix.SIGCONT)
 		k.Streams.ReportSignal()
 	}
 	target.IsHandling = func(signal unix.Signal) bool {
-		pids, _ := k.groups.Processes(k.group) // none: it has ended
+		pids, _ := k.groups.Processes(k.group) // on error, the container has ended
 		return group != 0 && supervise.IsHandlingSignal(group, slices.Contains(pids, group), pids, signal)
 	}
 	return k.Streams.PassSignal(cause, grace, target)
 }
 
-// awaitProcess returns the first pid that find returns, or 0. A program can run before runc has written its pid.
+// awaitProcess polls find until it returns a pid. It returns 0 after two seconds, or when ended is
+// closed. Polling is needed because a program can be running before runc has written its pid file.
 func awaitProcess(find func() int, ended <-chan struct{}) int {
 	timeUp := time.After(2 * time.Second)
 	for {
@@ -85,7 +86,7 @@ func awaitProcess(find func() int, ended <-chan struct{}) int {
 // findCommandGroup returns the process group of the command that weir's process 1 has started; 0: there is none.
 func (k *instance) findCommandGroup() int {
 	first := k.firstProcess()
-	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", first)) // in the order of their arrival
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", first)) // the oldest child is listed first
 	oldest, _, _ := strings.Cut(string(children), " ")
 	pid, err := strconv.Atoi(oldest)
 	if err != nil {
@@ -106,18 +107,18 @@ func (k *instance) listProcesses() []proclist.Process {
 	if first == 0 {
 		return nil // runc is still making the container
 	}
-	pids, _ := k.groups.Processes(k.group) // none: it has ended
+	pids, _ := k.groups.Processes(k.group) // on error, the container has ended
 	return proclist.DescribeProcesses(slices.DeleteFunc(pids, func(pid int) bool { return pid == first && pidone.Available() }))
 }
 
 // exitPollInterval is how often a container that got SIGTERM is checked.
 const exitPollInterval = 50 * time.Millisecond
 
-// terminateProcesses sends SIGTERM to all processes, and waits until none is left or the grace period is
-// over. It does not wait for processes that ignore the signal.
+// terminateProcesses sends SIGTERM to all processes, and waits until none is left or the grace
+// period is over. It does not wait for processes that ignore the signal.
 //
-// Process 1 is first told to stay. Otherwise it would exit with the shell of "deploy; next", and the kernel
-// would kill deploy during its cleanup.
+// Process 1 is first told to linger. Otherwise, for a command such as "deploy; next", it would exit
+// as soon as the shell does, and the kernel would kill deploy during its cleanup.
 func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}) {
 	over := time.After(grace)
 	for told := false; ; told = true {
@@ -135,18 +136,19 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 				continue
 			}
 			left = left || signal == unix.SIGTERM
-			if !told { // later processes may belong to the clean-up
-				_ = unix.Kill(pid, signal) // it may just have ended
+			if !told { // Signal only in the first round: processes that start later may be part of the job's cleanup.
+				_ = unix.Kill(pid, signal) // the process may just have ended
 				if signal == unix.SIGTERM && (k.Streams != nil || k.ServeGuests != nil) {
 					if k.leadsTerminalGroup(pid) {
 						_ = unix.Kill(pid, unix.SIGHUP) // interactive shells catch SIGTERM, and go on
 					}
-					_ = unix.Kill(pid, unix.SIGCONT) // it may be suspended
+					_ = unix.Kill(pid, unix.SIGCONT) // the process may be suspended
 				}
 			} else if k.Streams != nil && k.Streams.Terminal != nil && signal == unix.SIGTERM && isSuspended(pid) {
-				// An editor whose shell has ended cannot restore the terminal from the background.
+				// Hang up the terminal. An editor whose shell has ended is in the background, and
+				// is suspended when it tries to restore the terminal.
 				k.Streams.Terminal.HangUp()
-				_ = unix.Kill(pid, unix.SIGCONT) // if it is faster than the hangup, it stops again
+				_ = unix.Kill(pid, unix.SIGCONT) // if the process resumes before the hangup, it is suspended again
 			}
 		}
 		if !told {
@@ -191,7 +193,9 @@ func stopSignalFor(pid int) unix.Signal {
 		if pidone.Available() {
 			return pidone.Linger
 		}
-		return unix.SIGSTOP // it is the command, and must start nothing while the others clean up
+		// Process 1 is the command itself. Stop it, so that it starts nothing while the others
+		// clean up.
+		return unix.SIGSTOP
 	}
 	return unix.SIGTERM
 }
@@ -216,7 +220,7 @@ func statusField(status, name string) string {
 func (k *instance) killUntilEnded(ended <-chan struct{}) {
 	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for {
-		_ = k.callRunc(context.Background(), "kill", k.id, "KILL") // it is tried again
+		_ = k.callRunc(context.Background(), "kill", k.id, "KILL") // on failure, the loop tries again
 		select {
 		case <-ended:
 			return

@@ -15,12 +15,14 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// Remapper lends directories that the kernel cannot idmap, as an *overlay.Store does.
+// Remapper gives a container with its own user ids access to directories that the kernel cannot
+// idmap. *overlay.Store implements it.
 type Remapper interface {
 	Remap(dir string, ids *userns.Range) (mapped string, restore func() error, err error)
 }
 
-// UseRemapper names the store of the trees that commands run in. Call it before Run.
+// UseRemapper sets the Remapper, which is the store of the trees that commands run in. Call it
+// before Run.
 func (s *Sandbox) UseRemapper(r Remapper) { s.remapper = r }
 
 // Isolation implements container.Isolating.
@@ -29,14 +31,15 @@ func (s *Sandbox) Isolation() container.Isolation {
 	return container.Isolation{UserNamespace: p.UserNamespace, Seccomp: p.Seccomp, ForbidNesting: p.Seccomp && p.ForbidNesting, GVisor: s.gvisor}
 }
 
-// listGroups returns the command's supplementary groups. In a user namespace, a higher one would give no rights:
-// its files belong to nobody.
+// listGroups returns the command's supplementary groups. In a user namespace, it drops ids of
+// userns.Size and above. They would give no rights, since their files appear to belong to nobody.
 func (k *instance) listGroups() []uint32 {
 	return slices.DeleteFunc(slices.Clone(k.Groups), func(gid uint32) bool { return k.cfg.UserNamespace && gid >= userns.Size })
 }
 
-// inheritedNetwork returns the network namespace in which runc starts, so that it need not join it; "": none.
-// For a guest, runc 1.1 enters the user namespace first, and may then join no network that the worker has made.
+// inheritedNetwork returns the network namespace in which runc itself is started, or "" if there is
+// no need. This spares runc from joining the namespace. For a guest, runc 1.1 enters the user
+// namespace first, and is then not allowed to join a network that the worker has made.
 func (k *instance) inheritedNetwork() string {
 	if k.Join == nil || !k.cfg.UserNamespace {
 		return ""
@@ -44,8 +47,8 @@ func (k *instance) inheritedNetwork() string {
 	return k.Join.Path
 }
 
-// addUserNamespace gives the container ids of its own, and replaces its directories and files by mounts for
-// these ids. releaseIDs undoes it, even after a failure.
+// addUserNamespace gives the container its own range of user ids, and replaces its directories and
+// files by mounts that are mapped to those ids. releaseIDs undoes this, even after a failure.
 func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
 	if k.User.UID >= userns.Size || k.User.GID >= userns.Size {
 		return jobfault.Failed("the command cannot run with uid %d and gid %d: this worker's containers have ids up to %d: choose lower ones",

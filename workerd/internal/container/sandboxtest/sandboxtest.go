@@ -22,7 +22,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// Run tests a sandbox, except with the named tests.
+// Run runs the test suite on a sandbox, skipping the tests named in except.
 func Run(t *testing.T, s container.Sandbox, except ...string) {
 	for name, test := range map[string]func(*suite){
 		"process": testProcess, "outputs": testOutputs, "confined": testConfinement, "user": testUser, "network": testNetwork, "secrets": testSecrets, "binds": testBinds,
@@ -92,7 +92,7 @@ func testOutputs(s *suite) {
 // machine.
 func testConfinement(s *suite) {
 	s.wantOutput(shellCommand("echo $PPID; set -- /proc/[0-9]*; [ $# -lt 5 ] && echo few"), "1\nfew\n")
-	s.wantOutput(shellCommand("cut -d: -f3 /proc/self/cgroup | sort -u"), "/\n") // it sees only its own cgroup
+	s.wantOutput(shellCommand("cut -d: -f3 /proc/self/cgroup | sort -u"), "/\n") // the command sees only its own cgroup
 	s.wantOutput(shellCommand("ls / | grep -e lost+found -e boot -e usr; cat /etc/hosts | head -n 1"), "127.0.0.1 localhost builder\n")
 	for _, forbidden := range []string{
 		"mount -t tmpfs none /tmp", "echo 1 > /proc/sys/kernel/panic", "echo x > /dev/init", "echo x > /sys/kernel/profiling",
@@ -104,7 +104,7 @@ func testConfinement(s *suite) {
 	}
 	c := shellCommand("grep -e CapInh -e CapBnd /proc/self/status | tr -d '\t'")
 	s.wantOutput(c, "CapInh:0000000000000000\nCapBnd:00000000a80425fb\n")
-	c.Network = spec.HostNetwork // no raw sockets and low ports there
+	c.Network = spec.HostNetwork // the host's network allows neither raw sockets nor low ports
 	s.wantOutput(c, "CapInh:0000000000000000\nCapBnd:00000000a80401fb\n")
 	s.wantOutput(shellCommand("grep core /proc/self/limits | tr -s ' '"), "Max core file size 1 1 bytes \n")
 }
@@ -262,7 +262,7 @@ func testCancel(s *suite) {
 	if _, err := os.Stat(filepath.Join(s.root, "ran")); err == nil {
 		s.Error("a command ran after its context had ended")
 	}
-	for delay := range 5 { // also while the container is being made
+	for delay := range 5 { // Also cancel while the container is still being created.
 		ctx, stop := context.WithTimeout(s.Context(), time.Duration(delay*20)*time.Millisecond)
 		if _, err := s.sandbox.Run(ctx, s.root, shellCommand(marker), &bytes.Buffer{}); !errors.Is(err, context.DeadlineExceeded) {
 			s.Errorf("stopped after %d ms: %v", delay*20, err)

@@ -43,7 +43,7 @@ func testCaches(s *suite) {
 		s.writeFile(filepath.Join(dir, "b"), "1")
 	})
 	s.updateCache(func(dir string) {
-		s.must(os.Remove(filepath.Join(dir, "a"))) // must not come back
+		s.must(os.Remove(filepath.Join(dir, "a"))) // the file must not reappear in later versions
 		s.writeFile(filepath.Join(dir, "b"), "2")
 		s.must(os.Chmod(dir, 0o700))
 	})
@@ -121,7 +121,7 @@ func testDropCaches(s *suite) {
 	}
 	used, _ := open("a")
 	drop(later.Add(-2*time.Hour), false)
-	drop(later, true) // b
+	drop(later, true) // drops cache b, since a is in use
 	for name, want := range map[string]int{"b": 0, "c": 1} {
 		d, files := open(name)
 		s.must(d.Discard())
@@ -137,8 +137,8 @@ func testDropCaches(s *suite) {
 	drop(later, true)
 }
 
-// testCacheScopes checks that scopes have separate caches, and that caches without a scope can be
-// removed alone.
+// testCacheScopes checks that scopes have separate caches, and that DropUnscoped removes only the
+// caches without a scope.
 func testCacheScopes(s *suite) {
 	scopes := []string{"", "a", "b"}
 	want := func(there map[string]bool) {

@@ -222,7 +222,7 @@ func testDiscard(s *suite) {
 	s.writeFile(filepath.Join(d.Dir(), "f"), "1")
 	busy, err := os.Open(filepath.Join(d.Dir(), "f"))
 	s.must(err)
-	s.must(d.Discard()) // even with an open file
+	s.must(d.Discard()) // Discard works even while a file is open
 	s.must(busy.Close())
 	if _, err := s.store.Open("x"); !errors.Is(err, fs.ErrNotExist) {
 		s.Errorf("a discarded tree opens: %v", err)

@@ -23,7 +23,8 @@ func Copy(from, to string, note func(path, copied string) error) error {
 	return CopyExcept(from, to, nil, note)
 }
 
-// CopyExcept is Copy without the directories for whose paths in the tree skip, which may be nil, returns true.
+// CopyExcept is like Copy, but leaves out each directory for which skip returns true. skip gets the
+// directory's path in the tree, and may be nil.
 func CopyExcept(from, to string, skip func(path string) bool, note func(path, copied string) error) error {
 	c := &copier{from: from, to: to, links: map[inode]string{}, skip: skip, onFile: note}
 	if err := c.copyDir("."); err != nil {
@@ -36,7 +37,7 @@ type inode struct{ dev, ino uint64 }
 
 type copier struct {
 	from, to string
-	links    map[inode]string // copies of files with several names
+	links    map[inode]string // first copy of each file that has several hard links
 	skip     func(path string) bool
 	onFile   func(path, copied string) error
 }
@@ -109,7 +110,7 @@ func (c *copier) copyFile(path, from, to string) error {
 	return c.onFile(path, to)
 }
 
-// copyContent copies a file's bytes, or shares them if the file system can.
+// copyContent copies a file's bytes, or clones them if the file system supports reflinks.
 func copyContent(from, to string) (err error) {
 	in, err := os.OpenFile(from, os.O_RDONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -153,7 +154,7 @@ func copyAttributes(from, to string, kind fs.FileMode) error {
 	return nil
 }
 
-// copyXattrs copies attributes that do not belong to a particular mount.
+// copyXattrs copies extended attributes, except those that overlayfs uses for itself.
 func copyXattrs(from, to string) error {
 	size, err := unix.Llistxattr(from, nil)
 	if err != nil || size == 0 {

@@ -20,7 +20,8 @@ func Copy(from, to string, note func(path, copied string) error) error {
 	return CopyExcept(from, to, nil, note)
 }
 
-// CopyExcept is Copy without the directories for whose paths in the tree skip, which may be nil, returns true.
+// CopyExcept is like Copy, but leaves out each directory for which skip returns true. skip gets the
+// directory's path in the tree, and may be nil.
 func CopyExcept(from, to string, skip func(path string) bool, note func(path, copied string) error) error {
 	if err := copyDir(from, to, ".", skip, note); err != nil {
 		return fmt.Errorf("copy tree: %w", err)

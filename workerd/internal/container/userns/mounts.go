@@ -45,8 +45,9 @@ func (r *Range) MapDir(dir string) (string, error) {
 	return target, err
 }
 
-// GiveFile gives a file to the container's user of the same id, and returns a path at which the
-// container can reach it. Unlike MapDir it works on every file system.
+// GiveFile changes a file's owner to the host id that stands for the same user in the container,
+// and returns a path at which the container can reach the file. Unlike MapDir it works on every
+// file system.
 func (r *Range) GiveFile(file string) (string, error) {
 	var stat unix.Stat_t
 	if err := unix.Stat(file, &stat); err != nil {
@@ -59,8 +60,8 @@ func (r *Range) GiveFile(file string) (string, error) {
 	return target, bindMount(file, target, unix.MountAttr{})
 }
 
-// bindMount mounts source at target. It clears the restrictions of source's mount, because the runtime
-// sets its own, and cannot clear any in a user namespace.
+// bindMount mounts source at target, and clears the flags nosuid, nodev and noexec. The runtime
+// sets the flags that it wants, but cannot clear any from inside a user namespace.
 func bindMount(source, target string, attr unix.MountAttr) error {
 	fd, err := unix.OpenTree(unix.AT_FDCWD, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err == nil {
@@ -80,9 +81,10 @@ func bindMount(source, target string, attr unix.MountAttr) error {
 // dataOnly are the flags of a mount without programs or devices.
 const dataOnly = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 
-// AllowProcAndSys lets the runtime mount /proc and /sys for the container. In a user namespace, the kernel
-// allows that only while it has an instance of each with nothing mounted over its parts, which a worker in a
-// container or a hardened unit lacks. The container never sees the instances that this makes.
+// AllowProcAndSys lets the runtime mount /proc and /sys for the container. In a user namespace, the
+// kernel allows that only if each is already mounted somewhere with nothing mounted over its parts.
+// A worker in a container or a hardened systemd unit has no such mounts, so this function makes
+// them. The container never sees them.
 func (r *Range) AllowProcAndSys() error {
 	target, err := r.MakeMountPoint()
 	if err != nil {
@@ -95,8 +97,9 @@ func (r *Range) AllowProcAndSys() error {
 	return err
 }
 
-// MountSysfs returns the path of a read-only /sys for the network namespace in a file; "": this
-// process's. A container can only mount /sys itself if its user namespace owns its network.
+// MountSysfs mounts a read-only /sys and returns its path. It shows the network namespace whose
+// file is network or, if that is "", this process's. A container can mount /sys itself only if its
+// user namespace owns its network.
 func (r *Range) MountSysfs(network string) (string, error) {
 	target, err := r.MakeMountPoint()
 	if err != nil {
@@ -114,7 +117,7 @@ func (r *Range) MountSysfs(network string) (string, error) {
 	return target, nil
 }
 
-// runInNetwork calls do in a thread that is in the network namespace in a file.
+// runInNetwork calls do on a thread that has joined the network namespace that file refers to.
 func runInNetwork(file string, do func() error) error {
 	network, err := os.Open(file)
 	if err != nil {
@@ -123,7 +126,7 @@ func runInNetwork(file string, do func() error) error {
 	defer network.Close()
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // if it stays locked, the thread ends with this function
+		runtime.LockOSThread() // if the thread cannot switch back, it stays locked and ends with this goroutine
 		home, err := os.Open("/proc/thread-self/ns/net")
 		if err != nil {
 			done <- err
@@ -133,7 +136,8 @@ func runInNetwork(file string, do func() error) error {
 			err = do()
 		}
 		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
-			runtime.UnlockOSThread() // the end of a thread would signal the children that it has started
+			// Keep the thread alive: its end would signal the child processes that it has started.
+			runtime.UnlockOSThread()
 		}
 		done <- errors.Join(err, home.Close())
 	}()
@@ -153,9 +157,10 @@ func mappingNamespace(first uint32) (*os.File, error) {
 	if f := mappingNamespaces.byFirst[first]; f != nil {
 		return f, nil
 	}
-	// overlayfs makes its own files as the machine's root. Without a spare id for that, it is read-only.
+	// Map one extra id to the host's root. overlayfs creates its own files as that user, and would
+	// be read-only without the mapping.
 	ids := []syscall.SysProcIDMap{{ContainerID: 0, HostID: int(first), Size: Size}, {ContainerID: Size, HostID: 0, Size: 1}}
-	runtime.LockOSThread() // a tracer is a thread
+	runtime.LockOSThread() // ptrace ties the child to the thread that started it
 	defer runtime.UnlockOSThread()
 	// With Ptrace, the process stops before its first instruction.
 	p, err := os.StartProcess("/proc/self/exe", []string{"weir-userns"}, &os.ProcAttr{Env: []string{}, Sys: &syscall.SysProcAttr{
@@ -174,9 +179,10 @@ func mappingNamespace(first uint32) (*os.File, error) {
 	return f, err
 }
 
-// killAndReap ends a traced process, for which Wait also reports stops.
+// killAndReap kills a traced process and reaps it. It loops because wait4 also reports the stops of
+// a traced process.
 func killAndReap(p *os.Process) {
-	_ = p.Kill() // it is ours, and not yet reaped
+	_ = p.Kill() // safe: the process is our child, and not yet reaped
 	for {
 		var status unix.WaitStatus
 		if _, err := unix.Wait4(p.Pid, &status, 0, nil); !errors.Is(err, unix.EINTR) && (err != nil || !status.Stopped()) {
@@ -186,7 +192,7 @@ func killAndReap(p *os.Process) {
 	_ = p.Release()
 }
 
-// Probe returns why containers cannot see a directory through an idmapped mount.
+// Probe returns an error if containers cannot use dir through an idmapped mount.
 func Probe(dir string) error {
 	r, err := Claim()
 	if err != nil {

@@ -24,17 +24,17 @@ const (
 	ranges  = 2000
 )
 
-// runDir has a lock file for each range, and a directory while it is in use. It is outside the state
-// directory because a container's root user must be able to walk to its mounts.
+// runDir holds a lock file for each range, and a directory for each range in use. It is outside the
+// worker's state directory because a container's root user must be able to reach the mounts in it.
 const runDir = "/run/weir-containers"
 
-// Range is the ids of one container, with a place for its mounts.
+// Range is the range of user ids of one container, with a directory for the container's mounts.
 type Range struct {
 	First uint32 // the machine's id for the container's root user and group
 
 	lock    *os.File
 	dir     string // a tmpfs, so that one call unmounts everything
-	entries int    // in dir
+	entries int    // number of entries made in dir
 }
 
 // Claim takes a range that no other container of the machine has.
@@ -72,7 +72,7 @@ func tryLock(number int) (*Range, error) {
 }
 
 func (r *Range) mountDir() error {
-	if err := r.removeDir(); err != nil { // a killed process may have left it
+	if err := r.removeDir(); err != nil { // A killed process may have left the directory behind.
 		return err
 	}
 	if err := os.Mkdir(r.dir, 0o700); err != nil {
@@ -80,7 +80,7 @@ func (r *Range) mountDir() error {
 	}
 	options := fmt.Sprintf("size=64k,mode=0710,gid=%d", r.First)
 	err := unix.Mount("weir", r.dir, "tmpfs", dataOnly, options)
-	if err == nil { // other mount namespaces need no copies of what follows
+	if err == nil { // Make the mount private, so that later mounts below it do not propagate to other mount namespaces.
 		err = unix.Mount("", r.dir, "", unix.MS_PRIVATE, "")
 	}
 	if err != nil {
