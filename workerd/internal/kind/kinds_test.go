@@ -40,8 +40,8 @@ func TestMain(m *testing.M) {
 var kinds = map[string]struct {
 	open       func(*testing.T, jobdir.Settings, *supervise.Runner) executor.Executor
 	newJob     func(script, dir string) *pb.JobSpec
-	hasDir     bool // it takes --dir
-	knowsItsID bool // in a build step, that would defeat the cache
+	hasDir     bool // the kind supports --dir
+	knowsItsID bool // the job sees its id; not in a build step, where that would defeat the cache
 }{
 	"command": {
 		open: func(t *testing.T, s jobdir.Settings, r *supervise.Runner) executor.Executor { return openHost(t, s, r) },

@@ -42,15 +42,17 @@ func benchmarkTrue(b *testing.B, l cgroup.Limits) {
 	}
 }
 
-// BenchmarkRecordOfSources runs true in a checkout of 19,000 files, with a warm cache and without one in
-// turn. It reports the ratio of their medians, which should be at most 1.15.
+// BenchmarkRecordOfSources runs the command true in a checkout of 19,000 files, alternately with a
+// warm cache and without a cache. It reports the ratio of the median times, which should be at most
+// 1.15.
 func BenchmarkRecordOfSources(b *testing.B) {
 	var names []string
 	for i := range 19000 {
 		names = append(names, fmt.Sprintf("src/part%d/dir%d/file%d.c", i%20, i%1000, i))
 	}
 	_, url, commit := serveProject(b, names...)
-	r, bin := &supervise.Runner{Mode: supervise.Subreaper}, trash.New(100, 0, hclog.NewNullLogger()) // results do not wait for deletions
+	// with a trash bin, results do not wait for deletions
+	r, bin := &supervise.Runner{Mode: supervise.Subreaper}, trash.New(100, 0, hclog.NewNullLogger())
 	b.Cleanup(r.Close)
 	w := new(files.Cluster).NewWorker(b, newExecutor(b, r, func(c *Config) { c.Trash = bin }), b.TempDir())
 	measure := func(text string, caches ...string) time.Duration {

@@ -38,7 +38,8 @@ func (f *cacheFixture) newWorker() *files.Worker { return f.NewWorker(f.T, f.exe
 const copySources = `built=; for s in *.src; do [ -e $out/$s -a ! $s -nt $out/$s ] || { cp $s $out/; built="$built$s "; }; done
 	echo "built [$built] into $(cat $out/*.src | xargs)"`
 
-// build returns a job that builds sources with these contents, which are a.src, b.src and so on, into its first cache.
+// build returns a job that builds sources into its first cache. Each word of contents is the
+// content of one source: a.src, b.src and so on.
 func (f *cacheFixture) build(contents, then string, caches ...string) *pb.JobSpec {
 	sources := map[string]string{}
 	for i, content := range strings.Fields(contents) {
@@ -258,7 +259,7 @@ func TestCachesArriveAsASet(t *testing.T) {
 	count := withCaches("echo has $(cat a/n b/n | wc -l); echo >>a/n; echo >>b/n", "a", "b")
 	w.Run(count)
 	f.newWorker().Run(count).Want(files.Succeeded, "", "has 2")
-	f.ForgetCaches("b") // as if it were still on its way
+	f.ForgetCaches("b") // as if the saved cache b had not arrived yet
 	f.newWorker().Run(count).Want(files.Succeeded, "", "the versions of a and b are from different builds", "has 0")
 }
 
@@ -300,10 +301,10 @@ func TestEmptyStartDoesNotReplaceSavedCache(t *testing.T) {
 
 func TestCacheOfRelease030IsUsedUntilAJobFails(t *testing.T) {
 	f, w := newCacheFixture(t)
-	w.Run(script("true")) // whose lease the old cache has
+	w.Run(script("true")) // the old cache below gets this job's lease
 	f.SaveCache(t, runtime.GOOS+"/"+runtime.GOARCH+" host ./build of app", 1, map[string]string{"a.src": "old", "z.src": "kept"})
 	idle := f.build("1", "", "build")
-	idle.GetCommand().Argv[2] = "true" // which does not show that the cache works
+	idle.GetCommand().Argv[2] = "true" // a job that builds nothing does not show that the cache works
 	w.Run(idle)
 	w.Run(f.build("1", "false", "build")).Want(files.Failed, "", "so all count as changed", "built [a.src ] into 1 kept")
 	w.Run(f.build("1", "false", "build")).Want(files.Failed, "", "starts empty")

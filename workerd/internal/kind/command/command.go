@@ -28,9 +28,9 @@ type Config struct {
 	Runner          *supervise.Runner
 	Grace           time.Duration // between SIGTERM and SIGKILL; 0: supervise.DefaultGrace
 	Paths           Paths         // "": HostPaths
-	// Isolation needs a runner with namespaces, and for its ids a JobUser.
+	// Isolation needs a runner with namespaces. Isolation.UIDs also needs a JobUser.
 	Isolation Isolation
-	// Networks needs a runner with namespaces, unless it is unavailable.
+	// Networks needs a runner with namespaces, unless Networks.Unavailable is set.
 	Networks     privatenet.Policy
 	WhyNoSecrets error // why Secrets is nil
 	// Limits apply to each job, all its processes together. If cgroups cannot be used, New
@@ -47,7 +47,7 @@ type Executor struct {
 
 	networks  privatenet.Policy
 	isolation Isolation
-	uids      *uidPool // nil: all jobs run as user
+	uids      *uidPool // nil: all jobs run as the job user
 
 	whyNoSecrets        error
 	whyNoTerminals      error
@@ -116,7 +116,8 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p executor.P
 	return e.area.Run(ctx, t, out, func(dir *jobdir.Attempt) (*pb.Outcome, error) {
 		a := &attempt{Executor: e, Attempt: dir, program: p}
 		if dir.IsBorrower() {
-			a.surroundings, _ = dir.BorrowSurroundings().(*surroundings) // an area has only one kind of job
+			// the assertion holds, since an area has only one kind of job
+			a.surroundings, _ = dir.BorrowSurroundings().(*surroundings)
 			return a.prepareAndRun(ctx, out)
 		}
 		user, releaseUser, err := e.chooseUser(ctx, t)
@@ -134,10 +135,10 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p executor.P
 	})
 }
 
-// surroundings are the same for all commands in one directory.
+// surroundings holds the path and the network that all commands in one directory share.
 type surroundings struct {
-	seenAs  string              // the path of Dir for the job
-	network *privatenet.Network // nil: the worker's
+	seenAs  string              // the path at which the job sees Attempt.Dir
+	network *privatenet.Network // nil: the worker's own network
 }
 
 // attempt is one run with its private directory.
@@ -146,7 +147,7 @@ type attempt struct {
 	*jobdir.Attempt
 	*surroundings
 	program executor.Program
-	view    supervise.View // of its program
+	view    supervise.View // the mounts and namespaces of the attempt's program
 }
 
 func (a *attempt) prepareAndRun(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
@@ -167,7 +168,8 @@ func (a *attempt) visibleDirs() []string {
 	return []string{a.Dir, a.SecretDir}
 }
 
-// runInDir runs the program in its working directory, after the job's script for preparing it.
+// runInDir runs the job's prepare script, if it is due, and then the program in its working
+// directory.
 func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.Outcome, error) {
 	if err := a.isolateView(&a.view, a.buildEnvironment(nil)); err != nil {
 		return nil, err
@@ -180,7 +182,9 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 	if ended != nil || err != nil {
 		return ended, err
 	}
-	if len(a.Task.Secrets) > 0 { // only now, since not every worker could hide them from that script
+	if len(a.Task.Secrets) > 0 {
+		// Write the secrets only after the prepare script has run, since not every worker could
+		// hide them from it.
 		if err := a.WriteSecrets(a.Task.Secrets); err != nil {
 			return nil, err
 		}
@@ -245,11 +249,11 @@ func (a *attempt) runToOutcome(ctx context.Context, command supervise.Command, o
 // memoryKill says whether the kernel has killed a process of a program for lack of memory.
 type memoryKill struct {
 	cause      pb.MemoryKill
-	isPossible bool // it has killed one in a cgroup that the program shares with others
+	isPossible bool // the kernel killed some process in a cgroup that the program shares with others
 }
 
-// reportSurvivedKill tells the owner of a program that has succeeded if it has lost a process, which it may not
-// have noticed.
+// reportSurvivedKill tells the user if a program succeeded although one of its processes was killed
+// for lack of memory. The program may not have noticed.
 func (a *attempt) reportSurvivedKill(kill memoryKill, out io.Writer) {
 	line := "the command succeeded, but "
 	switch {
@@ -262,12 +266,12 @@ func (a *attempt) reportSurvivedKill(kill memoryKill, out io.Writer) {
 	default:
 		return
 	}
-	_, _ = fmt.Fprintf(out, "\n[%s]\n", line) // the last line reports a broken log
+	_, _ = fmt.Fprintf(out, "\n[%s]\n", line) // a broken log is reported when its last line is written
 	a.Task.Console.ShowNotice(line)
 }
 
-// reportProcesses reports the processes of a program that is about to be stopped. Those of a custom kind
-// are the operator's, so the job does not learn their arguments.
+// reportProcesses reports the processes of a program that is about to be stopped. For a custom kind
+// it leaves out their arguments, because the program is the operator's, not the job's.
 func (a *attempt) reportProcesses(ctx context.Context, list func() []proclist.Process) {
 	proclist.ReportProcesses(ctx, func() []proclist.Process {
 		processes := list()
@@ -294,6 +298,7 @@ func outcomeOf(exit supervise.Exit) *pb.Outcome {
 	if exit.Signal != 0 {
 		failed = executor.Failed("the program was %s", exit)
 	}
-	failed.ExitCode, failed.Signal = int32(max(0, exit.Code)), exit.SignalName() // above 2^31, negative as in %ERRORLEVEL%
+	// a code above 2^31 becomes negative, as in %ERRORLEVEL% on Windows
+	failed.ExitCode, failed.Signal = int32(max(0, exit.Code)), exit.SignalName()
 	return failed
 }

@@ -197,7 +197,8 @@ func TestStopCauses(t *testing.T) {
 						close(kill)
 					}
 				}}
-				if r.Mode == supervise.ProcessGroup { // which a new session escapes
+				if r.Mode == supervise.ProcessGroup {
+					// A process in a new session would escape this mode, so do not use setsid.
 					c.script = strings.ReplaceAll(c.script, "setsid", "timeout 2000")
 				}
 				job := task(script(c.script))
@@ -220,7 +221,8 @@ func TestTimeLimit(t *testing.T) {
 		e := newExecutor(t, r, func(c *Config) { c.Grace = time.Millisecond })
 		limit := time.Second
 		o, log := runUntilTimeLimit(t, e, limit)
-		for !strings.Contains(log, "begun") && limit < time.Minute { // a busy machine may not start it by then
+		for !strings.Contains(log, "begun") && limit < time.Minute {
+			// On a busy machine the job may not start within the limit, so retry with a longer one.
 			limit *= 4
 			o, log = runUntilTimeLimit(t, e, limit)
 		}

@@ -15,13 +15,14 @@ import (
 var daemonDirs = []string{
 	"/run/dbus", "/var/run/dbus", // the system bus, over which systemd lists the command lines in a unit
 	"/run/systemd",                 // systemd's own sockets, and the commands of transient units
-	"/run/user",                    // the buses and managers of users
+	"/run/user",                    // the session buses and service managers of users
 	"/run/log", "/var/log/journal", // the journal, which has the command lines of programs that log or crash
 	"/run/pcp", "/run/netdata", // monitors of processes
-	"/run/screen", // every user may write to it
+	"/run/screen", // a directory that every user may write to
 }
 
-// resolverDir stays visible: /etc/resolv.conf often links into it, and the C library may ask its socket.
+// resolverDir stays visible to jobs, because /etc/resolv.conf often links into it, and the C
+// library may use its socket.
 const (
 	resolverDir     = "/run/systemd/resolve"
 	resolverMonitor = resolverDir + "/io.systemd.Resolve.Monitor" // reports the queries of all programs

@@ -52,7 +52,7 @@ func (a *attempt) buildEnvironment(console *executor.Console) []string {
 	return env.list
 }
 
-// variables contains each name once.
+// variables is a list of environment variables in which each name appears once.
 type variables struct {
 	list []string
 	at   map[string]int

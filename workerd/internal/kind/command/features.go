@@ -31,9 +31,10 @@ func (e *Executor) Features() jobkind.Features {
 	return jobkind.AllFeatures &^ e.MissingFeatures().Set()
 }
 
-// findLinkHazard reports whether a job can make a hard link to a file that only the worker may read, which
-// the worker would then pack. In a mount namespace, a job's directory is a mount that no link crosses.
+// findLinkHazard reports whether a job could make a hard link to a file that only the worker may
+// read, which the worker would then pack. That cannot happen in a mount namespace, where the job's
+// directory is its own mount, since hard links cannot cross mounts.
 func findLinkHazard(c Config, sysctl string) bool {
-	protected, _ := os.ReadFile(sysctl) // a system that hides it is assumed to protect links
+	protected, _ := os.ReadFile(sysctl) // if the sysctl cannot be read, assume that links are protected
 	return c.JobUser != nil && !c.Runner.Mode.HasNamespaces() && strings.TrimSpace(string(protected)) == "0"
 }

@@ -31,7 +31,7 @@ func newFilesWorker(t *testing.T, cluster *files.Cluster) (*files.Worker, *Execu
 	r := &supervise.Runner{Mode: supervise.Subreaper}
 	t.Cleanup(r.Close)
 	e, dir := newExecutor(t, r), filepath.Join(t.TempDir(), "files")
-	t.Cleanup(func() { _ = owndir.RemoveAll(dir) }) // it has read-only directories
+	t.Cleanup(func() { _ = owndir.RemoveAll(dir) }) // the caches contain read-only directories
 	return cluster.NewWorker(t, e, dir), e, dir
 }
 
@@ -76,7 +76,8 @@ func TestArtifactsOutlastTheTimeLimit(t *testing.T) {
 	cluster := new(files.Cluster)
 	w, _, _ := newFilesWorker(t, cluster)
 	spec := withArtifacts("echo 1 > a; echo ready; sleep 1000", "a")
-	for w.TimeLimit = 200 * time.Millisecond; ; w.TimeLimit *= 2 { // until the program is fast enough
+	for w.TimeLimit = 200 * time.Millisecond; ; w.TimeLimit *= 2 {
+		// Double the time limit until the program gets far enough before it.
 		cluster.FailNext(errNoLeader)
 		if r := w.Run(spec); strings.Contains(r.Log, "ready\n") {
 			r.Want(files.TimedOut, "a=1", "Waiting for the cluster to store the artifacts: no leader\n")
@@ -269,7 +270,7 @@ func TestLogSaysWhyCacheIsNotSaved(t *testing.T) {
 	w.Run(fill).Want(files.Succeeded, "", "Cache c: kept on this worker, but not saved for others: its files are over pool p's limit of 4 B")
 	w.Files.MaxUploadBytes = 0
 	w.RunUntil(fill, "ready", func(context.CancelCauseFunc) {
-		// Two calls look the cache up first.
+		// Let the first two calls succeed: they only look the cache up.
 		cluster.FailNext(nil, nil, files.NewRefusal(codes.ResourceExhausted, reason.Full, "raise --max-stored-per-client"))
 	})
 	w.Run(fill).Want(files.Succeeded, "", "after job 2 it was not saved for other workers: raise --max-stored-per-client\n")

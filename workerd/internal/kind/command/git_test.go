@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// serveProject is a repository on a git server on loopback, with directories and links.
+// serveProject serves a repository with directories and links from a git server on loopback.
 func serveProject(t testing.TB, moreFiles ...string) (server *httptest.Server, url, commit string) {
 	t.Helper()
 	root, work := t.TempDir(), t.TempDir()

@@ -14,11 +14,12 @@ import (
 // killedExitCode is how a shell reports that SIGKILL has ended its command.
 const killedExitCode = 128 + 9
 
-// RunHealthCommand runs the operator's check like a job without a source. If it fails, the error is a
-// *health.CommandError with its last line. A check that was killed has given no verdict, and returns another error.
+// RunHealthCommand runs the operator's health command like a job without a source. If the command
+// fails, the error is a *health.CommandError with its last line of output. If it was killed, it has
+// given no verdict, and the error is of another type.
 func (e *Executor) RunHealthCommand(ctx context.Context, program, pool string) error {
 	t := executor.Task{Lease: executor.HealthcheckLease, Job: "healthcheck", Attempt: 1, Pool: pool, Spec: &pb.JobSpec{}}
-	t.MemoryReserved = true // the kernel takes a greedy build before the check
+	t.MemoryReserved = true // so that the kernel kills a memory-hungry build rather than the check
 	output := sidelog.NewTail(1)
 	o, err := e.RunProgram(ctx, t, executor.Program{Argv: []string{program}}, output)
 	if err != nil || o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {

@@ -107,7 +107,7 @@ func task(spec *pb.JobSpec) executor.Task {
 	return executor.Task{Lease: leases.Add(1), Job: "j-7", Attempt: 2, Pool: "linux", Spec: spec}
 }
 
-// script is a job in /bin/sh.
+// script returns a job that runs text in /bin/sh.
 func script(text string, env ...*pb.EnvVar) *pb.JobSpec {
 	return &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"/bin/sh", "-c", text}, Env: env}}}
 }

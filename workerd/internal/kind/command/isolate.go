@@ -21,8 +21,8 @@ import (
 // Isolation says how jobs are kept apart. The zero value shares everything that is not hidden.
 type Isolation struct {
 	Tmp    bool               // each job has its own temporaryDirs
-	IPC    bool               // and its own System V objects and message queues
-	UIDs   isolation.UIDRange // and its own user; empty: all run as the job user
+	IPC    bool               // each job has its own System V objects and message queues
+	UIDs   isolation.UIDRange // each job has its own user from this range; empty: all run as the job user
 	Shared []string           // temporaryDirs, or paths below them, that all jobs still see
 
 	HidesDaemons bool // jobs cannot reach daemonDirs
@@ -31,7 +31,7 @@ type Isolation struct {
 // temporaryDirs are the directories that every user may write to.
 var temporaryDirs = []struct {
 	path   string
-	onDisk string // the name of the job's own one; empty: that is in memory
+	onDisk string // name of the job's own directory on disk; empty: use a tmpfs
 }{{"/tmp", "tmp"}, {"/var/tmp", "var-tmp"}, {"/dev/shm", ""}, {"/run/lock", ""}}
 
 // isolateView adds the worker's protections to the view of the attempt's program. The files that they need
@@ -60,8 +60,10 @@ func (a *attempt) isolateView(view *supervise.View, env []string) error {
 	return nil
 }
 
-// runKeepingMounts is runToOutcome for a program after which the view is used again. The sources of its mounts are in
-// the job's directory, so a program could replace one with a link, and the supervisor would then mount the link's target.
+// runKeepingMounts is runToOutcome for a program whose view is used again afterwards. It fails the
+// job if the program has replaced the source of a mount. Those sources are in the job's directory,
+// so a program could replace one with a link, and the supervisor would then mount the link's
+// target.
 func (a *attempt) runKeepingMounts(ctx context.Context, command supervise.Command, out io.Writer) (*pb.Outcome, error) {
 	before := map[string]fs.FileInfo{}
 	for _, m := range a.view.Mounts {
@@ -80,7 +82,8 @@ func (a *attempt) runKeepingMounts(ctx context.Context, command supervise.Comman
 	}
 	for source, was := range before {
 		now, err := os.Lstat(source)
-		if err != nil || !os.SameFile(was, now) || now.Mode() != was.Mode() { // a link may get the number of a deleted file
+		if err != nil || !os.SameFile(was, now) || now.Mode() != was.Mode() {
+			// Compare the mode too: a new link may reuse the inode of a deleted file.
 			return executor.Failed("it has moved or replaced %s, which is the worker's", a.jobPath(source)), nil
 		}
 	}
@@ -134,7 +137,8 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 // findProgramFiles returns the paths on the host under which the job's user could run its program.
 func (a *attempt) findProgramFiles(env []string) (files []string) {
 	name := a.program.Argv[0]
-	candidates := []string{filepath.Clean(name)} // before it is checked: after a link, ".." leads elsewhere
+	// Clean the path before checking it, not after: following a link, ".." leads elsewhere.
+	candidates := []string{filepath.Clean(name)}
 	if !strings.Contains(name, "/") {
 		for _, variable := range env {
 			if list, ok := strings.CutPrefix(variable, "PATH="); ok {

@@ -59,7 +59,8 @@ func whileRunning(t *testing.T, e *Executor, text string, meanwhile func()) {
 	log := &firstWriteHook{do: func() { close(ready) }}
 	go func() {
 		defer close(ended)
-		_, _ = e.Run(ctx, task(script("set -e; "+text+"; echo ready; exec sleep 1000")), log) // it is cancelled
+		// the job is cancelled, so its result does not matter
+		_, _ = e.Run(ctx, task(script("set -e; "+text+"; echo ready; exec sleep 1000")), log)
 	}()
 	select {
 	case <-ready:
@@ -100,9 +101,9 @@ func TestIsolatedJobsShareNoTemporaryFiles(t *testing.T) {
 			t.Errorf("the directories of running attempts: %q", attempts)
 			return
 		}
-		wantOutput(t, e, "test ! -e "+attempts[0], "") // which holds the other job's /tmp
+		wantOutput(t, e, "test ! -e "+attempts[0], "") // that directory holds the other job's /tmp
 	})
-	wantOutput(t, e, look, "") // with the same user
+	wantOutput(t, e, look, "") // this job gets the same user as the earlier one
 	wantOutput(t, e, `test $(stat -c %d /tmp) = $(stat -c %d "$HOME") && stat -c %a /tmp /dev/shm`, "1777\n1777\n")
 	wantNothingLeft(t, e)
 }
@@ -177,7 +178,7 @@ func TestIsolatedJobsCanShareAWholeTemporaryDirectory(t *testing.T) {
 	for _, dir := range []string{"/run/lock", "/var/tmp"} {
 		file, err := os.CreateTemp(dir, "weir-test-")
 		if err != nil {
-			t.Log(err) // only root may write to some machines' /run/lock
+			t.Log(err) // on some machines, only root may write to /run/lock
 			continue
 		}
 		t.Cleanup(func() { _, _ = file.Close(), os.Remove(file.Name()) })
@@ -190,7 +191,9 @@ func TestNameOfProgramUncoversNoOtherFiles(t *testing.T) {
 	e, name := newIsolatedExecutor(t, shared), filepath.Base(host)
 	wantOutput(t, e, "cd "+shared+" && mkdir -p a/b/c && ln -s a/b/c link && ln -s /bin/sh a/"+name, "")
 	spec := script("test -e " + host + " || echo covered")
-	spec.GetCommand().Argv[0] = shared + "/link/../../" + name // a shell for the kernel, but host for filepath.Clean
+	// The kernel resolves this path to a shell, but filepath.Clean turns it into the directory
+	// host.
+	spec.GetCommand().Argv[0] = shared + "/link/../../" + name
 	if o, log := run(t, e, spec); log != "covered\n" {
 		t.Errorf("%v, and it printed %q", o, log)
 	}
@@ -233,7 +236,7 @@ func TestIsolatedJobFindsNoKeysOfEarlierJobs(t *testing.T) {
 	e := newIsolatedExecutor(t)
 	for _, ring := range []string{"user", "session"} {
 		spec := script("")
-		spec.GetCommand().Argv = []string{"/proc/self/exe"} // the supervisor's program, which is this one
+		spec.GetCommand().Argv = []string{"/proc/self/exe"} // the supervisor's program, which is this test binary
 		spec.GetCommand().Env = []*pb.EnvVar{{Name: keyringVar, Value: ring}}
 		for range 2 {
 			if o, log := run(t, e, spec); strings.Contains(log, "cannot") {
@@ -247,7 +250,8 @@ func TestIsolatedJobFindsNoKeysOfEarlierJobs(t *testing.T) {
 
 const keyringVar = "COMMAND_TEST_KEYRING"
 
-// With keyringVar, this program is a job that adds a key to a keyring unless it is there.
+// If keyringVar is set, this test binary acts as a job that adds a key to a keyring, unless the key
+// is already there.
 func init() {
 	ring, ok := map[string]int{"user": unix.KEY_SPEC_USER_KEYRING, "session": unix.KEY_SPEC_SESSION_KEYRING}[os.Getenv(keyringVar)]
 	if !ok {

@@ -26,11 +26,12 @@ import (
 // limiter limits the resources of each attempt's program with a cgroup.
 type limiter struct {
 	groups      cgroup.Groups
-	prefix      string        // of the cgroups' names, since workers of one machine share a parent
-	ownGroup    string        // that the worker's memory counts for; "": unknown
+	prefix      string        // of the cgroups' names; unique, since the workers of one machine share a parent group
+	ownGroup    string        // the cgroup to which the worker's memory is charged; "": unknown
 	limits      cgroup.Limits // for each attempt
 	unavailable error         // why cgroups cannot be used
-	// partial is why some kinds of limit do not work, although the worker's own do.
+	// partial is why some kinds of limit do not work, although the limits that the worker is
+	// configured with do.
 	partial error
 }
 
@@ -50,7 +51,7 @@ func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, e
 	if f.unavailable == nil {
 		f.partial = cgroup.TryLimits(f.groups, f.prefix+"0")
 	}
-	f.ownGroup, _ = f.groups.OwnMemoryGroup() // last, since probeCgroups may move the worker
+	f.ownGroup, _ = f.groups.OwnMemoryGroup() // Do this last, since probeCgroups may move the worker to another group.
 	return f, nil
 }
 
@@ -95,27 +96,29 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 	switch {
 	case err != nil:
 		return exit, kill, err
-	case unknown != nil && limits.Memory == 0: // the group does not count memory
+	case unknown != nil && limits.Memory == 0: // The group has no memory controller, so use the worker's own group.
 		return exit, f.findSharedKill(exit, sharedKills), nil
-	case unknown != nil && exit.Ok(): // a success does not depend on the count
+	case unknown != nil && exit.Ok(): // A success stands even if the kills could not be counted.
 		return exit, kill, nil
 	case cause == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
-		c.Meter.AddCommand(limits.Memory, 0) // which the samples may have missed
+		// Record the limit as the peak memory use, since sampling may have missed the peak.
+		c.Meter.AddCommand(limits.Memory, 0)
 	}
 	return exit, memoryKill{cause: cause}, unknown
 }
 
-// countSharedKills returns how many processes the kernel has killed in the worker's own cgroup. Programs are in that
-// one if they have none that counts their memory.
+// countSharedKills returns how many processes the kernel has killed in the worker's own cgroup. A
+// program's memory is charged to that cgroup if the program has no memory cgroup of its own.
 func (f *limiter) countSharedKills() int64 {
 	if f.ownGroup == "" {
 		return 0
 	}
-	kills, _ := f.groups.Kills(f.ownGroup) // without the count, none is noticed
+	kills, _ := f.groups.Kills(f.ownGroup) // on error the count is 0, so no kill is noticed
 	return kills
 }
 
-// findSharedKill compares countSharedKills with its result from before a program's start.
+// findSharedKill reports whether the kernel killed a process in the worker's own cgroup while a
+// program ran. before is the result of countSharedKills from before the program started.
 func (f *limiter) findSharedKill(exit supervise.Exit, before int64) memoryKill {
 	switch {
 	case f.countSharedKills() <= before:

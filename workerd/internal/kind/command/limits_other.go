@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// limiter limits nothing: that needs cgroups.
+// limiter enforces no limits on this system, because they need the cgroups of Linux.
 type limiter struct{}
 
 func openLimiter(_ string, l cgroup.Limits, _ hclog.Logger) (*limiter, error) {

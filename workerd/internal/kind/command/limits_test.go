@@ -49,7 +49,7 @@ func TestLimits(t *testing.T) {
 		if log != "50000000\n" {
 			t.Errorf("%v, %q", o, log)
 		}
-		for _, version := range []string{"", "/*"} { // 2, 1
+		for _, version := range []string{"", "/*"} { // The paths of cgroup versions 2 and 1.
 			left, err := filepath.Glob("/sys/fs/cgroup" + version + e.limiter.prefix + "*")
 			if err != nil || len(left) > 0 {
 				t.Errorf("left are %v, %v", left, err)

@@ -48,7 +48,8 @@ func wantKill(t *testing.T, o *pb.Outcome, why pb.MemoryKill, words string) {
 	}
 }
 
-// The kernel takes the job without a request, although the one with a reservation is larger.
+// When the machine runs out of memory, the kernel kills the job without a reservation, although the
+// job with a reservation is larger.
 func TestMemoryOfTheMachineRunsOut(t *testing.T) {
 	e, _ := newSmallExecutor(t, 160<<20)
 	done := filepath.Join(openDir(t), "done")
@@ -95,7 +96,8 @@ func TestMemoryLimitIsNotBlamedForPageCache(t *testing.T) {
 	wantKill(t, o, pb.MemoryKill_MEMORY_KILL_MACHINE, "the worker ran out of memory")
 }
 
-// A job that has no cgroup shares the worker's, as in a pod. The worker survives it.
+// A job without its own cgroup shares the worker's, as in a pod. The worker survives when that
+// group runs out of memory.
 func TestMemoryOfTheWorkersGroupRunsOut(t *testing.T) {
 	machine := cgrouptest.SmallMachine(t, 128<<20)
 	for text, want := range map[string]string{
@@ -116,7 +118,8 @@ func TestMemoryOfTheWorkersGroupRunsOut(t *testing.T) {
 	}
 }
 
-// Jobs get their scores in every mode, and the supervisor returns to its own.
+// Jobs get their oom_score_adj in every mode, and the supervisor returns to its own score
+// afterwards.
 func TestMemoryScores(t *testing.T) {
 	own, err := os.ReadFile("/proc/self/oom_score_adj")
 	if err != nil {
@@ -147,7 +150,7 @@ func TestMemoryScores(t *testing.T) {
 
 func TestMemoryAndTimeAreMeasured(t *testing.T) {
 	e := newSubreaperExecutor(t)
-	const samples = "sleep 2.5" // even those on a busy machine
+	const samples = "sleep 2.5" // long enough to be sampled even on a busy machine
 	for name, c := range map[string]struct {
 		spec        *pb.JobSpec
 		least, most int64

@@ -43,7 +43,9 @@ func (a *attempt) runInNetwork(ctx context.Context, dir string, out io.Writer) (
 		a.DeferCleanup(opened.Close)
 	}
 	n := a.network
-	host, _ := os.Hostname() // programs listen at this name, which must not lead to the worker's address
+	// Programs listen on the host's name, so in the job it must not resolve to the worker's
+	// address.
+	host, _ := os.Hostname()
 	a.view.Network = n.Path()
 	if err := errors.Join(a.replaceFile("/etc/resolv.conf", n.Resolver()), a.replaceFile("/etc/hosts", n.Hosts(cmp.Or(host, "localhost")))); err != nil {
 		return nil, fmt.Errorf("give the job its name servers: %w", err)
@@ -51,12 +53,13 @@ func (a *attempt) runInNetwork(ctx context.Context, dir string, out io.Writer) (
 	return a.runInDir(ctx, dir, log)
 }
 
-// replaceFile shows the job a text in place of a file of the machine, if that exists.
+// replaceFile makes the job see text as the content of the machine's file target, if that file
+// exists.
 func (a *attempt) replaceFile(target, text string) error {
 	if _, err := os.Stat(target); errors.Is(err, fs.ErrNotExist) {
-		return nil // the worker does without it too
+		return nil // the worker has no such file either
 	}
-	f, err := os.CreateTemp(a.OwnDir, filepath.Base(target)) // it follows no link
+	f, err := os.CreateTemp(a.OwnDir, filepath.Base(target)) // CreateTemp never follows a link
 	if err != nil {
 		return err
 	}

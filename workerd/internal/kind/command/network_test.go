@@ -24,7 +24,7 @@ func TestPrivateNetworkOfHostJobs(t *testing.T) {
 			want     string
 		}{
 			{"private", false, world.Reached + "127.0.0.1\n"},
-			{"", false, "\n127.0.0.1: 127.0.0.1.\n"}, // with the same supervisor
+			{"", false, "\n127.0.0.1: 127.0.0.1.\n"}, // runs on the same supervisor as the job before
 			{"", true, privatenet.ReplacedNote + "\n" + world.Reached},
 		} {
 			e := newExecutor(t, r, func(config *Config) { config.Networks.ReplacesHost = c.replaced })

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// Paths says under which path a job sees its directory. Compilers' caches hit only if it is the
-// same as in an earlier job.
+// Paths says under which path a job sees its directory. Compilers' caches hit only if that path is
+// the same as in an earlier job.
 type Paths string
 
 const (
@@ -19,7 +19,8 @@ const (
 	HostPaths Paths = "host"
 	// SamePaths is one path for all jobs, which exists only in their own mount namespaces.
 	SamePaths Paths = "same"
-	// AutoPaths is SamePaths, except where that is impossible, or a job can use a container engine.
+	// AutoPaths is SamePaths, but falls back to HostPaths if the worker has no mount namespaces or
+	// the job can use a container engine.
 	AutoPaths Paths = "auto"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// TestJobFindsNoSecret is a root worker with a token in its environment and a key
-// in its state directory, and a job that looks everywhere.
+// A job that searches everywhere finds neither the token in its root worker's environment nor the
+// key in the worker's state directory.
 func TestJobFindsNoSecret(t *testing.T) {
 	testenv.NeedRoot(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
@@ -48,7 +48,7 @@ func TestJobFindsNoSecret(t *testing.T) {
 				t.Errorf("the job found %q:\n%s", word, out.String())
 			}
 		}
-		// A user with permission can see the same worker's secret.
+		// The job cannot read the key by its exact path either.
 		out.Reset()
 		if err := startWorker(t, r.Mode, base, "cat "+state+"/key || echo denied", &out); err != nil || !strings.Contains(out.String(), "denied") {
 			t.Errorf("%v: %s", err, out.String())

@@ -10,7 +10,8 @@ import (
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 )
 
-// asViewer returns the same worker, for the jobs of a client that may copy the kept directories of w's.
+// asViewer returns a copy of w that runs the jobs of another client. That client may copy the kept
+// directories of w's jobs.
 func asViewer(w *files.Worker) *files.Worker {
 	viewer := *w
 	viewer.Scope, viewer.Files = "viewer", &pb.GrantFiles{KeptOwner: &pb.KeptOwner{CacheScope: w.Scope}}
@@ -25,10 +26,12 @@ func TestKeptCopyHasNoCaches(t *testing.T) {
 	job := w.Run(keptFor(time.Hour, withAll("pwd >path; ln -s build/file link; echo left | tee sub/file ~/file $TMPDIR/file; exit 1"))).Job
 	const look = `! grep -Rs cached . ~ $TMPDIR && test ! -e mine -a "$(cat path)" = "$PWD" && cat sub/file ~/file $TMPDIR/file && touch mine && rm sub/file`
 	viewer.Run(reopening(job, withAll(look))).Want(files.Succeeded, "", "a copy of the directory", "left\nleft\nleft\n")
-	viewer.Run(reopening(job, script(look))).Want(files.Succeeded, "") // the failed job says what its caches are
+	// the failed job's caches are left out even if this job names none
+	viewer.Run(reopening(job, script(look))).Want(files.Succeeded, "")
 
 	w.Run(reopening(job, withAll("test ! -e mine && cat sub/file build/file ~/cache/file"))).Want(files.Succeeded, "", "as the failure left it", "left\ncached\ncached\n")
-	viewer.Run(reopening(job, script(look))).Want(files.Succeeded, "") // the owner's shell has left ~/cache there
+	// the owner's job above has left ~/cache in the directory
+	viewer.Run(reopening(job, script(look))).Want(files.Succeeded, "")
 	wantNothingLeft(t, e)
 }
 

@@ -15,7 +15,7 @@ func (a *attempt) setSystemVariables(env *variables) {
 	env.set("PATH", supervise.DefaultPath())
 	env.set("SHELL", "/bin/sh")
 	env.set("LANG", "C.UTF-8")
-	if runtime.GOOS == "darwin" { // which lacks that locale
+	if runtime.GOOS == "darwin" { // macOS has no locale C.UTF-8.
 		env.set("LANG", "en_US.UTF-8")
 	}
 }

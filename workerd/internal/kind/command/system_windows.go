@@ -28,10 +28,11 @@ func (a *attempt) setSystemVariables(env *variables) {
 	env.set("TMP", a.Tmp())
 	env.set("APPDATA", filepath.Join(a.Home(), "AppData", "Roaming"))
 	env.set("LOCALAPPDATA", filepath.Join(a.Home(), "AppData", "Local"))
-	// Visual Studio's tools share servers among an account's builds. These would end with the job that
-	// started them, and fail the others.
+	// Keep Visual Studio's tools from sharing server processes among an account's builds. A server
+	// would end with the job that started it, and the other jobs that use it would fail.
 	env.set("MSBUILDDISABLENODEREUSE", "1")
-	env.set("UseSharedCompilation", "false")    // of C# and Visual Basic; MSBuild reads it as a property
+	// the compiler server of C# and Visual Basic; MSBuild reads this as a property
+	env.set("UseSharedCompilation", "false")
 	env.set("_MSPDBSRV_ENDPOINT_", rand.Text()) // the server that writes PDB files
 }
 

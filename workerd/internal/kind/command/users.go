@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// uidPool lends ids to attempts. It prefers the lowest, so that a cache seldom has to change its owner.
+// uidPool lends user ids to attempts. It prefers the lowest free id, so that a cache seldom has to
+// change its owner.
 type uidPool struct {
 	first uint32
 	lent  chan struct{} // has an element for each id in use
@@ -31,7 +32,8 @@ func newUIDPool(r isolation.UIDRange) *uidPool {
 	return &uidPool{first: r.First, lent: make(chan struct{}, r.Len()), inUse: make([]bool, r.Len())}
 }
 
-// takeUID waits for a free id. All are in use only while an attempt that has lost its slot is ending.
+// takeUID waits for a free id. It has to wait only while an attempt that has already lost its slot
+// is still ending.
 func (p *uidPool) takeUID(ctx context.Context) (uint32, error) {
 	select {
 	case p.lent <- struct{}{}:
@@ -52,9 +54,9 @@ func (p *uidPool) returnUID(uid uint32) {
 	<-p.lent
 }
 
-// chooseUser returns the user of an attempt. Call release when none of its processes is left. A user of
-// its own is in the groups of the job user, through which operators give access to devices and daemons.
-// Health checks have no slot, and run as the job user.
+// chooseUser returns the user that an attempt runs as. Call release when none of the attempt's
+// processes is left. A per-job user is in the groups of the job user, through which operators give
+// access to devices and daemons. Health checks have no slot, so they run as the job user.
 func (e *Executor) chooseUser(ctx context.Context, t executor.Task) (user *supervise.User, release func(), err error) {
 	if e.uids == nil || t.Lease == executor.HealthcheckLease {
 		return e.area.JobUser, func() {}, nil
@@ -73,11 +75,12 @@ func (a *attempt) hasOwnUser() bool { return a.User != a.area.JobUser }
 // nscdSocket leads to a daemon that the C library asks instead of reading /etc/passwd.
 const nscdSocket = "/var/run/nscd/socket"
 
-// addAccount shows the job copies of /etc/passwd and /etc/group that have its user. It writes them to dir.
+// addAccount gives the job copies of /etc/passwd and /etc/group that have an entry for its user. It
+// writes the copies to dir.
 func (a *attempt) addAccount(view *supervise.View, dir string) error {
 	home := a.jobPath(a.Home())
 	if strings.ContainsAny(home, ":\n") {
-		home = "/nonexistent" // the file cannot hold it
+		home = "/nonexistent" // /etc/passwd cannot hold such a path
 	}
 	for name, entry := range map[string]string{
 		"passwd": fmt.Sprintf("%s:x:%d:%d:weir job:%s:/bin/sh\n", a.User.Name, a.User.UID, a.User.GID, home),

@@ -51,7 +51,7 @@ func (k Kind) startScript(u *User, script string) *User {
 
 func (k Kind) checkExactStreams(t *testing.T) {
 	data := make([]byte, 3<<20)
-	_, _ = rand.Read(data) // it never fails
+	_, _ = rand.Read(data) // rand.Read never fails
 	u, checkout := NewUser(t, false), ""
 	u.Console.Stdin, u.Console.Started = bytes.NewReader(data), func(path string) { checkout = path }
 	k.startScript(u, `cat /dev/stdin >/dev/stdout; printf '%s\r' "$WEIR_CHECKOUT ${CI-unset}" >/dev/stderr; test -t 1 || exit 3`).WantExit(3)
@@ -95,7 +95,7 @@ func (k Kind) checkTerminal(t *testing.T) {
 	u.WantExit(7)
 }
 
-// afterExit begins a subshell that goes on when its script has exited.
+// afterExit begins a subshell that waits until its script has exited, and then runs what follows.
 const afterExit = `(while kill -0 $$; do sleep 0.05; done 2>/dev/null; `
 
 func (k Kind) checkBackgroundOutput(t *testing.T) {
@@ -158,8 +158,9 @@ func useJobControl(u *User) {
 	u.Await("code 130")
 }
 
-// describeSelf prints what a guest must have in common with its job. That is only the hard limit of open files: in
-// runc exec 1.1, Go's runtime sometimes raises the soft one after runc has set it.
+// describeSelf is a script that prints what a guest must have in common with its job. Of the limits
+// on open files it prints only the hard one: in runc exec 1.1, Go's runtime sometimes raises the
+// soft limit after runc has set it.
 const describeSelf = `id; pwd; umask; ulimit -Hn; ulimit -c; echo "$HOME $WEIR_JOB_ID $PATH"; cat /proc/self/cgroup
 	grep -E '^(Cap|NoNewPrivs|Seccomp:)' /proc/self/status; for ns in /proc/self/ns/*; do readlink $ns; done; ls /proc/self/fd; echo described`
 
@@ -241,7 +242,8 @@ func (k Kind) checkLeftovers(t *testing.T) {
 	})
 }
 
-// checkLeftoverWithSlowReader: the grace period of a leftover must not run out while it waits for a pager.
+// checkLeftoverWithSlowReader checks that the grace period of a leftover process does not run out
+// while the process waits for a slow reader, such as a pager.
 func (k Kind) checkLeftoverWithSlowReader(t *testing.T, hasTerminal bool) {
 	t.Parallel()
 	const script, size = `head -c 300000 /dev/zero &`, 300000
@@ -251,7 +253,7 @@ func (k Kind) checkLeftoverWithSlowReader(t *testing.T, hasTerminal bool) {
 		return u
 	}
 	users := []*User{k.startScript(newUser(), script)}
-	if !hasTerminal { // there the leftovers of a guest get SIGHUP
+	if !hasTerminal { // On a terminal, the leftovers of a guest get SIGHUP.
 		users = append(users, newUser().Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", script))
 	}
 	for i, u := range users {
@@ -278,14 +280,16 @@ func (k Kind) checkGuestOfStoppedJob(t *testing.T) {
 	guest.wantCancelled()
 }
 
-// checkGuestLeftoverAtJobEnd: the job's end must not silently kill what a guest still waits for.
+// checkGuestLeftoverAtJobEnd checks that the job's end does not silently kill a leftover process
+// that a guest still waits for.
 func (k Kind) checkGuestLeftoverAtJobEnd(t *testing.T) {
 	job, guest, notices := k.startScript(NewUser(t, false), "read line"), NewUser(t, false), &screen{}
 	guest.Console.Notice = func(line string) { _, _ = io.WriteString(notices, line) }
 	guest.Join(job, "/bin/sh", "-c", afterExit+`sleep 0.3; echo alone; sleep 1000) &`)
 	testenv.WaitUntil(t, "the guest has exited", func() bool { return guest.hasEnded() || guest.Stdout.String() != "" })
 	job.Type("\n")
-	if o := guest.Wait(); o.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED && notices.String() == "" { // on a busy machine its grace may end first
+	if o := guest.Wait(); o.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED && notices.String() == "" {
+		// On a busy machine, the leftover's grace period may end before the job does.
 		t.Errorf("outcome %v, and no notice", o)
 	}
 }

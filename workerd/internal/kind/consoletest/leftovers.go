@@ -21,14 +21,16 @@ func (w slowWriter) Write(p []byte) (int, error) {
 // endlessLeftover is a script that exits with 0. Only then does its background process begin to write.
 const endlessLeftover = `trap '' INT HUP; ` + afterExit + `exec yes) &`
 
-// newSlowUser returns a user who reads too slowly for the grace period of endlessLeftover to run out.
+// newSlowUser returns a user who reads so slowly that the grace period of endlessLeftover never
+// runs out.
 func newSlowUser(t *testing.T, hasTerminal bool) *User {
 	u := NewUser(t, hasTerminal)
 	u.Console.Stdout = slowWriter{&u.Stdout}
 	return u
 }
 
-// checkStopDuringLeftovers: a process whose leftovers were cut off has not succeeded.
+// checkStopDuringLeftovers checks that a process does not count as successful if it is stopped
+// while its leftovers still run.
 func (k Kind) checkStopDuringLeftovers(t *testing.T) {
 	job := k.startScript(newSlowUser(t, false), endlessLeftover)
 	job.Await("y")
@@ -42,7 +44,8 @@ func (k Kind) checkStopDuringLeftovers(t *testing.T) {
 	guest.wantCancelled()
 }
 
-// checkInterruptDuringLeftovers: Ctrl-C ends the wait even if the leftovers ignore it, and the user is told.
+// checkInterruptDuringLeftovers checks that Ctrl-C ends the wait for leftover processes even if
+// they ignore it, and that the user is told.
 func (k Kind) checkInterruptDuringLeftovers(t *testing.T) {
 	for _, isGuest := range []bool{false, true} {
 		u, notices := newSlowUser(t, true), &screen{}
@@ -53,8 +56,9 @@ func (k Kind) checkInterruptDuringLeftovers(t *testing.T) {
 			k.startScript(u, endlessLeftover)
 		}
 		u.Await("y")
-		testenv.WaitUntil(t, "Ctrl-C has ended the process", func() bool { // weir may not know yet that the script has exited
-			_, _ = io.WriteString(u.keys, "\x03") // it fails after the end
+		testenv.WaitUntil(t, "Ctrl-C has ended the process", func() bool {
+			// Repeat Ctrl-C, since weir may not know yet that the script has exited.
+			_, _ = io.WriteString(u.keys, "\x03") // the write fails once the process has ended
 			return u.hasEnded()
 		})
 		if o := u.Wait(); o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || notices.String() != supervise.InterruptNotice {

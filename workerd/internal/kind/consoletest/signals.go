@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// checkUserSignals: a process gets the signal that its user has sent, and no other while it acts on that.
+// checkUserSignals checks that a process gets the signal that its user has sent, and no other
+// signal while it handles that one.
 func (k Kind) checkUserSignals(t *testing.T) {
 	// The outer shell dies at once, and the background process ignores the signal.
 	const script = `sleep 1000 & sh -c 'trap "sleep 0.3; echo summary; exit" INT; echo ready; while :; do sleep 0.05; done'; :`
@@ -26,7 +27,8 @@ func (k Kind) checkUserSignals(t *testing.T) {
 	})
 }
 
-// CheckGuestChildSignal: the programs that a guest has started get its signal too. Otherwise they would only see their input end.
+// CheckGuestChildSignal checks that the programs which a guest has started get the guest's signal
+// too. Otherwise they would only see their input end.
 func (k Kind) CheckGuestChildSignal(t *testing.T) {
 	const script = `trap : INT; sh -c 'trap "echo interrupted; exit" INT; echo ready; while :; do sleep 0.05; done'; :`
 	u := NewUser(t, false).Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", script)
@@ -36,7 +38,8 @@ func (k Kind) CheckGuestChildSignal(t *testing.T) {
 	u.wantCancelled()
 }
 
-// checkSecondInterrupt: a process that ignores Ctrl-C goes on until its user insists.
+// checkSecondInterrupt checks that a process which ignores Ctrl-C keeps running until its user
+// interrupts again.
 func (k Kind) checkSecondInterrupt(t *testing.T) {
 	const script = `trap '' INT; trap 'echo ended; exit' TERM HUP; echo ready; read line; echo got $line; while :; do sleep 0.05; done`
 	k.runAsJobAndGuest(t, false, script, func(u *User, _ *screen) {
@@ -51,7 +54,8 @@ func (k Kind) checkSecondInterrupt(t *testing.T) {
 	})
 }
 
-// checkEditorAtStop: a program that restores the terminal when its shell has ended must not wait to be killed.
+// checkEditorAtStop checks that stopping a job does not wait out the grace period for a program,
+// such as an editor, that restores the terminal after its shell has ended.
 func (k Kind) checkEditorAtStop(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGHUP, 0} {
 		testenv.CheckFastestTry(t, fmt.Sprintf("the stop with signal %d", signal), supervise.DefaultGrace, func() time.Duration {
@@ -66,7 +70,8 @@ func (k Kind) checkEditorAtStop(t *testing.T) {
 	}
 }
 
-// stopState is what a user knows of stopping their process.
+// stopState tracks how a user stops their process: which signal they sent, whether it was
+// delivered, and whether they insist.
 type stopState struct {
 	signal       atomic.Int32
 	wasSignalled atomic.Bool

@@ -40,7 +40,7 @@ func (s *screen) String() string {
 	return s.text.String()
 }
 
-// User sits at the console of one process.
+// User simulates a person at the console of one process.
 type User struct {
 	Console             *executor.Console
 	Stdout, Stderr, Log screen
@@ -108,9 +108,9 @@ func (u *User) Type(text string) {
 }
 
 // CloseInput ends the input.
-func (u *User) CloseInput() { _ = u.keys.Close() } // it never fails
+func (u *User) CloseInput() { _ = u.keys.Close() } // closing a pipe never fails
 
-// Await waits for output after that which it has seen before.
+// Await waits until text appears in the output, after the text that the previous Await found.
 func (u *User) Await(text string) {
 	u.t.Helper()
 	at := -1

@@ -96,8 +96,9 @@ func (e *Executor) MissingFeatures() executor.Missing {
 // HasCache implements executor.Cacher.
 func (e *Executor) HasCache(name string) bool { return e.runner.HasCache(name) }
 
-// Healthcheck implements executor.Checked. It checks that the program exists and that programs
-// can run, but cannot know a payload that is safe to try.
+// Healthcheck implements executor.Checked. It checks that the kind's program exists and that a
+// trivial program can run. It does not run the kind's program, because it knows no payload that is
+// safe to try.
 func (e *Executor) Healthcheck(ctx context.Context) error {
 	if err := e.kind.Check(); err != nil {
 		return err
@@ -150,7 +151,7 @@ func startOutputReader() (*outputReader, error) {
 		return nil, err
 	}
 	r := &outputReader{read: read, write: write, done: make(chan struct{})}
-	go func() { // ends when all writers are closed, or with close
+	go func() { // This goroutine ends when all writers are closed, or at the deadline that close sets.
 		defer close(r.done)
 		r.last, r.err = lastLine(read)
 	}()
@@ -168,8 +169,8 @@ func (r *outputReader) close() (string, error) {
 	return r.last, errors.Join(err, r.err, r.read.Close())
 }
 
-// lastLine reads everything and returns the last line that is not empty. It truncates a line longer than
-// executor.MaxOutput, but leaves it over that limit.
+// lastLine reads everything and returns the last line that is not empty. It truncates a line longer
+// than executor.MaxOutput, but keeps it above that limit, so that it is still refused as too long.
 func lastLine(from io.Reader) (string, error) {
 	in := bufio.NewReader(from)
 	last, line := "", []byte(nil)

@@ -95,7 +95,8 @@ func TestImageForAnotherPlatform(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), says) {
 		t.Errorf("a command: %v", err)
 	}
-	if _, log := b.build(b.request(`(run (shell true))`)); !strings.Contains(log, says) { // programs that can run still do
+	if _, log := b.build(b.request(`(run (shell true))`)); !strings.Contains(log, says) {
+		// The log notes the other platform, but programs that can run here still do.
 		t.Errorf("log:\n%s", log)
 	}
 	b.publish(func(c *v1.ConfigFile) { c.OS = "windows" })

@@ -30,7 +30,7 @@ type buildState struct {
 	env     engine.Environment
 	user    spec.User
 	workdir string
-	owner   spec.User // of workdir, if it must be made
+	owner   spec.User // owner of workdir, if that directory must be created
 	shell   []string
 	builds  map[string]string // results of nested builds, by name
 }
@@ -112,7 +112,9 @@ func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]s
 			return "", err
 		}
 		if err := b.applyOperation(ctx, c, step.Op); err != nil {
-			_ = b.collectResult(c) // if the step has left no tree; its own error matters more
+			// Collect artifacts from the previous result if the step left no tree. The step's own
+			// error matters more than one from this.
+			_ = b.collectResult(c)
 			return c.base, withPosition(step.Place(), nameCommand(step.Op, c.image.ExplainMismatch(err)))
 		}
 	}
@@ -134,7 +136,7 @@ func (b *build) useBaseImage(ctx context.Context, c *buildState, image string) (
 	return nil
 }
 
-// advanceBy makes or finds a step's result, on which the next step is based.
+// advanceBy makes or finds a step's result, and makes it the base of the next step.
 func (b *build) advanceBy(ctx context.Context, c *buildState, s engine.Step) error {
 	if b.Collect != nil {
 		s.InspectFailure = b.collectFrom

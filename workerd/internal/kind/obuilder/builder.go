@@ -18,7 +18,8 @@ import (
 type Request struct {
 	Spec    *spec.Spec
 	Context string // the directory that copies read; "": none
-	// Lazy replaces Context. The build returns its errors, possibly wrapped.
+	// Lazy, if set, replaces Context with a context that is checked out only when needed. Build
+	// returns its errors, possibly wrapped.
 	Lazy    LazyContext
 	Secrets map[string][]byte
 	Logins  *logins.Set // for base images, in addition to the machine's own
@@ -33,10 +34,10 @@ type Request struct {
 	Networks privatenet.Policy
 	// OnBaseImage is called with each base image, as NAME@DIGEST. It may be nil.
 	OnBaseImage func(image string)
-	// Files voids, restores and saves the caches of a cluster's job. It may be nil.
+	// Files clears, restores and saves the step caches of a cluster's job. It may be nil.
 	Files *jobfiles.Attempt
-	// Collect is called at most once with the build's files: the final result or, if a step has failed or was
-	// stopped, what that step has left. It may be nil.
+	// Collect, if set, is called at most once with the build's files. These are the final result
+	// or, if a step has failed or was stopped, what that step has left.
 	Collect func(jobfiles.Tree)
 }
 

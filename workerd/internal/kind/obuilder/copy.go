@@ -27,7 +27,8 @@ type copyInput struct {
 	Items      []item
 }
 
-// applyCopy finds a copy's result by its key if it can, and otherwise by its files.
+// applyCopy runs a copy step. It first looks for the result by its engine.CopyKey, which needs no
+// checkout, and otherwise scans the source files.
 func (b *build) applyCopy(ctx context.Context, c *buildState, op spec.Copy) error {
 	input := copyInput{Base: c.base, Dest: resolvePath(c.workdir, op.Dest), User: c.user}
 	key, ok := b.copyKeyOf(op, input)
@@ -35,7 +36,7 @@ func (b *build) applyCopy(ctx context.Context, c *buildState, op spec.Copy) erro
 		return b.scanAndCopy(ctx, c, op, input)
 	}
 	if id := b.FindCopy(key); id != "" {
-		return b.advanceBy(ctx, c, engine.Step{ID: id}) // it is pinned, so there is nothing to produce
+		return b.advanceBy(ctx, c, engine.Step{ID: id}) // FindCopy has pinned the result, so the step needs no Produce
 	}
 	if err := b.checkOutContext(ctx); err != nil {
 		return err
@@ -166,7 +167,8 @@ func (c *copier) copyFile(it item, dest string, a inroot.Attributes) error {
 	if err := c.to.File(dest, io.TeeReader(f, h), a); err != nil {
 		return err
 	}
-	if hex.EncodeToString(h.Sum(nil)) != it.Hash { // the result's id was made from the old content
+	if hex.EncodeToString(h.Sum(nil)) != it.Hash {
+		// The file has changed since the result's id was computed from its content.
 		return jobfault.Failed("source %q changed while it was being copied: build again", it.Path)
 	}
 	return nil

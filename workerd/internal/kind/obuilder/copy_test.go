@@ -18,7 +18,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 )
 
-// listing shows what a copy made: kind and mode, owner, path, content or target.
+// listing lists what a copy step made: each file's type and mode, owner, path, and content or link
+// target.
 func (b *fixture) listing(id string, below ...string) string {
 	b.Helper()
 	v, err := b.store.Open(id)
@@ -160,7 +161,7 @@ func (s editingStore) Create(id, base string) (container.Draft, error) {
 	return s.Store.Create(id, base)
 }
 
-// New content is not cached under the id of the old content.
+// If a file changes during a copy, its new content is not cached under the id of the old content.
 func TestCopyDetectsConcurrentEdit(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(copy (src f) (dst /f))`)
@@ -184,7 +185,8 @@ func TestCopyDetectsConcurrentEdit(t *testing.T) {
 	}
 }
 
-// Content, names and the execute bit count; times, owners and other modes do not.
+// A copy's cache key depends on content, names and the execute bit, but not on times, owners or
+// other mode bits.
 func TestCopyCacheKey(t *testing.T) {
 	b := newFixture(t, "overlay")
 	dir := b.writeFiles(map[string]string{"a/f": "1", "l": "->x"})

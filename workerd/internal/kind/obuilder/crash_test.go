@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 )
 
-// crashEnv makes this test binary the engine that is killed: the mirror, the
-// kind of store, the root and the step.
+// crashEnv is the environment variable that makes this test binary act as the engine that is
+// killed. Its value is the mirror, the kind of store, the root and the step, separated by "|".
 const crashEnv = "WEIR_TEST_CRASHING_ENGINE"
 
 // TestCrashingEngine is a helper process, not a test: it builds until it is killed.
@@ -39,9 +39,9 @@ func TestCrashingEngine(t *testing.T) {
 	t.Fatalf("the build ended: %s\n%s", id, log)
 }
 
-// A killed engine takes its containers with it, and leaves mounts and half a result;
-// one that was killed together with its supervisors leaves a running container too. The
-// next engine removes them, keeps the steps that were complete, and builds the rest.
+// When an engine is killed, its containers end too, but it leaves mounts and half a result. If its
+// supervisors are killed with it, it also leaves a running container. The next engine removes all
+// this, keeps the steps that were complete, and builds the rest.
 func TestCrash(t *testing.T) {
 	for kind := range stores {
 		for death, die := range map[string]func(*exec.Cmd, net.Conn) error{"alone": killEngineOnly, "with supervisors": killEngineAndChildren} {
@@ -101,7 +101,7 @@ func killEngineOnly(engine *exec.Cmd, container net.Conn) error {
 
 // killEngineAndChildren kills an engine and the processes that it has started.
 func killEngineAndChildren(engine *exec.Cmd, container net.Conn) error {
-	err := engine.Process.Signal(syscall.SIGSTOP) // it must not see them die
+	err := engine.Process.Signal(syscall.SIGSTOP) // stop the engine first, so that it does not see its children die
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", engine.Process.Pid))
 	for _, file := range threads {
 		children, _ := os.ReadFile(file)

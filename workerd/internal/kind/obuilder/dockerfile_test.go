@@ -31,7 +31,7 @@ func TestDockerfileCopiesTheSame(t *testing.T) {
 		"q?": "5", "qq": "no", `a\b`: "6", "ab": "no", `do$l'ar"`: "7", "--x": "8", "empty/": ""})
 	err := filepath.Walk(r.Context, func(path string, info os.FileInfo, err error) error {
 		if info.Mode().IsRegular() {
-			err = errors.Join(err, os.Chmod(path, 0o644)) // as Docker keeps modes
+			err = errors.Join(err, os.Chmod(path, 0o644)) // set the mode here, because Docker keeps the sources' modes
 		}
 		return err
 	})

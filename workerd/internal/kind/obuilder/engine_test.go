@@ -116,7 +116,8 @@ func TestPassedVariables(t *testing.T) {
 
 func TestNestedBuilds(t *testing.T) {
 	forEachStore(t, func(b *fixture) {
-		// From the base, from an earlier step and from the last one: a copy sees them all.
+		// A copy from a nested build sees the files of its base, of an earlier step and of its last
+		// step.
 		_, log := b.build(obuilder.Request{Spec: b.parse(`
 			((build one ((from busybox) (shell /bin/sh -c) (env LEAK x) (workdir /leak)
 			   (run (shell "mkdir /d; echo 1 > /d/early; echo gone > /d/gone"))
@@ -152,7 +153,8 @@ func TestFailuresAreNotKept(t *testing.T) {
 		if !strings.HasPrefix(f.Text, "line 2, column 2: ") {
 			b.Errorf("a missing base fails with %q", f.Text)
 		}
-		b.mustFail(obuilder.Request{Spec: b.parse("((from busybox) (run (shell true)))")}, "the program cannot be started") // it has no bash
+		// busybox has no bash, the default shell
+		b.mustFail(obuilder.Request{Spec: b.parse("((from busybox) (run (shell true)))")}, "the program cannot be started")
 		r = b.request(`(run (shell "x=xxxxxxxx; while :; do x=$x$x; done"))`)
 		r.Limits.Memory = 32 << 20
 		b.mustFail(r, "exceeded its memory limit of 32MiB")
@@ -214,7 +216,8 @@ func TestPrune(t *testing.T) {
 		if n, err := b.Prune(b.Context(), time.Now().Add(-time.Hour), 10); n != 0 || err != nil {
 			b.Errorf("pruned %d, %v", n, err)
 		}
-		// The least recently used leaf first: step 2, though step 1 is older.
+		// The least recently used leaf is pruned first: step 2, although its base, step 1, is
+		// older.
 		if n, err := b.Prune(b.Context(), time.Now().Add(time.Hour), 1); n != 1 || err != nil || b.Count() != 3 || b.Has(two) {
 			b.Errorf("pruned %d of %d, %v", n, b.Count(), err)
 		}

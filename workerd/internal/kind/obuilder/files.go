@@ -15,18 +15,20 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
-// collectFrom gives the files of the build to Request.Collect, unless it has got some already.
+// collectFrom passes the build's files in dir to Request.Collect, unless Collect has already been
+// called.
 func (b *build) collectFrom(dir string) {
 	if b.Collect == nil {
 		return
 	}
-	workdir := "/" // the final one, also if the build has not got there
+	workdir := "/" // the spec's final working directory, even if the build stopped earlier
 	for _, step := range b.Spec.Steps {
 		if op, ok := step.Op.(spec.Workdir); ok {
 			workdir = resolvePath(workdir, op.Dir)
 		}
 	}
-	if resolved, err := inroot.Resolve(dir, workdir); err == nil { // otherwise the patterns match nothing
+	if resolved, err := inroot.Resolve(dir, workdir); err == nil {
+		// If the directory cannot be resolved, the patterns will match nothing.
 		workdir = resolved
 	}
 	b.Collect(jobfiles.Tree{Root: dir, Dir: workdir})

@@ -58,7 +58,7 @@ func TestPruneUntil(t *testing.T) {
 					percent float64
 					unused  time.Duration
 					removed int
-					log     string // of a build with the cache
+					log     string // expected in the log of a build that uses the cache
 				}{
 					{50, time.Hour, 0, "---> using"},
 					{50, 0, 3, "\n1\n"},

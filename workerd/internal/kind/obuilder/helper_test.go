@@ -29,7 +29,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// TestMain lets the test binary supervise what it runs.
+// TestMain lets the test binary act as the supervisor of the processes that the tests start.
 func TestMain(m *testing.M) {
 	supervise.Main()
 	os.Exit(m.Run())
@@ -144,10 +144,10 @@ func (b *fixture) parse(text string) *spec.Spec {
 	return s
 }
 
-// busybox is a spec of steps on busybox.
+// busybox returns a spec that runs steps on the busybox image.
 func busybox(steps string) string { return "((from busybox) (shell /bin/sh -c) " + steps + ")" }
 
-// request is a build of steps on busybox.
+// request returns a request that builds steps on the busybox image.
 func (b *fixture) request(steps string) obuilder.Request {
 	b.Helper()
 	return obuilder.Request{Spec: b.parse(busybox(steps))}

@@ -110,7 +110,8 @@ func TestIsolatedStepsRunSudoBubblewrapAndLinux32(t *testing.T) {
 	})
 }
 
-// The calls have invalid arguments, so they do nothing if they reach the kernel.
+// An isolated job is refused dangerous system calls. The test passes invalid arguments, so the
+// calls do nothing if they reach the kernel.
 func TestIsolatedJobIsRefusedSystemCalls(t *testing.T) {
 	testenv.Slow(t, "needs root")
 	enginetest.NeedUserNamespaces(t)

@@ -13,10 +13,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 )
 
-// LazyContext is a context whose files are only made if a step needs them.
+// LazyContext is a build context whose files are checked out only if a step needs them.
 type LazyContext interface {
-	// Fingerprint returns a hash for each selection that changes whenever its files do; nil: only
-	// the files themselves can tell.
+	// Fingerprint returns a hash for each selection, which changes whenever the selected files do.
+	// It returns nil if only a checkout can tell what the files contain.
 	Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) ([]string, error)
 	// Checkout makes the files and returns their directory. It is called at most once.
 	Checkout(ctx context.Context, out io.Writer) (dir string, err error)
@@ -49,7 +49,8 @@ func (b *build) fingerprintContext(ctx context.Context) error {
 	copies := listContextCopies(b.Spec)
 	var selections []git.Selection
 	for _, op := range copies {
-		exclude := slices.DeleteFunc(slices.Clone(op.Exclude), func(name string) bool { return name == ".git" }) // never in a context
+		// a context never contains .git
+		exclude := slices.DeleteFunc(slices.Clone(op.Exclude), func(name string) bool { return name == ".git" })
 		for _, source := range op.Sources {
 			selections = append(selections, git.Selection{Path: cleanSource(source), Exclude: exclude})
 		}
@@ -82,7 +83,8 @@ func (b *build) checkOutContext(ctx context.Context) (err error) {
 	return err
 }
 
-// copyKeyOf returns the key of a copy whose input has no items yet. A copy without fingerprints has none.
+// copyKeyOf returns the engine.CopyKey of a copy step. input must not have its Items yet. ok is
+// false if the step's sources have no fingerprint, or are in a nested build.
 func (b *build) copyKeyOf(op spec.Copy, input copyInput) (key engine.CopyKey, ok bool) {
 	sum, ok := b.fingerprints[selectionID(op)]
 	return engine.CopyKey{Sources: sum, Target: engine.ComputeID("target", input)}, ok && op.From == ""

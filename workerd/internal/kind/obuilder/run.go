@@ -51,8 +51,9 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 	}})
 }
 
-// scopeOf returns the scope that may use the result of a run; "": every build. With caches, the network or
-// secrets, another client's build might get a different result.
+// scopeOf returns the cache scope that may use the result of a run step, or "" if every build may.
+// A step with caches, a network or secrets is limited to its scope, because another client's build
+// might get a different result.
 func (b *build) scopeOf(op spec.Run) string {
 	if len(op.Caches) > 0 || op.Network != "" || len(op.Secrets) > 0 {
 		return b.Scope
@@ -81,7 +82,8 @@ func (b *build) runInDraft(ctx context.Context, dir string, c container.Command,
 	exit, err := b.runInNetwork(ctx, dir, c, out)
 	if err == nil {
 		err = out.ReportKilledProcess(exit)
-		_ = b.ExplainFailure(out, c, exit, "add (network private) to it") // the step's log keeps its own errors
+		// a write error is already recorded by the step's log
+		_ = b.ExplainFailure(out, c, exit, "add (network private) to it")
 	}
 	if f, ok := errors.AsType[*jobfault.Failure](err); ok && f.NotStarted && f.ExitCode == 127 {
 		f.Text += ": check (shell ...)"

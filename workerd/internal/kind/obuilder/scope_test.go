@@ -80,7 +80,7 @@ func TestSharedResults(t *testing.T) {
 	}
 }
 
-// openReleased opens a store that weir 42e8b8d has filled. The archive omits busybox.
+// openReleased opens a store that was filled by weir at commit 42e8b8d. The archive omits busybox.
 func openReleased(t *testing.T) *fixture {
 	t.Helper()
 	testenv.NeedRoot(t)
@@ -94,8 +94,8 @@ func openReleased(t *testing.T) *fixture {
 	return newFixtureIn(t, "overlay", root)
 }
 
-// In a store from weir 42e8b8d, a client finds the shareable results, and none that other clients may have
-// influenced. A build without a scope finds them all.
+// In a store from weir at commit 42e8b8d, a client finds the shareable results, and none that other
+// clients may have influenced. A build without a scope finds them all.
 func TestReleasedStore(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	const shared, cached = `(run (shell "echo pure > /pure")) `, `(run (cache (c (target /c))) (shell "echo planted > /c/f; echo found $(cat /c/f)"))`

@@ -49,8 +49,8 @@ func (b *fixture) awaitOutput(s *runningBuild, text string) {
 
 var identifier = regexp.MustCompile(`\n[0-9a-f]{8}-[0-9a-f-]{27}\n`)
 
-// awaitIdentifier waits for the identifier that the step at a gate prints. A build that has it in its log
-// is attached to the step.
+// awaitIdentifier waits for the random identifier that a gated step prints. A build whose log has
+// the identifier has joined that run of the step.
 func (b *fixture) awaitIdentifier(s *runningBuild) string {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
@@ -118,7 +118,7 @@ func TestEqualStepsRunOnce(t *testing.T) {
 		one := b.start(r)
 		at := g.awaitArrival()
 		two, three := b.start(r), b.start(r)
-		for _, s := range []*runningBuild{two, three} { // they have the log so far
+		for _, s := range []*runningBuild{two, three} { // Builds that join late get the step's log so far.
 			b.awaitOutput(s, b.awaitIdentifier(one))
 		}
 		_ = at.Close()
@@ -211,13 +211,13 @@ func TestSharedStepStopsWithLastBuild(t *testing.T) {
 	b.awaitOutput(two, "nc 127.0.0.1")
 	one.leave(errLeft)
 	two.leave(errLeft)
-	three := b.start(r) // before the step has ended, or after
+	three := b.start(r) // this build may start before or after the step is stopped
 	<-one.ended
 	<-two.ended
 	if !errors.Is(one.err, errLeft) || !errors.Is(two.err, errLeft) {
 		b.Errorf("%v, %v", one.err, two.err)
 	}
-	_ = at.Close() // in case three joined before they left
+	_ = at.Close() // in case the third build joined the old step before the others left
 	go g.openAll()
 	<-three.ended
 	if three.err != nil || strings.Count(three.String(), "ended\n") != 1 {

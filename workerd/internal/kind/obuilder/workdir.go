@@ -14,12 +14,12 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// workdirOwner returns the owner of a working directory that must be made: the user at the time
-// of its (workdir ...). It returns nil if the directory exists or will be root's, because the
-// result then does not depend on the owner.
+// workdirOwner returns the owner for a working directory that must be created. That is the user who
+// was set when the spec's (workdir ...) was applied. It returns nil if the directory exists or will
+// be root's, because the step's result then does not depend on the owner.
 func (b *build) workdirOwner(c *buildState) (*spec.User, error) {
 	owner := c.owner
-	c.owner = spec.User{} // the next run finds the directory
+	c.owner = spec.User{} // for later run steps, the directory exists
 	if owner == (spec.User{}) {
 		return nil, nil
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A missing directory is created for the user at the time of its (workdir ...), even within a cache. An
-// existing one is not changed.
+// A missing working directory is created, even within a cache, for the user who was set at the
+// (workdir ...). An existing directory is not changed.
 func TestWorkdirOwner(t *testing.T) {
 	b := newFixture(t, "overlay")
 	const show = `(shell "stat -c %u:%g . && touch here"))`

@@ -59,7 +59,7 @@ func TestCompareWithDocker(t *testing.T) {
 		t.Fatalf("Docker gave %d results of %d: %v", len(want), listed, want)
 	}
 	for probe, result := range want {
-		if result == "fails" && probe != "core-dumps" { // that depends on the machine's limit
+		if result == "fails" && probe != "core-dumps" { // Whether core dumps work depends on the machine's limit.
 			t.Errorf("%s fails under Docker, so it compares nothing", probe)
 		}
 	}
@@ -120,7 +120,8 @@ func parseResults(out string) map[string]string {
 	return results
 }
 
-// openExecutors returns the executors of a worker with a job user, by place.
+// openExecutors returns the executors of a worker with a job user, keyed by the place names such as
+// imageJob.
 func (b *fixture) openExecutors() map[string]executor.Executor {
 	t := b.T
 	work := t.TempDir()

@@ -65,7 +65,7 @@ func TestConsoleInGVisor(t *testing.T) {
 	}
 }
 
-// Such a script needs a second container.
+// A script without "#!" gets all of its input, although it is started again in a second container.
 func TestConsoleOfAScriptWithoutAnInterpreter(t *testing.T) {
 	b := newFixture(t, container.Limits{})
 	task := b.consoleKind("").NewTask("./script")

@@ -9,13 +9,14 @@ import (
 	"testing"
 )
 
-// The places in which the probe runs besides Docker, as the manual names them.
+// The places, other than Docker, in which the probe script runs. The values are their names in the
+// manual.
 const (
 	imageJob     = "`--image`"
 	obuilderStep = "OBuilder"
 	hostJob      = "host"
 
-	// With --isolate, a place has its own differences and those that it has without.
+	// A place with --isolate has all differences of the same place without it, plus its own.
 	isolated         = "isolated "
 	isolatedImageJob = isolated + imageJob
 	isolatedStep     = isolated + obuilderStep
@@ -23,7 +24,7 @@ const (
 
 // difference is an intended difference from `docker run --init --network none`.
 type difference struct {
-	probes string // their names
+	probes string // names of the probes that show the difference
 	places []string
 	reason string
 	varies bool // on some machines, the results are the same

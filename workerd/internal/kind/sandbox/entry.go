@@ -20,7 +20,8 @@ func applyEntry(tree string, entry *container.Entry, c *container.Command) error
 	if len(c.Argv) == 0 {
 		c.Argv = entry.Cmd
 	}
-	if !slices.Equal(entry.Entrypoint, []string{""}) { // which is how an image drops that of its base
+	if !slices.Equal(entry.Entrypoint, []string{""}) {
+		// An image sets the entry point to [""] to drop that of its base image.
 		c.Argv = slices.Concat(entry.Entrypoint, c.Argv)
 	}
 	if len(c.Argv) == 0 || c.Argv[0] == "" {

@@ -2,5 +2,5 @@
 
 package sandbox
 
-// SetupServerWait lets a test that has its process to itself change the wait.
+// SetupServerWait lets a test change setupServerWait. The test must run in a process of its own.
 var SetupServerWait = &setupServerWait

@@ -19,7 +19,8 @@ func TestFilesAndCaches(t *testing.T) {
 	job := func(text string) *pb.JobSpec {
 		return &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: shell(text)}, Artifacts: []string{"out"}, Caches: []string{"/bin", "~/.cache", "/workspace/deps"}}
 	}
-	// The image's programs stay in /bin, and deps is no mount point.
+	// The script checks that a cache at /bin keeps the image's programs, and that the cache deps
+	// can be renamed, so is not a mount point.
 	const count = "for d in /bin ~/.cache deps; do echo x >> $d/runs; wc -l < $d/runs; done | xargs > out; mv deps new; mv new deps"
 	first := job(count + "; cat source >> out")
 	first.Upload = cluster.Upload(t, map[string]string{"source": "uploaded"})

@@ -20,7 +20,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// serveProject is a repository on a git server, as a job's context.
+// serveProject serves a repository with the given files from a git server, and returns it as a
+// job's git context.
 func serveProject(t *testing.T, files map[string]string) *pb.GitContext {
 	t.Helper()
 	root := t.TempDir()

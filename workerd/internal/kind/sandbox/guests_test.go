@@ -16,7 +16,8 @@ import (
 	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
 
-// The job's user also has a group that the user namespace lacks.
+// A guest in an isolated container is in the job's private network. The test also gives the job's
+// user a group whose id is too high for the user namespace.
 func TestGuestOfAnIsolatedContainerHasItsPrivateNetwork(t *testing.T) {
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		enginetest.NeedUserNamespaces(t)

@@ -30,7 +30,7 @@ func TestKeptCheckoutIsForTheSameContainer(t *testing.T) {
 	testenv.Must(t, err)
 	defer stored.Close()
 	pinned := job("1000", "test -O build/file -a -d /cache && cat build/file", failed)
-	pinned.GetSandbox().Image = stored.Name // as weir shell does
+	pinned.GetSandbox().Image = stored.Name // pin the image by its digest, as weir shell does
 	same, err := b.engine.Prepare(t.Context(), engine.ImageRequest{Ref: stored.Name}, io.Discard)
 	testenv.Must(t, err)
 	defer same.Close()

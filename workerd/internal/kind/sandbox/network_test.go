@@ -29,7 +29,7 @@ func (b *fixture) runBoth(network, script string) []string {
 	step := b.task(nil)
 	step.Spec.Kind = &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (shell /bin/sh -c) (run (network ` + network + `) (shell "` +
 		strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(script) + `")))`}}
-	step.CacheScope = b.TempDir() // the step must really run
+	step.CacheScope = b.TempDir() // a new scope, so that the step is not found in the cache
 	return []string{b.mustSucceed(b.executor, b.task(j)), b.mustSucceed(steps, step)}
 }
 

@@ -10,8 +10,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 )
 
-// bypassProxy adds the names of services to no_proxy and NO_PROXY, if the variables name a proxy. Programs differ
-// in which of the two they prefer, so one that is not set begins as a copy of the other.
+// bypassProxy adds the names of services to no_proxy and NO_PROXY, if env configures a proxy.
+// Programs differ in which of the two variables they prefer, so if only one is set, the other
+// begins as a copy of it.
 func bypassProxy(env, names []string) []string {
 	values, hasProxy := map[string]string{}, false
 	for _, v := range env {
@@ -24,7 +25,7 @@ func bypassProxy(env, names []string) []string {
 	}
 	for _, name := range []string{"no_proxy", "NO_PROXY"} {
 		list := cmp.Or(values[name], values["no_proxy"], values["NO_PROXY"])
-		if list != "*" { // which means all hosts only if it stands alone
+		if list != "*" { // Leave "*" as it is: it means all hosts only if it stands alone.
 			list = strings.TrimPrefix(list+","+strings.Join(names, ","), ",")
 		}
 		env = engine.Environment(env).With(name + "=" + list)

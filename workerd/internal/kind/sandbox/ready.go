@@ -18,9 +18,12 @@ import (
 
 const portPollInterval = 50 * time.Millisecond
 
-// setupServerWait is how long a server that listens only at 127.0.0.1 is taken for a temporary one. Images
-// such as MongoDB's run one on their usual port while they create users, since Docker hides it from clients.
-// A service also has that long to end if another has its port, or to open again a port that it has closed.
+// setupServerWait is how long a server that listens only at 127.0.0.1 is taken for a temporary one.
+// Images such as MongoDB's run a temporary server on their usual port while they create users,
+// since Docker hides 127.0.0.1 from clients.
+//
+// It is also how long a job waits for a service to exit if another service has its port, or to
+// reopen a port that it has closed.
 var setupServerWait = 15 * time.Second
 
 // probeService closes v.ready when the service's program runs and its ports answer. It gives up when the
@@ -45,7 +48,8 @@ func (s *surroundings) probeService(v *service) {
 // doubtfulAnswer is an answer on a port that counts only if it is still there after setupServerWait.
 type doubtfulAnswer struct{ first time.Time }
 
-// hasHeld reports whether the answer counts now. At the timeout, it does at once.
+// hasHeld reports whether the port has answered for long enough to count. isThere probes the port.
+// If isLate is set, the job's timeout has passed, and a single answer is enough.
 func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
 	if isLate || (!a.first.IsZero() && time.Since(a.first) >= setupServerWait) {
 		return isThere()
@@ -56,8 +60,9 @@ func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
 	return false
 }
 
-// probePort waits until the service answers on a port at the address of eth0. An answer only at 127.0.0.1, or from
-// another service, is doubtful. It returns false if the service ends first.
+// probePort waits until the service answers on a port at the address of eth0. An answer only at
+// 127.0.0.1, or from another service, counts only after setupServerWait. It returns false if the
+// service ends or the timeout passes first.
 func (s *surroundings) probePort(v *service, port uint32) bool {
 	tick := time.Tick(portPollInterval)
 	var loopback, foreign doubtfulAnswer
@@ -95,7 +100,8 @@ func (s *surroundings) isListening(ctx context.Context, port uint32) bool {
 	return s.network.IsListening(ctx, uint16(port)) || s.network.IsListeningAtInterface(ctx, uint16(port))
 }
 
-// awaitServices waits until all services are ready. For one that starts after others, the timeout begins anew.
+// awaitServices waits until all services are ready. The timeout starts again for each service that
+// waits for other services.
 func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration) error {
 	deadline := time.Now().Add(timeout)
 	var answering []*service
@@ -140,9 +146,10 @@ func (s *surroundings) reportReady(v *service) {
 	}
 }
 
-// confirmServices waits until services answer at the same time: a server may have died, or may be restarting,
-// since it first answered. It returns those that do. One that keeps running gets only a warning, since it may have
-// opened its port just to say that its work is done.
+// confirmServices waits until all the given services answer at the same time, since a server may
+// have died or be restarting after its first answer. It returns the services that answer. A service
+// that still runs but no longer answers gets only a warning: it may have opened its port just to
+// signal that its work is done.
 func (s *surroundings) confirmServices(ctx context.Context, services []*service) (answering []*service, err error) {
 	tick := time.Tick(portPollInterval)
 	for began := time.Now(); ; <-tick {
@@ -162,7 +169,8 @@ func (s *surroundings) confirmServices(ctx context.Context, services []*service)
 	return answering, nil
 }
 
-// chooseAddress lets a service's name lead to an address at which all its ports answer, and reports whether there is one.
+// chooseAddress picks the address to which a service's name resolves: the loopback address or that
+// of eth0, whichever all its ports answer at. It returns false if there is no such address.
 func (s *surroundings) chooseAddress(ctx context.Context, v *service) bool {
 	answersAt := func(isListening func(context.Context, uint16) bool) bool {
 		return !slices.ContainsFunc(v.ports, func(port uint32) bool {
@@ -178,7 +186,8 @@ func (s *surroundings) chooseAddress(ctx context.Context, v *service) bool {
 	return true
 }
 
-// mayOwnPort reports false if whatever answers on a port is another service.
+// mayOwnPort reports whether the socket that listens on port may be v's. It returns false only if
+// none of v's processes listens there and the job has other services.
 func (s *surroundings) mayOwnPort(v *service, port uint16) bool {
 	return len(s.names) == 1 || s.network.HasListener(v.listProcesses(), port)
 }
@@ -218,7 +227,8 @@ func (s *surroundings) awaitService(ctx context.Context, v *service, deadline ti
 	}
 }
 
-// describeAwaited returns what a service has yet to do.
+// describeAwaited returns what a service has yet to do, for a message: "start" or "answer on port
+// N".
 func (v *service) describeAwaited() string {
 	if len(v.ports) == 0 {
 		return "start"

@@ -23,7 +23,8 @@ func scriptService(name, script string, ports ...uint32) *pb.Service {
 	return &pb.Service{Name: name, Image: "busybox", Ports: ports, Args: []string{"sh", "-c", script}}
 }
 
-// The application is listed first, and finds the database only at the address of eth0.
+// Services start in dependency order. Here the application is listed before its database, which
+// listens only at the address of eth0.
 func TestServicesStartInOrder(t *testing.T) {
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		b := newFixture(t, container.Limits{})

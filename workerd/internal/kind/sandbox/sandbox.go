@@ -107,7 +107,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	around, err := e.openSurroundings(ctx, a, network, own, out)
 	defer func() {
 		hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED && !errors.Is(context.Cause(ctx), executor.ErrCancelled)
-		a.EndCommand() // which stops the services, unless another command still uses them
+		a.EndCommand() // This stops the services, unless another command still uses them.
 		if hasFailed {
 			around.showServiceOutput()
 		}
@@ -204,7 +204,8 @@ func runPrepareScript(ctx context.Context, a *jobdir.Attempt, c *engine.Containe
 	})
 }
 
-// warnBeforeStart says what will not work as the user may expect.
+// warnBeforeStart warns the user of shared ports, and of file watching that does not work in
+// gVisor.
 func (e *Executor) warnBeforeStart(t executor.Task, around *surroundings) {
 	if t.Spec.GetForwardsPorts() {
 		around.warnOfSharedPorts(t, t.Console)

@@ -27,7 +27,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// TestMain lets the test binary supervise what it runs.
+// TestMain lets the test binary act as the supervisor of the processes that the tests start.
 func TestMain(m *testing.M) {
 	supervise.Main()
 	os.Exit(m.Run())
@@ -109,7 +109,7 @@ func TestCommand(t *testing.T) {
 	b := newFixture(t, container.Limits{})
 	j := shell(`pwd; id -u; echo "$A,$ORIGIN,$SANDBOX_TEST_PASSED,$HOME,$WEIR_JOB_ID,$WEIR_ATTEMPT,$WEIR_POOL,$WEIR_CHECKOUT"; ls /sys/class/net; touch here /left`)
 	j.Command.Env = []*pb.EnvVar{{Name: "A", Value: "b c"}}
-	for range 2 { // the second one sees nothing of the first one
+	for range 2 { // The second job sees nothing of the first.
 		o, said := b.run(j)
 		if !strings.HasPrefix(o.Message, "based on busybox@sha256:") {
 			t.Errorf("message %q", o.Message)
@@ -122,7 +122,8 @@ func TestCommand(t *testing.T) {
 
 	j = shell("readlink /proc/self/ns/net")
 	j.Network = "host"
-	ours, err := os.Readlink("/proc/thread-self/ns/net") // the main thread may have stayed in the namespace of a test's Docker
+	// use this thread: the main thread may still be in the namespace of another test's Docker
+	ours, err := os.Readlink("/proc/thread-self/ns/net")
 	testenv.Must(t, err)
 	if _, said := b.run(j); said != ours+"\n" {
 		t.Errorf("it is on the network %q, want the host's, %s", said, ours)
@@ -254,9 +255,9 @@ func (s *watchedLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A program that handles SIGTERM shuts down cleanly; one that ignores it is killed without waiting for the
-// one-minute grace period; closing Kill ends the grace period. A shell may report that its command was
-// terminated.
+// When a job is cancelled, a program that handles SIGTERM shuts down cleanly. A program that
+// ignores SIGTERM is killed without waiting for the one-minute grace period. Closing Kill ends the
+// grace period. A shell may report that its command was terminated.
 func TestCancel(t *testing.T) {
 	b := newFixture(t, container.Limits{})
 	for name, c := range map[string]struct {

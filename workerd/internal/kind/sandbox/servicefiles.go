@@ -17,19 +17,21 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// maxServiceEntries limits the files and directories that are copied into a service. Links can multiply them.
+// maxServiceEntries limits the number of files and directories that are copied into a service.
+// Symbolic links are followed, so they can multiply that number.
 const maxServiceEntries = 100_000
 
 // serviceCopier copies from the checkout into a service's container.
 type serviceCopier struct {
-	from    *os.Root // which follows links only within the checkout
+	from    *os.Root // the checkout; os.Root follows links only within it
 	to      *inroot.Root
 	owner   spec.User
 	entries int
 }
 
-// copyServiceFiles copies files of the checkout into the container at tree. They belong to the service's user,
-// and all may read them, since entry points often change to another user.
+// copyServiceFiles copies files of the checkout into the container at tree. The copies belong to
+// the service's user and are readable by all users, since entry points often change to another
+// user.
 func copyServiceFiles(ctx context.Context, checkout, tree string, files []*pb.ServiceFile, owner spec.User) (err error) {
 	c := &serviceCopier{owner: owner}
 	if c.from, err = os.OpenRoot(checkout); err != nil {
@@ -102,7 +104,7 @@ func explainSource(source string, err error) error {
 		return jobfault.Failed("--service-file: %q does not exist in the checkout", source)
 	case errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.ENAMETOOLONG):
 		return jobfault.Failed("--service-file: %.200q is in a loop of symbolic links, or too long", source)
-	case !isFromKernel: // os.Root has refused it
+	case !isFromKernel: // An error without an errno comes from os.Root, which has refused the path.
 		return jobfault.Failed("--service-file: %q is a link that is absolute or leads out of the checkout: put the file itself there", source)
 	}
 	return err

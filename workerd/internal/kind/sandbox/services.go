@@ -33,20 +33,22 @@ const DefaultServiceTimeout = 2 * time.Minute
 
 const (
 	lostServiceWait = 3 * time.Second
-	shownLines      = 50 // of the output of a service, when it or the job fails
+	shownLines      = 50 // lines of a service's output that are shown when it or the job fails
 )
 
-// surroundings are an attempt's private network and the services in it. Other attempts have only a log.
+// surroundings holds an attempt's private network and the services in it. For an attempt without a
+// private network, it holds only the log.
 type surroundings struct {
 	log      *sidelog.Log
 	console  *executor.Console // may be nil
 	network  *privatenet.Network
 	names    []string   // of the services
-	services []*service // each comes after those that it waits for
+	services []*service // in start order: each service comes after those that it waits for
 	checkout string     // on the host
-	shown    sync.Map   // has the services whose output is in the log
+	shown    sync.Map   // the services whose output has been written to the log
 
-	// life outlasts the attempt's context, since a job that is stopped may need its services to clean up.
+	// life is the context of the services. It outlasts the attempt's context, since a job that is
+	// stopped may need its services to clean up.
 	life    context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -55,27 +57,27 @@ type surroundings struct {
 // service is a running service.
 type service struct {
 	name   string
-	after  []*service // they are ready before it starts
+	after  []*service // services that must be ready before this one starts
 	output *sidelog.Tail
 
-	prepared chan struct{} // closed when its image is there
-	image    string        // once prepared: NAME@DIGEST
-	ports    []uint32      // once prepared
+	prepared chan struct{} // closed when the service's container has been created
+	image    string        // NAME@DIGEST; set before prepared is closed
+	ports    []uint32      // set before prepared is closed
 
 	started       chan struct{} // closed when its program runs
-	listProcesses func() []int  // once started
+	listProcesses func() []int  // set before started is closed
 
 	ready         chan struct{} // closed when all its ports have answered
-	awaited       atomic.Uint32 // until then: the port that has not
-	isAtInterface atomic.Bool   // once ready: a port answers only at the address of eth0
-	loopbackPorts []uint32      // once ready: those that answer only at 127.0.0.1
-	foreignPorts  []uint32      // once ready: those on which another service answers
-	late          chan struct{} // closed at the timeout, for a last probe
-	silent        chan struct{} // closed if that fails
+	awaited       atomic.Uint32 // the port that has not answered yet
+	isAtInterface atomic.Bool   // valid once ready: a port answers only at the address of eth0
+	loopbackPorts []uint32      // valid once ready: the ports that answer only at 127.0.0.1
+	foreignPorts  []uint32      // valid once ready: the ports on which another service answers
+	late          chan struct{} // closed at the timeout, to trigger a last probe
+	silent        chan struct{} // closed if the last probe fails
 
 	ended  chan struct{}
-	err    error // once ended: why
-	isDone bool  // once ended: it has no port and has exited with 0, which is no failure
+	err    error // why the service ended; set before ended is closed
+	isDone bool  // valid once ended: the service has no port and exited with 0, which is not a failure
 }
 
 // openSurroundings makes the network that an attempt gets, and starts its services. They last until the last command
@@ -83,7 +85,7 @@ type service struct {
 func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *surroundings, err error) {
 	s = &surroundings{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
 	if a.IsBorrower() {
-		lent, _ := a.BorrowSurroundings().(*surroundings) // an area has only one kind of job
+		lent, _ := a.BorrowSurroundings().(*surroundings) // the assertion holds, since an area has only one kind of job
 		s.network, s.names, s.services, s.life = lent.network, lent.names, lent.services, lent.life
 		return s, nil
 	}
@@ -106,7 +108,8 @@ func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, netw
 	for _, wanted := range ordered {
 		s.names = append(s.names, wanted.GetName())
 	}
-	for _, wanted := range ordered { // one after another, so that the messages about their images do not mix
+	for _, wanted := range ordered {
+		// Start the services one after another, so that the messages about their images do not mix.
 		if err := s.startService(ctx, e.cfg.Engine, wanted, container.OptionsOf(a.Task.Spec, a.Task.MemoryReserved), own); err != nil {
 			return s, err
 		}
@@ -129,7 +132,7 @@ func (s *surroundings) joinNetwork(ready []*service) *container.JoinedNetwork {
 	return join
 }
 
-// warnUser writes to the log, and to the console, whose user does not see the log.
+// warnUser writes a warning to the log, and also to the console, whose user does not see the log.
 func (s *surroundings) warnUser(text string) {
 	s.log.Note("[warning: " + text + "]")
 	s.console.ShowNotice("warning: " + text)
@@ -144,7 +147,8 @@ func (s *surroundings) stopServices() {
 	}
 }
 
-// showServiceOutput adds to the log of a job that has failed the last output of each service that it lacks.
+// showServiceOutput adds each service's last output to the log of a failed job, unless the log has
+// it already.
 func (s *surroundings) showServiceOutput() {
 	for _, v := range s.services {
 		if chans.IsClosed(v.started) && !s.isShown(v) {
@@ -153,7 +157,8 @@ func (s *surroundings) showServiceOutput() {
 	}
 }
 
-// startService returns when the service's container can start, or only waits for other services.
+// startService starts a service in the background. It returns once the service's container is
+// prepared, at which point the service may still be waiting for others.
 func (s *surroundings) startService(ctx context.Context, containers Engine, wanted *pb.Service, options container.Options, own *logins.Set) error {
 	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines),
 		prepared: make(chan struct{}), started: make(chan struct{}), ready: make(chan struct{}),
@@ -169,7 +174,8 @@ func (s *surroundings) startService(ctx context.Context, containers Engine, want
 		defer close(v.ended)
 		exit, err := s.runService(containers, r, wanted, v)
 		v.isDone = err == nil && exit.Code == 0 && !exit.HadMemoryKill() && len(v.ports) == 0
-		if v.err = v.explainEnd(exit, err); err == nil { // it has ended by itself, even if the job has ended since
+		if v.err = v.explainEnd(exit, err); err == nil {
+			// The service has exited by itself. Log that, even if the job has ended since.
 			s.logOutput(v, v.err)
 		} else if s.life.Err() == nil {
 			s.log.Note(fmt.Sprintf("[%v]", v.err))
@@ -220,7 +226,7 @@ func (s *surroundings) runService(containers Engine, r engine.ImageRequest, want
 	for _, other := range v.after {
 		select {
 		case <-other.ready:
-		case <-s.life.Done(): // which follows if the other one fails
+		case <-s.life.Done(): // This also happens if the other service fails.
 			return exit, context.Cause(s.life)
 		}
 	}
@@ -281,7 +287,8 @@ func (s *surroundings) hasShownOutput() bool {
 	return slices.ContainsFunc(s.services, func(v *service) bool { return s.isShown(v) && v.output.String() != "" })
 }
 
-// findEnded returns why a service has ended, or nil if all run or are done.
+// findEnded returns the error of the first service that has ended unexpectedly. It returns nil if
+// all services are running or have finished their work.
 func (s *surroundings) findEnded() error {
 	for _, v := range s.services {
 		if chans.IsClosed(v.ended) && !v.isDone {
@@ -291,8 +298,9 @@ func (s *surroundings) findEnded() error {
 	return nil
 }
 
-// addLostService adds to the outcome of a job that has failed that it has lost a service, if it has.
-// A job often notices that before the service's container has ended.
+// addLostService notes in a failed job's outcome that a service has stopped, if one has. A job
+// often fails before the service's container has ended, so it first waits briefly for services that
+// no longer answer.
 func (s *surroundings) addLostService(ctx context.Context, o *pb.Outcome) {
 	ctx, cancel := context.WithTimeout(ctx, lostServiceWait)
 	defer cancel()

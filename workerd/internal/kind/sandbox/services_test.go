@@ -192,7 +192,7 @@ func TestServicesFollowTheirImage(t *testing.T) {
 		run()
 
 		results, _ := filepath.Glob(filepath.Join(b.dir, "engine/results/*.json"))
-		for _, file := range results { // as earlier releases have stored them
+		for _, file := range results { // Rewrite the results as earlier releases stored them.
 			text, err := os.ReadFile(file)
 			testenv.Must(t, err)
 			testenv.Must(t, os.WriteFile(file, bytes.ReplaceAll(text, []byte(`"Entry":`), []byte(`"Unknown":`)), 0o600))
@@ -270,11 +270,12 @@ func TestServicesBeforeTheJobStarts(t *testing.T) {
 			t.Errorf("with a service that has no port: %v, %v\n%s", o, err, &out)
 		}
 
-		// Service once has long ended when db answers.
+		// The service named "once" has long ended when db answers.
 		b.mustSucceed(b.executor, b.taskWith("true", &pb.Service{Name: "once", Image: "busybox", Args: []string{"true"}},
 			&pb.Service{Name: "db", Image: "busybox", After: []string{"once"}, Ports: []uint32{80}, Args: []string{"sh", "-c", "sleep 0.5; exec nc -ll -p 80 -e true"}}))
 
-		// Service a answers once db has printed more than a pipe holds, and then the job waits for db.
+		// Service a answers only after db has printed more than a pipe holds. The job then still
+		// waits for db.
 		ctx, stop := context.WithCancelCause(t.Context())
 		defer stop(nil)
 		log := &watchedLog{want: "[service a answers on port 80]\n", then: func() { stop(executor.ErrCancelled) }}
@@ -309,7 +310,8 @@ func TestServicesWhileTheJobRuns(t *testing.T) {
 		service := func(text string) *pb.Service {
 			return &pb.Service{Name: "db", Image: "busybox", Ports: []uint32{80}, Args: []string{"sh", "-c", text}}
 		}
-		// The service ends at its second connection, and the job when the test has seen that in the log.
+		// The service ends at its second connection. The job ends when the test has seen that in
+		// the log.
 		log := &watchedLog{want: "[service db exited with code 9; its last output follows]\ndb | bye\n", then: func() {
 			checkouts, _ := filepath.Glob(filepath.Join(b.dir, "work/*/*"))
 			for _, dir := range checkouts {
@@ -367,6 +369,7 @@ func TestServicesEndWithKilledWorker(t *testing.T) {
 				t.Fatal("the service has outlived its worker")
 			}
 		}
-		newFixtureIn(t, dir, container.Limits{}) // it checks that the next worker leaves no files
+		// the new fixture checks that the next worker removes all leftover files
+		newFixtureIn(t, dir, container.Limits{})
 	})
 }

@@ -45,7 +45,8 @@ func prepareUser(tree, text string) (account, error) {
 	} else if user.home == "/" {
 		user.home = "/home/" + strconv.Itoa(int(user.UID))
 	}
-	// As in Docker, the command also runs without a home, such as /dev/null.
+	// Ignore errors. As in Docker, the command also runs if its home cannot be created, such as
+	// /dev/null.
 	if root.MkdirAll(path.Dir(user.home), inroot.Attributes{Mode: 0o755}) == nil {
 		_ = root.MkdirAll(user.home, user.dirAttributes())
 	}

@@ -64,7 +64,8 @@ func TestFilesInAndOut(t *testing.T) {
 		t.Errorf("the secret is shown: %v\n%s", r.Outcome, r.Log)
 	}
 
-	for w.TimeLimit = time.Second; ; w.TimeLimit *= 2 { // until the step is fast enough
+	for w.TimeLimit = time.Second; ; w.TimeLimit *= 2 {
+		// Double the time limit until the step gets far enough before it.
 		if r := w.Run(specWithSteps(`(run (shell "echo late > out; echo ready; sleep 1000"))`, "out")); strings.Contains(r.Log, "\nready\n") {
 			r.Want(files.TimedOut, "out=late")
 			return

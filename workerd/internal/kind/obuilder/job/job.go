@@ -99,7 +99,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	})
 }
 
-// prepareContext gives a request its context. Only a repository alone can be left until a step needs it.
+// prepareContext sets a request's build context. If the job's source is only a repository, the
+// checkout is put off until a step needs it.
 func prepareContext(ctx context.Context, c buildContext, r *obuilder.Request, out io.Writer) (err error) {
 	switch t := c.attempt.Task; {
 	case t.Files.HasUpload() || t.Files.HasInputs():
@@ -116,7 +117,9 @@ type buildContext struct{ attempt *jobdir.Attempt }
 // Fingerprint implements obuilder.LazyContext.
 func (c buildContext) Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) ([]string, error) {
 	if len(selections) == 0 && len(c.attempt.Task.Spec.GetGit().GetCommits()) > 1 {
-		return nil, nil // no cached copy can show that the commits merge, and a conflict must fail the job
+		// Force a checkout. No cached copy step can show that the commits merge, and a conflict
+		// must fail the job.
+		return nil, nil
 	}
 	return c.attempt.Fingerprint(ctx, selections, out)
 }

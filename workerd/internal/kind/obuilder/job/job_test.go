@@ -29,7 +29,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// TestMain lets the test binary supervise what it runs.
+// TestMain lets the test binary act as the supervisor of the processes that the tests start.
 func TestMain(m *testing.M) {
 	supervise.Main()
 	os.Exit(m.Run())
@@ -76,7 +76,7 @@ func TestOutcomes(t *testing.T) {
 	})
 	for name, c := range map[string]struct {
 		script string
-		cause  error // with which the attempt is stopped once it prints
+		cause  error // the attempt is stopped with this cause once it prints
 		kind   pb.OutcomeKind
 		says   string
 		fails  error
@@ -91,7 +91,7 @@ func TestOutcomes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.fails == exec.ErrNotFound {
-				t.Setenv("PATH", t.TempDir()) // runc is gone
+				t.Setenv("PATH", t.TempDir()) // so that runc is not found
 			}
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
@@ -109,7 +109,8 @@ func TestOutcomes(t *testing.T) {
 			if o.GetKind() != c.kind || !strings.Contains(o.GetMessage(), c.says) || (o.GetOutput() != "") != (c.kind == pb.OutcomeKind_OUTCOME_SUCCEEDED) {
 				t.Errorf("%v", o)
 			}
-			if (left == "") != (name == "bad spec") || (o.GetOutput() != "" && o.GetOutput() != left) { // the other jobs leave at least the base
+			if (left == "") != (name == "bad spec") || (o.GetOutput() != "" && o.GetOutput() != left) {
+				// Every job with a valid spec leaves at least its base image as a cache.
 				t.Errorf("%q is left of %v", left, o)
 			}
 		})

@@ -29,7 +29,7 @@ import (
 // project is a repository on a git server, and a worker's parts that build it.
 type project struct {
 	t        *testing.T
-	root     string // has the repositories app and lib
+	root     string // directory with the repositories app and lib
 	server   string
 	config   linux.Config
 	engine   *linux.Engine
@@ -195,7 +195,8 @@ func TestCopiesOfMerges(t *testing.T) {
 	}
 }
 
-// Results without keys, as earlier releases stored them, are found by their files and then get a key.
+// Earlier releases stored the results of copy steps without copy keys. Such a result is found by
+// its files, and then gets a key.
 func TestCopiesFindResultsWithoutKeys(t *testing.T) {
 	p := newProject(t)
 	const steps = `(copy (src .) (dst /src))`
