@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// BenchmarkTrue is what a supervisor adds to a command that does nothing.
+// BenchmarkTrue measures the time that a supervisor adds to a command that does nothing.
 func BenchmarkTrue(b *testing.B) {
 	for _, m := range usableModes() {
 		b.Run(m.String(), func(b *testing.B) {

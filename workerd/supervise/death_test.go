@@ -77,7 +77,9 @@ func TestStopSendsTermThenKill(t *testing.T) {
 // A command outlives its killed caller by at most a second.
 func TestCallerDeathKillsCommand(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
-		if r.Mode == ProcessGroup { // it reads the whole process table, which takes any time on a busy machine
+		if r.Mode == ProcessGroup {
+			// Do not time this mode. It reads the whole process table, which can take any time on a
+			// busy machine.
 			survivalTime(t, r.Mode)
 			return
 		}
@@ -118,7 +120,7 @@ func TestForkStormIsKilled(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for _, role := range []string{"storm", "hop"} {
 			if role == "hop" && r.Mode == ProcessGroup {
-				continue // without adopting orphans, it can miss a chain that changes its group at each step
+				continue // this mode adopts no orphans, so it can miss a chain that changes its group at each step
 			}
 			t.Run(role, func(t *testing.T) {
 				mark := newMark(t)
@@ -132,7 +134,7 @@ func TestForkStormIsKilled(t *testing.T) {
 				if os.Geteuid() != 0 {
 					c.Argv[0] = copyOf(t, "/proc/self/exe")
 				}
-				if role == "hop" { // the first one ends at once: hold it
+				if role == "hop" { // The chain's first process ends at once, so keep the command alive.
 					c.Argv = []string{"/bin/sh", "-c", c.Argv[0] + "; sleep 1000"}
 				}
 				ctx, cancel := context.WithCancel(t.Context())
@@ -155,7 +157,7 @@ func TestForkStormIsKilled(t *testing.T) {
 	})
 }
 
-// copyOf makes a program that this user may start by name.
+// copyOf copies a program to a place where this user may run it.
 func copyOf(t *testing.T, program string) string {
 	t.Helper()
 	data, err := os.ReadFile(program)
@@ -169,7 +171,8 @@ func copyOf(t *testing.T, program string) string {
 	return file
 }
 
-// The manual and weir worker check say so.
+// A process in a new session escapes the mode ProcessGroup, as the manual and weir worker check
+// say.
 func TestSessionEscapesProcessGroup(t *testing.T) {
 	t.Setenv(ModeVariable, "portable")
 	r, err := New(t.Context())

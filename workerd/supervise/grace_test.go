@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// deploy takes a moment to clean up when it is told to end.
+// deploy is a script that takes a moment to clean up when it gets SIGTERM.
 const deploy = `trap "echo unlocking; sleep 0.3; echo unlocked; exit 1" TERM; echo ready; while :; do sleep 0.01; done`
 
 // onOutput calls a function once the command has printed a given text.

@@ -8,11 +8,11 @@ import (
 )
 
 // Guest is a second process beside a running command. It has the command's user, working directory,
-// view and cgroup. When its first process ends, so do the others of its session, and all end with the
-// command.
+// view and cgroup. When the guest's first process ends, the other processes of its session are
+// ended too. All guests end with the command.
 type Guest struct {
 	Argv    []string
-	Env     []string // complete, as for a command
+	Env     []string // the complete environment, as for a command
 	Streams *Streams
 }
 

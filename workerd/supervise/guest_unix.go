@@ -18,8 +18,9 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// Each guest has a socket of its own. The caller sends a signal as one byte, and closes its direction to hang up.
-// The supervisor sends reports, or closes the socket without the last if the command has ended.
+// Each guest has a socket of its own between caller and supervisor. The caller sends a signal as
+// one byte, and closes its writing side to hang up. The supervisor sends reports. If the command
+// has ended, it closes the socket without sending the final report.
 
 // runGuest is the caller's side of a guest.
 func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
@@ -30,7 +31,7 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 		return Exit{}, err
 	}
 	defer conn.Close()
-	hangUp := func() { _ = conn.CloseWrite() } // it fails if the guest has ended
+	hangUp := func() { _ = conn.CloseWrite() } // fails only if the guest has ended
 	streams, err := startRelay(g.Streams, io.Discard, hangUp)
 	if err != nil {
 		theirs.Close()
@@ -43,7 +44,8 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(func() {
-		send := func(signal syscall.Signal) { _, _ = conn.Write([]byte{byte(signal)}) } // it fails if the guest has ended
+		// fails only if the guest has ended
+		send := func(signal syscall.Signal) { _, _ = conn.Write([]byte{byte(signal)}) }
 		if StopGuest(ctx, g.Streams, SignalTarget{Send: send, Ended: streams.ended}) {
 			hangUp()
 		}
@@ -61,8 +63,8 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 	return streams.reportLeftovers(g.Streams, rep), rep.err()
 }
 
-// startGuest is the supervisor's side. It must run on the thread that has started the command, whose
-// namespaces and restrictions the guest inherits.
+// startGuest is the supervisor's side of a guest. It must run on the thread that has started the
+// command, whose namespaces and restrictions the guest inherits.
 func (j *job) startGuest(o order) {
 	defer closeAll(o.files[1:])
 	socket := os.NewFile(uintptr(o.files[0]), "guest")
@@ -83,12 +85,13 @@ func (j *job) startGuest(o order) {
 			closeAll(outputs)
 		}
 		if !errors.Is(err, ErrCommandEnded) {
-			_ = reports.Encode(rep) // it fails if the caller is gone
+			_ = reports.Encode(rep) // fails only if the caller is gone
 		}
 	})
 }
 
-// launchGuest starts a guest, unless reapChildren may already have found that no process is left.
+// launchGuest starts a guest. It returns ErrCommandEnded once the command's first process has
+// exited, because reapChildren may then already have found that no process is left.
 func (j *job) launchGuest(c startOrder, files []int) (pid int, outputs outputFiles, exits chan syscall.WaitStatus, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -109,7 +112,7 @@ func (j *job) launchGuest(c startOrder, files []int) (pid int, outputs outputFil
 func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-chan syscall.WaitStatus, caller net.Conn, reports *gob.Encoder) (report, error) {
 	defer killSession(pid)
 	hangup, signals := make(chan struct{}), make(chan syscall.Signal, 1)
-	j.guests.Go(func() { // ends when the connection is closed
+	j.guests.Go(func() { // This goroutine ends when the connection is closed.
 		defer close(hangup)
 		message := []byte{0}
 		if _, err := caller.Read(message); err == nil {
@@ -122,7 +125,7 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 		select {
 		case status := <-exits:
 			select {
-			case <-j.firstExited: // which has killed the guest
+			case <-j.firstExited: // The command's end is what killed the guest.
 				if status.Signal() == unix.SIGKILL {
 					return report{}, ErrCommandEnded
 				}
@@ -137,15 +140,15 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 				defer close(interrupt)
 				select {
 				case <-hangup:
-				case <-j.firstExited: // with ProcessGroup, nothing else ends the guest's session
+				case <-j.firstExited: // In mode ProcessGroup, nothing else would end the guest's session.
 				}
 			})
 			rep.Leftovers = awaitSession(pid, outputs, interrupt, &rep.Exit)
-			if j.isKilling.Load() { // the leftovers may be seen to end before the first process
+			if j.isKilling.Load() { // The leftovers were killed with the command, whose own end may be noticed later.
 				return report{}, ErrCommandEnded
 			}
 			select {
-			case <-j.firstExited: // which may have cut their output off
+			case <-j.firstExited: // The command's end may have cut off the leftovers' output.
 				return report{}, ErrCommandEnded
 			default:
 				return rep, nil
@@ -155,7 +158,7 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 		case signal := <-signals:
 			_ = unix.Kill(-pid, signal) // ESRCH: it has just exited
 			_ = unix.Kill(-pid, unix.SIGCONT)
-			_ = reports.Encode(report{HasSignalled: true}) // it fails if the caller is gone
+			_ = reports.Encode(report{HasSignalled: true}) // fails only if the caller is gone
 		case <-hangup:
 			_ = unix.Kill(-pid, unix.SIGHUP) // ESRCH: it has just exited
 			_ = unix.Kill(-pid, unix.SIGCONT)

@@ -33,7 +33,7 @@ func init() {
 	})
 }
 
-// usableModes are those that can work for this user.
+// usableModes returns the modes that can work for this user.
 func usableModes() []Mode {
 	if os.Geteuid() == 0 {
 		return []Mode{Namespace, Subreaper, ProcessGroup}
@@ -149,5 +149,5 @@ setsid sleep 1000 &
 echo ready
 sleep 1000`
 
-// evasiveProcesses is how many sleeps and shells there are.
+// evasiveProcesses is the number of sleeps and shells that evasiveScript leaves running.
 const evasiveProcesses = 7

@@ -21,20 +21,21 @@ type job struct {
 	pid       int                     // of its first process
 	pidFile   string                  // see Command
 	exits     chan syscall.WaitStatus // gets the first process's status
-	stops     chan struct{}           // buffer 1; gets a value when the first process has stopped
+	stops     chan struct{}           // buffer 1; gets a value when the first process is suspended
 	allExited chan struct{}           // closed when no process is left
 	guests    sync.WaitGroup
 	isKilling atomic.Bool // set before all processes get SIGKILL
 	// wantsTerminal is set when a process is suspended for using the terminal from the background.
 	wantsTerminal atomic.Bool
 
-	// See report. They are complete when allExited is closed.
+	// cpu and largestResident are the resource usage for the report. They are complete when
+	// allExited is closed.
 	cpu             time.Duration
 	largestResident int64
 
 	mu          sync.Mutex
 	firstExited chan struct{}                   // closed before exits gets its status
-	guestExits  map[int]chan syscall.WaitStatus // by the guests' first processes
+	guestExits  map[int]chan syscall.WaitStatus // by the pid of each guest's first process
 }
 
 // runCommand starts a command, waits for its end, kills what is left, and returns the report.
@@ -56,7 +57,8 @@ func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 
 // superviseCommand runs a command in the mounts of the calling thread.
 func (s *supervisor) superviseCommand(c startOrder, files []int) report {
-	// A command that led the session of its terminal would hang up on its own background processes when it exits.
+	// A command with a terminal gets no session of its own. As the session leader, it would send
+	// SIGHUP to its own background processes when it exits.
 	pid, outputs, err := launchCommand(c, files, s.mode != ProcessGroup && !c.HasTerminal)
 	if err != nil {
 		closeAll(files)
@@ -70,13 +72,13 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 		defer j.serveSuspensions(files[0])()
 		terminalSocket, files[0] = files[0], -1
 	}
-	closeAll(files)     // the output ends with the command
+	closeAll(files)     // close our copies, so that the output ends with the command
 	go j.reapChildren() // ends when no process is left
 	status, stopped := j.waitForExit()
 	rep := report{Exit: exitOf(status, stopped)}
 	if c.AwaitsLeftovers && !stopped {
 		if c.HasTerminal {
-			_, _ = unix.Write(terminalSocket, []byte{firstHasExited}) // it fails if the caller is gone
+			_, _ = unix.Write(terminalSocket, []byte{firstHasExited}) // fails only if the caller is gone
 		}
 		rep.Leftovers = j.awaitLeftovers(outputs, &rep.Exit)
 	}
@@ -108,7 +110,7 @@ func closeAll(files []int) {
 func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 	var stop *stopping
 	var graceOver, ticks <-chan time.Time
-	var none <-chan struct{} // once the first process has ended
+	var none <-chan struct{} // j.allExited, once the first process has ended
 	orders, exits := j.orders, j.exits
 	for {
 		select {
@@ -153,7 +155,7 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 		}
 		if graceOver == nil {
 			if none != nil {
-				return status, stopped // the caller kills the others
+				return status, stopped // our caller kills the remaining processes
 			}
 			j.signalAll()
 		}
@@ -184,18 +186,18 @@ func readPIDFile(file string) int {
 // children, no process is left.
 func (j *job) reapChildren() {
 	defer close(j.allExited)
-	if j.mode == ProcessGroup { // orphans go to init
+	if j.mode == ProcessGroup { // In this mode orphans go to init, not to us, so wait for the session too.
 		defer awaitEmptySession(os.Getpid())
 	}
 	first, ended := j.pid, map[int]syscall.WaitStatus{}
 	for {
 		var status syscall.WaitStatus
-		var used syscall.Rusage // by the child, and by those that it has waited for
+		var used syscall.Rusage // includes the usage of children that this child has waited for
 		pid, err := syscall.Wait4(-1, &status, syscall.WUNTRACED, &used)
 		switch {
 		case err == syscall.EINTR:
 			continue
-		case err != nil: // ECHILD
+		case err != nil: // ECHILD: no children are left.
 			j.reportExit(unknownStatus)
 			return
 		case !status.Exited() && !status.Signaled():
@@ -210,7 +212,7 @@ func (j *job) reapChildren() {
 		j.cpu += time.Duration(used.Utime.Nano() + used.Stime.Nano())
 		j.largestResident = max(j.largestResident, int64(used.Maxrss)<<10)
 		if j.pidFile != "" {
-			ended[pid] = status // the real process may end before the one that started it
+			ended[pid] = status // remember it: the process in the pid file may end before the one that started it
 		}
 		if pid == first && j.pidFile != "" && status == 0 {
 			first, j.pidFile = readPIDFile(j.pidFile), ""

@@ -53,7 +53,9 @@ func (j *job) signalAll() {
 	}
 }
 
-// listOrphans returns the processes of the command that need not have a parent in it.
+// listOrphans returns the processes from which a search for all of the command's processes must
+// start. These are our children, which include adopted orphans, or in mode ProcessGroup all
+// processes of our session.
 func (j *job) listOrphans() []int {
 	if j.mode == ProcessGroup {
 		return listSession(os.Getpid())

@@ -15,8 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// launchCommand starts the command in its own process group, with the files of its order. Unless it has its
-// own session, its terminal becomes this process's for good, with the command in the foreground as under a shell.
+// launchCommand starts the command in its own process group, with the files of its start order. If
+// the command has a terminal but no session of its own, the terminal permanently becomes this
+// process's controlling terminal. The command then runs in the foreground, as under a shell.
 func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, outputs outputFiles, err error) {
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
 		return 0, nil, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
@@ -59,7 +60,8 @@ func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, outp
 // isPlainScript reports whether a file is text without a #! line, which shells and execvp give to /bin/sh. An empty
 // file does not count: it is more likely a damaged program, and would succeed.
 func isPlainScript(path string) bool {
-	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a running job may have put a pipe there
+	// O_NONBLOCK: a running job may have put a named pipe there
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false
 	}
@@ -90,8 +92,8 @@ func (c startOrder) arrangeFiles(files []int) []uintptr {
 	return all
 }
 
-// startFirstRunnable starts the first program in PATH that the command's user can run. One that only
-// the caller can reach must not hide a later one.
+// startFirstRunnable starts the first program in PATH that the command's user can run. A program
+// that only the supervisor's user can reach must not hide a later one.
 func (c startOrder) startFirstRunnable(fork func(path string) (pid int, err error)) (pid int, err error) {
 	paths, fault := c.lookPath()
 	for _, path := range paths {

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/internal/syserr"
 )
 
-// On Windows, a program gets one line, and splits it into arguments itself. Nearly all do that as the C
-// library does. cmd.exe does not, and it also runs batch files.
+// On Windows, a program gets a single command line, and splits it into arguments itself. Nearly all
+// programs do that as the C library does. cmd.exe, which also runs batch files, does not.
 
 // buildCommandLine returns the program to start and its command line.
 func (c Command) buildCommandLine() (program, line string, err error) {
@@ -40,8 +40,9 @@ func (c Command) buildCommandLine() (program, line string, err error) {
 	return program, windows.ComposeCommandLine(append([]string{program}, c.Argv[1:]...)), nil
 }
 
-// quoteForCmd returns the command line of cmd.exe. A single argument after /c is a line of its language,
-// as with sh -c, and reaches it unchanged. Of several, those with spaces are put in quotes.
+// quoteForCmd returns the command line for cmd.exe. A single argument after /c is a cmd script, as
+// with sh -c, and is passed unchanged. If several arguments follow /c, those with spaces are put in
+// quotes.
 func quoteForCmd(program string, args []string) string {
 	at := slices.IndexFunc(args, func(arg string) bool { return strings.EqualFold(arg, "/c") || strings.EqualFold(arg, "/k") })
 	if at < 0 {
@@ -59,8 +60,9 @@ func quoteForCmd(program string, args []string) string {
 
 var plainWord = lazyregexp.New(`^[\w#$*+./:?@\\-]+$`)
 
-// quoteForBatch joins words so that cmd.exe runs and expands nothing in them. A quote is doubled, and each
-// percent sign is followed by an empty part of a variable, which keeps it from beginning a name.
+// quoteForBatch joins words so that cmd.exe runs and expands nothing in them. A quote is doubled.
+// Each percent sign is followed by an empty substring of a variable (%cd:~,%), which keeps it from
+// beginning a variable's name.
 func quoteForBatch(words []string) string {
 	escape := strings.NewReplacer(`"`, `""`, `%`, `%%cd:~,%`)
 	quoted := make([]string, len(words))
@@ -81,7 +83,7 @@ func (c Command) lookPath() (string, error) {
 		dirs, why = slices.DeleteFunc(filepath.SplitList(lookUpEnv(c.Env, "PATH")), func(dir string) bool { return dir == "" }), "command not found"
 	}
 	if path := c.findProgram(c.Argv[0], dirs); path != "" {
-		return filepath.Abs(path) // drops dots and spaces at the end, which would hide a batch file
+		return filepath.Abs(path) // Abs drops trailing dots and spaces, which would hide a batch file's extension.
 	}
 	return "", c.startError(syscall.ENOENT, why+c.adviseOnMissingProgram())
 }

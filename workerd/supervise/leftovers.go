@@ -13,13 +13,17 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
-// cutOff replaces the exit of a first process if its leftovers are stopped: their work is part of the command's.
+// cutOff is reported instead of the first process's exit if the command is stopped while its
+// leftover processes still run. Their work is part of the command's, so the command has not
+// succeeded.
 var cutOff = Exit{Code: -1, Signal: unix.SIGKILL, Stopped: true}
 
-// awaitLeftovers gives the processes that have outlived the first one LeftoverGrace to end, and returns the names
-// of those that are left then. If the command is stopped first, exit becomes cutOff.
+// awaitLeftovers waits up to LeftoverGrace for the processes that have outlived the first one, and
+// returns the names of those that still run then. If the command is stopped first, it sets *exit to
+// cutOff.
 func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
-	if j.command.PIDFile != "" { // a process in a container, whose process 1 adopts the orphans
+	if j.command.PIDFile != "" {
+		// The process is in a container, whose process 1 adopts the orphans, so watch its session.
 		session := readPIDFile(j.command.PIDFile)
 		if session <= 1 {
 			return nil
@@ -38,11 +42,11 @@ func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 			*exit = cutOff
 			return nil
 		case o := <-j.orders:
-			if o.Guest == nil { // a stop, or the caller is gone
+			if o.Guest == nil { // This is a stop order, or the caller is gone.
 				*exit = cutOff
 				return nil
 			}
-			j.startGuest(o) // which refuses it
+			j.startGuest(o) // startGuest refuses it, since the first process has ended
 		case <-graceOver:
 			pids := j.listOrphans()
 			for i := 0; i < len(pids) && j.mode != ProcessGroup; i++ {
@@ -53,8 +57,8 @@ func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 	}
 }
 
-// awaitSession gives a session LeftoverGrace to become empty, and returns the names of those left. If it is
-// interrupted, it returns none, and exit becomes cutOff.
+// awaitSession waits up to LeftoverGrace for a session to become empty, and returns the names of
+// the processes that still run then. If it is interrupted, it returns nil and sets *exit to cutOff.
 func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T, exit *Exit) []string {
 	graceOver, stop := StartLeftoverGrace(outputs.isFull)
 	defer stop()
@@ -72,10 +76,12 @@ func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T, e
 	return nil
 }
 
-// interruptLeftovers kills the processes on a terminal if the first has ended, and reports whether it has. A guest
-// leads its session, so its terminal has no foreground group then.
+// interruptLeftovers kills the processes on a terminal if the first process has ended, and reports
+// whether it has. For a guest, which leads its session, the sign of that end is that the terminal
+// has no foreground group.
 func (r *relay) interruptLeftovers(master *os.File) (hasEnded bool) {
-	// This fails once master is closed, and closing waits for it. So kill cannot hit the supervisor's next command.
+	// controlFile fails once master is closed, and Close waits for a running call. So r.kill cannot
+	// hit the supervisor's next command.
 	_ = controlFile(master, func(fd int) error {
 		foreground, err := unix.IoctlGetInt(fd, unix.TIOCGPGRP)
 		hasEnded = r.awaitsLeftovers.Load() || (err == nil && foreground == 0)
@@ -100,7 +106,7 @@ func (r *relay) reportLeftovers(s *Streams, rep report) Exit {
 // outputFiles are the supervisor's copies of a process's standard output and error.
 type outputFiles []int
 
-// holdOutputs leaves out the files that it cannot copy.
+// holdOutputs duplicates the file descriptors, and leaves out those that it cannot duplicate.
 func holdOutputs(files ...uintptr) (held outputFiles) {
 	for _, fd := range files {
 		if own, err := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0); err == nil {

@@ -45,9 +45,9 @@ func supervisorMain(mode string) error {
 		return fmt.Errorf("read mode: %w", err)
 	}
 	s := &supervisor{mode: Mode(number), orders: make(chan order), term: make(chan os.Signal, 1)}
-	signal.Notify(s.term, syscall.SIGTERM) // Pdeathsig of the subreaper mode
+	signal.Notify(s.term, syscall.SIGTERM) // the Pdeathsig of the modes without namespaces
 	unfit := s.prepareProcess()
-	go s.readOrders() // ends with this process
+	go s.readOrders() // this goroutine ends with the process
 	s.reports = gob.NewEncoder(os.NewFile(fdControl, "control"))
 	for o := range s.orders {
 		if o.Start == nil {
@@ -62,7 +62,7 @@ func supervisorMain(mode string) error {
 		}
 		closeAll(o.files)
 		if err := s.reports.Encode(rep); err != nil {
-			return nil // the caller is gone, and so is what it ran
+			return nil // the caller is gone, and its command has ended
 		}
 	}
 	return nil

@@ -12,8 +12,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
-// The pauses between samples grow from the first to the last of these. They also keep the samples' own time below
-// one part in sampleCostRatio, unless that needs more than slowestSampleInterval.
+// The pause between memory samples grows from firstSampleInterval to lastSampleInterval. If samples
+// are slow, the pause is made sampleCostRatio times as long as a sample, up to
+// slowestSampleInterval.
 const (
 	firstSampleInterval   = 50 * time.Millisecond
 	lastSampleInterval    = 250 * time.Millisecond
@@ -21,22 +22,25 @@ const (
 	sampleCostRatio       = 100
 )
 
-// residentNoise is how much of a process's resident memory may be programs and libraries. The kernel's peak of
-// a command's first process also includes the supervisor's size from before exec.
+// residentNoise is how much of a process's resident memory may be programs and libraries rather
+// than its own data. The kernel's peak for a command's first process also includes the supervisor's
+// size from before exec.
 const residentNoise = 64 << 20
 
-// memorySampler finds the peak of a command's memory. The kernel's own peaks would not do: that of a cgroup
-// includes the page cache, and that of a process includes the files that it has mapped.
+// memorySampler finds the peak of a command's memory use by sampling. The kernel's own peak
+// counters would not do: a cgroup's includes the page cache, and a process's includes the files
+// that it has mapped.
 type memorySampler struct {
-	supervisor int    // whose descendants are the command's processes
+	supervisor int    // pid of the supervisor, whose descendants are the command's processes
 	group      string // see Command.MemoryGroup
 
 	peak   int64
-	mapped int64 // the most that one process has had of mapped files
+	mapped int64 // the most bytes of mapped files that one process has had resident
 }
 
-// sampleMemory samples until stop is called, which returns the peak in bytes; 0: unknown. stop gets the largest
-// resident size that one process has had.
+// sampleMemory samples a command's memory until stop is called. stop takes the largest resident
+// size that the kernel reports for any one process, and returns the peak in bytes, or 0 if it is
+// unknown.
 func sampleMemory(supervisor int, group string) (stop func(largestResident int64) int64) {
 	s := &memorySampler{supervisor: supervisor, group: group}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -53,10 +57,11 @@ func sampleMemory(supervisor int, group string) (stop func(largestResident int64
 	return func(largestResident int64) int64 {
 		cancel()
 		sampling.Wait()
-		if largestResident > residentNoise && s.mapped < residentNoise { // it shows a peak between two samples
+		if largestResident > residentNoise && s.mapped < residentNoise {
+			// The kernel's figure also catches a peak between two samples.
 			return max(s.peak, largestResident-s.mapped)
 		}
-		if s.peak < residentNoise { // the samples may have missed many times as much
+		if s.peak < residentNoise { // Report a small peak as unknown: the samples may have missed a much larger one.
 			return 0
 		}
 		return s.peak
@@ -73,13 +78,14 @@ func (s *memorySampler) takeSample() {
 		s.mapped = max(s.mapped, findKibibytes(status, "RssFile"))
 	}
 	if s.group != "" {
-		if used, err := cgroup.Here().UsedMemory(s.group); err == nil { // it also knows the files in a tmpfs
+		if used, err := cgroup.Here().UsedMemory(s.group); err == nil {
+			// Prefer the cgroup's count, which also includes the files in a tmpfs.
 			s.peak = max(s.peak, used)
 			return
 		}
 	}
 	if total > s.peak && total > residentNoise && len(pids) > 1 {
-		total = sumShares(pids) // only now, since it is slow
+		total = sumShares(pids) // sumShares is slow, so use it only for a possible new peak
 	}
 	s.peak = max(s.peak, total)
 }
@@ -89,14 +95,14 @@ func sumShares(pids []int) (total int64) {
 	for _, pid := range pids {
 		if shares := readProcessFile(pid, "smaps_rollup"); strings.Contains(shares, "\nPss_Anon:") {
 			total += findKibibytes(shares, "Pss_Anon") + findKibibytes(shares, "Pss_Shmem") + findKibibytes(shares, "SwapPss")
-		} else { // before Linux 5.3, or if the process forbids it
+		} else { // No Pss_Anon: Linux is older than 5.3, or the process forbids reading it.
 			total += findKibibytes(readProcessFile(pid, "status"), "RssAnon")
 		}
 	}
 	return total
 }
 
-// readProcessFile returns "" if the process has ended.
+// readProcessFile returns the content of /proc/PID/NAME, or "" if the process has ended.
 func readProcessFile(pid int, name string) string {
 	text, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/" + name)
 	return string(text)

@@ -2,7 +2,8 @@
 
 package supervise
 
-// sampleMemory leaves the peak unknown: only Linux tells a process's own memory from its mapped files.
+// sampleMemory reports the peak as unknown, because only Linux distinguishes a process's own memory
+// from its mapped files.
 func sampleMemory(int, string) (stop func(largestResident int64) int64) {
 	return func(int64) int64 { return 0 }
 }

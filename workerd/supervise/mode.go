@@ -9,15 +9,15 @@ import (
 type Mode int
 
 const (
-	// Namespace: the supervisor is process 1 of a PID namespace, with its own mounts and
-	// /proc. When it ends, the kernel kills everything inside.
+	// Namespace makes the supervisor process 1 of a PID namespace, with its own mounts and /proc.
+	// When the supervisor ends, the kernel kills everything inside.
 	Namespace Mode = iota + 1
-	// UserNamespace is the same without root, inside a user namespace. Files of
-	// other users show as nobody's.
+	// UserNamespace is like Namespace, but works without root, inside a user namespace. Files of
+	// other users appear to belong to nobody.
 	UserNamespace
-	// Subreaper: orphans become the supervisor's children, and it kills its
-	// descendants until none is left. A hostile command of the same user can kill
-	// its supervisor; in the other modes it cannot.
+	// Subreaper makes orphans the supervisor's children, and the supervisor kills its descendants
+	// until none is left. A hostile command of the same user can kill its supervisor; in the modes
+	// with namespaces it cannot.
 	Subreaper
 	// Runtime is a Subreaper for a container runtime such as runc, whose containers' processes are
 	// supervised like its own. It is the only mode in which processes may gain privileges, as far as
@@ -54,7 +54,8 @@ func (m Mode) String() string {
 // HasNamespaces reports whether commands have their own /proc, and whether Command.Hide works.
 func (m Mode) HasNamespaces() bool { return m == Namespace || m == UserNamespace }
 
-// CheckComplete says how a process of a command can outlive it in this mode; nil if none can.
+// CheckComplete returns an error that says how a process can outlive its command in this mode, or
+// nil if no process can.
 func (m Mode) CheckComplete() error {
 	if m == ProcessGroup {
 		return errors.New("a process that starts its own session, as daemons do, outlives its job")

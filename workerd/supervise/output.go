@@ -14,17 +14,17 @@ const drainTimeout = 500 * time.Millisecond
 
 const (
 	readSize    = 64 << 10 // what a pipe usually holds
-	maxPipeSize = 1 << 20  // what it holds after a program has enlarged it
+	maxPipeSize = 1 << 20  // the most that a pipe holds after a program has enlarged it
 )
 
-// OutputPipe returns a pipe that a command of any user can open again, as /dev/stdin, /dev/stderr or
-// /dev/fd/N. The kernel checks the pipe's mode then. Other processes gain nothing, because only
-// those that may trace the command can reach its descriptors.
+// OutputPipe returns a pipe that a command of any user can open again, as /dev/stdin, /dev/stderr
+// or /dev/fd/N. The kernel checks the pipe's mode for that, so the mode is 0666. This gives other
+// processes no access, because only those that may trace the command can reach its descriptors.
 func OutputPipe() (read, write *os.File, err error) {
 	if read, write, err = os.Pipe(); err != nil {
 		return nil, nil, err
 	}
-	if runtime.GOOS != "linux" { // other systems duplicate the descriptor, and check nothing
+	if runtime.GOOS != "linux" { // Other systems just duplicate the descriptor, and do not check the mode.
 		return read, write, nil
 	}
 	if err := write.Chmod(0o666); err != nil {

@@ -16,7 +16,7 @@ const detachScript = `begin() { (sh -c "while ! [ -e $F.go ]; do sleep 0.01; don
 func TestPIDFileProcessGivesExitStatus(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		if r.Mode == ProcessGroup {
-			return // it adopts no orphans
+			return // this mode adopts no orphans
 		}
 		for script, want := range map[string]Exit{
 			"begin 'sleep 0.1; exit 7'":                                         {Code: 7},

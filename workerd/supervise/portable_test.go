@@ -19,7 +19,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// The test binary also plays the parts that need a process of their own.
+// roleVar names the environment variable that makes the test binary run one of roles, as a helper
+// process.
 const roleVar = "SUPERVISE_TEST_ROLE"
 
 var roles = map[string]func(){
@@ -76,7 +77,9 @@ func commandInRole(role string, args ...string) Command {
 	if err != nil {
 		panic(err)
 	}
-	if runtime.GOOS == "linux" { // for TestAsNobody, who cannot reach the file; supervisors are this program too
+	if runtime.GOOS == "linux" {
+		// The user of TestAsNobody cannot reach the file by its path. This path works because
+		// supervisors are this program too.
 		self = "/proc/self/exe"
 	}
 	return Command{Argv: append([]string{self}, args...), Dir: RootDir(), Env: append(MachineVariables(), roleVar+"="+role, "PATH="+DefaultPath())}
@@ -186,7 +189,8 @@ func run(t *testing.T, r *Runner, c Command) (Exit, string) {
 	return exit, out.String()
 }
 
-// onFirstWrite does something once the command has said that it is ready.
+// onFirstWrite is a writer that calls do at its first write, when the command says that it is
+// ready.
 type onFirstWrite struct{ do func() }
 
 func (w *onFirstWrite) Write(p []byte) (int, error) {

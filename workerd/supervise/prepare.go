@@ -19,7 +19,7 @@ func closeOnExec() error {
 	if err == nil {
 		return nil
 	}
-	entries, err := os.ReadDir("/proc/self/fd") // before Linux 5.11
+	entries, err := os.ReadDir("/proc/self/fd") // fallback for Linux before 5.11
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 func roleNoCores() {
 	if os.Getenv(markVar) == "" { // start again, without the right to raise limits
 		runtime.LockOSThread()
-		_ = unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_RESOURCE, 0, 0, 0) // only root has it
+		_ = unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_RESOURCE, 0, 0, 0) // only root has this capability
 		err := unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{})
 		if err == nil {
 			err = unix.Exec("/proc/self/exe", os.Args, append(os.Environ(), markVar+"=limited"))

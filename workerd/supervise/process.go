@@ -37,7 +37,7 @@ type process struct {
 	tainted atomic.Bool // must not be reused for another command
 	expiry  *time.Timer // while idle
 
-	dead   chan struct{} // closed when the supervisor has ended; then these are set
+	dead   chan struct{} // closed when the supervisor has ended; err and stderr are complete then
 	err    error
 	stderr tail
 }
@@ -122,7 +122,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 		defer network.Close()
 	}
 	if c.Streams.hasTerminal() {
-		p.tainted.Store(true) // not every system lets it give the terminal up
+		p.tainted.Store(true) // not every system lets a supervisor give up its controlling terminal
 	}
 	streams, err := startRelay(c.Streams, out, func() { p.stopCommand(0) })
 	if err != nil {
@@ -201,7 +201,7 @@ func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan stru
 	case <-time.After(stuckTimeout):
 		// A command can suspend a guest between fork and exec, and the supervisor then waits for it.
 		if p.hadGuests.Load() && p.mode.HasNamespaces() {
-			_ = p.supervisor.Kill() // and with it the namespace
+			_ = p.supervisor.Kill() // this also kills everything in its PID namespace
 		}
 	}
 }

@@ -20,16 +20,16 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
-// process is a job object for one command. Only this process has a handle to it, so the kernel kills
-// what is in it when this process dies.
+// process is a job object for one command. Only the worker's process has a handle to it, so the
+// kernel kills everything in it when the worker dies.
 type process struct {
 	job     windows.Handle
 	gone    func()
-	tainted atomic.Bool // always true: job objects are cheap
+	tainted atomic.Bool // always true: job objects are cheap, so they are never reused
 	expiry  *time.Timer
 
 	starting sync.Mutex  // held while a process is started
-	hasEnded atomic.Bool // the command's first process; no guest may start afterwards
+	hasEnded atomic.Bool // the command's first process has ended; no guest may start afterwards
 }
 
 // killedCode is the exit code of killed processes, the one that a shell of Unix reports.
@@ -57,7 +57,7 @@ func spawnSupervisor(_ Mode, gone func()) (*process, error) {
 func (p *process) isAlive() bool { return false }
 
 func (p *process) shutDown() {
-	_ = windows.CloseHandle(p.job) // it is open
+	_ = windows.CloseHandle(p.job) // closing a valid handle does not fail
 	p.gone()
 }
 
@@ -108,7 +108,7 @@ func (p *process) runGuest(ctx context.Context, g Guest, dir string) (Exit, erro
 	if err != nil {
 		return Exit{}, errors.Join(err, streams.finishCopying())
 	}
-	exit, err := awaitProcess(ctx, cmd, func() { _ = cmd.Process.Kill() }) // it may just have ended
+	exit, err := awaitProcess(ctx, cmd, func() { _ = cmd.Process.Kill() }) // the process may just have ended
 	if exit.Code == killedCode && p.hasEnded.Load() {
 		err = ErrCommandEnded
 	}
@@ -131,8 +131,8 @@ func awaitProcess(ctx context.Context, cmd *exec.Cmd, kill func()) (Exit, error)
 	return exit, nil
 }
 
-// Package windows lacks the first function, and passes the others a pointer as a number, which does not
-// follow a moving stack.
+// Package windows lacks NtResumeProcess. Its wrappers of the other two functions take a pointer as
+// a uintptr, which becomes invalid if the goroutine's stack moves.
 var (
 	resumeProcess = windows.NewLazySystemDLL("ntdll.dll").NewProc("NtResumeProcess")
 	limitJob      = windows.NewLazySystemDLL("kernel32.dll").NewProc("SetInformationJobObject")
@@ -173,7 +173,7 @@ func (p *process) startCommand(c Command, streams *relay) (*exec.Cmd, error) {
 		}
 	})
 	if err = errors.Join(err, handleErr); err != nil {
-		_ = cmd.Process.Kill() // it has not run yet
+		_ = cmd.Process.Kill() // the process is still suspended and has not run
 		_ = cmd.Wait()
 		return nil, fmt.Errorf("put the program into its job object: %w", err)
 	}
@@ -213,7 +213,8 @@ func limitReads(pipe *os.File, copied <-chan struct{}) {
 		case <-copied:
 			return
 		case <-time.After(drainTimeout):
-			err = raw.Control(func(handle uintptr) { _ = windows.CancelIoEx(windows.Handle(handle), nil) }) // no read may be waiting
+			// fails if no read is waiting, which is fine
+			err = raw.Control(func(handle uintptr) { _ = windows.CancelIoEx(windows.Handle(handle), nil) })
 		}
 	}
 }

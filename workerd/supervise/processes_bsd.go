@@ -2,5 +2,6 @@
 
 package supervise
 
-// listProcesses needs no table of the kernel, whose layout changes between releases.
+// listProcesses returns every possible pid. That avoids reading the kernel's process table, whose
+// layout changes between releases.
 func listProcesses() []int { return listPossibleProcesses() }

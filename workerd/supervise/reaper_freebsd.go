@@ -38,8 +38,8 @@ func procctl(command uintptr, data unsafe.Pointer) error {
 
 func becomeReaper() error { return procctl(procReapAcquire, nil) }
 
-// listChildren returns up to 1024 descendants of this process, and nothing for any other: its children
-// are among them.
+// listChildren returns up to 1024 descendants of this process. For any other pid it returns nil,
+// because that process's children are already among our descendants.
 func listChildren(pid int) (found []int) {
 	if pid != os.Getpid() {
 		return nil

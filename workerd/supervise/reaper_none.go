@@ -8,5 +8,5 @@ func listModes() []Mode { return []Mode{ProcessGroup} }
 
 func becomeReaper() error { return errors.ErrUnsupported }
 
-// listChildren is for subreapers, which this system lacks.
+// listChildren returns nil. Only subreapers need it, and this system has none.
 func listChildren(int) []int { return nil }

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// escapeAttributes start a process as far away as the mode in $MODE can follow.
+// escapeAttributes returns attributes that detach a process as far as the mode in $MODE can still
+// track it.
 func escapeAttributes() *syscall.SysProcAttr {
 	isGroup := os.Getenv("MODE") == ProcessGroup.String()
 	return &syscall.SysProcAttr{Setsid: !isGroup, Setpgid: isGroup}
@@ -37,7 +38,7 @@ func roleHop() {
 	_ = cmd.Start()
 }
 
-// roleGiveOut hands its output pipe to a stranger outside and ends.
+// roleGiveOut sends its output pipe to a process outside the command, and exits.
 func roleGiveOut() {
 	conn, err := net.Dial("unix", os.Getenv("SOCKET"))
 	if err != nil {
@@ -47,7 +48,7 @@ func roleGiveOut() {
 	if _, _, err := conn.(*net.UnixConn).WriteMsgUnix([]byte("x"), rights, nil); err != nil {
 		panic(err)
 	}
-	if _, err := conn.Read(make([]byte, 1)); err != nil { // it has arrived
+	if _, err := conn.Read(make([]byte, 1)); err != nil { // Wait until the other process has received the pipe.
 		panic(err)
 	}
 	out, _ := exec.Command("echo", "given").Output()

@@ -21,7 +21,7 @@ type Runner struct {
 	idle     []*process
 	closed   bool
 	unmapped *Runner        // see Unmapped
-	live     sync.WaitGroup // supervisors
+	live     sync.WaitGroup // counts the supervisors that have not ended
 }
 
 // Limits on the number and lifetime of idle supervisors.

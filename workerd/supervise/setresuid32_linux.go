@@ -4,4 +4,4 @@ package supervise
 
 import "golang.org/x/sys/unix"
 
-const sysSetresuid = unix.SYS_SETRESUID32 // the older call takes 16 bits
+const sysSetresuid = unix.SYS_SETRESUID32 // the older SYS_SETRESUID takes only 16-bit ids

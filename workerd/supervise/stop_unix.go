@@ -12,7 +12,9 @@ import (
 // stopping is the progress of a command through its grace period.
 type stopping struct {
 	*job
-	pending syscall.Signal // the user's, while the first process's group acts on it; 0: the group has got SIGTERM
+	// the user's signal while the first process's group handles it; 0 once the group has got
+	// SIGTERM
+	pending syscall.Signal
 }
 
 // beginStop tells the first process's group to end.
@@ -41,22 +43,27 @@ func (s *stopping) endPendingSignal() {
 	}
 }
 
-// checkProgress is called at each tick, and when the first process has exited.
+// checkProgress sends SIGTERM once the group has finished handling the user's signal, and asks for
+// a hangup if a process is stuck on the terminal. It is called at each tick, and when the first
+// process has exited.
 func (s *stopping) checkProgress() {
 	if s.pending != 0 && !IsHandlingSignal(s.pid, !s.hasFirstExited(), listProcesses(), s.pending) {
 		s.endPendingSignal()
 	}
-	// An editor whose shell has ended cannot restore the terminal from the background, and would wait to be killed.
+	// Ask for a hangup. An editor whose shell has ended is suspended when it tries to restore the
+	// terminal from the background, and would stay so until it is killed.
 	if s.wantsTerminal.Swap(false) {
 		s.sendNews(report{NeedsHangup: true})
 		for _, group := range s.listOrphanGroups() {
-			_ = unix.Kill(-group, unix.SIGCONT) // if it is faster than the hangup, it stops again
+			_ = unix.Kill(-group, unix.SIGCONT) // if the process resumes before the hangup, it is suspended again
 		}
 	}
 }
 
-// IsHandlingSignal reports whether a process group that has got the user's signal deserves more time for it.
-// pids must include its members. A leader that ignores Ctrl-C may want to finish, but after a hangup nobody waits for that.
+// IsHandlingSignal reports whether a process group that has got the user's signal should get more
+// time to handle it. pids must include the group's members. That is so if a member does not ignore
+// the signal, or if the leader still runs: a leader that ignores Ctrl-C may want to finish. After
+// SIGHUP the leader does not count by itself, since the user is no longer waiting.
 func IsHandlingSignal(group int, hasLeader bool, pids []int, signal syscall.Signal) bool {
 	if hasLeader && signal != unix.SIGHUP {
 		return true
@@ -97,5 +104,5 @@ func (j *job) listOrphanGroups() (groups []int) {
 
 // sendNews sends a report that is not the command's last.
 func (s *supervisor) sendNews(news report) {
-	_ = s.reports.Encode(news) // it fails if the caller is gone
+	_ = s.reports.Encode(news) // fails only if the caller is gone
 }

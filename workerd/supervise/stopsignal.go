@@ -21,17 +21,19 @@ const stopPollInterval = 50 * time.Millisecond
 type SignalTarget struct {
 	// Send sends the signal. It calls Streams.ReportSignal once the group has it, or arranges for that.
 	Send func(syscall.Signal)
-	// IsHandling reports whether the group may still act on the signal; nil: it may until it has ended.
+	// IsHandling reports whether the group may still be handling the signal. If it is nil, that is
+	// assumed until the group has ended.
 	IsHandling  func(syscall.Signal) bool
 	Ended, Kill <-chan struct{} // each ends the wait; they may be nil
 }
 
-// PassSignal is the first step of stopping a process: it gets the signal that its user has sent, if cause has
-// one, and time to act on it. The caller then stops the process as usual, within the grace period that is
-// returned. s may be nil.
+// PassSignal is the first step of stopping a process. If cause has a signal from the user,
+// PassSignal sends it to the process and waits for the process to handle it. It returns the rest of
+// the grace period, within which the caller then stops the process as usual. s may be nil.
 //
-// At a terminal only SIGHUP is passed on, since keys send the others. The terminal is hung up once the process has
-// that signal. Earlier, a shell could end at the end of its input, and would seem to have finished by itself.
+// With a terminal, only SIGHUP is passed on, since the other signals arrive as keys. The terminal
+// is hung up only once the process has got that signal. Otherwise a shell could exit at the end of
+// its input, and would seem to have finished by itself.
 func (s *Streams) PassSignal(cause error, grace time.Duration, to SignalTarget) (rest time.Duration) {
 	stop, hasSignal := errors.AsType[StopCause](cause)
 	if s == nil || !hasSignal || grace <= 0 {
@@ -78,7 +80,7 @@ func (s *Streams) ReportSignal() {
 type hangup struct {
 	making, closing sync.Once
 	done            chan struct{}
-	followsSignal   atomic.Bool // ReportSignal is to hang up
+	followsSignal   atomic.Bool // ReportSignal should hang up the terminal
 }
 
 func (h *hangup) getChannel() chan struct{} {

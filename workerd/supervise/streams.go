@@ -17,26 +17,29 @@ import (
 // Streams connects a command to a user, by three pipes or by a terminal. A Write that blocks slows the
 // command, and one that fails kills it.
 type Streams struct {
-	// Stdin may be nil. Its end closes the command's pipe, but not a terminal. A Read may still be
-	// blocked when the command has ended: the caller must make it return.
+	// Stdin is the command's input, or nil. Its EOF closes the command's pipe, but not a terminal.
+	// A Read may still be blocked when the command has ended: the caller must make it return.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer // a terminal writes only to Stdout, and so do pipes if Stderr is nil
 	Terminal       *Terminal // nil: pipes
 
-	// Notice shows a line to the user. If it is set, processes that outlive the first get LeftoverGrace to
-	// finish, and it names those that had to be killed. On Windows they get no time.
+	// Notice shows a line to the user. If it is set, processes that outlive the command's first
+	// process get LeftoverGrace to finish, and Notice is told which ones had to be killed. On
+	// Windows they get no time.
 	Notice func(line string)
 	// Signalled is called when a process that is being stopped has got its first signal. It may be nil.
 	Signalled func()
 	// Hurry, once closed, ends the wait of PassSignal. It may be nil.
 	Hurry <-chan struct{}
-	// Running gets the id of a process from which the command descends, except on Windows. It may be nil.
+	// Running, if set, is called with the id of a process from which the command descends. It is
+	// not called on Windows.
 	Running func(ancestor int)
 
 	// TerminalSocket is for a command that makes the terminal itself, and sends its master side to this
 	// socket, as runc does. What that command prints goes to Run's writer. Run closes the socket.
 	TerminalSocket *net.UnixListener
-	// Suspensions gets a value whenever such a command has stopped: the function that continues it. It may be nil.
+	// Suspensions is for a command that uses TerminalSocket. Whenever the command is suspended, the
+	// channel delivers the function that resumes it. It may be nil.
 	Suspensions <-chan func()
 }
 
@@ -45,9 +48,10 @@ type Terminal struct {
 	Term    string            // the value of TERM, which the caller adds to the environment
 	Size    WindowSize        // at the start
 	Resized <-chan WindowSize // later sizes; may be nil. It is read only while the command runs.
-	// Suspended is called when the command has stopped, as after Ctrl-Z, and its output has been written. Neither it
-	// nor resume, which continues the command, may wait. If it is nil, the command goes on at once. A guest
-	// leads its session, as under ssh, so Ctrl-Z does not stop it.
+	// Suspended is called when the command has been suspended, as by Ctrl-Z, and its output has
+	// been written. resume continues the command. Neither function may block. If Suspended is nil,
+	// the command is resumed at once. Ctrl-Z does not suspend a guest, which leads its session, as
+	// under ssh.
 	Suspended func(resume func())
 
 	hangup hangup
@@ -64,8 +68,9 @@ func (s *Streams) hasTerminal() bool {
 // LeftoverGrace is how long a user waits for processes that outlive a command, such as that of "tee >(gzip)".
 const LeftoverGrace = 2 * time.Second
 
-// StartLeftoverGrace returns a channel that is closed after LeftoverGrace. Time does not count while isReaderBehind
-// holds: a process that waits for a pager has not had its chance. The caller must call stop.
+// StartLeftoverGrace returns a channel that is closed after LeftoverGrace. The time does not run
+// while isReaderBehind returns true, since a process that is blocked on a slow reader, such as a
+// pager, cannot finish. The caller must call stop.
 func StartLeftoverGrace(isReaderBehind func() bool) (over <-chan struct{}, stop func()) {
 	const step = 50 * time.Millisecond
 	ended, stopped := make(chan struct{}), make(chan struct{})
@@ -105,11 +110,13 @@ func (s *Streams) ReportLeftovers(names []string) {
 // InterruptNotice tells the user that Ctrl-C has ended the wait for leftovers.
 const InterruptNotice = "interrupted: killed what still ran after the command had ended"
 
-// InterruptibleInput is the input of a terminal. Leftovers often ignore SIGINT, or do not get it, so weir itself
-// acts on Ctrl-C while it waits for them.
+// InterruptibleInput wraps the input of a terminal to intercept Ctrl-C. Processes that outlive a
+// command often ignore SIGINT, or do not get it, so weir itself acts on Ctrl-C while it waits for
+// them.
 type InterruptibleInput struct {
 	io.Reader
-	// Interrupt is called for each Ctrl-C, and reports whether it has acted. Then the terminal does not get the key.
+	// Interrupt is called for each Ctrl-C, and reports whether it has handled the key. If so, the
+	// terminal does not get it.
 	Interrupt func() bool
 }
 
@@ -124,17 +131,17 @@ func (in InterruptibleInput) Read(p []byte) (int, error) {
 
 // relay copies the input and output of one process.
 type relay struct {
-	// The process's ends. Those that it does not have are nil. Instead of the others, it may have a
-	// socket through which its supervisor sends a terminal.
+	// The process's ends of the pipes; nil for those that it does not have. A process with a
+	// terminal has terminalSocket instead, through which its supervisor sends the terminal.
 	stdin, stdout, stderr, terminalSocket *os.File
 
 	kill     func()        // called when output cannot be written
 	ended    chan struct{} // closed when the process has ended
 	work     sync.WaitGroup
-	cleanups []io.Closer // closed after work
+	cleanups []io.Closer // closed once work is done
 
 	awaitsLeftovers atomic.Bool // the supervisor has said that the first process on its terminal has ended
-	isInterrupted   atomic.Bool // the user has typed Ctrl-C after that end
+	isInterrupted   atomic.Bool // the user has typed Ctrl-C after the first process ended
 
 	mu     sync.Mutex
 	failed error
@@ -184,7 +191,7 @@ func (r *relay) pipeInput(from io.Reader) (*os.File, error) {
 		return nil, err
 	}
 	r.cleanups = append(r.cleanups, write)
-	go func() { // see Streams.Stdin
+	go func() { // Nobody waits for this goroutine: see Streams.Stdin.
 		defer write.Close()
 		copyInput(write, from)
 	}()
@@ -236,8 +243,8 @@ func (r *relay) hasEnded() bool {
 	}
 }
 
-// afterEnd calls f in another goroutine when the process has ended, unless stop is called first. stop
-// closes f's channel, and waits for it.
+// afterEnd calls f in another goroutine when the process has ended, unless stop is called first.
+// stop closes the channel that f gets, and waits for f to return.
 func (r *relay) afterEnd(f func(stopped <-chan struct{})) (stop func()) {
 	stopped := make(chan struct{})
 	var waiting sync.WaitGroup

@@ -22,7 +22,7 @@ const DefaultGrace = 10 * time.Second
 // Command describes a command to run.
 type Command struct {
 	Argv []string // Argv[0] is looked up in Env's PATH when it holds no slash
-	Env  []string // complete: nothing is inherited
+	Env  []string // the complete environment: nothing is inherited
 	Dir  string   // absolute
 	User *User    // nil: the caller's own
 	// Stdin is read by the command; nil means /dev/null. The caller closes it.
@@ -52,8 +52,8 @@ type Command struct {
 	Keep []string
 	// Alias shows a directory of Keep under a second name. Modes without their own mounts ignore it.
 	Alias Alias
-	// View gives the command mounts and namespaces of its own. Modes without their own mounts refuse it,
-	// but Runtime takes a network.
+	// View gives the command mounts and namespaces of its own. Modes without their own mounts
+	// refuse a view, except that Runtime accepts one with only a Network.
 	View View
 
 	// Group is the cgroup that the command starts in (see package cgroup); empty: the
@@ -67,15 +67,16 @@ type Command struct {
 	// MemoryGroup is the cgroup of the command's processes, for a better measurement; empty: it has none of its own.
 	MemoryGroup string
 
-	// PIDFile is a file for commands that only start the real process and exit with 0, such
-	// as runc. It contains that process's pid, and the exit status is that process's.
-	// Empty: Argv is the real process. It does not work with ProcessGroup and JobObject.
+	// PIDFile is for a command, such as runc, that only starts the real process and exits with 0.
+	// It names the file to which the command writes the real process's pid. Run then reports that
+	// process's exit status. If it is empty, Argv is the real process. It does not work with
+	// ProcessGroup and JobObject.
 	PIDFile string
 
 	probe bool // only test whether the mode works
 }
 
-// Alias is a second path of a directory, with the same parent.
+// Alias makes the directory Dir also visible at Path, which has the same parent directory.
 type Alias struct{ Dir, Path string }
 
 // Exit says how a command's first process ended.
@@ -83,7 +84,8 @@ type Exit struct {
 	Code    int            // exit code; -1 if a signal ended it
 	Signal  syscall.Signal // 0 when it exited
 	Stopped bool           // the caller stopped it
-	// HadLeftovers says that weir has waited for others of the session that Command.PIDFile names. See Streams.Notice.
+	// HadLeftovers is true if weir had to wait for other processes in the session of the process in
+	// Command.PIDFile. See Streams.Notice.
 	HadLeftovers bool
 }
 
@@ -103,7 +105,7 @@ func (e Exit) SignalName() string {
 	case e.Signal == 0:
 		return ""
 	case signalName(e.Signal) == "":
-		return fmt.Sprintf("signal %d", int(e.Signal)) // a real-time one
+		return fmt.Sprintf("signal %d", int(e.Signal)) // a real-time signal, which has no name
 	default:
 		return signalName(e.Signal)
 	}

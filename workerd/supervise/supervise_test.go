@@ -52,7 +52,7 @@ func TestOutputIsOneStreamInOrder(t *testing.T) {
 }
 
 func TestCommandInheritsNothing(t *testing.T) {
-	// Some callers ignore a signal that only the C library uses.
+	// Ignore a signal that only the C library uses, as some callers do.
 	if errno := setAction(firstReserved, &kernelAction{handler: sigIgn}, nil); errno != 0 {
 		t.Fatal(errno)
 	}
@@ -70,7 +70,7 @@ func TestCommandInheritsNothing(t *testing.T) {
 			[ $(cut -d' ' -f6 /proc/$$/stat) = `+leader+` ] && echo own session
 			cut -d' ' -f7 /proc/$$/stat | sed 's/^/tty /'`))
 		for _, want := range []string{
-			"PATH=/usr/bin:/bin\nPWD=/\nSUPERVISE_TEST_MARK=m\nfds 0 1 2 3\n", // 3 is ls's own
+			"PATH=/usr/bin:/bin\nPWD=/\nSUPERVISE_TEST_MARK=m\nfds 0 1 2 3\n", // descriptor 3 is opened by ls itself
 			"stdin /dev/null\n", "umask 0022 Max core file size 1 1 bytes\n", "own session\n", "tty 0\n",
 			"NoNewPrivs:\t1\n", "SigIgn:\t0000000000000000\n", "SigBlk:\t0000000000000000\n", "CapAmb:\t0000000000000000\n",
 		} {
@@ -231,8 +231,8 @@ type writeFunc func([]byte) (int, error)
 
 func (f writeFunc) Write(p []byte) (int, error) { return f(p) }
 
-// TestOutputEndsWhileOutsiderHoldsPipe: the output ends with the command even if a process
-// that is not the command's keeps the pipe open, and nothing written is lost.
+// The output ends with the command even if an unrelated process keeps the pipe open, and nothing
+// that was written is lost.
 func TestOutputEndsWhileOutsiderHoldsPipe(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
@@ -339,11 +339,11 @@ func TestScanChildren(t *testing.T) {
 	}
 }
 
-// TestSupervisorsAreReused: one command after the other has one supervisor,
-// commands at the same time have one each, and Close ends them all.
+// Consecutive commands reuse one supervisor, concurrent commands get one each, and Close ends them
+// all.
 func TestSupervisorsAreReused(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
-		r.Close() // the probe's
+		r.Close() // end the supervisor that probed the mode
 		r = &Runner{Mode: r.Mode}
 		supervisors := func() int { return len(listChildren(os.Getpid())) }
 		before := supervisors()
@@ -380,8 +380,8 @@ func TestSupervisorsAreReused(t *testing.T) {
 	})
 }
 
-// TestUnmapped: root's files appear as root's in every mode, and the unmapped runner closes with its
-// parent.
+// Through Unmapped, root's files appear as root's in every mode. The unmapped runner closes with
+// its parent.
 func TestUnmapped(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		u := r.Unmapped()
@@ -395,7 +395,7 @@ func TestUnmapped(t *testing.T) {
 	})
 }
 
-// TestDeadSupervisor: one that was killed fails its own command and no later one.
+// A supervisor that is killed fails only its own command, not later ones.
 func TestDeadSupervisor(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		mine := listChildren(os.Getpid())
@@ -413,7 +413,7 @@ func TestDeadSupervisor(t *testing.T) {
 	})
 }
 
-// A command gets its input, and a fourth file for its result, where it is given them.
+// A command gets Stdin as its input, and Result as file descriptor 3, if they are set.
 func TestInputAndResult(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for _, c := range []struct{ in, result bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
@@ -439,7 +439,7 @@ func TestInputAndResult(t *testing.T) {
 	})
 }
 
-// tempFile is a file that is read from its beginning.
+// tempFile returns a temporary file with the given content, positioned at its start.
 func tempFile(t *testing.T, content string) *os.File {
 	t.Helper()
 	f, err := os.CreateTemp(t.TempDir(), "")

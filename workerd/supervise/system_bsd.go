@@ -14,8 +14,9 @@ import (
 
 const receiveFlags = 0
 
-// executable is looked up at the start, before an upgrade can move the file. After an upgrade, supervisors
-// are of the new release. If the path is unknown, starting one fails.
+// executable is the path of this program, looked up at startup, before an upgrade can move the
+// file. After an upgrade, new supervisors run the new release. If the path is unknown, starting a
+// supervisor fails.
 var executable, _ = os.Executable()
 
 // processAttributes returns the attributes of the supervisor process. It learns of our death from the
@@ -25,7 +26,7 @@ func (Mode) processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAt
 func killWithParent(attr *syscall.SysProcAttr) *syscall.SysProcAttr { return attr }
 
 func newSocketPair() ([2]int, error) {
-	syscall.ForkLock.RLock() // macOS cannot set the flag at once
+	syscall.ForkLock.RLock() // macOS cannot set close-on-exec atomically, so keep forks out
 	defer syscall.ForkLock.RUnlock()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err == nil {
@@ -37,7 +38,7 @@ func newSocketPair() ([2]int, error) {
 
 // prepareProcess sets up what commands inherit from this process.
 func (s *supervisor) prepareProcess() error {
-	const inherited = 1024 // the caller's own files are closed already
+	const inherited = 1024 // enough for descriptors that the caller inherited; its own are closed on exec
 	for fd := fdControl; fd < inherited; fd++ {
 		unix.CloseOnExec(fd)
 	}
@@ -73,7 +74,8 @@ func hasACL(string) bool { return false }
 // isZombie reports false: init collects orphans at once.
 func isZombie(int) bool { return false }
 
-// takesSignal cannot tell here, so the rest of a group gets SIGTERM when its leader has ended.
+// takesSignal reports false, because this system cannot tell whether a process ignores a signal. So
+// the rest of a group gets SIGTERM when its leader has ended.
 func takesSignal(int, syscall.Signal) bool { return false }
 
 // listPossibleProcesses returns every number that a process other than init can have.
@@ -89,5 +91,5 @@ func (*supervisor) runInView(startOrder, []int) report {
 	return report{Broken: "only Linux can give a command its own mounts or network"}
 }
 
-// enableUTF8 does nothing: not all of these systems have such a mode.
+// enableUTF8 does nothing, because not all of these systems have a UTF-8 mode for terminals.
 func enableUTF8(int) error { return nil }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	executable   = "/proc/self/exe" // also after an upgrade has replaced the file
+	executable   = "/proc/self/exe" // valid even after an upgrade has replaced the file
 	receiveFlags = unix.MSG_CMSG_CLOEXEC
 )
 
@@ -40,14 +40,14 @@ func (m Mode) processAttributes() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	switch m {
 	case Subreaper, Runtime, ProcessGroup:
-		attr.Pdeathsig = syscall.SIGTERM // it has to kill the others before it ends
+		attr.Pdeathsig = syscall.SIGTERM // the supervisor has to kill the command's processes before it ends
 	case Namespace:
 		attr.Cloneflags = unix.CLONE_NEWPID | unix.CLONE_NEWNS
 	case UserNamespace:
 		attr.Cloneflags = unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNS
 		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: os.Geteuid(), HostID: os.Geteuid(), Size: 1}}
 		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: os.Getegid(), HostID: os.Getegid(), Size: 1}}
-		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN} // to mount; the command gets none
+		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN} // for mounting; the command gets no capabilities
 	}
 	return attr
 }
@@ -90,7 +90,8 @@ func listChildren(pid int) []int {
 	if !hasChildrenFiles() {
 		return scanChildren(pid)
 	}
-	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(pid) + "/task") // gone: it has no children any more
+	// on error, the process is gone and has no children
+	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(pid) + "/task")
 	var found []int
 	for _, thread := range threads {
 		text := readProcessFile(pid, "task/"+thread.Name()+"/children")
@@ -103,7 +104,8 @@ func listChildren(pid int) []int {
 	return found
 }
 
-// scanChildren is for kernels without CONFIG_PROC_CHILDREN.
+// scanChildren finds a process's children by scanning all of /proc. It is for kernels without
+// CONFIG_PROC_CHILDREN.
 func scanChildren(pid int) []int {
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	var found []int
@@ -123,7 +125,7 @@ func scanChildren(pid int) []int {
 }
 
 func listProcesses() (pids []int) {
-	entries, _ := os.ReadDir("/proc") // what was read before an error counts
+	entries, _ := os.ReadDir("/proc") // after an error, use the entries read so far
 	for _, e := range entries {
 		if pid, err := strconv.Atoi(e.Name()); err == nil {
 			pids = append(pids, pid)
@@ -132,7 +134,8 @@ func listProcesses() (pids []int) {
 	return pids
 }
 
-// isZombie reports whether a process only waits for init, which in a container may never collect it.
+// isZombie reports whether a process has ended and only waits to be reaped. In a container, init
+// may never reap it.
 func isZombie(pid int) bool {
 	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	return bytes.Contains(status, []byte("\nState:\tZ")) && bytes.Contains(status, []byte("\nThreads:\t1\n"))

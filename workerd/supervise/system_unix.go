@@ -26,8 +26,8 @@ func DefaultPath() string {
 // MachineVariables returns the variables that every program needs to run at all. Unix has none.
 func MachineVariables() []string { return nil }
 
-// limitReads makes reads of a dead command's output end. A process outside the command may have received
-// the file and keep it open.
+// limitReads sets a deadline on reads of a dead command's output. Without it they might never end,
+// since a process outside the command may have received the file and keep it open.
 func limitReads(output *os.File, _ <-chan struct{}) {
 	_ = output.SetReadDeadline(time.Now().Add(drainTimeout))
 }

@@ -49,5 +49,5 @@ func LookupUser(name string) (*User, error) {
 // CheckAccess allows everything: the user is the caller.
 func (*User) CheckAccess(string) error { return nil }
 
-// CanWrite is for the sockets of Unix, and reports false.
+// CanWrite reports false. It is used only for Unix sockets.
 func (*User) CanWrite(string) bool { return false }

@@ -63,7 +63,8 @@ func controlFile(file *os.File, f func(fd int) error) error {
 	return errors.Join(closed, err)
 }
 
-// awaitTerminal serves the process's terminal once it arrives. It never does if the process cannot start.
+// awaitTerminal arranges to serve the process's terminal once it arrives on a socket. If the
+// process cannot start, no terminal arrives.
 func (r *relay) awaitTerminal(s *Streams, out io.Writer) (err error) {
 	if s.TerminalSocket == nil {
 		var conn *net.UnixConn
@@ -88,7 +89,8 @@ func (r *relay) acceptTerminal(socket *net.UnixListener) (*net.UnixConn, error) 
 	stop := r.afterEnd(func(<-chan struct{}) { _ = socket.SetDeadline(time.Now()) })
 	conn, err := socket.AcceptUnix()
 	stop()
-	if errors.Is(err, os.ErrDeadlineExceeded) { // a short command may have ended before we looked
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		// A short command may have connected and ended before we accepted, so try once more.
 		_ = socket.SetDeadline(time.Now().Add(drainTimeout))
 		return socket.AcceptUnix()
 	}
@@ -108,10 +110,11 @@ func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 		return
 	}
 	defer master.Close()
-	_ = controlFile(master, enableUTF8) // it only improves the erasing of characters
+	_ = controlFile(master, enableUTF8) // on failure, the erase key only removes bytes instead of characters
 	if s.Stdin != nil {
 		interrupt := func() bool { return s.Notice != nil && r.interruptLeftovers(master) }
-		go copyInput(master, InterruptibleInput{s.Stdin, interrupt}) // see Streams.Stdin
+		// nobody waits for this goroutine: see Streams.Stdin
+		go copyInput(master, InterruptibleInput{s.Stdin, interrupt})
 	}
 	suspensions := s.Suspensions
 	if s.TerminalSocket == nil {
@@ -143,7 +146,7 @@ type terminalOutput struct {
 func (o *terminalOutput) closeAtHangup(user *Terminal) {
 	select {
 	case <-user.hangup.getChannel():
-		_ = controlFile(o.master, o.copyWaiting) // it says why there is no more
+		_ = controlFile(o.master, o.copyWaiting) // the error only says why no more output is waiting
 		o.master.Close()
 	case <-o.ended:
 	}
@@ -153,9 +156,9 @@ func (o *terminalOutput) closeAtHangup(user *Terminal) {
 // open, but one may open /dev/tty later.
 func (o *terminalOutput) copyUntilEnded() {
 	stop := o.afterEnd(func(<-chan struct{}) { _ = o.master.SetReadDeadline(time.Now()) })
-	for raw, _ := o.master.SyscallConn(); !o.hasEnded(); { // which fails only for a nil file
+	for raw, _ := o.master.SyscallConn(); !o.hasEnded(); { // SyscallConn fails only for a nil file.
 		var err error
-		closed := raw.Read(func(fd uintptr) bool { // it fails when the process has ended, and after a hangup
+		closed := raw.Read(func(fd uintptr) bool { // raw.Read fails when the process has ended, and after a hangup.
 			err = o.copyWaiting(int(fd))
 			return err != unix.EAGAIN
 		})
@@ -172,7 +175,8 @@ func (o *terminalOutput) copyUntilEnded() {
 	o.copyOutput(o.master, o.to)
 }
 
-// copyWaiting copies what the terminal holds, without waiting for more. It returns nil if more keeps coming.
+// copyWaiting copies the output that the terminal holds, without waiting for more. It returns the
+// error that ended the reading, such as EAGAIN, or nil if it stopped after maxPipeSize bytes.
 func (o *terminalOutput) copyWaiting(master int) error {
 	o.copying.Lock()
 	defer o.copying.Unlock()
@@ -198,7 +202,7 @@ func (r *relay) followSizes(master *os.File, sizes <-chan WindowSize) {
 				sizes = nil
 				continue
 			}
-			_ = resizeTerminal(master, size) // it fails only if nobody uses the terminal any more
+			_ = resizeTerminal(master, size) // fails only if nobody uses the terminal any more
 		case <-r.ended:
 			return
 		}

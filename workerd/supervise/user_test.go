@@ -14,12 +14,12 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A directory may let the user pass by its mode, or by an access control list.
+// A user may traverse a directory if its mode or its access control list allows that.
 func TestReaches(t *testing.T) {
 	dir := t.TempDir()
 	for d := dir; d != "/"; d = filepath.Dir(d) {
 		info, err := os.Stat(d)
-		if err == nil && info.Mode()&0o001 == 0 { // one that this test has been given
+		if err == nil && info.Mode()&0o001 == 0 { // Open up the temporary directories of this test.
 			err = os.Chmod(d, info.Mode().Perm()|0o001)
 		}
 		if err != nil {

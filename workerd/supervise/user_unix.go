@@ -105,7 +105,7 @@ func (u *User) processCredential() *syscall.Credential {
 		return nil
 	}
 	groups := u.Groups
-	if runtime.GOOS == "darwin" { // which takes no more, although its users are often in more
+	if runtime.GOOS == "darwin" { // macOS accepts at most 16 groups, although its users are often in more.
 		groups = groups[:min(len(groups), 16)]
 	}
 	return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: groups}

@@ -19,7 +19,7 @@ type View struct {
 
 // Mount shows a file or directory in the place of another.
 type Mount struct {
-	Source   string // may be in a hidden directory; empty: a new directory in memory, which all may write to
+	Source   string // may be in a hidden directory; empty: mount a new tmpfs that all users may write to
 	Target   string // must exist
 	ReadOnly bool
 }

@@ -13,14 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ProbeView returns why commands cannot have a view here, or nil.
+// ProbeView returns an error if commands cannot have the view v on this machine.
 func (r *Runner) ProbeView(ctx context.Context, v View) error {
 	_, err := r.Run(ctx, Command{Argv: []string{"probe"}, Dir: "/", View: v, probe: true}, io.Discard)
 	return err
 }
 
-// runInView runs a command from a new thread, which enters the view. Namespaces belong to a thread, and
-// this one ends with the command, so nothing is left for the next.
+// runInView runs a command from a new thread, which enters the view. Namespaces belong to a thread,
+// and this thread ends with the command, so nothing of the view is left for the next command.
 func (s *supervisor) runInView(c startOrder, files []int) report {
 	if !s.mode.HasNamespaces() && (s.mode != Runtime || !c.View.hasOnlyNetwork()) {
 		return report{Broken: fmt.Sprintf("a %s cannot give a command its own mounts or network", s.mode)}
@@ -34,7 +34,7 @@ func (s *supervisor) runInView(c startOrder, files []int) report {
 		} else if !c.Probe {
 			rep = s.superviseCommand(c, files)
 		}
-		rep.Unfit = unix.Gettid() == unix.Getpid() // Go never ends the first thread
+		rep.Unfit = unix.Gettid() == unix.Getpid() // Go never ends the main thread, so it would keep the view
 		done <- rep
 	}()
 	return <-done
@@ -49,7 +49,7 @@ func (s *supervisor) enterView(c startOrder, files []int) error {
 			return fmt.Errorf("join the network namespace %s: %w", c.View.Network, err)
 		}
 	}
-	if s.mode == Runtime { // which makes its own mounts
+	if s.mode == Runtime { // The container runtime makes its own mounts.
 		return nil
 	}
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
@@ -75,12 +75,14 @@ func separateIPC() error {
 	if err := unix.Unshare(unix.CLONE_NEWIPC); err != nil {
 		return fmt.Errorf("make an IPC namespace: %w", err)
 	}
-	if _, err := os.Stat("/dev/mqueue"); err == nil { // it shows the queues of the namespace that mounted it
+	if _, err := os.Stat("/dev/mqueue"); err == nil {
+		// Mount /dev/mqueue again, because it shows the queues of the namespace that mounted it.
 		if err := unix.Mount("mqueue", "/dev/mqueue", "mqueue", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 			return fmt.Errorf("mount a private /dev/mqueue: %w", err)
 		}
 	}
-	// Where keyrings are missing or forbidden, commands cannot use them either.
+	// Ignore ENOSYS and EPERM: if keyrings are missing or forbidden, commands cannot use them
+	// either.
 	_, err := unix.KeyctlInt(unix.KEYCTL_JOIN_SESSION_KEYRING, 0, 0, 0, 0)
 	if err != nil && !errors.Is(err, unix.ENOSYS) && !errors.Is(err, unix.EPERM) {
 		return fmt.Errorf("make a session keyring: %w", err)
@@ -88,15 +90,16 @@ func separateIPC() error {
 	return nil
 }
 
-// clearUserKeys empties a user's keyrings, which outlive its processes. Only that user can, so a thread
-// becomes it, and ends. Errors are ignored, or a command that locks its keyring would stop later ones.
+// clearUserKeys empties a user's keyrings, which outlive the user's processes. Only that user may
+// do so, so a thread switches to the user, and ends afterwards. Errors are ignored; otherwise a
+// command that locks its keyring would make later commands fail.
 func clearUserKeys(uid uint32) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // never unlocked
+		runtime.LockOSThread() // never unlocked, which ends the thread
 		if unix.Gettid() == unix.Getpid() {
-			clearUserKeys(uid) // on another thread, since Go never ends the first
+			clearUserKeys(uid) // retry on another thread, since Go never ends the main thread
 			runtime.UnlockOSThread()
 			return
 		}
@@ -130,7 +133,7 @@ func mountView(c startOrder) error {
 			return fmt.Errorf("hide %s: %w", dir, err)
 		}
 	}
-	shared := make([]string, len(c.View.Shared)) // opened now, so that what is hidden stays so
+	shared := make([]string, len(c.View.Shared)) // opened after the hiding, so that hidden paths stay hidden
 	for i, path := range c.View.Shared {
 		var err error
 		if shared[i], err = held.holdPath(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -177,7 +180,8 @@ func mountOver(source string, m Mount) error {
 	if err := unix.Statfs(m.Target, &now); err != nil {
 		return err
 	}
-	locked := uintptr(now.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC) // a user namespace may not drop these
+	// a remount in a user namespace may not drop these flags
+	locked := uintptr(now.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC)
 	return unix.Mount("", m.Target, "", locked|unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, "")
 }
 

@@ -26,10 +26,11 @@ type order struct {
 	Start *startOrder
 	Guest *startOrder // only its program, variables and streams count
 	Stop  *stopOrder
-	Files int // how many are attached
+	Files int // number of attached file descriptors
 
-	// Those of a start are its output or the socket for its terminal, then input, errors, result and
-	// network if used. A guest has its own socket before them.
+	// files are the attached descriptors. A start order has its output, or the socket for its
+	// terminal, followed by input, errors, result and network namespace, if used. A guest order has
+	// the guest's own socket before these.
 	files []int
 }
 
@@ -74,8 +75,10 @@ func (c *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File
 func (c startOrder) mayUseTerminals() bool { return c.HasTerminal || c.TakesGuests }
 
 type stopOrder struct {
-	Grace  time.Duration  // 0: kill now
-	Signal syscall.Signal // the user's, which comes before SIGTERM; 0: none. A second order ends the wait for it.
+	Grace time.Duration // 0: kill now
+	// the user's signal, sent before SIGTERM; 0: none. A second stop order ends the wait for the
+	// process to handle it.
+	Signal syscall.Signal
 }
 
 type report struct {
@@ -89,9 +92,9 @@ type report struct {
 
 	Leftovers []string // the programs that were killed after LeftoverGrace
 
-	// A report with one of these is not the last.
+	// A report with one of these fields set is an interim report; more reports follow.
 	HasSignalled bool // the process has got the signal that stops it
-	NeedsHangup  bool // a process cannot end while it has its terminal
+	NeedsHangup  bool // a process cannot end until its terminal is hung up
 }
 
 // receiveReport returns the last report on a process, and acts on the others. s may be nil.
@@ -134,7 +137,7 @@ func (r report) err() error {
 // fdControl is the supervisor's end of the control socket.
 const fdControl = 3
 
-// maxFiles is the most that an order has.
+// maxFiles is the largest number of file descriptors that are attached to one order.
 const maxFiles = 5
 
 // orderSender sends orders, from several goroutines.
@@ -230,7 +233,7 @@ func parseFiles(oob []byte) (files []int, err error) {
 			return files, err
 		}
 		for _, fd := range fds {
-			unix.CloseOnExec(fd) // not every system can do that while it receives them
+			unix.CloseOnExec(fd) // not every system can set this flag in recvmsg
 		}
 		files = append(files, fds...)
 	}

@@ -61,14 +61,14 @@ func watchDeadlines(pid int) error {
 		if !ok {
 			return nil
 		}
-		at := unix.ItimerSpec{Value: unix.NsecToTimespec(max(int64(until), 1))} // 0 would stop it
+		at := unix.ItimerSpec{Value: unix.NsecToTimespec(max(int64(until), 1))} // a time of 0 would disarm the timer
 		if err := unix.TimerfdSettime(timer, unix.TFD_TIMER_ABSTIME, &at, nil); err != nil {
 			return fmt.Errorf("set timer: %w", err)
 		}
 	}
 }
 
-// noTimer stands for no timer, forever for no time limit, as poll expects them.
+// noTimer and noTimeout are the values that poll expects for no file descriptor and no time limit.
 const noTimer, noTimeout = -1, -1
 
 // pollPipeAndTimer waits up to most milliseconds until the pipe is readable or closed (told), or the

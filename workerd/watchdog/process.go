@@ -37,7 +37,7 @@ func startProcess() (*process, error) {
 	}
 	defer read.Close()
 	p := &process{pipe: write, dead: make(chan struct{}), cmd: &exec.Cmd{
-		Path:        "/proc/self/exe", // also after an upgrade has replaced the file
+		Path:        "/proc/self/exe", // valid even after an upgrade has replaced the file
 		Args:        []string{processTitle, strconv.Itoa(os.Getpid())},
 		Env:         []string{},
 		Dir:         "/",
@@ -48,7 +48,7 @@ func startProcess() (*process, error) {
 	if err := p.cmd.Start(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start watchdog: %w", err), write.Close())
 	}
-	go func() { // ends with the watchdog
+	go func() { // This goroutine ends when the watchdog does.
 		defer close(p.dead)
 		_ = p.cmd.Wait() // how it ended does not matter
 	}()
@@ -69,14 +69,14 @@ func (p *process) isAlive() bool {
 const writeTimeout = time.Second
 
 func (p *process) sendDeadline(until time.Duration) error {
-	_ = p.pipe.SetWriteDeadline(time.Now().Add(writeTimeout)) // a pipe has deadlines
+	_ = p.pipe.SetWriteDeadline(time.Now().Add(writeTimeout)) // pipes support deadlines
 	_, err := p.pipe.Write(binary.LittleEndian.AppendUint64(nil, uint64(until)))
 	return err
 }
 
 // killAndWait kills the watchdog and waits for its end.
 func (p *process) killAndWait() {
-	_ = p.cmd.Process.Kill() // it may be dead
+	_ = p.cmd.Process.Kill() // the watchdog may already be dead
 	<-p.dead
 	_ = p.pipe.Close()
 }

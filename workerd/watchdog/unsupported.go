@@ -11,7 +11,7 @@ import (
 // Main returns at once: only Linux has a watchdog.
 func Main() {}
 
-// Watchdog cannot watch over this process.
+// Watchdog is a stub on this system, which has no watchdog.
 type Watchdog struct{}
 
 // Allow always fails, so that no job runs that would need a watchdog.

@@ -65,5 +65,5 @@ func (w *Watchdog) sendEarliest() (err error) {
 	return w.process.sendDeadline(until)
 }
 
-// Check says why this system has no watchdog. Linux has one.
+// Check returns an error if this system has no watchdog. On Linux it returns nil.
 func Check() error { return nil }

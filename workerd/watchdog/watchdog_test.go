@@ -94,12 +94,13 @@ func startWatched(t *testing.T, length time.Duration, flags uintptr) *watched {
 	return w
 }
 
-// children are its processes by name: the watchdog's and the other.
+// children returns the pids of the watched process's children by name: the watchdog and the idle
+// child.
 func (w *watched) children() map[string]int {
 	found := map[string]int{}
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", w.Process.Pid))
 	for _, file := range files {
-		pids, _ := os.ReadFile(file) // gone: it has none any more
+		pids, _ := os.ReadFile(file) // on error, the thread is gone and has no children
 		for field := range strings.FieldsSeq(string(pids)) {
 			if name, pid := programName(field); name != "" {
 				found[name] = pid
@@ -109,7 +110,7 @@ func (w *watched) children() map[string]int {
 	return found
 }
 
-// programName is the name by which a process was started, "" when it is dead.
+// programName returns the name by which a process was started, or "" if it is dead.
 func programName(field string) (name string, pid int) {
 	line, _ := os.ReadFile("/proc/" + field + "/cmdline")
 	name, _, _ = strings.Cut(string(line), "\x00")
@@ -137,7 +138,7 @@ func TestFrozenProcessIsKilled(t *testing.T) {
 	testenv.WaitUntil(t, "its death", func() bool { return chans.IsClosed(w.ended) })
 	took := time.Since(begun)
 	t.Logf("killed after %v", took)
-	if took < length-100*time.Millisecond { // the last renewal may be as old as that
+	if took < length-100*time.Millisecond { // The last renewal may have been up to 100 ms before the freeze.
 		t.Errorf("killed after %v of %v", took, length)
 	}
 	testenv.WaitUntil(t, "the watchdog's end", func() bool { return !isAlive(dog) })
@@ -146,7 +147,8 @@ func TestFrozenProcessIsKilled(t *testing.T) {
 	}
 }
 
-// Nobody in a PID namespace can kill its process 1: the others there die.
+// A frozen process 1 cannot be killed from inside its PID namespace, so the watchdog kills the
+// other processes there.
 func TestFrozenFirstProcess(t *testing.T) {
 	testenv.NeedRoot(t)
 	w := startWatched(t, 100*time.Millisecond, syscall.CLONE_NEWPID)
