@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
-// Of the notes about artifacts, the log gets the first maxLoggedNotes and the outcome the first maxOutcomeNotes.
+// Limits on how many notes about artifacts go into a job's log and into its outcome.
 const (
 	maxLoggedNotes  = 100
 	maxOutcomeNotes = 3
@@ -28,16 +28,17 @@ const (
 // WantsArtifacts reports whether CollectArtifacts does anything.
 func (t Task) WantsArtifacts() bool { return t.collect != nil }
 
-// CollectArtifacts packs the job's artifacts. Call it from within Run, at most once, when the build has ended in
-// any way and none of its processes is left. The time limit no longer applies then, and the files may be
-// removed as soon as it returns.
+// CollectArtifacts packs the job's artifacts. An executor calls it from Run, at most once, after
+// the build has ended in any way and all its processes are gone. The job's time limit does not
+// apply to the packing. The files may be removed as soon as the call returns.
 func (t Task) CollectArtifacts(from jobfiles.Tree) {
 	if t.collect != nil {
 		t.collect(from)
 	}
 }
 
-// WithFiles stores the artifacts that next has collected before it returns the outcome.
+// WithFiles wraps next so that the artifacts it collects are stored in the cluster before the
+// outcome is returned.
 func WithFiles(next Executor) Executor { return withFiles{next} }
 
 type withFiles struct{ next Executor }
@@ -81,14 +82,14 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	return outcome, err
 }
 
-// collection is the artifacts of one attempt on their way to the cluster.
+// collection holds the artifacts of one attempt until they are stored in the cluster.
 type collection struct {
 	log        *lineWriter
-	secrets    [][]byte            // a job can put them into the names of files
+	secrets    [][]byte            // values to mask in messages, since a job can put secrets into file names
 	artifacts  *jobfiles.Artifacts // nil: none were packed
-	err        error               // why not
+	err        error               // why the artifacts could not be packed or stored
 	isStored   bool
-	isRequired bool // each pattern must match
+	isRequired bool // every artifact pattern must match (--require-artifacts)
 }
 
 func (c *collection) dropArtifacts() {
@@ -99,7 +100,8 @@ func (c *collection) dropArtifacts() {
 }
 
 func (c *collection) writeLine(line string) {
-	_ = c.log.writeLine(oneLine(mask.String(line, c.secrets...))) // the last line reports a broken log
+	// a broken log is reported when its last line is written
+	_ = c.log.writeLine(oneLine(mask.String(line, c.secrets...)))
 }
 
 // Write implements io.Writer for whole lines.
@@ -108,7 +110,7 @@ func (c *collection) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// storeArtifacts uploads the artifacts, and adds to the outcome what is missing from them.
+// storeArtifacts uploads the artifacts, and notes in the outcome which ones are missing.
 func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Outcome, error) {
 	var notes []string
 	switch {
@@ -116,7 +118,9 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
 			c.writeLine("Artifacts: " + note)
 		}
-		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED { // otherwise they would read as the cause of the failure
+		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			// Put the notes only into a successful outcome. In a failed one they would read as the
+			// cause of the failure.
 			notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
 		}
 		c.err = c.artifacts.Upload(ctx, c)
@@ -137,7 +141,9 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 			o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, ""
 		}
 	} else if _, isBroken := errors.AsType[*outage.Error](c.err); isBroken && o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		notes = []string{"the artifacts were not stored: " + c.err.Error()} // running it again would not make it succeed
+		// Keep the failed outcome and return no error: running the job again would not make it
+		// succeed.
+		notes = []string{"the artifacts were not stored: " + c.err.Error()}
 	} else if c.err != nil {
 		return nil, &maskedError{mask.String(c.err.Error(), c.secrets...), c.err}
 	}
@@ -147,7 +153,8 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 	return o, nil
 }
 
-// checkRequired returns the failure of a job with --require-artifacts that lacks some.
+// checkRequired returns the failure of a job with --require-artifacts if an artifact is missing,
+// and otherwise nil.
 func (c *collection) checkRequired() error {
 	switch {
 	case c.artifacts == nil:

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// batchDelay keeps the log from being stored and copied to all nodes for each key that a terminal echoes.
+	// batchDelay is how long small writes are buffered. Without it, the log would be stored and
+	// copied to all nodes for every key that a terminal echoes.
 	batchDelay = 100 * time.Millisecond
 	batchBytes = 4 << 10
 )
@@ -18,7 +19,7 @@ type batchedWriter struct {
 
 	mu    sync.Mutex
 	held  []byte
-	timer *time.Timer // runs while something is held
+	timer *time.Timer // set while held is waiting to be flushed
 	err   error
 }
 
@@ -34,12 +35,12 @@ func (w *batchedWriter) Write(p []byte) (int, error) {
 	}
 	w.held = append(w.held, p...)
 	if w.timer == nil {
-		w.timer = time.AfterFunc(batchDelay, func() { _ = w.Flush() }) // the next call returns its error
+		w.timer = time.AfterFunc(batchDelay, func() { _ = w.Flush() }) // the next Write or Flush returns the error
 	}
 	return len(p), w.err
 }
 
-// Flush writes what is held.
+// Flush writes the buffered bytes.
 func (w *batchedWriter) Flush() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

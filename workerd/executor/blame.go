@@ -13,17 +13,19 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
-// BlameWorker decides whether a failed build runs again. If the worker is known to be at fault and the job is
-// repeatable, the failure becomes an error, for which the cluster starts a new attempt. The worker is at fault if
+// BlameWorker decides whether a failed build runs again. If the worker is known to be at fault and
+// the job is repeatable, the failure becomes an error, for which the cluster starts a new attempt.
+// The worker is at fault if
 //
-//   - the build has complained of a full disk, which has room now,
-//   - it has not kept the memory that was reserved for the job, or
-//   - its health command fails.
+//   - the build's output reports a full disk, and the disk has room now,
+//   - the job did not get the memory that was reserved for it, or
+//   - the worker's health command fails.
 func BlameWorker(next Executor) Executor { return blameWorker{next} }
 
 type blameWorker struct{ next Executor }
 
-// ErrReservationBroken is the error of a job that the machine's lack of memory has killed within its request.
+// ErrReservationBroken means that the kernel killed a job because the machine ran out of memory,
+// although the job used no more than it had reserved.
 var ErrReservationBroken = errors.New("the worker ran out of memory, and the kernel killed the job although it was within its --memory")
 
 const notRepeatedLine = "The worker may be at fault, but a job with a concurrency key is not repeated."
@@ -41,7 +43,7 @@ func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcom
 		return nil, fault
 	}
 	if fault != nil && t.Spec.GetConcurrency().GetKey() != "" {
-		_, _ = fmt.Fprintln(out, "\n"+notRepeatedLine) // the last line reports a broken log
+		_, _ = fmt.Fprintln(out, "\n"+notRepeatedLine) // a broken log is reported when its last line is written
 	}
 	if note != "" {
 		o = proto.CloneOf(o)
@@ -50,8 +52,9 @@ func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcom
 	return o, nil
 }
 
-// findWorkersFault returns the worker's fault that explains a failed build, or nil. If the build is not repeated,
-// note tells its owner what the outcome and the log do not say already.
+// findWorkersFault returns the worker's fault that explains a failed build, or nil. note is for the
+// outcome's message in case the build is not repeated. It is empty unless it adds to what the
+// outcome and the log already say.
 func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string, fault error) {
 	switch {
 	case t.Disks.HasCausedFailure():
@@ -67,7 +70,9 @@ func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string,
 	return "", nil
 }
 
-// checkHealth has the health command run. A person does not wait for it, since it cannot change their result.
+// checkHealth runs the worker's health command and returns its error. For weir exec and weir shell
+// it only starts the check and returns nil: a person is waiting, and the check cannot change the
+// result.
 func (t Task) checkHealth(ctx context.Context) error {
 	if t.CheckWorker == nil {
 		return nil

@@ -9,8 +9,8 @@ type Cacher interface {
 	HasCache(name string) bool
 }
 
-// LeaveCache reports, from within Run, the name of the cache that the attempt leaves. HasCache
-// gets this name later.
+// LeaveCache reports the name of the cache that the attempt leaves on the worker. An executor calls
+// it from Run. The worker later passes this name to HasCache.
 func (t Task) LeaveCache(name string) {
 	if t.CacheLeft != nil {
 		t.CacheLeft(name)

@@ -15,11 +15,11 @@ import (
 // kills it. All output has been written when the process is reported as ended, so whoever provides a
 // console must make a blocked Write return when the user is gone or the attempt is stopped.
 type Console struct {
-	// Stdin is the input; nil: there is none. With pipes, its end or an error is the end of the
-	// process's input. A terminal stays open then, as with ssh -tt.
+	// Stdin is the process's input, or nil for none. With pipes, EOF or a read error ends the
+	// process's input. A terminal stays open in that case, as with ssh -tt.
 	//
-	// A Read may still be blocked when the process has ended. The provider must make it return
-	// afterwards; what it returns then is dropped.
+	// A Read may still be blocked when the process has ended. The provider of the console must then
+	// unblock it; the data that it returns is dropped.
 	Stdin io.Reader
 	// Stdout and Stderr may be written at the same time. A terminal writes only to Stdout, and so do
 	// pipes if Stderr is nil.
@@ -29,15 +29,18 @@ type Console struct {
 	// Started is called just before the command starts, with the checkout's path as the command
 	// sees it. It may be nil.
 	Started func(checkout string)
-	// Running is supervise.Streams.Running. It may be nil.
+	// Running, if set, is called with the id of a process from which the command descends, except
+	// on Windows. See supervise.Streams.Running.
 	Running func(ancestor int)
 	// Stopping is called when the attempt is stopped, or a guest's job has ended. It may be nil.
 	Stopping func()
 	// Signalled is called when a process that is being stopped has got its first signal. It may be nil.
 	Signalled func()
-	// Hurry, once closed, cuts the grace period of such a process short. It may be nil.
+	// Hurry is closed to cut short the grace period of a process that is being stopped. It may be
+	// nil.
 	Hurry <-chan struct{}
-	// Notice shows one line of weir's own to the user. The line has no line end. It may be nil.
+	// Notice shows the user a one-line message from weir itself, given without a newline. It may be
+	// nil.
 	Notice func(line string)
 }
 
@@ -51,9 +54,9 @@ type WindowSize = supervise.WindowSize
 // namespaces and limits, and ends with the job at the latest.
 type Guest struct {
 	Argv    []string // empty: a shell
-	Ports   []uint32 // if there are any, it is the relay to them, and Argv does not count
+	Ports   []uint32 // if not empty, the guest is the port relay for these ports, and Argv is ignored
 	Console *Console
-	// Hangup, once closed, ends the process; nil never does.
+	// Hangup is closed to end the process. It may be nil.
 	Hangup <-chan struct{}
 	// Signal returns, after the hangup, the signal that the user has sent, or 0. It may be nil.
 	Signal func() syscall.Signal
@@ -62,14 +65,15 @@ type Guest struct {
 	Ended func(*pb.Outcome, error)
 }
 
-// ReportStart calls Started, if there is one. The console may be nil.
+// ReportStart calls c.Started, unless c or c.Started is nil.
 func (c *Console) ReportStart(checkout string) {
 	if c != nil && c.Started != nil {
 		c.Started(checkout)
 	}
 }
 
-// reportStopAfter calls Stopping, if there is one, when ctx ends. The console may be nil.
+// reportStopAfter arranges for c.Stopping to be called when ctx ends, unless c or c.Stopping is
+// nil. forget cancels that.
 func (c *Console) reportStopAfter(ctx context.Context) (forget func() bool) {
 	return context.AfterFunc(ctx, func() {
 		if c != nil && c.Stopping != nil {
@@ -78,14 +82,14 @@ func (c *Console) reportStopAfter(ctx context.Context) (forget func() bool) {
 	})
 }
 
-// ShowNotice calls Notice, if there is one. The console may be nil.
+// ShowNotice calls c.Notice, unless c or c.Notice is nil.
 func (c *Console) ShowNotice(line string) {
 	if c != nil && c.Notice != nil {
 		c.Notice(line)
 	}
 }
 
-// Streams returns the console as a supervised command takes it; nil if the console is nil.
+// Streams converts the console to the streams of a supervised command. It returns nil if c is nil.
 func (c *Console) Streams() *supervise.Streams {
 	if c == nil {
 		return nil
@@ -94,7 +98,8 @@ func (c *Console) Streams() *supervise.Streams {
 		Signalled: c.Signalled, Hurry: c.Hurry, Running: c.Running}
 }
 
-// Variables returns the variables that describe the console's terminal, if it has one. The console may be nil.
+// Variables returns the environment variables that describe the console's terminal, if it has one.
+// c may be nil.
 func (c *Console) Variables() []string {
 	if c == nil || c.Terminal == nil || c.Terminal.Term == "" {
 		return nil

@@ -12,7 +12,8 @@ type Dependent interface {
 // Paced is an executor that decides itself how many jobs it takes, within the worker's slots.
 type Paced interface {
 	Executor
-	// MaxJobs returns how many jobs it takes at a time now, including those that it runs.
+	// MaxJobs returns how many jobs the executor can run at once at present, including those that
+	// are already running.
 	MaxJobs() int
 }
 

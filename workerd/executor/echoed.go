@@ -23,7 +23,8 @@ func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	}
 	user, log, secrets := *t.Console, &batchedWriter{to: out}, t.listMaskedValues()
 	defer user.reportStopAfter(ctx)()
-	// Each stream has a mask of its own, since the other one could split a secret in the log.
+	// Mask stdout and stderr separately. Once they are merged in the log, output of one stream
+	// could split a secret in the other, and the secret would go unnoticed.
 	var masks []*mask.Writer
 	addMask := func(to io.Writer) io.Writer {
 		if len(secrets) == 0 {

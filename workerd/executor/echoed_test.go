@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// interleavedPrinter prints a secret with an error in its middle.
+// interleavedPrinter prints a secret to stdout in two parts, and writes to stderr between them.
 type interleavedPrinter struct{}
 
 func (interleavedPrinter) Run(_ context.Context, t Task, _ io.Writer) (*pb.Outcome, error) {

@@ -16,21 +16,25 @@ import (
 
 // The causes with which an attempt's context ends.
 var (
-	// ErrCancelled: somebody asked for it; processes get SIGTERM and a grace period.
+	// ErrCancelled means that somebody cancelled the job. Its processes get SIGTERM and a grace
+	// period.
 	ErrCancelled = errors.New("job cancelled")
-	// ErrFenced: the lease is over and may be another worker's; killed at once.
+	// ErrFenced means that the lease is over, so another worker may be running the job. Its
+	// processes are killed at once.
 	ErrFenced = errors.New("the lease has ended, and another worker may be running this job")
-	// ErrKilled: the worker was told to stop without waiting; killed at once.
+	// ErrKilled means that the worker was told to stop without waiting. The job's processes are
+	// killed at once.
 	ErrKilled = errors.New("the worker was told to stop at once")
-	// ErrUnrenewed: the cluster may think that the worker is lost, and a job with the
-	// same concurrency key must not run beside this one; killed at once.
+	// ErrUnrenewed means that the lease was not renewed in time. The cluster may consider the
+	// worker lost and start another job with the same concurrency key, so this job's processes are
+	// killed at once.
 	ErrUnrenewed = errors.New("the worker lost contact with the cluster, and a job with a concurrency key must not run without it")
 )
 
 // CancelledError is ErrCancelled with the reason that was given.
 type CancelledError struct {
 	Reason string
-	Signal syscall.Signal // that the user has sent; 0: none
+	Signal syscall.Signal // the signal that the user sent; 0: none
 }
 
 // StopSignal implements supervise.StopCause.
@@ -65,14 +69,14 @@ func Ended(ctx context.Context) (*pb.Outcome, error) {
 	}
 }
 
-// Returned is the outcome of a job that is given back, unstarted or killed. The
-// cluster queues the job again, and counts no failed attempt.
+// Returned is the outcome of a job that the worker gives back to the cluster, either before
+// starting it or after killing it. The cluster queues the job again, and counts no failed attempt.
 func Returned(why string) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Message: why}
 }
 
-// Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. They have no time
-// if the attempt must end at once.
+// Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. That is polite if
+// the job was cancelled or reached its time limit, and 0 for any other cause.
 func Grace(cause error, polite time.Duration) time.Duration {
 	var limit *TimeLimitError
 	if errors.Is(cause, ErrCancelled) || errors.As(cause, &limit) {

@@ -19,7 +19,7 @@ type Task struct {
 	Client  string // the job's owner; empty: the cluster did not say
 	Spec    *pb.JobSpec
 
-	TimeLimit time.Duration // of this attempt, the pool's default filled in; 0: none
+	TimeLimit time.Duration // of this attempt, with the pool's default already applied; 0: none
 	LogLimit  int64         // bytes of output kept; 0: DefaultLogLimit
 
 	// MemoryReserved is true if the cluster has set aside all the memory that the job and its services ask for.
@@ -27,40 +27,45 @@ type Task struct {
 	// Warnings follow the first line of the log, and are shown on the console.
 	Warnings []string
 
-	// CacheScope says whose caches the build may use: builds with equal scopes share what
-	// a build can write to. Empty: the cluster did not say, or there is none.
+	// CacheScope says whose caches the build may use. Builds with the same scope share the caches
+	// that builds can write to. It is empty if the job has no scope or the cluster did not send it.
 	CacheScope string
 
-	// HasWorkerLogins is true if the worker limits its registry logins to some clients, and this job's is one.
+	// HasWorkerLogins is true if the worker limits its registry logins to some clients, and this
+	// job's client is among them.
 	HasWorkerLogins bool
 
-	// Files has the job's uploaded source, inputs and caches, and stores its artifacts. Nil: it has none.
+	// Files provides the job's uploaded source, inputs and caches, and stores its artifacts. It is
+	// nil if the job has none of these.
 	Files *jobfiles.Attempt
 
-	Secrets map[string][]byte // by id; in no log, file on a disk, argument or variable
-	// GitCredentials are the job's own, for the checkout alone; nil: it has none. See SetSecrets.
+	Secrets map[string][]byte // by id; never put them in a log, a file on disk, an argument or an environment variable
+	// GitCredentials are the job's own git credentials, or nil. They are used only for the
+	// checkout: see SetSecrets.
 	GitCredentials []byte
 
-	// Kill, once closed, ends every grace period: what is still alive is killed
-	// at once. It matters only after the context is done; nil never does.
+	// Kill is closed to end every grace period, so that all remaining processes are killed at once.
+	// It has an effect only after the attempt's context is done. It may be nil.
 	Kill <-chan struct{}
 
 	// Console connects the command to its user. Nil: the command has no input, and its output goes
 	// to the log. Otherwise its streams go only to the console; weir's own lines still go to the log.
 	Console *Console
-	// Guests brings second processes to start beside the command; nil: there are none. The executor
-	// receives from it only while the command runs, and some kinds of job never do, so a sender must
-	// also watch for the end of the attempt.
+	// Guests delivers additional processes to start beside the command, or is nil. The executor
+	// receives from it only while the command runs, and some kinds of job never do, so a sender
+	// must also watch for the end of the attempt.
 	Guests <-chan Guest
 
-	// CheckWorker has the operator's health command run, and returns an error if that shows that the worker is
-	// broken. The command runs even if ctx has ended. Nil: there is none.
+	// CheckWorker runs the operator's health command, and returns an error if the command finds the
+	// worker broken. The command runs even if ctx has ended. CheckWorker is nil if the worker has
+	// no health command.
 	CheckWorker func(ctx context.Context) error
-	// Disks tells whether the build has failed on a full disk, and makes room; nil: nobody does.
+	// Disks tells whether a full disk has made the build fail, and frees space. It may be nil.
 	Disks *diskspace.Watch
-	// MayRepeat is true if the job's pool would allow it another attempt.
+	// MayRepeat is true if the job's pool allows the job another attempt.
 	MayRepeat bool
-	// EarlierFailure says which earlier attempt has failed through its worker's fault, and why; empty: none.
+	// EarlierFailure describes an earlier attempt that failed because of its worker, and why. It is
+	// empty if there was no such attempt.
 	EarlierFailure string
 
 	CacheLeft func(name string) // called by LeaveCache; may be nil
@@ -85,12 +90,13 @@ type Framed interface {
 	Framed()
 }
 
-// Standard wraps next in the layers that every kind of job has: the log begins with
-// the worker's name and ends with the outcome, run time and log size are limited, artifacts are
-// stored, the worker takes the blame where it is due, and neither the log nor the outcome shows a secret of the job.
+// Standard wraps next in the layers that every kind of job has. They begin the log with the
+// worker's name and end it with the outcome, limit run time and log size, and store artifacts. They
+// also turn failures that the worker caused into errors (see BlameWorker), and mask the job's
+// secrets in the log and the outcome.
 func Standard(next Executor, worker string) Executor {
-	// Masked is the innermost layer, so that no secret is split by the layers that cut
-	// the log or insert lines into it.
+	// Masked lies inside the layers that cut the log or insert lines into it. Otherwise they could
+	// split a secret before it is masked.
 	limited := WithFiles(BlameWorker(Timed(Limited(Masked(Echoed(scanned{next}))))))
 	if _, ok := next.(Framed); ok {
 		return limited

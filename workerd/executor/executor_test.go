@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/usage"
 )
 
-// executorFunc plays the part of a kind of job.
+// executorFunc adapts a function to the Executor interface.
 type executorFunc func(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error)
 
 func (f executorFunc) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {

@@ -7,21 +7,24 @@ import (
 	"github.com/weirbuild/weir/internal/gitlogin"
 )
 
-// SetSecrets gives the task the job's secrets. Its git credentials are for the worker, so they are kept apart.
+// SetSecrets gives the task the job's secrets. The secret with the job's git credentials goes to
+// GitCredentials instead of Secrets, because only the worker may use it.
 func (t *Task) SetSecrets(secrets map[string][]byte) {
 	t.Secrets = secrets
 	if id := t.Spec.GetGit().GetCredentialsSecret(); id != "" {
-		t.GitCredentials = append([]byte{}, secrets[id]...) // never nil: without them, the job must fail
+		// Make the slice non-nil even if the secret is missing, so that the checkout fails.
+		t.GitCredentials = append([]byte{}, secrets[id]...)
 		t.Secrets = maps.Clone(secrets)
 		delete(t.Secrets, id)
 	}
 }
 
-// listMaskedValues returns what neither the log nor the outcome may show.
+// listMaskedValues returns the secret values that must be masked in the log and the outcome.
 func (t Task) listMaskedValues() [][]byte {
 	values := slices.Collect(maps.Values(t.Secrets))
 	if len(t.GitCredentials) > 0 {
-		login, _ := gitlogin.Parse(t.GitCredentials, t.Spec.GetGit().GetUrl()) // if they are invalid, the checkout says so
+		// the checkout reports invalid credentials
+		login, _ := gitlogin.Parse(t.GitCredentials, t.Spec.GetGit().GetUrl())
 		values = append(append(values, t.GitCredentials), login.Forms()...)
 	}
 	return values

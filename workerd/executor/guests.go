@@ -9,8 +9,9 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// ServeGuests runs each of the task's guests with run, until ctx is done, and then waits for them. run's
-// context ends at the guest's hangup. It returns supervise.ErrCommandEnded if the job has ended first.
+// ServeGuests calls run for each of the task's guests until ctx is done, and then waits for those
+// calls to return. The context that run gets ends when the guest hangs up. run must return
+// supervise.ErrCommandEnded if the job ends before the guest.
 func (t Task) ServeGuests(ctx context.Context, run func(context.Context, Guest) (*pb.Outcome, error)) {
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -17,7 +17,7 @@ type Checked interface {
 	Healthcheck(ctx context.Context) error
 }
 
-// HealthcheckLease is the lease of trivial builds. No job has it.
+// HealthcheckLease is the lease number that health checks use. No real job has this number.
 const HealthcheckLease = math.MaxUint64
 
 // Healthcheck runs a trivial job. Any outcome other than success is an error.

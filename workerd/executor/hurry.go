@@ -8,8 +8,9 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// killWhenHurried returns a channel that is closed with kill, or soon after the user has lost patience with an attempt
-// that is being stopped. The caller must call stop.
+// killWhenHurried returns a channel that is closed when kill is closed, or supervise.HangupGrace
+// after both ctx has ended and c.Hurry is closed. The user closes c.Hurry to shorten the grace
+// period of an attempt that is being stopped. The caller must call stop.
 func (c *Console) killWhenHurried(ctx context.Context, kill <-chan struct{}) (merged <-chan struct{}, stop func()) {
 	if c.Hurry == nil {
 		return kill, func() {}

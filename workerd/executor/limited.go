@@ -13,8 +13,8 @@ import (
 // or from their pool.
 const DefaultLogLimit = 256 << 20
 
-// Limited keeps the first bytes of a build's output, up to its log limit, then
-// one line that says so. The build continues; the rest of its output is dropped.
+// Limited keeps a build's output up to its log limit, and then writes one line to say that the
+// limit was reached. The build continues; the rest of its output is dropped.
 func Limited(next Executor) Executor { return limited{next} }
 
 type limited struct{ next Executor }

@@ -26,8 +26,8 @@ func KilledForMemory(why pb.MemoryKill, exitCode int) *pb.Outcome {
 	return o
 }
 
-// CloseCaches closes a job's caches. It drops them if a process was killed for lack of memory, which the
-// exit code of the program itself does not show.
+// CloseCaches closes a job's caches. It discards them if any of the job's processes was killed for
+// lack of memory. The program's exit code alone would not show such a kill.
 func CloseCaches(caches *jobfiles.Caches, o *pb.Outcome, log io.Writer) {
 	if o.GetMemoryKill() != pb.MemoryKill_MEMORY_KILL_UNSPECIFIED {
 		o = nil
@@ -35,8 +35,8 @@ func CloseCaches(caches *jobfiles.Caches, o *pb.Outcome, log io.Writer) {
 	caches.Close(o, log)
 }
 
-// OnDisk adds to the outcome of a failed job what was wrong with the disk at that time; ""
-// adds nothing.
+// OnDisk appends why, which describes a problem with the disk, to the message of a failed outcome.
+// It does nothing if why is empty or the job did not fail.
 func OnDisk(o *pb.Outcome, why string) *pb.Outcome {
 	if o.Kind == pb.OutcomeKind_OUTCOME_FAILED && why != "" {
 		o.Message += "; " + why

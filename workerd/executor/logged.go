@@ -15,10 +15,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/usage"
 )
 
-// Logged begins a log with the worker's name and ends it with how the attempt
-// went, each on a line of its own. Before the last line it says where the time went and what the job used,
-// unless it only waited and ran, with little memory: the log of a small, plain command has nothing but its output
-// between the two lines.
+// Logged begins a log with a line that names the worker, and ends it with a line that gives the
+// attempt's result. A line before the last says where the time went and what the job used. That
+// line is left out if the job only waited and ran, and used little memory, so that the log of a
+// small, plain command has nothing but its output between the first line and the last.
 func Logged(next Executor, worker string) Executor { return logged{next, worker} }
 
 type logged struct {
@@ -32,13 +32,14 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		return nil, fmt.Errorf("write log: %w", err)
 	}
 	for _, warning := range t.Warnings {
-		_ = log.writeLine("Warning: " + warning) // the last line reports a broken log
+		_ = log.writeLine("Warning: " + warning) // a broken log is reported when its last line is written
 		t.Console.ShowNotice("warning: " + warning)
 	}
 	outcome, err := e.next.Run(ctx, t, log)
 	phases, used := phase.Spent(ctx), usage.MeterOf(ctx).Total()
 	if slices.ContainsFunc(phases, isWorkersPhase) || isWorthShowing(used, t.Spec) {
-		_ = log.writeLine("Time: " + phasetext.FormatWithUsage(phases, used)) // the next line reports a broken log
+		// a broken log is reported when its last line is written
+		_ = log.writeLine("Time: " + phasetext.FormatWithUsage(phases, used))
 	}
 	if logErr := log.writeLine(lastLine(outcome, err, t.EarlierFailure)); logErr != nil {
 		return nil, errors.Join(err, fmt.Errorf("write log: %w", logErr))
@@ -46,7 +47,7 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	return outcome, err
 }
 
-// notableMemory is the peak from which even the log of a plain command shows what it used.
+// notableMemory is the peak memory use from which a job's log always shows its resource usage.
 const notableMemory = 64 << 20
 
 // isWorthShowing reports whether a job's usage could help its owner to choose --memory.
@@ -55,7 +56,8 @@ func isWorthShowing(used *pb.Usage, spec *pb.JobSpec) bool {
 	return used != nil && (hasRequest || used.PeakMemoryBytes >= notableMemory)
 }
 
-// isWorkersPhase reports whether the worker did something for the job in a phase, such as fetching.
+// isWorkersPhase reports whether p is a phase in which the worker did something for the job, such
+// as fetching, and not just waiting or running.
 func isWorkersPhase(p *pb.Phase) bool {
 	return p.Name != string(phase.Waiting) && p.Name != string(phase.Running)
 }

@@ -32,7 +32,8 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if outcome != nil {
 		outcome = proto.CloneOf(outcome)
 		outcome.Message = maskedMessage(outcome.Message, values)
-		outcome = WithOutput(outcome, mask.String(outcome.Output, values...)) // which may be longer
+		// Masking can make the output longer, so WithOutput checks its length again.
+		outcome = WithOutput(outcome, mask.String(outcome.Output, values...))
 	}
 	if err != nil {
 		err = &maskedError{mask.String(err.Error(), values...), err}
@@ -40,7 +41,8 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	return outcome, err
 }
 
-// maskedMessage masks a message that Failed may have cut within a value.
+// maskedMessage masks secret values in a message. Failed may have cut the message in the middle of
+// a secret, so a partial secret before the final ellipsis is masked too.
 func maskedMessage(text string, values [][]byte) string {
 	text = mask.String(text, values...)
 	if begin, cut := strings.CutSuffix(text, ellipsis); cut {

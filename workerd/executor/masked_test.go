@@ -13,8 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Neither the log, also where two writes share a value, nor the outcome, nor an error
-// shows a secret.
+// No secret appears in the log, the outcome or an error, even if it is split across two writes.
 func TestStandardMasksSecrets(t *testing.T) {
 	task := Task{Secrets: map[string][]byte{"token": []byte("hunter2"), "other": []byte("hunter")}}
 	broken := errors.New("broken: hunter2")
@@ -49,7 +48,8 @@ func TestStandardMasksSecrets(t *testing.T) {
 	}
 }
 
-// An output that masking makes too long is refused, as any other that is: it is never cut.
+// If masking makes a job's output too long, the job fails, as with any output that is too long. The
+// output is never truncated.
 func TestMaskedOutputThatIsTooLong(t *testing.T) {
 	for size, kind := range map[int]pb.OutcomeKind{MaxOutput / 3: pb.OutcomeKind_OUTCOME_SUCCEEDED, MaxOutput/3 + 1: pb.OutcomeKind_OUTCOME_FAILED} {
 		e := Masked(executorFunc(func(context.Context, Task, io.Writer) (*pb.Outcome, error) {
@@ -63,8 +63,8 @@ func TestMaskedOutputThatIsTooLong(t *testing.T) {
 	}
 }
 
-// A log that is cut, a line that comes between two writes, and a message that is too
-// long leave no piece of a secret.
+// No part of a secret shows when the log is cut off, when weir inserts a line between two writes,
+// or when a message is shortened.
 func TestMaskedHidesPartialSecrets(t *testing.T) {
 	const secret = "correct horse battery staple"
 	task := Task{Secrets: map[string][]byte{"token": []byte(secret)}, LogLimit: 20, TimeLimit: time.Second}

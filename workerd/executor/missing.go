@@ -8,14 +8,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Lacking is an executor that knows features of jobs which it cannot enforce on this machine. The worker
-// does not announce them, and tells the cluster why.
+// Lacking is an executor that cannot enforce some features of jobs on this machine. The worker does
+// not announce those features, and tells the cluster why they are missing.
 type Lacking interface {
 	Executor
 	MissingFeatures() Missing
 }
 
-// Missing says for single features of jobs why a worker cannot enforce them.
+// Missing maps each job feature that a worker cannot enforce to the reason. Each key is a single
+// feature.
 type Missing map[jobkind.Features]string
 
 // Add notes why a set of features is missing, unless why is nil. The first reason for a feature stays.

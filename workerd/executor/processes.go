@@ -21,7 +21,8 @@ const (
 	listTimeout        = 2 * time.Second
 )
 
-// processLog writes lists of processes to a log that is not masked.
+// processLog writes lists of processes to a job's log. It masks secrets itself, because its writer
+// does not.
 type processLog struct {
 	to       io.Writer
 	secrets  [][]byte
@@ -32,7 +33,8 @@ type processLog struct {
 	isClosed bool
 }
 
-// writeList writes a list, unless getting it would delay the end of the job.
+// writeList calls list and writes the processes to the log. It waits for list no longer than
+// listTimeout, so as not to delay the end of the job.
 func (l *processLog) writeList(list func() []proclist.Process) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,11 +51,12 @@ func (l *processLog) writeList(list func() []proclist.Process) {
 	case <-time.After(listTimeout):
 	}
 	if text != "" {
-		_, _ = io.WriteString(l.to, text) // the last line reports a broken log
+		_, _ = io.WriteString(l.to, text) // a broken log is reported when its last line is written
 	}
 }
 
-// awaitLateLists waits for lists that were late. Call it when the processes are dead.
+// awaitLateLists stops further listing, and waits for list calls that outlasted listTimeout. Call
+// it after the job's processes have died.
 func (l *processLog) awaitLateLists() {
 	l.mu.Lock()
 	l.isClosed = true

@@ -11,13 +11,15 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/mask"
 )
 
-// The changes of a command that was stopped may be typed by hand, so the worker still stores them.
+// Time limits for storing the workspace changes of a command that was stopped. The worker still
+// stores them, because a user may have typed them by hand.
 const (
 	rescueTimeout       = 5 * time.Minute
-	urgentRescueTimeout = 10 * time.Second // once the worker must stop at once
+	urgentRescueTimeout = 10 * time.Second // applies once the worker is told to stop at once
 )
 
-// outlastStop returns a context that ends only some time after ctx. The caller must call release.
+// outlastStop returns a context that ends rescueTimeout after ctx ends, or urgentRescueTimeout
+// after kill is closed. It ends at once if the attempt was fenced. The caller must call release.
 func outlastStop(ctx context.Context, kill <-chan struct{}) (lasting context.Context, release func()) {
 	lasting, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	var waiting sync.WaitGroup
@@ -43,12 +45,15 @@ func outlastStop(ctx context.Context, kill <-chan struct{}) (lasting context.Con
 	return lasting, func() { cancel(nil); waiting.Wait() }
 }
 
-// IsFenced reports whether an attempt was stopped because its lease is over. The cluster takes nothing from it then.
+// IsFenced reports whether an attempt was stopped because its lease is over. The cluster accepts no
+// result or file from such an attempt.
 func IsFenced(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrFenced) }
 
-// rescueChanges stores the changes of a command that was stopped, and returns its result. stopped is the attempt's
-// context. Only a job with a result keeps files, so one that its worker has killed counts as cancelled: it would
-// not be repeated anyway.
+// rescueChanges stores the workspace changes of a command that was stopped, and returns the
+// command's result. stopped is the attempt's context.
+//
+// The cluster keeps files only for a job with a result. A command that its worker has killed is
+// therefore reported as cancelled, not as an error; it would not be repeated anyway.
 func (c *collection) rescueChanges(ctx, stopped context.Context, user *Console) (*pb.Outcome, error) {
 	outcome, err := Ended(stopped)
 	if c.err == nil {

@@ -7,7 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// scanned shows a build's output to Task.Disks, before any limit cuts it.
+// scanned lets Task.Disks scan a build's output for signs of a full disk, before the log limit cuts
+// the output.
 type scanned struct{ next Executor }
 
 func (e scanned) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {

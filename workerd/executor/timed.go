@@ -27,7 +27,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 	defer cancel()
 
 	log := &sharedWriter{to: out}
-	// A log that cannot be written fails the attempt at its next write.
+	// Ignore the error. If the log cannot be written, the attempt fails at its next write.
 	announce := sync.OnceFunc(func() { _, _ = fmt.Fprintf(log, "\nTime limit of %s reached: stopping the job\n", t.TimeLimit) })
 	said := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -51,7 +51,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 	defer stopClock()
 	if collect := t.collect; collect != nil {
 		t.collect = func(from jobfiles.Tree) {
-			stopClock() // the build has ended, and collect has a context without the limit
+			stopClock() // Stop watching the time limit: the build has ended, and the limit does not apply to collect.
 			collect(from)
 		}
 	}
