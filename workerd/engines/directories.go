@@ -17,15 +17,15 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// The caches in the state directory. The patterns match the files of releases that wrote no ownership
-// marks.
+// Layouts of the cache directories in the state directory. The name patterns recognize directories
+// of older releases, which wrote no ownership marks.
 var (
 	cloneLayout   = owndir.Layout{Mode: 0o700, Holds: owndir.Named(`.*-[0-9a-f]{24}(-shallow)?\.(git|git\.new|git\.gone|lock)|input-\d+|weir-authorities\.pem`)}
 	stepLogLayout = owndir.Layout{Mode: 0o700, Holds: owndir.Named(`[0-9a-f]{64}(\.new)?`)}
 )
 
-// claimDirectories claims the directories in which the worker deletes files. The container engine claims
-// its own.
+// claimDirectories marks as weir's own the directories in which the worker deletes files. The
+// container engine claims its directories itself.
 func (x *Engines) claimDirectories(env workerd.Env) error {
 	err := cloneLayout.Claim(filepath.Join(env.StateDir, "git"))
 	if err == nil && x.buildsDockerfiles() {
@@ -40,18 +40,19 @@ func (x *Engines) claimDirectories(env workerd.Env) error {
 	return x.lockWorkDir(env.WorkDir)
 }
 
-// lockWorkDir keeps out a second worker, which would mistake running attempts for leftovers of a crash and
-// delete them. If the file system cannot lock a directory, the worker runs without the lock.
+// lockWorkDir locks the work directory against a second worker, which would mistake running
+// attempts for leftovers of a crash and delete them. If the file system cannot lock a directory,
+// the worker runs without the lock.
 func (x *Engines) lockWorkDir(path string) error {
 	lockable := path
-	if runtime.GOOS == "windows" { // which locks only files
+	if runtime.GOOS == "windows" { // Windows can lock only files, not directories.
 		lockable = filepath.Join(path, owndir.Mark)
 	}
 	dir, err := os.Open(lockable)
 	if err != nil {
 		return fmt.Errorf("lock work directory: %w", err)
 	}
-	x.closers = append(x.closers, func() { _ = dir.Close() }) // it was only read
+	x.closers = append(x.closers, func() { _ = dir.Close() }) // nothing was written, so Close cannot lose data
 	if errors.Is(fsutil.TryLockFile(dir), syscall.EWOULDBLOCK) {
 		return fmt.Errorf("another worker is using the work directory %s: give each worker its own --work-dir", path)
 	}

@@ -32,19 +32,19 @@ import (
 type Engines struct {
 	cfg    workerd.Config
 	flags  map[*Kind][]*pflag.Flag
-	limits cgroup.Limits // of a command or step
+	limits cgroup.Limits // resource limits of each command or step
 	memory bytesize.Size // for all jobs together; 0: the machine decides
 	custom []string      // KIND=PATH
 
 	teams       bool
 	networks    networks
 	isolation   isolation.Config
-	protections isolation.Set    // those that are on; set before any kind is opened
-	whyOff      map[string]error // by the names of protections that are wanted, but do not work
-	hasGVisor   bool             // which takes the place of the protections of containers
-	engineGaps  []string         // what the engines of Dockerfiles leave open between clients
+	protections isolation.Set    // the protections that are on; set before any kind of job is opened
+	whyOff      map[string]error // why each requested protection does not work, by its name
+	hasGVisor   bool             // gVisor is the runtime, and replaces the other protections of containers
+	engineGaps  []string         // ways in which the Dockerfile engine fails to isolate clients
 
-	jobUser  *supervise.User // nil: the worker's own
+	jobUser  *supervise.User // nil: jobs run as the worker's user
 	runner   *supervise.Runner
 	source   *git.Source
 	commands *command.Executor // nil: no jobs run on the host
@@ -55,7 +55,7 @@ type Engines struct {
 	closers          []func()                // in the order in which things were opened
 }
 
-// New adds the flags of all kinds of job.
+// New adds the flags of all kinds of job to f, and returns the Engines that they configure.
 func New(f *pflag.FlagSet) *Engines {
 	x := &Engines{flags: map[*Kind][]*pflag.Flag{}}
 	f.Var(&x.memory, "memory", "memory `size` for all jobs together; a job's --memory takes its part of the slots (default: the machine's or the cgroup's, less a reserve)")
@@ -76,8 +76,9 @@ func New(f *pflag.FlagSet) *Engines {
 	return x
 }
 
-// Sections groups the flags for the help text. It returns the flags that allow a kind of job, and pairs of
-// a heading and the other flags below it.
+// Sections groups the flags for the help text. allow names the flags that enable a kind of job.
+// titlesAndFlags alternates between a heading and the names of the flags below it. Names are
+// separated by spaces.
 func (x *Engines) Sections() (allow string, titlesAndFlags []string) {
 	for _, k := range Kinds {
 		allow += " " + x.flags[k][0].Name
@@ -194,7 +195,8 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	if err := x.openHealthCommand(env); err != nil {
 		return nil, err
 	}
-	if err := jobdir.CheckPassEnv(x.cfg.PassEnv); err != nil { // only jobs on the host refuse it
+	if err := jobdir.CheckPassEnv(x.cfg.PassEnv); err != nil {
+		// Only warn here. A wrong value is refused only for jobs on the host.
 		env.Logger.Warn("a value of --pass-env is wrong", "error", err)
 	}
 	return executors, x.reportIsolation(env)

@@ -41,7 +41,8 @@ func TestCheck(t *testing.T) {
 	if err := withFlags(t).Check(workerd.Config{}); err == nil || !strings.HasPrefix(err.Error(), nothing) {
 		t.Errorf("without flags: %v", err)
 	}
-	// The program may reappear when its disk is mounted, so the worker's service manager should retry.
+	// Check accepts a missing program. The program may appear when its disk is mounted, so the
+	// worker's service manager should retry.
 	if err := withFlags(t, "--custom=deploy=/not/there/yet").Check(workerd.Config{}); err != nil {
 		t.Errorf("with a program that is away: %v", err)
 	}
@@ -54,7 +55,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// Jobs of some kinds ask for a label, which every worker that runs them has.
+// Jobs of some kinds require a label. Every worker that runs such a kind has the label.
 func TestLabels(t *testing.T) {
 	testenv.Slow(t, "makes namespaces or mounts")
 	if got := withFlags(t, "--allow-command").Labels(); got != nil {

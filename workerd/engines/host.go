@@ -56,7 +56,8 @@ func (x *Engines) checkCustom() error {
 	return errors.Join(errs...)
 }
 
-// openHealthCommand prepares for the operator's check, which runs on the host even if no job may.
+// openHealthCommand sets up the operator's --health-command. It runs on the host even if no job is
+// allowed to.
 func (x *Engines) openHealthCommand(env workerd.Env) error {
 	if x.cfg.HealthCommand == "" {
 		return nil
@@ -91,7 +92,7 @@ func (x *Engines) openHost(env workerd.Env) error {
 func (x *Engines) openHostExecutor(env workerd.Env) error {
 	paths := command.Paths(cmp.Or(x.cfg.JobPaths, string(command.AutoPaths)))
 	if paths == command.AutoPaths && x.cfg.AllSlots() == 1 {
-		paths = command.HostPaths // which are the same for all jobs then
+		paths = command.HostPaths // With one slot, host paths are the same for all jobs anyway.
 	}
 	isolated, err := x.openHostIsolation(env)
 	if err != nil {

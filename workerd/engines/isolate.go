@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// chooseProtections decides which protections are on, and gives the worker their labels.
+// chooseProtections decides which protections of --isolate are on, and adds a worker label for each
+// of them.
 func (x *Engines) chooseProtections(ctx context.Context, env workerd.Env) {
 	x.protections, x.whyOff = x.isolation.Choose(ctx, x.allowedKindNames(), env.StateDir, env.Logger)
 	x.adjustContainerProtections(env)
@@ -33,7 +34,8 @@ func (x *Engines) allowedKindNames() (names []string) {
 	return names
 }
 
-// openHostIsolation returns how jobs on the host are kept apart, and reserves their users' ids.
+// openHostIsolation returns the isolation settings for jobs on the host. If each job gets its own
+// user, it also reserves the range of user ids.
 func (x *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) {
 	host := command.Isolation{Tmp: x.protections[isolation.Tmp], IPC: x.protections[isolation.IPC], Shared: x.isolation.SharedPaths, HidesDaemons: x.teams}
 	for _, path := range host.Shared {

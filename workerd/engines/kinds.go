@@ -12,12 +12,12 @@ import (
 // Kind is a kind of job that a worker can run.
 type Kind struct {
 	Name    string   // see package jobkind
-	Needs   []string // parts of the machine, see package machine; "a or b": one of the two is enough
-	Label   string   // workers that run the kind have the label NAME=yes; empty: none
+	Needs   []string // what the machine must provide, see package machine; "a or b": either is enough
+	Label   string   // workers that run this kind get this label with the value "yes"; empty: none
 	Section string   // help heading for the kind's flags, except the one that allows the kind
 
-	flags func(*Engines, *pflag.FlagSet) // adds the flags; the first one allows the kind, when it is set
-	check func(*Engines) error           // checks them before anything is opened; nil: nothing to check
+	flags func(*Engines, *pflag.FlagSet) // adds the kind's flags; setting the first of them enables the kind
+	check func(*Engines) error           // validates the flags before anything is opened; nil: nothing to check
 	open  func(*Engines, workerd.Env) (Executors, error)
 }
 

@@ -54,7 +54,8 @@ const defaultPIDs = runc.DefaultPIDs
 // addSystemFlags adds flags that belong to no kind of job on this system.
 func addSystemFlags(*pflag.FlagSet) {}
 
-// checkSystemFlags refuses flags that this system cannot honour, and reads --docker=no as no engine.
+// checkSystemFlags refuses flags that this system cannot honour; Linux has none. It treats
+// --docker=no, off or false as no engine.
 func (x *Engines) checkSystemFlags() error {
 	if slices.Contains([]string{"no", "off", "false"}, strings.ToLower(x.docker.kind)) {
 		x.docker.kind = ""
@@ -64,7 +65,8 @@ func (x *Engines) checkSystemFlags() error {
 
 func (x *Engines) buildsDockerfiles() bool { return x.docker.kind != "" }
 
-// openSecrets opens an area for the secrets of jobs. Without one, jobs with secrets fail.
+// openSecrets opens the directory tree that holds the secrets of jobs. If it cannot, it warns and
+// returns nil, and jobs with secrets will fail.
 func (x *Engines) openSecrets(dir string, log hclog.Logger) *secretdir.Area {
 	area, err := x.tryOpenSecrets(dir)
 	if err != nil {

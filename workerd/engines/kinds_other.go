@@ -27,7 +27,8 @@ const (
 	DefaultBuildkitAddr = ""
 )
 
-// addSystemFlags adds hidden flags for the kinds of Linux, so that they are refused with a reason.
+// addSystemFlags adds hidden flags for the kinds of job that need Linux, so that using one gives an
+// error that says why.
 func addSystemFlags(f *pflag.FlagSet) {
 	for _, name := range []string{"allow-sandbox", "allow-obuilder", "docker"} {
 		flag := f.VarPF(linuxOnlyFlag{}, name, "", "")
@@ -35,7 +36,7 @@ func addSystemFlags(f *pflag.FlagSet) {
 	}
 }
 
-// linuxOnlyFlag can only be turned off.
+// linuxOnlyFlag is a flag value that accepts only words that turn the flag off.
 type linuxOnlyFlag struct{}
 
 func (linuxOnlyFlag) String() string { return "false" }

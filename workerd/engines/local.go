@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 
-// Types of a build with the engine that OpenLocal returns.
+// Types that are used to build with the engine that OpenLocal returns.
 type (
 	BuildRequest = obuilder.Request
 	BuildFailure = jobfault.Failure
@@ -27,7 +27,7 @@ type (
 	Limits       = container.Limits
 )
 
-// Defaults that commands other than the worker share with it.
+// Defaults that the worker shares with other weir commands.
 const (
 	AutoStore           = linux.Auto
 	DefaultBuildkitAddr = docker.DefaultBuildkitAddr
@@ -80,7 +80,8 @@ func (e *LocalEngine) Build(ctx context.Context, r BuildRequest, out io.Writer) 
 	return obuilder.Builder{Engine: e.Engine.Engine}.Build(ctx, r, out)
 }
 
-// LookUpPassed returns the variables that --pass-env names, and what is wrong with the names, if anything.
+// LookUpPassed returns the environment variables that --pass-env names, and a warning if a name is
+// wrong.
 func LookUpPassed(names []string) (env []string, warning error) {
 	return jobdir.LookUpPassed(names), jobdir.CheckPassEnv(names)
 }

@@ -51,8 +51,8 @@ func (n *networks) checkFlags() error {
 	return errors.Join(errs...)
 }
 
-// probeNetworks finds out whether jobs can have private networks. A worker that must give them one does not
-// start without.
+// probeNetworks finds out whether jobs can have private networks. If they cannot and --host-network
+// is private, it returns an error, so that the worker does not start.
 func (x *Engines) probeNetworks(ctx context.Context) error {
 	p := &x.networks.policy
 	p.Unavailable = privatenet.Probe(ctx)

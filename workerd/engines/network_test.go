@@ -19,7 +19,8 @@ func TestNetworkFlags(t *testing.T) {
 	}
 }
 
-// A worker without slirp4netns starts, unless it would then give jobs the host's network against its flags.
+// A worker without slirp4netns starts, unless --host-network is private: it would then have to give
+// jobs the host's network.
 func TestWorkerWithoutPrivateNetworks(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	for network, starts := range map[string]bool{"host": true, "private": false} {

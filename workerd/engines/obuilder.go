@@ -25,7 +25,8 @@ import (
 	"github.com/weirbuild/weir/workerd/isolation"
 )
 
-// resultSyncInterval is how often a worker counts the results of OBuilder jobs and syncs them.
+// resultSyncInterval is how often a worker removes excess results of OBuilder jobs and syncs the
+// rest to disk.
 const resultSyncInterval = time.Minute
 
 // obuilderEngine holds the flags and the state of the engine for OBuilder and sandbox jobs.
@@ -71,7 +72,8 @@ func (o *obuilderEngine) checkFlags(protections *isolation.Config) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// adjustContainerProtections turns off what the runtime or the work directory rules out.
+// adjustContainerProtections turns off the container protections that do not work with the chosen
+// runtime or the work directory.
 func (x *Engines) adjustContainerProtections(env workerd.Env) {
 	if runc.IsGVisor(x.obuilder.runtime) {
 		delete(x.protections, isolation.UserNamespace)

@@ -30,8 +30,9 @@ func prunerOf(running *atomic.Int32) (*diskspace.Pruner, func(diskspace.Cache)) 
 	return k, func(c diskspace.Cache) { k.Caches = append(k.Caches, c) }
 }
 
-// A worker keeps the configured number of results. If they fill the disk, it takes no jobs until enough is
-// free. The results that a running job uses are pruned once that job has finished.
+// A worker keeps only the configured number of OBuilder results. If they fill the disk, it takes no
+// jobs until enough space is free. The results that a running job uses are pruned once that job has
+// finished.
 func TestPruneOBuilderResults(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")

@@ -8,7 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Bounds on --memory. The lower one catches a number without a unit, and the upper one is the cluster's.
+// Bounds on --memory. The minimum catches a number that was given without a unit. The maximum is
+// the most that the cluster accepts.
 const (
 	minMemory = 16 << 20
 	maxMemory = 1 << 50
@@ -34,8 +35,8 @@ func (x *Engines) findResources() *pb.WorkerResources {
 	return &pb.WorkerResources{MemoryBytes: memory, StepLimits: step}
 }
 
-// memoryForJobs leaves a part of a machine's memory to the system and the worker: a sixteenth, but at
-// least 256 MiB, and at most a quarter.
+// memoryForJobs returns the machine's memory less a reserve for the system and the worker. The
+// reserve is a sixteenth, but at least 256 MiB and at most a quarter.
 func memoryForJobs(machine int64) int64 {
 	return machine - min(max(machine/16, 256<<20), machine/4)
 }

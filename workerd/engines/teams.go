@@ -18,8 +18,8 @@ import (
 const teamsHelp = "keep the pool's clients apart, or refuse to start: turns on --isolate, --job-uids and --host-network private, " +
 	"hides the system bus and systemd from jobs, and lends git credentials and registry logins only to clients that you name (Linux, root only)"
 
-// ApplyTeams gives the settings that --teams stands for to those that the operator has not set. Call it
-// before Check.
+// ApplyTeams applies the settings that --teams implies, wherever the operator has not set a value.
+// Call it before Check.
 func (x *Engines) ApplyTeams(cfg *workerd.Config, f *pflag.FlagSet) error {
 	if !x.teams {
 		return nil
@@ -59,8 +59,8 @@ func (x *Engines) allowsKind(names ...string) bool {
 	return slices.ContainsFunc(x.allowedKinds(), func(k *Kind) bool { return slices.Contains(names, k.Name) })
 }
 
-// reportIsolation tells the cluster whether the worker keeps clients apart. With --teams, it refuses to
-// go on if it does not.
+// reportIsolation tells the cluster whether the worker isolates clients from each other. If --teams
+// is set and the isolation has gaps, it returns an error instead.
 func (x *Engines) reportIsolation(env workerd.Env) error {
 	gaps := x.listIsolationGaps()
 	if x.teams && len(gaps) > 0 {
@@ -72,7 +72,8 @@ func (x *Engines) reportIsolation(env workerd.Env) error {
 	return nil
 }
 
-// listIsolationGaps compares the open engines with what docs/security.md asks for on a shared pool.
+// listIsolationGaps describes each way in which this worker falls short of what docs/security.md
+// requires for a pool that teams share.
 func (x *Engines) listIsolationGaps() (gaps []string) {
 	if runtime.GOOS != "linux" {
 		return []string{"that needs Linux"}
@@ -87,7 +88,9 @@ func (x *Engines) listIsolationGaps() (gaps []string) {
 		gaps = isolation.ListRootAccess(x.jobUser, x.cfg.PassEnv)
 		add(x.jobUser == nil, "jobs run as the worker's own user")
 		add(!hasNamespaces, "jobs have no namespaces here, as in a pod without CAP_SYS_ADMIN")
-		for _, path := range x.isolation.SharedPaths { // users' ids are used again, so a file's mode protects nothing there
+		for _, path := range x.isolation.SharedPaths {
+			// Later jobs reuse the user ids of earlier ones, so file permissions protect nothing in
+			// a shared path.
 			gaps = append(gaps, fmt.Sprintf("all jobs share %s (--shared-path)", path))
 		}
 	}
@@ -106,7 +109,8 @@ func (x *Engines) listIsolationGaps() (gaps []string) {
 	add(!x.networks.policy.ReplacesHost && x.allowsKind("command", "sandbox", "obuilder"), "jobs can use the host's network")
 	add(!x.teams && x.runsJobsOnHost(), "jobs can ask systemd about other jobs, which only --teams prevents")
 	add(x.allowsKind("custom"), "custom jobs always have the host's network")
-	// Docker and Podman give FROM a stored image by its name, and BuildKit by its digest, without asking the registry.
+	// A FROM line can use an image that another client has pulled, without asking the registry.
+	// Docker and Podman find the stored image by its name, and BuildKit by its digest.
 	add(x.allowsKind("docker"), "all Dockerfiles share their engine's images, even private ones (--docker)")
 	add(x.cfg.GitClients == nil, "git-credentials-for is not set")
 	add(x.cfg.RegistryClients == nil && x.allowsKind("sandbox", "obuilder"), "registry-logins-for is not set")

@@ -66,7 +66,8 @@ func ServeBusybox(t testing.TB) (host string) {
 	return ServeImages(t, map[string]v1.Image{"library/busybox": Busybox(t)})
 }
 
-// ServeImages runs a registry with images by their names, and returns its address.
+// ServeImages runs a registry that serves each image under its key in images, and returns the
+// registry's address.
 func ServeImages(t testing.TB, images map[string]v1.Image, options ...registry.Option) (host string) {
 	t.Helper()
 	s := httptest.NewServer(registry.New(append(options, registry.Logger(log.New(io.Discard, "", 0)))...))
@@ -80,7 +81,7 @@ func ServeImages(t testing.TB, images map[string]v1.Image, options ...registry.O
 	return host
 }
 
-// BusyboxTree returns a temporary directory with the same image as a tree.
+// BusyboxTree returns a temporary directory that holds the files of the Busybox image.
 func BusyboxTree(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()

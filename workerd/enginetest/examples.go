@@ -14,8 +14,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 )
 
-// PushExampleImages pushes small stand-ins for the images of the manual to a registry without TLS. The make
-// of golang runs build.sh, and postgres answers at its port.
+// PushExampleImages pushes small stand-ins for the images that the manual uses to a registry
+// without TLS. In the golang image, make runs build.sh. The postgres image only listens on port
+// 5432.
 func PushExampleImages(t testing.TB, host string) {
 	t.Helper()
 	PushBusyboxWith(t, host+"/golang:1.26", []fetchtest.Entry{fetchtest.File("bin/make", "#!/bin/sh\nexec sh build.sh\n", 0o755)})

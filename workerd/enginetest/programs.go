@@ -27,8 +27,8 @@ func NeedUserNamespaces(t *testing.T) {
 	}
 }
 
-// HostPrograms returns image entries for programs and libraries of this machine, and for the libraries that
-// they need, each at its own path.
+// HostPrograms returns image entries for the given programs and libraries of this machine, and for
+// the libraries that they need. Each file has the same path in the image as on this machine.
 func HostPrograms(t testing.TB, files ...string) (entries []fetchtest.Entry) {
 	t.Helper()
 	needed, err := exec.Command("ldd", files...).Output()
@@ -49,7 +49,7 @@ func HostPrograms(t testing.TB, files ...string) (entries []fetchtest.Entry) {
 	return entries
 }
 
-// PushBusyboxWith pushes busybox with more files to a registry without TLS.
+// PushBusyboxWith adds files to the Busybox image, and pushes the result to a registry without TLS.
 func PushBusyboxWith(t testing.TB, image string, files []fetchtest.Entry) {
 	t.Helper()
 	layers, err := fetchtest.Image(t, nil, files).Layers()

@@ -16,7 +16,7 @@ import (
 // Protection is one way in which jobs are kept apart.
 type Protection struct {
 	Name  string   // in --isolate-except, and in its label
-	Gives string   // what it gives, for people
+	Gives string   // what the protection does, as shown to users
 	Kinds []string // the kinds of job that it applies to
 }
 
@@ -130,8 +130,9 @@ func (c *Config) Wants(name string) bool { return c.Isolate && !slices.Contains(
 // Set holds the protections that are on, by their names.
 type Set map[string]bool
 
-// Choose returns the protections that are wanted, apply to one of the kinds of job, and work here. It
-// warns about the others and returns their errors, unless the operator has turned them off.
+// Choose returns the protections that are wanted, apply to one of the kinds of job, and work here.
+// For each wanted protection that applies but does not work, it logs a warning and puts the reason
+// into whyOff.
 func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log hclog.Logger) (on Set, whyOff map[string]error) {
 	on, whyOff = Set{}, map[string]error{}
 	if !c.Isolate && runtime.GOOS != "linux" {

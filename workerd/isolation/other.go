@@ -14,5 +14,5 @@ var probes map[string]func(ctx context.Context, scratch string) error
 // Reserve fails: only Linux has a user for each job.
 func (UIDRange) Reserve() (release func(), err error) { return nil, errors.ErrUnsupported }
 
-// ListRootAccess lists nothing: there are no protections to get around.
+// ListRootAccess returns nil, because this system has no protections that a job could get around.
 func ListRootAccess(*supervise.User, []string) []string { return nil }

@@ -39,7 +39,7 @@ func probeUserNamespace(_ context.Context, scratch string) error {
 	return overlay.ProbeRemap(scratch)
 }
 
-// probeView has a real supervisor make the view.
+// probeView checks that a real supervisor can set up the view's mounts and namespaces.
 func probeView(ctx context.Context, view supervise.View) error {
 	r, err := supervise.New(ctx)
 	if err != nil {

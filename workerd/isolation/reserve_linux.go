@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// uidLockFile stays empty. Each worker of a machine locks the bytes whose offsets are its ids.
+// uidLockFile is an empty file that is used only for byte-range locks. Each worker of a machine
+// locks the bytes whose offsets are its user ids.
 const uidLockFile = "/run/weir-job-uids.lock"
 
 // Reserve keeps other workers of this machine from using the ids until release is called.

@@ -9,15 +9,17 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Whoever can use a container engine or the raw disks is as good as root.
+// Groups, sockets and variables that give access to a container engine or the raw disks, and thus
+// in effect make a job root.
 var (
 	rootGroups      = []string{"docker", "podman", "lxd", "incus-admin", "disk"}
 	engineSockets   = []string{"/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock", "/run/buildkit/buildkitd.sock"}
 	engineVariables = []string{"DOCKER_HOST", "CONTAINER_HOST"}
 )
 
-// ListRootAccess says how jobs on the host get around all protections, if they have this user and these
-// variables of the worker. A nil user is the caller.
+// ListRootAccess lists the ways in which jobs on the host could gain root access, and so get around
+// all protections. u is the job user, or nil for the current user. passed names the worker's
+// variables that jobs get.
 func ListRootAccess(u *supervise.User, passed []string) (gaps []string) {
 	for _, name := range rootGroups {
 		group, err := user.LookupGroup(name)

@@ -18,8 +18,8 @@ const (
 	maxUIDs = 1 << 16
 )
 
-// DefaultJobUIDs returns the range of a worker for teams that names none. It lies between the ids
-// that systemd gives out and those that useradd gives to containers.
+// DefaultJobUIDs returns the range for a worker that has --teams but no --job-uids. It lies between
+// the ids that systemd gives out and those that useradd gives to containers.
 func DefaultJobUIDs(slots int) UIDRange {
 	const first = 70000
 	return UIDRange{first, first + uint32(min(max(slots, 1000), maxUIDs)) - 1}
@@ -92,9 +92,10 @@ func (r UIDRange) checkUnused(etc string) error {
 			if len(fields) < 3 {
 				continue
 			}
-			first, _ := strconv.ParseInt(fields[2], 10, 64) // 0, which no range has, if it is no number
+			// a field that is not a number gives 0, which is in no range
+			first, _ := strconv.ParseInt(fields[2], 10, 64)
 			last := first
-			if strings.HasPrefix(file, "sub") { // NAME:FIRST:COUNT
+			if strings.HasPrefix(file, "sub") { // These files have lines of the form NAME:FIRST:COUNT.
 				first, _ = strconv.ParseInt(fields[1], 10, 64)
 				last += first - 1
 			}

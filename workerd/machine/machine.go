@@ -24,9 +24,9 @@ import (
 // Config says what to check.
 type Config struct {
 	Dir          string // the worker's state directory; it need not exist
-	WorkDir      string // likewise; empty: the default for Dir
+	WorkDir      string // the worker's work directory, which need not exist; empty: the default for Dir
 	BuildkitAddr string
-	JobUser      string   // whose groups are checked, if it exists
+	JobUser      string   // the user whose groups are checked, if that user exists
 	MinFree      int64    // bytes
 	Kinds        []string // only what these kinds of job use is checked; empty: all
 }
@@ -65,7 +65,7 @@ type Report struct {
 	Parts   []Part
 	Kinds   []Kind
 	Missing executor.Missing // features of jobs that a worker could not enforce
-	Working jobkind.Features // those of private networks and services that work
+	Working jobkind.Features // the features of private networks and services that work
 	// Protections says which protections --isolate would turn on. No kind needs them.
 	Protections []Part
 	// Teams says what keeps a worker from starting with --teams.
@@ -156,7 +156,7 @@ func makeScratchDir(wanted, prefix string) (string, error) {
 type checker struct {
 	Config
 	scratch     string
-	stateDirErr error             // why no directory could be created near Dir
+	stateDirErr error             // why no directory could be created on the disk of Dir
 	runner      *supervise.Runner // nil: supervisors do not work here
 }
 
@@ -180,7 +180,7 @@ func (k *checker) checkDisk(context.Context) Part {
 	return okPart("disk", "at least %v free", bytesize.Size(k.MinFree))
 }
 
-// checkProcesses checks supervisors. The best mode also
+// checkProcesses checks that supervisors can run jobs, and reports their mode. The best mode also
 // hides other processes from jobs.
 func (k *checker) checkProcesses(ctx context.Context) Part {
 	r, err := supervise.New(ctx)

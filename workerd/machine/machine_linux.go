@@ -42,7 +42,7 @@ func (k *checker) checkRunc(ctx context.Context) Part {
 
 func (k *checker) checkCgroups(context.Context) Part { return checkControllers(cgroup.Machine) }
 
-// checkOverlayfs is optional: without it, directories are copied.
+// checkOverlayfs checks overlayfs, which is optional: without it, directories are copied.
 func (k *checker) checkOverlayfs(context.Context) Part {
 	s, err := overlay.Open(filepath.Join(k.scratch, "overlay"))
 	if err == nil {

@@ -68,7 +68,7 @@ func TestCheckWithAllParts(t *testing.T) {
 	}
 }
 
-// A buildctl from before 0.13 cannot tell what a build does.
+// A buildctl from before 0.13 is refused, because it cannot report a build's progress as JSON.
 func TestOldBuildKit(t *testing.T) {
 	testenv.NeedRoot(t)
 	d := dockertest.StartBuildKit(t, "127.0.0.1:1")
@@ -82,7 +82,8 @@ func TestOldBuildKit(t *testing.T) {
 	}
 }
 
-// A machine without programs says what to install, and what cannot be run.
+// On a machine without the needed programs, the check says what to install, and which kinds of job
+// cannot run.
 func TestCheckWithoutPrograms(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	parts, cannot := runCheck(t, Config{BuildkitAddr: "unix:///nosuch", MinFree: 1 << 60})
@@ -134,9 +135,9 @@ func TestWorkingNetworksFollowKinds(t *testing.T) {
 	}
 }
 
-// recordedFiles are files of another machine.
+// recordedFiles holds cgroup files that were recorded on another machine.
 type recordedFiles struct {
-	cgroup.Files // nil: nothing but reading is asked for
+	cgroup.Files // nil, since only ReadFile is called
 	files        map[string]string
 }
 
@@ -147,7 +148,7 @@ func (r recordedFiles) ReadFile(file string) ([]byte, error) {
 	return nil, &fs.PathError{Op: "open", Path: file, Err: fs.ErrNotExist}
 }
 
-// Both versions of cgroups, as recorded.
+// The check handles recorded files of both versions of cgroups.
 func TestCgroups(t *testing.T) {
 	v1 := `30 25 0:26 / /sys/fs/cgroup/cpu rw,nosuid shared:8 - cgroup cgroup rw,cpu
 31 25 0:27 / /sys/fs/cgroup/memory rw,nosuid - cgroup cgroup rw,memory

@@ -16,18 +16,20 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// ownProgram writes and runs a program in the directory that is its file 3. A job's user may not be able to
-// reach that directory by its path.
+// ownProgram is a script that writes and runs a program in the directory that is open as its file
+// descriptor 3. It gets a descriptor because the job user may not be able to reach that directory
+// by its path.
 const ownProgram = `p=/proc/self/fd/3/program; printf '#!/bin/sh\n' >$p && chmod +x $p && $p`
 
 func (k *checker) checkPrograms(ctx context.Context) Part {
 	return CheckPrograms(ctx, cmp.Or(k.WorkDir, filepath.Clean(k.Dir)+"-work"), k.JobUser)
 }
 
-// CheckPrograms does what a job with ./configure does: it runs a program from a new directory in the work
-// directory, or where that would be. Root does so as the job user, if that exists.
+// CheckPrograms checks that jobs can run their own programs, such as ./configure. It runs a program
+// from a new directory in workDir or, if that is missing, in its nearest existing parent. Root does
+// so as the job user, if that exists.
 func CheckPrograms(ctx context.Context, workDir, jobUser string) Part {
-	// With this name, a worker deletes the directory if the check is killed.
+	// Use the name of a trash directory, so that a worker deletes it if the check is killed.
 	dir, err := makeScratchDir(workDir, ".weir-trash-")
 	if err != nil {
 		return Part{Name: "programs", Says: err.Error(), Fix: "choose a work directory that this user can create, or run the worker as root"}

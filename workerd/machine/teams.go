@@ -13,11 +13,12 @@ import (
 
 // TeamsGaps lists why a worker on this machine could not keep clients apart.
 type TeamsGaps struct {
-	All        []string // with commands on the host, or with any kind of job
-	Containers []string // further reasons with --image and OBuilder jobs
+	All        []string // reasons that apply to commands on the host, or to every kind of job
+	Containers []string // further reasons that apply to --image and OBuilder jobs
 }
 
-// findTeamsGaps draws its conclusion from the rest of a report.
+// findTeamsGaps lists what would keep a worker from starting with --teams. It uses the other
+// results in r.
 func (k *checker) findTeamsGaps(r *Report) (gaps TeamsGaps) {
 	switch {
 	case runtime.GOOS != "linux":
