@@ -26,16 +26,16 @@ type leader struct {
 	pb.UnimplementedWorkerServiceServer
 	t *testing.T
 
-	// before sees each message; an error ends the stream.
+	// before is called with each message; an error ends the stream.
 	before func(up *pb.LogUp) error
-	// hold suppresses progress acks.
+	// hold reports whether to withhold the progress acks of a lease.
 	hold func(lease uint64) bool
 	// offered may override the response to an offer.
 	offered func(o *pb.LogOffer) *pb.LogAck
 	// redirect, when set, is the only answer.
 	redirect *pb.Redirect
-	// forget makes it lose lease 1, once, after the first megabyte, as a node does
-	// whose copy turns out damaged.
+	// forget makes the leader lose the log of lease 1, once, after the first megabyte. A real node
+	// does that if its copy turns out to be damaged.
 	forget bool
 
 	mu      sync.Mutex
@@ -49,10 +49,11 @@ type leader struct {
 type storedLog struct {
 	data   []byte
 	sealed bool
-	lost   bool // we asked for it again from its beginning
-	// vouched: the worker says that it has compared all that it sent.
+	lost   bool // the leader has asked for the log again from its beginning
+	// vouched is set if the worker says that it has checked everything that it sent against its
+	// checksum.
 	vouched bool
-	agreed  bool // the stream and we agree on the offset: what follows must fit
+	agreed  bool // worker and leader agree on the offset, so the next chunk must continue there
 }
 
 func newLeader(t *testing.T) *leader {
@@ -191,7 +192,7 @@ func (l *leader) chunk(c *pb.LogChunk) (*pb.LogAck, error) {
 	return &pb.LogAck{Lease: c.Lease, Want: int64(len(s.data)), Sealed: s.sealed}, nil
 }
 
-// wait returns once ok does; it is called with mu held.
+// wait blocks until ok returns true. ok is called with mu held.
 func (l *leader) wait(ok func() bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

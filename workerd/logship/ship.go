@@ -18,10 +18,10 @@ import (
 
 // Size limits for messages and flow control.
 const (
-	ChunkBytes      = logpack.MaxBytes // per log and turn
+	ChunkBytes      = logpack.MaxBytes // most bytes of one log in one turn
 	messageBytes    = 1 << 20          // approximate total of the chunks in one message
-	maxMessageParts = 2048             // offers and chunks in one message
-	WindowBytes     = 8 << 20          // sent and not yet stored by the leader, per stream
+	maxMessageParts = 2048             // most offers and chunks in one message
+	WindowBytes     = 8 << 20          // most bytes that a stream has sent and the leader has not yet stored
 	logWindow       = WindowBytes / 2
 )
 
@@ -154,7 +154,8 @@ func runStream(ctx context.Context, cfg Config, m *metrics) (how streamResult, e
 
 // sendLoop is the only writer of the stream.
 func (s *shipment) sendLoop(ctx context.Context, stream Stream, hello *pb.LogHello) error {
-	if err := stream.Send(&pb.LogUp{Hello: hello}); err != nil { // sent on its own, since it decides which node reads the rest
+	if err := stream.Send(&pb.LogUp{Hello: hello}); err != nil {
+		// Send the hello in a message of its own, since it decides which node reads the rest.
 		return s.streamError(ctx, fmt.Errorf("send log hello: %w", err))
 	}
 	s.offerAllLogs()

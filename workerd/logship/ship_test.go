@@ -59,8 +59,8 @@ func TestBytesFlowWhileTheLogGrows(t *testing.T) {
 	l.wait(func() bool { return l.logs[1].sealed })
 }
 
-// Whatever message a stream dies at, the first, the second and so on, before or
-// after the leader took it, every byte arrives once.
+// Every byte arrives exactly once, at whichever message a stream breaks, and whether or not the
+// leader has received that message.
 func TestBrokenStreams(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	l, s := newLeader(t), newSpool(t)
@@ -110,7 +110,7 @@ func TestBackoffWhenLeaderStoresNothing(t *testing.T) {
 	begun := time.Now()
 	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	l.wait(func() bool { return l.streams >= tries })
-	// Pauses of at least 25, 50, 100 ms and so on were between them.
+	// The pauses between the streams were at least 25, 50, 100 ms and so on.
 	if took, least := time.Since(begun), minBackoff/2*(1<<(tries-1)-1); took < least {
 		t.Errorf("%d streams within %v, want at least %v", tries, took, least)
 	}
@@ -145,8 +145,8 @@ func TestBackoffEndsWhenLeaderMoves(t *testing.T) {
 	})
 }
 
-// A new leader has another prefix of the log: longer than what was acknowledged,
-// shorter, none.
+// A new leader gets the log from the offset that it asks for. It may have more of the log than the
+// old leader acknowledged, less, or nothing.
 func TestNewLeaderWantsItsOwnOffset(t *testing.T) {
 	for _, has := range []int{0, 10, 1 << 20, 3 << 20} {
 		t.Run(fmt.Sprint(has), func(t *testing.T) {

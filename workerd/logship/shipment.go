@@ -26,7 +26,7 @@ type shipment struct {
 
 	mu       sync.Mutex
 	logs     map[uint64]*logState
-	offers   []*logState // not offered yet
+	offers   []*logState // logs that have not been offered to the leader yet
 	ready    []*logState // logs with data to send, in round-robin order
 	inFlight int64       // bytes sent and not acknowledged
 	page     [ChunkBytes]byte
@@ -37,11 +37,11 @@ type logState struct {
 	log         *spool.Log
 	offered     bool
 	offsetKnown bool  // the offset to send from is known
-	acked       int64 // stored by the leader
-	next        int64 // sent
+	acked       int64 // offset up to which the leader has stored the log
+	next        int64 // offset of the next byte to send
 	endSent     bool
-	timesSent   bool // the leader has had all marks once, and only needs new ones
-	queued      bool // in ready
+	timesSent   bool // the leader has been sent all time marks once, and only needs new ones
+	queued      bool // the log is in shipment.ready
 
 	crc      uint32 // CRC-32C of the first crcBytes bytes, as sent
 	crcBytes int64
@@ -60,7 +60,7 @@ func newShipment(cfg Config, m *metrics) *shipment {
 func (s *shipment) offerAllLogs() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.spool.TakeChanged() // they are all pending
+	s.spool.TakeChanged() // discard the changes: Pending returns those logs too
 	for _, l := range s.spool.Pending() {
 		s.trackLog(l, false)
 	}
@@ -97,7 +97,7 @@ func (s *shipment) handleChangedLog(l *spool.Log) {
 	p := s.logs[l.ID().Lease]
 	if p == nil || p.log != l {
 		if current, ok := s.spool.Get(l.ID().Lease); !ok || current != l {
-			return // dropped meanwhile
+			return // the log was dropped meanwhile
 		}
 		p = s.trackLog(l, true)
 	}
@@ -128,7 +128,7 @@ func (s *shipment) appendChunks(up *pb.LogUp) (total int64) {
 		s.ready = s.ready[1:]
 		p.queued = false
 		if !p.offsetKnown {
-			continue // refused meanwhile
+			continue // the leader has refused the log meanwhile
 		}
 		c, n := s.nextChunk(p)
 		if c == nil {
@@ -143,7 +143,7 @@ func (s *shipment) appendChunks(up *pb.LogUp) (total int64) {
 
 // nextChunk returns the next piece of a log and counts its n bytes as sent.
 func (s *shipment) nextChunk(p *logState) (_ *pb.LogChunk, n int64) {
-	end, ended := p.log.End() // before the size: a finished log does not grow
+	end, ended := p.log.End() // read End before the size, so that the size is final if ended is set
 	c := &pb.LogChunk{Lease: p.log.ID().Lease, Offset: p.next}
 	n, err := s.readChunk(p, c)
 	if err != nil {
@@ -163,8 +163,9 @@ func (s *shipment) nextChunk(p *logState) (_ *pb.LogChunk, n int64) {
 	return c, n
 }
 
-// timesFor returns the marks to send with a chunk of n bytes. The first chunk on a stream has all
-// of them, because a new leader has none. So has the last one, whose marks are kept.
+// timesFor returns the time marks to send with a chunk of n bytes. The first chunk on a stream
+// carries all marks, because a new leader has none. The last chunk does too, because the cluster
+// keeps its marks.
 func (p *logState) timesFor(c *pb.LogChunk, n int64) []byte {
 	marks := p.log.Marks()
 	if p.timesSent && c.End == nil {
@@ -274,7 +275,7 @@ func (s *shipment) updateOffset(p *logState, a *pb.LogAck) {
 	}
 	s.result = madeProgress
 	s.inFlight -= min(want, p.next) - p.acked
-	if want > p.next { // the leader has it from elsewhere
+	if want > p.next { // The leader has these bytes from elsewhere, so this stream cannot vouch for the whole log.
 		p.crc, p.crcBytes = 0, 0
 	}
 	p.acked, p.next = want, max(want, p.next)

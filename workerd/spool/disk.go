@@ -95,7 +95,7 @@ func (f *file) path() string {
 }
 
 func (f *file) append(p []byte, last bool) (int, error) {
-	if f.f == nil { // begun before a restart
+	if f.f == nil { // The log was begun before a restart.
 		if err := f.open(); err != nil {
 			return 0, err
 		}
@@ -196,8 +196,8 @@ func (f *file) close() error {
 	return opened.Close()
 }
 
-// sync uses a file descriptor of its own. If the file was renamed meanwhile, it tries the
-// new name; if it was removed, there is nothing to sync.
+// sync syncs the log's file through a file descriptor of its own. If the file was renamed
+// meanwhile, it tries the new name; if it was removed, there is nothing to sync.
 func (f *file) sync() error {
 	err := fsutil.SyncFile(f.path())
 	if errors.Is(err, fs.ErrNotExist) {

@@ -15,7 +15,7 @@ type Log struct {
 	id    ID
 	spool *Spool
 
-	queued bool // guarded by spool.mu
+	queued bool // the log is in spool.changed; guarded by spool.mu
 
 	mu            sync.RWMutex
 	file          backing
@@ -147,7 +147,7 @@ func (l *Log) finish() (End, error) {
 	end := End{Bytes: l.size}
 	l.hash.Sum(end.SHA256[:0])
 	err := l.file.finish(end)
-	if err != nil { // a restart finishes it again
+	if err != nil { // The log still counts as finished. After a restart, Finish is called again.
 		err = fmt.Errorf("finish log of lease %d: %w", l.id.Lease, err)
 	}
 	l.end, l.finished, l.dirty, l.hash, l.hasChecksum = end, true, true, nil, true

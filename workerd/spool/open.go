@@ -112,8 +112,9 @@ func (s *Spool) verifyAfterReboot(dir string) error {
 	return os.WriteFile(path, now, 0o600)
 }
 
-// repairAfterCrash ends a log that has lost its end with a line that says so. A finished log has its digest in
-// its name. Of an unfinished one, only zeros at its end tell.
+// repairAfterCrash checks whether a log lost its end in a machine crash, and if so appends
+// DamageNotice. A finished log is checked against the digest in its name. For an unfinished log,
+// the only sign of damage is zeros at its end.
 func (l *Log) repairAfterCrash() error {
 	if l.finished {
 		if err := l.restoreHash(); err != nil {
@@ -146,7 +147,8 @@ func (l *Log) repairAfterCrash() error {
 	return err
 }
 
-// trimZeros removes the zeros at the end of a log. Its space is reserved, so its size may reach the disk before its text.
+// trimZeros removes the zeros at the end of a log. They appear after a crash because the file's
+// space is reserved, so its new size may reach the disk before its text does.
 func (l *Log) trimZeros() error {
 	size, buffer := l.size, make([]byte, 64<<10)
 	for size > 0 {

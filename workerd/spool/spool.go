@@ -62,8 +62,8 @@ type medium interface {
 
 // backing stores the bytes of one log. Log calls one method at a time, except for sync.
 type backing interface {
-	// append writes p only if tailReserve bytes remain after it, unless it is the last
-	// write.
+	// append writes p only if tailReserve bytes of space remain after it. If last is set, p may use
+	// that reserve.
 	append(p []byte, last bool) (int, error)
 	readAt(p []byte, off int64) (int, error)
 	finish(End) error
@@ -97,8 +97,8 @@ func (s *Spool) Create(id ID) (*Log, error) {
 	return l, nil
 }
 
-// CreateInMemory begins a log that needs no disk space and is lost with the process. It
-// explains why an attempt could not have a normal log.
+// CreateInMemory begins a log that needs no disk space and is lost with the process. Such a log is
+// used to explain why an attempt could not have a normal one.
 func (s *Spool) CreateInMemory(id ID) (*Log, error) {
 	l := &Log{id: id, spool: s, hash: sha256.New()}
 	if err := s.registerLog(l, false); err != nil {
@@ -163,7 +163,7 @@ func (s *Spool) fullError() error {
 		ErrFull, len(s.logs), s.used, s.budget, s.medium)
 }
 
-// reserveBytes takes n bytes of the spool's limit; release returns them.
+// reserveBytes takes n bytes of the spool's limit; releaseBytes returns them.
 func (s *Spool) reserveBytes(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,7 +221,8 @@ func (s *Spool) Usage() (logs int, bytes, budget int64) {
 	return len(s.logs), s.used, s.budget
 }
 
-// Changed signals its one reader when TakeChanged has logs to return.
+// Changed returns a channel that receives a value when TakeChanged has logs to return. It may have
+// only one reader.
 func (s *Spool) Changed() <-chan struct{} { return s.wake }
 
 // TakeChanged returns the logs that began, grew or finished since the last call, in the

@@ -20,7 +20,7 @@ import (
 
 const largeBudget = 1 << 20
 
-// forEachMedium runs a test over the two media.
+// forEachMedium runs a test with a spool on disk and with one in memory.
 func forEachMedium(t *testing.T, test func(t *testing.T, s *Spool)) {
 	t.Run("disk", func(t *testing.T) { test(t, open(t, t.TempDir(), largeBudget)) })
 	t.Run("memory", func(t *testing.T) { test(t, Memory(largeBudget)) })
@@ -187,15 +187,15 @@ func TestReopen(t *testing.T) {
 		testenv.Must(t, s.Drop(l.ID().Lease))
 	}
 	if runtime.GOOS == "windows" {
-		return // it may list a removed file as long as the first spool has it open
+		return // Windows may list a removed file as long as the first spool has it open
 	}
-	if left, _ := filepath.Glob(filepath.Join(dir, "*-*")); len(left) != 1 { // boot-id
+	if left, _ := filepath.Glob(filepath.Join(dir, "*-*")); len(left) != 1 { // Only the file boot-id remains.
 		t.Fatalf("left in the directory: %v", left)
 	}
 }
 
-// A process can die between any two system calls; the file system then holds a
-// prefix of what it did.
+// The spool recovers from a crash between any two system calls, after which the file holds a prefix
+// of what was written.
 func TestCrashAtEveryPoint(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	text := "line one\nline two\n"

@@ -14,8 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/logtime"
 )
 
-// logTimes are the marks of a log. They are also kept in the file LEASE-JOB-ATTEMPT.times, so that
-// they outlive the process. That file is not synced and may be missing: times never fail a build.
+// logTimes holds a log's time marks, which say when its parts were written. They are also kept in
+// the file LEASE-JOB-ATTEMPT.times, so that they outlive the process. That file is not synced and
+// may be missing: a problem with times never fails a build.
 type logTimes struct {
 	recorder logtime.Recorder
 	unsaved  bool
@@ -24,7 +25,7 @@ type logTimes struct {
 
 const (
 	timesSuffix = ".times"
-	timesHeader = 8 // the length of the marks, and their CRC-32C
+	timesHeader = 8 // bytes of the header: the length of the marks, and their CRC-32C
 )
 
 func timesName(id ID) string {
@@ -38,8 +39,8 @@ func (l *Log) Marks() logtime.Marks {
 	return l.times.recorder.Marks()
 }
 
-// recordTime notes that p is written now, at the log's end; mu is held. The first mark waits for
-// the next one or a sync, so the shortest jobs need no second file.
+// recordTime notes that p is written now, at the log's end; mu is held. The first mark is saved
+// only with the next mark or at a sync, so the shortest jobs need no .times file.
 func (l *Log) recordTime(p []byte) {
 	if l.times.recorder.Record(l.size, p, time.Now()) {
 		l.times.unsaved = true

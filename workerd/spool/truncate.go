@@ -20,7 +20,7 @@ const (
 // except for the last one, which says how the job finished.
 type truncation struct {
 	why       error
-	unwritten []byte // not written yet
+	unwritten []byte // the part of the notice and last line that is not written yet
 	last      []byte // the latest write after the truncation
 }
 

@@ -41,7 +41,7 @@ func TestBudget(t *testing.T) {
 		}
 		write(t, b, "01234")
 		write(t, b, "more than five bytes")
-		write(t, b, "x") // would fit, but after a gap
+		write(t, b, "x") // this would fit, but is dropped because earlier output was
 		if err := b.Cut(); !errors.Is(err, ErrFull) {
 			t.Errorf("the log over the budget is cut off because of %v", err)
 		}
@@ -73,7 +73,7 @@ func TestFullDisk(t *testing.T) {
 		write(t, interrupted, "Building\n")
 		filler := disktest.Fill(t, dir)
 		line := strings.Repeat("x", 1023) + "\n"
-		for range 2 << 10 { // more than the room that was kept ahead
+		for range 2 << 10 { // Write more than the space that was reserved in advance.
 			write(t, chatty, line)
 			write(t, interrupted, line)
 		}
@@ -92,7 +92,7 @@ func TestFullDisk(t *testing.T) {
 		if got := finishAndRead(t, quiet); got != diskCut+"Job stopped by its worker\n" {
 			t.Errorf("quiet: %q", got)
 		}
-		disktest.Fill(t, dir) // what the finished logs gave back
+		disktest.Fill(t, dir) // fill the space that the finished logs have released
 		if _, err := s.Create(ID{Lease: 4}); !diskspace.IsFull(err) {
 			t.Errorf("a log on a full disk: %v", err)
 		}
