@@ -15,7 +15,8 @@ func (x *packer) addNote(format string, args ...any) {
 	x.Notes = append(x.Notes, fmt.Sprintf(format, args...))
 }
 
-// noteLeftOut reports what a group of patterns has not found in root, which may be nil, or cannot keep.
+// noteLeftOut adds notes about the group's patterns that matched nothing in root, and about files
+// that cannot be stored. root may be nil.
 func (x *packer) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Selection) {
 	for _, p := range s.Unmatched {
 		x.addNote("--artifact %q matched nothing%s", group.asGiven[p], explainLink(root, p))
@@ -29,7 +30,9 @@ func (x *packer) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Selec
 	if !x.AreRequired {
 		return
 	}
-	_, notKept, _ := bundle.Filter(s.Entries, group.patterns) // also those whose files were all skipped; Match has checked the patterns
+	// A pattern also counts as missing if all its files were skipped. Filter cannot fail, because
+	// Match has already checked the patterns.
+	_, notKept, _ := bundle.Filter(s.Entries, group.patterns)
 	for _, p := range group.patterns {
 		if slices.Contains(s.Unmatched, p) || slices.Contains(notKept, p) {
 			x.Missing = append(x.Missing, group.asGiven[p])
@@ -43,7 +46,8 @@ func (x *packer) noteDeadLinks(s *bundle.Selection) {
 	}
 }
 
-// explainLink names the link that a pattern leads through, if there is one.
+// explainLink returns a hint on why a pattern matched nothing: its path goes through a symbolic
+// link or, on Windows, has backslashes. Otherwise it returns "".
 func explainLink(root *os.Root, pattern string) string {
 	if runtime.GOOS == "windows" && strings.Contains(pattern, `\`) {
 		return ": " + bundle.SlashAdvice

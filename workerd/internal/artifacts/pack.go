@@ -27,29 +27,30 @@ type Request struct {
 	Dir         string // the working directory below Root
 	Limits      bundle.Limits
 	Store       *copies.Store // for scratch files
-	Changes     *Changes      // nil: there are none
-	// RemoveForeign, if set, takes other jobs' files out of a selection, and returns notes about them.
+	Changes     *Changes      // the job's workspace changes to pack too; nil: none
+	// RemoveForeign, if set, removes other jobs' files from a selection, and returns notes about
+	// the removed files.
 	RemoveForeign func(root *os.Root, s *bundle.Selection, lacksRequired bool) []string
 }
 
 // Packed is the result of Pack. The caller must close it.
 type Packed struct {
 	Notes   []string       // what was left out, for the user
-	Missing []string       // if they are required, the patterns of which nothing is kept
+	Missing []string       // patterns for which no file was kept; set only with Request.AreRequired
 	Content *bundle.Packed // nil: nothing matched
-	Files   int64          // without directories
+	Files   int64          // number of files, not counting directories
 
-	file *os.File // has the content
+	file *os.File // scratch file that holds Content's data
 }
 
 // Close frees the disk space of the artifacts.
 func (p *Packed) Close() {
 	if p.file != nil {
-		_ = p.file.Close() // it has no name, and is no longer needed
+		_ = p.file.Close() // an unlinked scratch file that is no longer needed
 	}
 }
 
-// Pack packs the files that a job's patterns match. None of its processes may be left.
+// Pack packs the files that a job's patterns match. All of the job's processes must have ended.
 func Pack(ctx context.Context, r Request) (*Packed, error) {
 	x := &packer{Request: r, Packed: &Packed{}}
 	if err := x.selectAndPack(ctx); err != nil {
@@ -64,7 +65,7 @@ type packer struct {
 	*Packed
 }
 
-// selected is a selection with the directory that it is from.
+// selected is a selection of files, together with the directory that contains them.
 type selected struct {
 	root *os.Root
 	*bundle.Selection
@@ -115,7 +116,8 @@ func (x *packer) selectAndPack(ctx context.Context) error {
 	return x.packResult(ctx, parts[0])
 }
 
-// packResult packs all that is stored for the job, if there is anything.
+// packResult packs the selected artifacts and the job's workspace changes, if there are any of
+// either.
 func (x *packer) packResult(ctx context.Context, s selected) error {
 	switch {
 	case x.Changes != nil:
@@ -133,7 +135,8 @@ func (x *packer) packSelection(ctx context.Context, s selected) (err error) {
 	return err
 }
 
-// packTogether packs files from several directories, by way of a copy in one.
+// packTogether packs files from several directories into one bundle. It first copies them into one
+// scratch directory.
 func (x *packer) packTogether(ctx context.Context, parts []selected) error {
 	if err := checkNamesDiffer(parts); err != nil {
 		return err
@@ -160,7 +163,8 @@ func (x *packer) packTogether(ctx context.Context, parts []selected) error {
 			return err
 		}
 	}
-	all, err := bundle.Match(root, []string{".", "**/.git"}, x.Limits) // unlike All, it accepts unreadable directories
+	// Use Match, not bundle.All, because Match accepts unreadable directories.
+	all, err := bundle.Match(root, []string{".", "**/.git"}, x.Limits)
 	if err != nil {
 		return err
 	}
@@ -168,7 +172,8 @@ func (x *packer) packTogether(ctx context.Context, parts []selected) error {
 	return x.packResult(ctx, selected{root: root, Selection: all})
 }
 
-// checkNamesDiffer refuses files that would replace each other.
+// checkNamesDiffer returns an error if files from different parts would be stored under the same
+// name.
 func checkNamesDiffer(parts []selected) error {
 	types := map[string]bundle.Type{}
 	for _, part := range parts {
@@ -182,7 +187,8 @@ func checkNamesDiffer(parts []selected) error {
 	return nil
 }
 
-// PackToScratch packs a selection of a job's files into a file without a name, which the caller closes. open may be nil.
+// PackToScratch packs a selection of a job's files into an unlinked scratch file, which the caller
+// closes. open may be nil.
 func PackToScratch(ctx context.Context, store *copies.Store, root *os.Root, s *bundle.Selection, open workspace.OpenFunc) (*os.File, *bundle.Packed, error) {
 	file, err := store.MakeScratchFile()
 	if err != nil {
@@ -195,9 +201,9 @@ func PackToScratch(ctx context.Context, store *copies.Store, root *os.Root, s *b
 	return file, packed, nil
 }
 
-// newFileCheck keeps a worker that is root from packing a file that the job could not read. On macOS and
-// the BSDs, a job can make a hard link to any file. Linux forbids that, and its containers have files of
-// several users.
+// newFileCheck returns a check that keeps a root worker from packing a file that the job could not
+// read. On macOS and the BSDs, a job can make a hard link to any file. It returns nil on Linux,
+// which forbids such links, and where containers have files of several users.
 func newFileCheck(root *os.Root) func(fs.FileInfo) error {
 	if runtime.GOOS == "linux" || os.Geteuid() != 0 {
 		return nil
@@ -205,7 +211,8 @@ func newFileCheck(root *os.Root) func(fs.FileInfo) error {
 	return refuseOtherOwners(root)
 }
 
-// refuseOtherOwners refuses files of root, and of any other user than the directory's.
+// refuseOtherOwners returns a check that accepts only files with the same owner as the directory.
+// It always refuses files of the superuser.
 func refuseOtherOwners(root *os.Root) func(fs.FileInfo) error {
 	dir, err := root.Stat(".")
 	return func(file fs.FileInfo) error {

@@ -52,12 +52,12 @@ func (p pattern) withGlob(glob string) string {
 	return glob
 }
 
-// patternGroup is the patterns that begin in one directory.
+// patternGroup holds the patterns that are matched from the same directory.
 type patternGroup struct {
 	dir        string // below the tree's root
 	patterns   []string
-	asGiven    map[string]string // for those that include
-	exclusions map[string]string // from each as given to what stands for it in patterns
+	asGiven    map[string]string // from each including pattern to the text that the user gave
+	exclusions map[string]string // from the user's text of each exclusion to its form in patterns
 }
 
 func newPatternGroup(dir string) *patternGroup {
@@ -69,8 +69,8 @@ func (g *patternGroup) addExclusion(text, glob string) {
 	g.exclusions[text] = "!" + glob
 }
 
-// groupPatterns separates the patterns of the working directory from the absolute ones. Exclusions apply
-// to both groups, as far as they can reach them.
+// groupPatterns splits patterns into those relative to the working directory and the absolute ones.
+// An exclusion is added to both groups if it can match files of both.
 func groupPatterns(texts []string, dir string) []*patternGroup {
 	workdir := path.Clean("./" + dir)
 	relative, absolute := newPatternGroup(workdir), newPatternGroup(".")
@@ -102,10 +102,10 @@ func groupPatterns(texts []string, dir string) []*patternGroup {
 	return slices.DeleteFunc([]*patternGroup{absolute, relative}, func(g *patternGroup) bool { return len(g.asGiven) == 0 })
 }
 
-// MayMatch returns a function that reports whether a name in an image's root directory might be needed
-// for some patterns. It errs on the side of yes.
+// MayMatch returns a function that reports whether the patterns might need the file with a given
+// path in an image. In doubt, the function returns true.
 func MayMatch(patterns []string) func(name string) bool {
-	var prefixes []string // the parts before the first wildcard
+	var prefixes []string // each pattern's leading directories, up to its first wildcard
 	for _, text := range patterns {
 		if p := parsePattern(text); !p.excludes {
 			glob := path.Clean(p.glob)

@@ -36,16 +36,16 @@ type Record struct {
 
 	mu      sync.Mutex
 	hints   map[string]entry
-	changed bool // since it was stored
+	changed bool // the hints differ from those in the file
 }
 
 // entry identifies the cache that builds with one hint have left.
 type entry struct {
 	Hint  string `json:"hint"`
-	Lease uint64 `json:"lease"`          // the latest
-	Kind  string `json:"kind"`           // of the job
-	Name  string `json:"name"`           // as its executor calls it
-	Gone  bool   `json:"gone,omitempty"` // not yet acknowledged by the cluster
+	Lease uint64 `json:"lease"`          // of the latest attempt with this hint
+	Kind  string `json:"kind"`           // the kind of job
+	Name  string `json:"name"`           // the executor's name for the cache
+	Gone  bool   `json:"gone,omitempty"` // the cache is gone; the cluster has not acknowledged that yet
 }
 
 // version is the file's format version. Version 1 was a bare list of hints.
@@ -165,7 +165,7 @@ func (b *Record) markGone(r entry) bool {
 	return true
 }
 
-// Pruned returns up to most hints whose caches are gone.
+// Pruned returns hints whose caches are gone, no more than most of them.
 func (b *Record) Pruned(most int) (gone []*pb.PrunedHint) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -192,8 +192,8 @@ func (b *Record) Acknowledged(hints []*pb.PrunedHint) {
 	}
 }
 
-// Store writes changes to the file. If a crash loses some, a build may run without its
-// cache, nothing worse.
+// Store writes the hints to the file if they have changed. If a crash loses changes, the worst
+// result is that a build runs without its cache.
 func (b *Record) Store() error {
 	b.mu.Lock()
 	all, changed := slices.Collect(maps.Values(b.hints)), b.changed

@@ -37,10 +37,11 @@ func TestPrunedHintsAreReported(t *testing.T) {
 	path, c := filepath.Join(t.TempDir(), "remains.json"), cache{"obuilder r1": true, "command clone": true}
 	b := open(t, path, c)
 	b.Ended("x", 1, "obuilder", "r1")
-	b.Ended("x", 4, "obuilder", "") // it failed before it made anything
+	b.Ended("x", 4, "obuilder", "") // this build failed before it left a cache
 	b.Ended("y", 2, "command", "clone")
 	b.Ended("z", 2, "command", "gone")
-	b.Ended("z", 3, "docker", "") // what that left nobody knows, so the other's says nothing
+	// A job of another kind left an unknown cache, so the earlier entry for z is forgotten.
+	b.Ended("z", 3, "docker", "")
 	if b.CheckCaches() || len(prunedHints(b)) > 0 {
 		t.Fatalf("told of %v while all is there", prunedHints(b))
 	}
@@ -58,7 +59,7 @@ func TestPrunedHintsAreReported(t *testing.T) {
 	if got := prunedHints(b); !slices.Equal(got, []string{"x 4"}) {
 		t.Errorf("after a restart told of %v", got)
 	}
-	b.Ended("x", 7, "obuilder", "") // before the cluster has answered
+	b.Ended("x", 7, "obuilder", "") // a later build ends before the cluster's acknowledgement
 	b.Acknowledged([]*pb.PrunedHint{{Hint: "x", Lease: 4}, {Hint: "y", Lease: 9}})
 	if got := prunedHints(b); !slices.Equal(got, []string{"x 7"}) {
 		t.Errorf("what a later lease had is not told: %v", got)

@@ -22,29 +22,32 @@ type Key struct {
 	Pool    string `json:"pool"`
 	Scope   string `json:"scope"`
 	Name    string `json:"name"`
-	Cleared uint64 `json:"cleared_at_lease"` // so clearing a cache changes its key
+	Cleared uint64 `json:"cleared_at_lease"` // part of the key, so that clearing a cache changes its key
 }
 
-// ID returns the name by which the cluster knows which worker has the cache.
+// ID returns the cache's name in the cluster's records of which worker has which cache.
 func (k Key) ID() string {
-	const format = "jobfiles.cacheKey{Cluster:%q, Pool:%q, Scope:%q, Name:%q, Cleared:%#x}" // stored names derive from this text
+	// do not change: stored ids are hashes of this text
+	const format = "jobfiles.cacheKey{Cluster:%q, Pool:%q, Scope:%q, Name:%q, Cleared:%#x}"
 	return fmt.Sprintf("cache %x", sha256.Sum256(fmt.Appendf(nil, format, k.Cluster, k.Pool, k.Scope, k.Name, k.Cleared)))
 }
 
 // Record describes a copy, and is stored beside the files while the copy is idle. Files without a record may be half written.
 type Record struct {
 	Key Key `json:"key"`
-	UID int `json:"uid"` // of the jobs that use the copy
+	UID int `json:"uid"` // user id of the jobs that use the copy
 	State
-	Used     time.Time `json:"used"`
-	Unsynced string    `json:"unsynced_in_boot,omitempty"` // the boot id, until the copy's files are on disk
+	Used time.Time `json:"used"`
+	// boot id while the copy's files may not be on disk yet; empty once they are
+	Unsynced string `json:"unsynced_in_boot,omitempty"`
 
 	// Records of release 0.3.0 lack the following fields.
 	Contents *Contents `json:"contents,omitempty"`
 	Made     time.Time `json:"made,omitzero"`     // when this worker made the copy
 	UsedBy   uint64    `json:"used_by,omitempty"` // the lease of the last job that used the copy
 	Changed  uint64    `json:"changed,omitempty"` // the lease of the last job that changed the copy on this worker
-	// Ancestors are the latest saved versions that the copy descends from, or was itself offered as.
+	// Ancestors are the leases of the latest saved versions that the copy descends from, or that
+	// the copy was itself offered to the cluster as.
 	Ancestors []uint64 `json:"ancestors,omitempty"`
 	// IsPartial means that the copy started empty, although the cluster may have a saved version.
 	IsPartial bool `json:"partial,omitempty"`
@@ -62,7 +65,8 @@ type Shareable struct {
 	Caches []string `json:"caches,omitempty"` // paths in the tree
 }
 
-// NewestLease returns the newest version that the copy includes. A saved version with a higher lease has something more.
+// NewestLease returns the lease of the newest version that the copy includes. A saved version with
+// a higher lease has changes that the copy lacks.
 func (r *Record) NewestLease() uint64 {
 	return slices.Max(append([]uint64{r.Filled}, r.Ancestors...))
 }
@@ -81,12 +85,14 @@ func (r *Record) CountBytes() int64 {
 	return r.Contents.Bytes
 }
 
-// Copy is one copy of a cache, in a directory of its own. It belongs to one job or to the store.
+// Copy is one copy of a cache, in a directory of its own. It is either in use by one job, or idle
+// in the store.
 type Copy struct {
 	Record
 	Dir     string
 	readers []context.CancelCauseFunc // each stops a reader of the idle copy
-	// generation counts how often the copy was put back into the store. A sync covers only the generation that it began with.
+	// generation counts how often the copy was put back into the store. A sync marks the copy as
+	// synced only if this has not changed meanwhile.
 	generation uint64
 }
 
@@ -127,13 +133,14 @@ type State struct {
 
 // Contents sums up the files of a cache.
 type Contents struct {
-	Files int64 `json:"files"` // with directories
+	Files int64 `json:"files"` // including directories
 	Bytes int64 `json:"bytes"`
 	// Fingerprint changes when any file does. Fingerprints of different workers cannot be compared.
 	Fingerprint string `json:"fingerprint"`
 	Newest      int64  `json:"newest"` // the latest file time in nanoseconds, apart from times set ahead on purpose
 
-	// The same for outputs: the files whose times a tool may compare with those of sources.
+	// OutputFingerprint and NewestOutput are like Fingerprint and Newest, but cover only outputs:
+	// the files whose times a build tool may compare with those of sources.
 	OutputFingerprint string `json:"output_fingerprint"`
 	NewestOutput      int64  `json:"newest_output"` // 0 if there is no output
 

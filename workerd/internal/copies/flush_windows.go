@@ -6,7 +6,7 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
-// flushEntry hands a file to the drive. Windows cannot do that for a directory.
+// flushEntry flushes a file to the drive. It skips directories, which Windows cannot flush.
 func flushEntry(path string, d fs.DirEntry) error {
 	if d.IsDir() {
 		return nil

@@ -10,10 +10,11 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// Workspaces and the directories of failed jobs share these moves. names has the name of each directory in the
-// attempt's, by its name in the copy.
+// MoveIn and MoveOut serve both workspaces and the kept directories of failed jobs. Their argument
+// names maps each directory's name in the copy to its name in the attempt's directory.
 
-// MoveIn moves directories of an attempt into the copy's tree. None of the job's processes may be left.
+// MoveIn moves directories of an attempt into the copy's tree. All of the job's processes must have
+// ended.
 func (c *Copy) MoveIn(attemptDir string, names map[string]string) error {
 	if err := AllowChanges(attemptDir); err != nil {
 		return err
@@ -30,8 +31,8 @@ func (c *Copy) MoveIn(attemptDir string, names map[string]string) error {
 	return nil
 }
 
-// MoveOut moves directories of the copy's tree into an attempt's, which only the worker may write yet. It reports
-// whether it had to give them to another owner.
+// MoveOut moves directories from the copy's tree into an attempt's directory, which must still be
+// writable only by the worker. It reports whether it had to change their owner.
 func (c *Copy) MoveOut(attemptDir string, names map[string]string, owner *bundle.Owner) (isReowned bool, err error) {
 	for inCopy, inAttempt := range names {
 		from, to := filepath.Join(c.TreeDir(), inCopy), filepath.Join(attemptDir, inAttempt)
@@ -62,7 +63,8 @@ func AllowChanges(dir string) error {
 	return os.Chmod(dir, info.Mode()|0o700)
 }
 
-// Reown gives the files of a directory's owner to another one, and reports whether that differs. to may be nil.
+// Reown changes the owner of all files in dir that belong to dir's present owner. It does nothing
+// if to is nil or is that owner already, and reports whether it made a change.
 func Reown(dir string, to *bundle.Owner) (isReowned bool, err error) {
 	top, err := os.Lstat(dir)
 	if err != nil {

@@ -25,7 +25,8 @@ const (
 	maintenanceInterval = time.Minute
 	// maxCopies is how many idle copies of one cache are kept, for jobs that run at the same time.
 	maxCopies = 8
-	// Timeout is how long an idle copy stays, and spareTimeout if there is a better one.
+	// Timeout is how long an idle copy is kept. The shorter spareTimeout applies if the same cache
+	// has a better copy.
 	Timeout      = 14 * 24 * time.Hour
 	spareTimeout = 24 * time.Hour
 
@@ -35,7 +36,7 @@ const (
 
 var isOwnEntry = owndir.Named(`(cache|scratch)-[0-9A-Z]{26}`)
 
-// ErrTaken ends the reading of a copy that a job or the pruner has taken meanwhile.
+// ErrTaken is the error of ReadCopy if a job or the pruner has taken the copy away.
 var ErrTaken = errors.New("a job has taken the cache")
 
 // Store keeps the idle copies of caches. A job takes a copy and puts it back, so nothing is copied,
@@ -43,23 +44,23 @@ var ErrTaken = errors.New("a job has taken the cache")
 type Store struct {
 	dir   string
 	boot  string
-	limit int64 // bytes of idle copies; 0: none
+	limit int64 // most bytes of all idle copies; 0: no limit
 	trash *trash.Bin
 	log   hclog.Logger
 
-	hasSyncFailed bool // then no more copies count as synced; only Maintain uses it
+	hasSyncFailed bool // after a failed sync, no more copies are marked as synced; only Maintain uses this
 
 	mu     sync.Mutex
-	idle   []*Copy        // the best of each key first
-	counts map[string]int // of copies, idle or in use, by the id of their key
-	notes  map[Key]string // for the log of the next job with a cache
+	idle   []*Copy        // newest version first, then most recently used first
+	counts map[string]int // number of copies, idle or in use, by Key.ID
+	notes  map[Key]string // messages for the log of the next job that uses each cache
 }
 
 // OpenStore loads the copies that an earlier process has left, and removes all that may be half written.
 func OpenStore(dir string, limit int64, bin *trash.Bin, log hclog.Logger) (*Store, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		boot = []byte(rand.Text()) // then each start counts as a reboot
+		boot = []byte(rand.Text()) // without a boot id, each start counts as a reboot
 	}
 	s := &Store{dir: dir, boot: string(boot), limit: limit, trash: bin, log: log, counts: map[string]int{}, notes: map[Key]string{}}
 	entries, err := os.ReadDir(dir)
@@ -131,7 +132,7 @@ func (s *Store) MakeScratchFile() (*os.File, error) {
 	}
 	file, err := fsutil.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
-		_ = os.Remove(name) // or else the next start does
+		_ = os.Remove(name) // if this fails, the next start removes the file
 	}
 	return file, err
 }
@@ -175,7 +176,8 @@ func (s *Store) RemoveIdle(matches func(*Copy) bool) (removed []*Copy) {
 	return removed
 }
 
-// FindIdle returns the best idle copy that matches, which a job may take at any time, and its record.
+// FindIdle returns the best idle copy that matches, and a snapshot of its record. The copy stays in
+// the store, so a job may take it at any time.
 func (s *Store) FindIdle(matches func(*Copy) bool) (*Copy, Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,7 +199,7 @@ func (s *Store) TakeCopy(matches func(*Copy) bool) *Copy {
 	if idle == nil {
 		return nil
 	}
-	// The tree gets a new path, at which readers that are still stopping do not find it.
+	// Move the tree to a new path, so that readers that are still stopping can no longer reach it.
 	c, err := s.NewCopy(idle.Key, idle.UID)
 	if err == nil {
 		c.Record = idle.Record
@@ -213,7 +215,8 @@ func (s *Store) TakeCopy(matches func(*Copy) bool) *Copy {
 	return c
 }
 
-// MarkInUse follows RemoveIdle for a copy that nobody reads. A crash then drops it.
+// MarkInUse removes a copy's record, so that the copy is dropped after a crash. Call it after
+// RemoveIdle, for a copy that nobody is reading.
 func (s *Store) MarkInUse(c *Copy) error {
 	if err := os.Remove(c.recordFile()); err != nil || c.Unsynced != "" {
 		return err
@@ -221,7 +224,7 @@ func (s *Store) MarkInUse(c *Copy) error {
 	return fsutil.SyncDir(c.Dir)
 }
 
-// ChangeKey makes a copy that is in use one of another cache.
+// ChangeKey reassigns a copy that is in use to the cache with the given key.
 func (s *Store) ChangeKey(c *Copy, key Key) {
 	s.forgetCopy(c)
 	s.mu.Lock()
@@ -233,7 +236,8 @@ func (s *Store) ChangeKey(c *Copy, key Key) {
 // maxNotes limits the notes for caches that no job asks for again.
 const maxNotes = 1000
 
-// AddNote keeps words for the log of the next job with a cache, on what has happened to it.
+// AddNote stores a message about what has happened to a cache, for the log of the next job that
+// uses the cache.
 func (s *Store) AddNote(key Key, format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -243,7 +247,7 @@ func (s *Store) AddNote(key Key, format string, args ...any) {
 	s.notes[key] = "; " + fmt.Sprintf(format, args...)
 }
 
-// TakeNote returns the note for a cache once, or "".
+// TakeNote returns and removes the note for a cache. It returns "" if there is none.
 func (s *Store) TakeNote(key Key) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -262,7 +266,9 @@ func moveTree(from, to *Copy) error {
 	if err := os.Rename(from.TreeDir(), to.TreeDir()); err != nil || from.Unsynced != "" {
 		return err
 	}
-	return fsutil.SyncDir(from.Dir) // after a power cut, the old record must not vouch for the job's writes
+	// Make the move durable. Otherwise, after a power cut, the old record could declare the tree
+	// intact although a job had written to it.
+	return fsutil.SyncDir(from.Dir)
 }
 
 // PutCopy makes a copy idle.
@@ -287,9 +293,10 @@ func (s *Store) DiscardCopies(copies ...*Copy) {
 	}
 }
 
-// forgetCopy makes a copy's files garbage.
+// forgetCopy removes a copy's record and stops counting the copy. Its files remain, for the caller
+// or the next start to delete.
 func (s *Store) forgetCopy(c *Copy) {
-	_ = os.Remove(c.recordFile()) // a copy that is in use has none
+	_ = os.Remove(c.recordFile()) // a copy that is in use has no record file
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id := c.Key.ID()

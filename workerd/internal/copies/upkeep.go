@@ -38,7 +38,8 @@ func (s *Store) DiscardSurplus() {
 	}
 }
 
-// Prune removes the copies that were last used before a time, oldest first, until enough is free.
+// Prune removes the copies that were last used before the given time, oldest first, until enough
+// returns true.
 func (s *Store) Prune(ctx context.Context, before time.Time, enough func() bool) (err error) {
 	s.mu.Lock()
 	old := slices.DeleteFunc(slices.Clone(s.idle), func(c *Copy) bool { return !c.Used.Before(before) })
@@ -81,7 +82,9 @@ func (s *Store) syncCopies() error {
 		return nil
 	}
 	if err := s.syncFiles(slices.Collect(maps.Keys(unsynced))); err != nil {
-		// The system reports lost writes once, so the next sync would succeed without them. They may belong to a copy in use too.
+		// Never trust a sync again. The system reports lost writes only once, so the next sync
+		// would succeed although they are still lost. They may also belong to a copy that is now in
+		// use.
 		s.hasSyncFailed = true
 		return err
 	}
@@ -114,7 +117,8 @@ func (s *Store) markSynced(synced map[*Copy]uint64) (err error) {
 	return err
 }
 
-// measureKept finds the sizes of kept directories, which no job waits for. From then on they count towards the limit.
+// measureKept measures the kept directories of failed jobs in the background, so that no job has to
+// wait for it. Once measured, they count towards the size limit.
 func (s *Store) measureKept(ctx context.Context) {
 	for s.limit > 0 && ctx.Err() == nil {
 		kept, _ := s.FindIdle(func(c *Copy) bool { return !c.Expires.IsZero() && c.Contents == nil })

@@ -5,7 +5,8 @@ import (
 	"io"
 )
 
-// complaints are what Unix, Windows and git's checkout say of a full disk, without the first letter, whose case varies.
+// complaints are the messages with which Unix, Windows and git checkout report a full disk. Each
+// lacks its first letter, whose case varies.
 var complaints = [][]byte{[]byte("o space left on device"), []byte("ot enough space on the disk"), []byte("nable to write file")}
 
 // longestComplaint is at least the length of each of the complaints.
@@ -20,7 +21,8 @@ func isComplaint(text []byte) bool {
 	return false
 }
 
-// ScanOutput returns a writer that passes a build's output on, and notes if it says that a disk is full.
+// ScanOutput returns a writer that passes a build's output on to out, and records in w whether the
+// output reports a full disk.
 func (w *Watch) ScanOutput(out io.Writer) io.Writer {
 	if w == nil {
 		return out

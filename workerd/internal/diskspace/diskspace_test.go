@@ -15,15 +15,17 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
 
-// A disk without inodes is as full as one without bytes, and by the same share.
+// Shortage also reports a disk that is short of inodes. It requires the same share of inodes to be
+// free as of bytes.
 func TestShortOfInodes(t *testing.T) {
 	disktest.Inodes(t, 100, func(t *testing.T, dir string) {
 		var st unix.Statfs_t
 		if err := unix.Statfs(dir, &st); err != nil {
 			t.Fatal(err)
 		}
-		least := int64(st.Blocks) * st.Bsize / 1000 * 95 // for which 9 of 100 inodes are wanted, on a machine of any size
-		for i := range 99 {                              // one is the root
+		// 9.5% of the disk, so 9 of the 100 inodes must be free, whatever the disk's size
+		least := int64(st.Blocks) * st.Bsize / 1000 * 95
+		for i := range 99 { // the root directory takes one of the 100 inodes
 			if why := diskspace.Shortage(dir, least); (why != "") != (i > 90) || (i > 90 && !strings.Contains(why, "inodes free, at least")) {
 				t.Fatalf("with %d files: %q", i, why)
 			}

@@ -12,7 +12,8 @@ import (
 const (
 	// emptyInterval is how often failed builds may empty the caches of one disk.
 	emptyInterval = time.Hour
-	// minGain is the percentage of a disk that pruning must free for another try to be worthwhile.
+	// minGain is the percentage of a disk that pruning must free for another attempt of the build
+	// to be worthwhile.
 	minGain = 0.1
 )
 
@@ -31,13 +32,15 @@ func (r room) isHalfOf(other room) bool {
 	return 2*r.bytes >= other.bytes && 2*r.inodes >= other.inodes
 }
 
-// emptying records that a failed build has emptied the caches of a disk.
+// emptying records that the caches on a disk were emptied because a build failed for lack of space.
 type emptying struct {
 	dir  string
 	at   time.Time
-	room room // what a build had after that
+	room room // the free space that a build would have started with after the emptying
 
-	roomyBuilds atomic.Int32 // running builds that began with half of that room: no cache is pruned for them
+	// running builds that started with at least half of room; Run prunes no cache on this disk for
+	// them
+	roomyBuilds atomic.Int32
 }
 
 // findEmptying returns the emptying of a directory's disk within the last emptyInterval, or nil.
@@ -53,7 +56,9 @@ func (p *Pruner) findEmptying(dir string) *emptying {
 	return nil
 }
 
-// isSpared reports whether a cache stays although its disk is short, since a running build has had its room.
+// isSpared reports whether a cache is exempt from pruning although its disk is short. That is so
+// while a build runs that started with at least half of the free space that emptying the caches
+// recently gave.
 func (p *Pruner) isSpared(c Cache) bool {
 	last := p.findEmptying(c.Dir)
 	return last != nil && last.roomyBuilds.Load() > 0
@@ -76,12 +81,13 @@ func (p *Pruner) StartWatch() *Watch {
 	return w
 }
 
-// MakeRoom prunes the caches on a directory's disk, which the build has found full. It reports whether the
-// build would now have more room than it had. What was used since the build began stays, so its own results
-// never count as a gain.
+// MakeRoom prunes the caches on dir's disk, which the build has found full. It reports whether the
+// build would now have more room than it had. It keeps everything that was used since the build
+// began, so the build's own results never count as a gain.
 //
-// Nobody knows how much the build needs, so all the rest goes. But no disk is enough for some builds. For an
-// hour after that, pruning therefore stops once a build would have half of the room that this gave.
+// Nobody knows how much space the build needs, so everything else is pruned. But some builds would
+// fill any disk, and must not empty the caches again and again. For the next hour, pruning
+// therefore stops once a build would have half of the space that the emptying gave.
 func (w *Watch) MakeRoom(ctx context.Context, dir string) bool {
 	if w == nil {
 		return false
@@ -93,7 +99,9 @@ func (w *Watch) MakeRoom(ctx context.Context, dir string) bool {
 }
 
 func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.Time) (hasGained bool) {
-	before := measureRoom(d.dir) // builds that fail together share what the first of them frees
+	// Measure before taking the lock, so that builds that fail together all count what the first of
+	// them frees.
+	before := measureRoom(d.dir)
 	gain := func() room { return measureRoom(d.dir).minus(before) }
 	p.makingRoom.Lock()
 	defer p.makingRoom.Unlock()
@@ -109,7 +117,9 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	hasGained = gained.bytes >= minGain || gained.inodes >= minGain
 	if last == nil && ctx.Err() == nil {
 		e := &emptying{dir: d.dir, at: time.Now(), room: d.atStart.plus(gained)}
-		if !hasGained { // Run may have emptied the caches during the build, which then had up to the whole disk
+		if !hasGained {
+			// Nothing was gained. Pruner.Run may already have emptied the caches during the build,
+			// so the build may have had the whole disk.
 			e.room = room{100, 100}
 		}
 		p.mu.Lock()

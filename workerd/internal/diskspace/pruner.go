@@ -19,7 +19,7 @@ import (
 // Cache is data that jobs leave on disk to speed up later ones.
 type Cache struct {
 	Name        string  // for logs, such as "BuildKit's cache"
-	Dir         string  // on its disk
+	Dir         string  // a directory on the cache's disk
 	FreePercent float64 // percent of bytes and of inodes that should be free on that disk
 	// Prune removes data that no running build needs and that was not used for the given
 	// time. It may stop once enough returns true, and may take minutes.
@@ -36,25 +36,26 @@ type Pruner struct {
 	Running func() int // how many jobs run
 	Log     hclog.Logger
 	Took    func(time.Duration) // called with the time for which no job could start; may be nil
-	// AwaitDeletions waits for files that are being deleted anyway, which may spare the caches. It may be nil.
+	// AwaitDeletions, if set, waits for deletions that are already under way. They may free enough
+	// space, so that no cache has to be pruned.
 	AwaitDeletions func(context.Context)
 
-	futileAt time.Time // when pruning everything last freed too little; reset once enough is free
+	futileAt time.Time // the last time that pruning everything freed too little; zero once enough is free
 
 	makingRoom sync.Mutex
 
 	mu        sync.Mutex
 	why       string
-	emptyings []*emptying // of the last emptyInterval
+	emptyings []*emptying // those within the last emptyInterval
 }
 
 const (
 	// checkInterval is how often the disks are checked.
 	checkInterval = 10 * time.Second
-	// recheckInterval is how often they are checked while one is short of space.
+	// recheckInterval is how often the disks are checked while one of them is short of space.
 	recheckInterval = time.Second
-	// repruneInterval is how soon caches are pruned again even if no job has ended: other
-	// programs may use them, too.
+	// repruneInterval is how soon caches are pruned again even if no job has ended, since other
+	// programs may use the caches too.
 	repruneInterval = 5 * time.Minute
 	// futileRetryInterval is how soon caches are pruned again after pruning everything freed too little.
 	futileRetryInterval = time.Hour
@@ -197,7 +198,7 @@ func (p *Pruner) cacheShortage(c Cache) string {
 	wanted := p.requiredFreePercent(c)
 	switch {
 	case err != nil:
-		return "" // the disk's users report the error
+		return "" // the code that uses the disk reports the error
 	case bytes < wanted:
 		return fmt.Sprintf("the disk of %s is %.1f%% free, at least %g%% required", c.Dir, bytes, wanted)
 	case inodes < wanted:
@@ -206,8 +207,8 @@ func (p *Pruner) cacheShortage(c Cache) string {
 	return Shortage(c.Dir, p.MinFree)
 }
 
-// requiredFreePercent is the largest share that any cache on the same disk needs free. Otherwise one
-// cache would be emptied while another keeps growing.
+// requiredFreePercent returns the largest FreePercent of all caches on c's disk. If each cache used
+// its own, one cache would be emptied while another keeps growing.
 func (p *Pruner) requiredFreePercent(c Cache) float64 {
 	most := c.FreePercent
 	for _, other := range p.Caches {

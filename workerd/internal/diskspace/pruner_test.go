@@ -21,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
 
-// fakeCache is a cache on a small disk, which a file fills, and the job that uses it.
+// fakeCache simulates a cache that consists of one file on a small disk, and the jobs that use it.
 type fakeCache struct {
 	*diskspace.Pruner
 	dir string
@@ -77,7 +77,8 @@ func (s *fakeCache) expectAfter(t *testing.T, d time.Duration, pruned int, told 
 	s.pruned, s.told = 0, nil
 }
 
-// No job should start while a disk is short, however long: what running jobs use is pruned when they have ended.
+// No job starts while a disk is short, however long that lasts. Data that running jobs use is
+// pruned after they have ended.
 func TestPruner(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
@@ -112,8 +113,8 @@ func TestPruner(t *testing.T) {
 	})
 }
 
-// If other files take the space that should be free but enough is left to build, jobs continue with
-// the empty cache, which is not pruned over and over.
+// If other files take up the share that should be free, but MinFree is still available, jobs
+// continue with the empty cache. The cache is not pruned over and over.
 func TestPrunerGivesUpWhenOtherFilesFillDisk(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
@@ -128,7 +129,7 @@ func TestPrunerGivesUpWhenOtherFilesFillDisk(t *testing.T) {
 			go func() { defer close(ended); s.Run(ctx, s.changed) }()
 			s.expectAfter(t, 30*time.Minute, 1, ": pruning a cache", "")
 			s.setState(1, errors.New("nothing to prune"))
-			s.expectAfter(t, time.Hour, 1, ": pruning a cache", "") // no running job is waited for
+			s.expectAfter(t, time.Hour, 1, ": pruning a cache", "") // the pruner does not wait for the running job
 			file := disktest.Fill(t, dir)
 			s.expectAfter(t, time.Minute, 1, ": pruning a cache", ": waiting for running jobs to end, to prune a cache again")
 			if err := os.Remove(file); err != nil {
@@ -183,7 +184,8 @@ func TestPrunerPrunesAllCachesOfOneDisk(t *testing.T) {
 	})
 }
 
-// A large disk fills so slowly that the pruner empties the caches before the build fails.
+// Builds that fill the disk make the pruner empty the caches only once. A large disk fills so
+// slowly that the pruner does this before the build fails.
 func TestPrunerEmptiesCachesOnceForBuildsThatFillTheDisk(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {

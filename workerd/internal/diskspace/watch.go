@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	// sampleInterval is how often a Watch looks at its disks. nearlyFull is more than can be written in
-	// that time: files that fill a disk are often deleted a moment later.
+	// sampleInterval is how often a Watch checks its disks. nearlyFull, in bytes, is more than can
+	// be written in that time, so a sample sees a disk that is about to fill up. This matters
+	// because files that fill a disk are often deleted a moment later.
 	sampleInterval = 50 * time.Millisecond
 	nearlyFull     = 64 << 20
 )
@@ -38,18 +39,19 @@ type Watch struct {
 
 	mu    sync.Mutex
 	disks []*watchedDisk
-	// hasComplaint is true if the build has said that a disk is full. Alone, that proves nothing.
+	// hasComplaint is true if the build's output has reported a full disk. That alone does not
+	// prove that a disk was full.
 	hasComplaint bool
 }
 
 type watchedDisk struct {
 	dir     string
 	atStart room
-	// lowMark is the free space below which the disk counts as nearly full. On a disk that is short from the
-	// start, the build must use up half of the rest.
+	// lowMark is the free space below which the disk counts as nearly full. If the disk was already
+	// short when the build began, it is half of the space that was free then.
 	lowMark       int64
 	wasNearlyFull bool
-	wasFullInUse  bool // at a call of NoteUse
+	wasFullInUse  bool // the disk was full when NoteUse was called
 }
 
 // StartWatch watches the disks of some directories until Stop is called.
@@ -57,7 +59,7 @@ func StartWatch(dirs ...string) *Watch {
 	w := &Watch{began: time.Now()}
 	for _, dir := range dirs {
 		free, _, err := Usage(dir)
-		if err == nil && w.findDisk(dir) == nil { // the disk's users report errors
+		if err == nil && w.findDisk(dir) == nil { // Ignore errors here: the code that uses the disk reports them.
 			w.disks = append(w.disks, &watchedDisk{dir: dir, atStart: measureRoom(dir), lowMark: max(fullBytes, min(free/2, nearlyFull))})
 		}
 	}
@@ -115,7 +117,8 @@ func (w *Watch) noteComplaint() {
 	w.hasComplaint = true
 }
 
-// NoteUse is called when the build has stopped writing to a directory, before its files there are removed.
+// NoteUse records whether dir's disk is full. Call it when the build has stopped writing to dir,
+// before the build's files there are removed.
 func (w *Watch) NoteUse(dir string) {
 	if w == nil {
 		return
@@ -173,6 +176,8 @@ func (w *Watch) chooseFullDisk(err error, hasComplaint bool) string {
 	return ""
 }
 
-// HasCausedFailure reports whether another attempt may fare better: FindFullDisk has found a disk, the build has
-// complained of it, and MakeRoom has gained space. Without a complaint, the build may have failed by itself.
+// HasCausedFailure reports whether a full disk made the build fail and another attempt may do
+// better. That needs three things: FindFullDisk found a full disk, the build reported lack of
+// space, and MakeRoom freed space. Without the build's own report, it may have failed for another
+// reason.
 func (w *Watch) HasCausedFailure() bool { return w != nil && w.hasFailedForSpace && w.hasMadeRoom }

@@ -19,9 +19,9 @@ func TestWatchBlamesADiskOnlyWithEvidence(t *testing.T) {
 	disktest.Disk(t, 8<<20, func(t *testing.T, dir string) {
 		for name, c := range map[string]struct {
 			isUsed, fills bool
-			staysFull     bool // until the build has stopped
+			staysFull     bool // the disk stays full until the build has stopped
 			output        string
-			runsOn        time.Duration // after the disk has room again
+			runsOn        time.Duration // how long the build runs after the disk has room again
 			err           error
 			isBlamed      bool
 		}{

@@ -10,8 +10,9 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// Now returns the time that the file system gives to a file in a private directory now. That clock lags
-// the machine's by some milliseconds, and may be a file server's.
+// Now returns the file system's current time in nanoseconds, which it reads from a temporary file
+// in the private directory dir. That clock lags the machine's by some milliseconds, and may be a
+// file server's.
 func Now(dir string) (int64, error) {
 	f, err := os.CreateTemp(dir, "clock-")
 	if err != nil {
@@ -24,7 +25,8 @@ func Now(dir string) (int64, error) {
 	return info.ModTime().UnixNano(), nil
 }
 
-// AwaitTime waits until Now is at least t, and returns it. t must be near.
+// AwaitTime waits until Now is at least t, and returns that time. It fails if t is more than
+// maxWait away.
 func AwaitTime(ctx context.Context, dir string, t int64) (int64, error) {
 	for {
 		now, err := Now(dir)
@@ -39,7 +41,8 @@ func AwaitTime(ctx context.Context, dir string, t int64) (int64, error) {
 	}
 }
 
-// maxWait is more than a job ever waits for a clock that runs forward.
+// maxWait is the longest that AwaitTime waits. A job needs a longer wait only if the clock has gone
+// back.
 const maxWait = 10 * time.Second
 
 const second = int64(time.Second)

@@ -17,15 +17,18 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// Cache is what dating needs to know of one of a job's caches. None of its times may be in the future.
+// Cache is what Sources.Date needs to know about one of a job's caches. None of its times may be in
+// the future.
 type Cache struct {
 	Record Record
-	// NewestOutput is the latest time of a file that a tool may compare with those of sources. If it is 0,
-	// there is none, and the cache makes no source count as changed.
+	// NewestOutput is the latest time of an output: a cached file whose time a build tool may
+	// compare with those of sources. If it is 0, the cache has no outputs, and makes no source
+	// count as changed.
 	NewestOutput int64
-	Newest       int64 // of all its files
-	// MayHaveStamps means that it may say that a generator has run, which rewrote sources. If one of those
-	// is as it was before, all sources count as changed, so that the generator runs again.
+	Newest       int64 // the latest time of any file in the cache
+	// MayHaveStamps means that the cache may hold stamp files which claim that a generator has run,
+	// and that generator rewrote sources. If such a source has its old content again, all sources
+	// count as changed, so that the generator runs again.
 	MayHaveStamps bool
 }
 
@@ -39,11 +42,11 @@ type Options struct {
 // Changes says how many of a job's files and links count as changed.
 type Changes struct {
 	New, All int
-	Why      string // if a single file has made all count
+	Why      string // the reason, if a single file has made all sources count as changed
 }
 
-// Date sets the times of the sources in the checkout at root. It waits up to a second, and for Options.Age,
-// if a cache was written just now.
+// Date sets the modification times of the sources in the checkout at root. If a cache was written
+// just now, it may wait up to a second plus Options.Age.
 func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Options) (Changes, error) {
 	if s.IsEmpty() {
 		return Changes{}, nil
@@ -62,7 +65,9 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 	for _, f := range all {
 		if f.isNew {
 			fresh = append(fresh, f)
-			if !f.Mode.IsDir() { // most jobs touch some directory, and need not wait for that
+			if !f.Mode.IsDir() {
+				// Only a new file must be in a later second. Most jobs touch some directory, and
+				// need not wait because of that.
 				earliest = max(earliest, wholeSecond)
 			}
 		} else {
@@ -86,7 +91,7 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 	})
 	if err == nil && slices.ContainsFunc(all, func(f *source) bool { return f.SameFile != "" }) {
 		err = s.forEachOnDisk(root, func(dir tree.Dir, base string, f *source) (err error) {
-			if f.stat.Links > 1 { // it has changed again under its other names
+			if f.stat.Links > 1 { // Stat it again: setting the time through another hard link has changed it.
 				f.stat, err = dir.Stat(base)
 			}
 			return err
@@ -96,7 +101,8 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 	return changes, err
 }
 
-// findReasonToRenewAll says why unchanged sources must not get their times back, or returns "".
+// findReasonToRenewAll returns a reason why all sources must count as changed, including unchanged
+// ones, or "" if there is none.
 func (s *Sources) findReasonToRenewAll(all []*source, caches []Cache) string {
 	for _, c := range caches {
 		for _, f := range all {
@@ -106,7 +112,7 @@ func (s *Sources) findReasonToRenewAll(all []*source, caches []Cache) string {
 			if e, _ := c.Record.findEntry(f.id); c.MayHaveStamps && e.fate == rewritten {
 				return fmt.Sprintf("the last build rewrote %q", f.Name)
 			}
-			if f.isInputFile() && s.mayBeOutput(f, c.Record) { // which make would build again without a cache
+			if f.isInputFile() && s.mayBeOutput(f, c.Record) { // Without a cache, make would rebuild such an input.
 				return fmt.Sprintf("the input %q may be an output of theirs", f.Name)
 			}
 		}
@@ -114,10 +120,12 @@ func (s *Sources) findReasonToRenewAll(all []*source, caches []Cache) string {
 	return ""
 }
 
-// mayBeOutput reports whether the last build has written to an input's path or, if it had no such input, to
-// the nearest directory that it had.
+// mayBeOutput reports whether an input may be an output of the last build. That is so if that build
+// wrote to the input's path or, if it had no such input, to the nearest parent directory that it
+// did have.
 func (s *Sources) mayBeOutput(input *source, last Record) bool {
-	for f := input; f != nil; f = s.byName[path.Dir(f.Name)] { // the directories of a cache are missing
+	for f := input; f != nil; f = s.byName[path.Dir(f.Name)] {
+		// The loop ends early at a cache's directories, which are not sources.
 		if e, found := last.findEntry(f.pathID()); found || f.Name == "." {
 			return !found || e.fate >= touched
 		}
@@ -125,9 +133,10 @@ func (s *Sources) mayBeOutput(input *source, last Record) bool {
 	return true
 }
 
-// joinHardLinks gives the names of one file its latest time.
+// joinHardLinks gives all hard links to a file the latest of their times, and marks them all as new
+// if one is.
 func (s *Sources) joinHardLinks(all []*source) {
-	for range 2 { // to the first name, and from there to the others
+	for range 2 { // The first pass collects the time in the first link, and the second copies it to the others.
 		for _, f := range all {
 			if first := s.byName[f.SameFile]; first != nil {
 				first.isNew, first.time = first.isNew || f.isNew, max(first.time, f.time)
@@ -141,13 +150,16 @@ func compareOrder(a, b *source) int {
 	return cmp.Or(cmp.Compare(a.Origin, b.Origin), cmp.Compare(a.Order, b.Order))
 }
 
-// nextSecond returns the beginning of the second after t. Some tools see only whole seconds, such as
-// Python, and the make of macOS.
+// nextSecond returns the beginning of the second after t. Some tools, such as Python and the make
+// of macOS, compare only whole seconds.
 func nextSecond(t int64) int64 { return (t/second + 1) * second }
 
-// restoreTimes gives each source the latest time that a record has for it, if that is safe for the
-// caches that were built from something else. Otherwise the source is new, and the results are the
-// earliest time for it: newer than all caches, and in a later second than all outputs.
+// restoreTimes gives each source the latest time that any cache's record has for the same content.
+// It marks the source as new instead if no record has it, or if that time is too old for a cache
+// that was built from other content.
+//
+// The results are lower bounds for the times of new sources. earliest is newer than all caches, and
+// wholeSecond is in a later second than all outputs.
 func restoreTimes(all []*source, caches []Cache) (earliest, wholeSecond int64) {
 	var deciding []Cache
 	for _, c := range caches {
@@ -157,8 +169,9 @@ func restoreTimes(all []*source, caches []Cache) (earliest, wholeSecond int64) {
 			deciding, wholeSecond = append(deciding, c), max(wholeSecond, c.NewestOutput)
 		}
 	}
-	// Then any record does, and keeps the times that Go's test cache remembers. But inputs may be outputs,
-	// which have to stay older than the sources.
+	// If no cache has outputs, use any record, so that sources keep the times that Go's test cache
+	// remembers. Do not do so if the job has inputs: they may be outputs, which have to stay older
+	// than the sources.
 	if i := slices.IndexFunc(caches, func(c Cache) bool { return len(c.Record) > 0 }); len(deciding) == 0 && i >= 0 && all[0].Origin != Input {
 		deciding = caches[i : i+1]
 	}
@@ -176,7 +189,8 @@ func restoreTimes(all []*source, caches []Cache) (earliest, wholeSecond int64) {
 	return earliest, wholeSecond
 }
 
-// followNewLinks renews what a changed link leads to, since tools look at the time of its target.
+// followNewLinks marks the target of each changed symbolic link as new, since build tools look at
+// the target's time, not the link's.
 func (s *Sources) followNewLinks(root *os.Root, all []*source) {
 	isNewLink := func(f *source) bool { return f.isNew && f.Mode&fs.ModeSymlink != 0 }
 	if !slices.ContainsFunc(all, func(f *source) bool { return !f.isNew }) {
@@ -201,7 +215,8 @@ func (s *Sources) followNewLinks(root *os.Root, all []*source) {
 	}
 }
 
-// resolveLinks returns the name in root that a name leads to, or "" if it leads out or in a circle.
+// resolveLinks resolves the symbolic links in a name within root. It returns "" if they lead out of
+// root or form a loop.
 func resolveLinks(root *os.Root, name string) string {
 	const maxLinks = 40
 	resolved, rest := ".", strings.Split(name, "/")
@@ -222,15 +237,16 @@ func resolveLinks(root *os.Root, name string) string {
 	return resolved
 }
 
-// burstGap separates the groups of uploaded files whose order says something. Files that were written
-// without such a pause are from one checkout, which wrote them by name.
+// burstGap is the pause between modification times that separates two bursts of uploaded files.
+// Only the order of bursts is meaningful. Files within a burst are taken to be from one checkout,
+// which wrote them in the order of their names.
 const burstGap = second
 
 // keepUploadOrder makes an unchanged file of an upload newer than those that the user changed before
 // it. Otherwise a generated file that is out of date on the user's machine could look up to date here.
 func keepUploadOrder(all []*source) {
 	const allNew = math.MaxInt64
-	var floor, newest int64 // of the earlier bursts; of the earlier files
+	var floor, newest int64 // the latest time in all earlier bursts, and in all earlier files
 	var last *source
 	isAfterRewritten := false
 	for _, f := range all {
@@ -254,29 +270,31 @@ func keepUploadOrder(all []*source) {
 			if f.lastFate != displaced {
 				newest = max(newest, f.time)
 			}
-		case f.lastFate != touched: // the last job has shown that its content is up to date
+		case f.lastFate != touched:
+			// A file that the last job only touched is excepted: that job has shown that its
+			// content is up to date.
 			newest = allNew
 			isAfterRewritten = isAfterRewritten || f.lastFate >= removed
 		}
 	}
 }
 
-// minStep is a difference of times that all modern file systems keep.
+// minStep is a time difference that all modern file systems can represent.
 const minStep = int64(time.Microsecond)
 
-// maxAge limits how far back new times are spread.
+// maxAge limits how far into the past chooseNewTimes spreads the times of new sources.
 const maxAge = int64(time.Hour)
 
-// chooseNewTimes gives sorted sources times from earliest on, up to the present. Where there is room, they
-// are a second old, since git and ccache distrust a file from the present second, and what was a second
-// apart stays so.
+// chooseNewTimes gives the sorted sources times between earliest and the present. As far as there
+// is room, it makes them at least a second old, since git and ccache distrust a file from the
+// present second. It also keeps files a second apart that were a second apart before.
 func chooseNewTimes(ctx context.Context, fresh []*source, earliest int64, o Options) error {
 	if len(fresh) == 0 {
 		return nil
 	}
 	for i := 1; i < len(fresh); i++ {
 		if compareOrder(fresh[i-1], fresh[i]) != 0 {
-			earliest += minStep // for the last one
+			earliest += minStep // the last source needs one step for each distinct order before it
 		}
 	}
 	t, err := AwaitTime(ctx, o.ClockDir, earliest+int64(o.Age))
@@ -297,8 +315,9 @@ func chooseNewTimes(ctx context.Context, fresh []*source, earliest int64, o Opti
 	return nil
 }
 
-// MoveBack returns a function that moves those times that are near or after now into the past, and keeps
-// the order of all. times are those that it will be asked about.
+// MoveBack returns a function that maps times after now, or less than two seconds before it, into
+// the past, and preserves the order of all times. times must list all the times that the function
+// will be called with.
 func MoveBack(times []int64, now int64) func(int64) int64 {
 	times = slices.Compact(slices.Sorted(slices.Values(times)))
 	limit := now - 2*second

@@ -26,7 +26,8 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 	var mu sync.Mutex
 	var movedDirs []*source
 	if root != nil {
-		_ = s.forEachOnDisk(root, func(dir tree.Dir, base string, f *source) error { // what cannot be read counts as removed
+		_ = s.forEachOnDisk(root, func(dir tree.Dir, base string, f *source) error {
+			// A file that cannot be read counts as removed.
 			now, err := dir.Stat(base)
 			if err != nil {
 				return nil
@@ -45,7 +46,9 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 			return nil
 		})
 	}
-	for _, dir := range movedDirs { // other files may have been in their place meanwhile
+	for _, dir := range movedDirs {
+		// These directories may have been moved away and back, so the job may have seen other files
+		// in their place.
 		s.visitTree(dir, func(f *source) { f.fate = max(f.fate, touched) })
 	}
 	entries := make([]recordEntry, 0, len(s.byName))
@@ -70,8 +73,9 @@ func (f *source) findFate(root *os.Root, now tree.Stat) fate {
 	return touched
 }
 
-// isUntouched reports whether a file still has its content and its time. A change of which only the time
-// of change tells may be an edit that was undone, so it must be explained by the owner, mode or links.
+// isUntouched reports whether a file still has its content and its modification time. A new ctime
+// alone may mean an edit that was undone, so it is accepted only if a changed owner, mode or link
+// count explains it.
 func isUntouched(before, now tree.Stat) bool {
 	if before == (tree.Stat{}) || now.Modified != before.Modified || now.Inode != before.Inode || now.Mode.Type() != before.Mode.Type() {
 		return false

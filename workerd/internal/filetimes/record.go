@@ -8,8 +8,9 @@ import (
 	"sort"
 )
 
-// Record lists the sources from which a cache was built. An entry has 25 bytes: the beginning of a hash
-// of the source's path and digest, its time, and its fate. They are sorted, so equal records have equal bytes.
+// Record lists the sources from which a cache was built. An entry has 25 bytes: the beginning of a
+// hash of the source's path and digest, its time, and its fate. The entries are sorted, so equal
+// records have equal bytes.
 type Record []byte
 
 const (
@@ -26,9 +27,9 @@ type fate byte
 const (
 	untouched fate = iota
 	displaced      // untouched, but newer than its place in the upload's order, since an earlier job touched it
-	touched        // it has the same content, but the cache may have been built from another
+	touched        // same content, but the job touched it, so the cache may have been built from other content
 	removed
-	rewritten // it has another content, as when make generates it again
+	rewritten // the job changed its content, as when make generates it again
 )
 
 type recordEntry struct {

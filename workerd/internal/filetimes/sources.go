@@ -17,7 +17,8 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// Origin says where a source is from. Among changed sources, a later origin is newer.
+// Origin says where a source comes from. Among changed sources, those with a higher Origin get
+// newer times.
 type Origin uint8
 
 // The origins.
@@ -31,9 +32,10 @@ const (
 type Source struct {
 	Name string      // in the checkout, with slashes
 	Mode fs.FileMode // its type, and whether it is executable
-	// Digest is that of a file's content or a link's target: in a checkout git's, otherwise the SHA-256.
+	// Digest is the hash of a file's content or a link's target. It is git's object id for a
+	// checkout, and otherwise the SHA-256.
 	Digest []byte
-	Salt   []byte // whatever else decides about the content
+	Salt   []byte // anything besides Digest that affects the content
 	// SameFile is the name of another source to which this one is a hard link, or "".
 	SameFile string
 	Origin   Origin
@@ -43,7 +45,7 @@ type Source struct {
 // Sources are the sources of one job. The zero value has none.
 type Sources struct {
 	byName  map[string]*source
-	inDirs  map[string][]*source // after Date: what it has dated, by directory
+	inDirs  map[string][]*source // the sources by directory; set by Date
 	isDated bool
 }
 
@@ -51,9 +53,9 @@ type source struct {
 	Source
 	id       sourceID
 	time     int64
-	isNew    bool      // it must be newer than the caches
-	isMoved  bool      // it gets a later time than it had, to keep the upload's order
-	lastFate fate      // in the job that recorded the same content
+	isNew    bool      // the source must get a time newer than the caches
+	isMoved  bool      // the source gets a later time than it had, to keep the upload's order
+	lastFate fate      // its fate in the job that recorded the same content
 	stat     tree.Stat // after Date; zero if it is missing
 	fate     fate
 }
@@ -73,7 +75,8 @@ func (s *Sources) Add(added Source) {
 	}
 }
 
-// Remove lets a file keep the time that it has. A directory stays a source.
+// Remove takes a file out of the sources, so that it keeps the time that it has. It does not remove
+// a directory.
 func (s *Sources) Remove(name string) {
 	if f := s.byName[name]; f != nil && !f.Mode.IsDir() {
 		delete(s.byName, name)
@@ -83,10 +86,11 @@ func (s *Sources) Remove(name string) {
 // IsEmpty reports whether the job has no source.
 func (s *Sources) IsEmpty() bool { return len(s.byName) == 0 }
 
-// Has reports whether a source has a name.
+// Has reports whether there is a source with the given name.
 func (s *Sources) Has(name string) bool { return s.byName[name] != nil }
 
-// Dated returns a source as Date has left it, if it is from an origin.
+// Dated returns a source's file status after Date. It returns false if the source is missing or has
+// another origin.
 func (s *Sources) Dated(name string, from Origin) (tree.Stat, bool) {
 	if f := s.byName[name]; f != nil && f.Origin == from {
 		return f.stat, f.stat != tree.Stat{}
@@ -94,7 +98,8 @@ func (s *Sources) Dated(name string, from Origin) (tree.Stat, bool) {
 	return tree.Stat{}, false
 }
 
-// LeaveDirs leaves the times of a directory, and of those in it, to the cache that is there.
+// LeaveDirs removes a cache's directory, and the directories below it, from the sources, so that
+// they keep the times that they have in the cache.
 func (s *Sources) LeaveDirs(cache string) {
 	maps.DeleteFunc(s.byName, func(name string, f *source) bool { return f.Mode.IsDir() && tree.IsWithin(name, cache) })
 }
@@ -134,7 +139,8 @@ func (s *Sources) computeIDs() {
 	}
 }
 
-// pathID stands for an input or a directory with any content.
+// pathID returns an id that depends only on the source's path, not on its content. It is used for
+// inputs and directories.
 func (f *source) pathID() sourceID {
 	sum := sha256.Sum256([]byte("\x00" + f.Name))
 	return sourceID(sum[:])

@@ -1,8 +1,9 @@
-// Package gitindex reads and writes git's index, see gitformat-index(5). An index has the times and inodes of the
-// files on its own machine, and with others git diff-index reports them all as modified.
+// Package gitindex reads and writes git's index, see gitformat-index(5). An index records the times
+// and inodes of the files on the machine that wrote it. If these differ, git diff-index reports all
+// files as modified, so the worker updates them.
 //
-// git update-index would do that too, but root must not run git with a configuration that a job could write,
-// and git would read every file again.
+// git update-index could do that too, but root must not run git with a configuration that a job
+// could write, and git would read every file again.
 package gitindex
 
 import (
@@ -32,13 +33,13 @@ const (
 	assumeUnchanged  = 0x8000
 	hasExtendedFlags = 0x4000 // 16 more bits follow
 	stageShift       = 12
-	maxNameLength    = 0xfff // that the flags can hold
+	maxNameLength    = 0xfff // the longest name length that the flags can hold
 
 	skipWorktree = 0x4000 // in the extended flags
 	intentToAdd  = 0x2000
 )
 
-// The positions of an entry's numbers.
+// Indexes into Entry.fields.
 const (
 	changedField  = 0 // seconds, then nanoseconds
 	modifiedField = 2
@@ -87,11 +88,12 @@ func (e *Entry) IsOrdinary() bool { return e.stage() == 0 && e.extended == 0 }
 
 func (e *Entry) stage() uint16 { return e.flags >> stageShift & 3 }
 
-// SetStat tells git that a file of which the file system says this has the entry's content.
+// SetStat records a file's status in the entry, so that git takes a file with this status to have
+// the entry's content.
 func (e *Entry) SetStat(s tree.Stat) {
 	e.setTime(modifiedField, s.Modified)
 	e.fields[sizeField] = uint32(s.Size)
-	if runtime.GOOS == "windows" { // whose git has other values for the rest
+	if runtime.GOOS == "windows" { // Git for Windows uses other values for the remaining fields.
 		return
 	}
 	e.setTime(changedField, s.Changed)
@@ -123,7 +125,7 @@ func (x *Index) hasChecksum(data []byte) bool {
 	return bytes.Equal(sum.Sum(nil), data[end:])
 }
 
-// Parse reads the content of an index file. The result shares its memory.
+// Parse reads the content of an index file. The result refers to the memory of data.
 func Parse(data []byte) (*Index, error) {
 	x := &Index{}
 	x.IsSHA256 = !x.hasChecksum(data)

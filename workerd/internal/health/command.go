@@ -7,24 +7,25 @@ import (
 	"time"
 )
 
-// commandKind stands for the operator's command in the metrics.
+// commandKind is the value of the label "kind" for the operator's health command in the metrics.
 const commandKind = "health-command"
 
 var errSlowCommand = errors.New("the health command takes longer than " + buildTimeout.String())
 
-// CommandError means that the operator's command has run and failed, which proves that the worker is broken.
-// A command that hangs, or for which the worker has no room, proves nothing about a failed build.
+// CommandError means that the operator's health command has run and failed, which proves that the
+// worker is broken. It is not used for a command that hangs or that the worker has no room to run,
+// since those prove nothing about a failed build.
 type CommandError struct{ Reason string }
 
 func (e *CommandError) Error() string { return "the health command fails: " + e.Reason }
 
-// commandRun is a run of the command that failed builds have asked for.
+// commandRun is one run of the health command, requested by builds that have failed.
 type commandRun struct {
 	done chan struct{}
-	err  error // once done
+	err  error // set before done is closed
 }
 
-// finish passes the result on. r may be nil.
+// finish passes the command's result to the builds that wait for it. r may be nil.
 func (r *commandRun) finish(err error) {
 	if r != nil {
 		r.err = err
@@ -35,8 +36,9 @@ func (r *commandRun) finish(err error) {
 // HasCommand reports whether there is a command for CheckAfterFailure to run.
 func (h *Checker) HasCommand() bool { return h.cfg.Command != nil }
 
-// CheckAfterFailure has the command run, and returns its *CommandError if it fails. It returns nil if the
-// command passes, or has no result within the time limit or before ctx ends; the command runs all the same.
+// CheckAfterFailure requests a run of the health command, and returns its *CommandError if it
+// fails. It returns nil if the command passes, or has no result within the time limit or before ctx
+// ends; the command still runs then.
 //
 // Callers share a run, but never one that has already begun: the worker may have broken since.
 func (h *Checker) CheckAfterFailure(ctx context.Context) error {
@@ -57,7 +59,7 @@ func (h *Checker) requestRun() *commandRun {
 	defer h.mu.Unlock()
 	if h.requested == nil {
 		h.requested = &commandRun{done: make(chan struct{})}
-		h.wake <- struct{}{} // takeRequest has left it empty
+		h.wake <- struct{}{} // never blocks: takeRequest has emptied the channel
 	}
 	return h.requested
 }
@@ -81,7 +83,9 @@ func (h *Checker) checkCommand(ctx context.Context) error {
 		return nil
 	}
 	said := make(chan struct{})
-	late := time.AfterFunc(buildTimeout, func() { // a process that waits for a dead disk cannot even be killed
+	late := time.AfterFunc(buildTimeout, func() {
+		// Report the timeout from a timer. A process that waits for a dead disk cannot be killed,
+		// so checkKind may never return.
 		defer close(said)
 		h.setReason(errSlowCommand.Error())
 	})

@@ -12,7 +12,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// fakeCommand takes a second, and has the result that the machine had when it began.
+// fakeCommand is a health command that takes a second. Its result reflects the machine's state when
+// it began.
 type fakeCommand struct {
 	runs             atomic.Int32
 	isBroken, isHung atomic.Bool
@@ -22,7 +23,7 @@ func (c *fakeCommand) run(ctx context.Context) error {
 	c.runs.Add(1)
 	if c.isHung.Load() {
 		<-ctx.Done()
-		time.Sleep(time.Second) // it is slow to die
+		time.Sleep(time.Second) // the command is slow to die
 		return &CommandError{Reason: "killed"}
 	}
 	isBroken := c.isBroken.Load()
@@ -58,7 +59,7 @@ func TestCommandRunsAfterFailuresUntilItPasses(t *testing.T) {
 				}
 			})
 			time.Sleep(time.Second / 2)
-			command.isBroken.Store(true) // which the run under way does not see
+			command.isBroken.Store(true) // the run that is under way does not see this
 			for range 5 {
 				failures.Go(func() {
 					const want = "the health command fails: no compiler"

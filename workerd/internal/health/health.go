@@ -35,7 +35,7 @@ type Kind struct {
 
 // Config holds a Checker's settings.
 type Config struct {
-	Interval time.Duration // between two checks; 0: none are regular, and no kind is checked
+	Interval time.Duration // between two checks; 0: no regular checks, and Kinds is ignored
 	Kinds    []Kind
 	// Command runs the operator's check; nil: there is none. A *CommandError means that it has run and failed.
 	Command    func(context.Context) error
@@ -105,13 +105,15 @@ func (h *Checker) Run(ctx context.Context) {
 		waiting := h.takeRequest()
 		commandErr := h.checkCommand(ctx)
 		if ctx.Err() != nil {
-			return // which is not a failure
+			return // a check that was cut short by the shutdown is not a failure
 		}
 		why := kindsWhy
 		if commandErr != nil {
 			why = cmp.Or(why, commandErr.Error())
 		}
-		h.setReason(why) // first, so that the worker gets no job into the slot of a failed one
+		// Do this before releasing the failed builds, so that the worker gets no new job in their
+		// slots.
+		h.setReason(why)
 		waiting.finish(commandErr)
 		switch {
 		case why != "" && (isRegular || wasHealthy):

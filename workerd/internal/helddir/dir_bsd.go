@@ -8,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MoveIn moves a directory from a private place to a name in d.
+// MoveIn renames the directory from, which no job can reach, to name in d.
 func (d Dir) MoveIn(from, name string) error {
 	return d.withDescriptor(func(fd int) error { return unix.Renameat(unix.AT_FDCWD, from, fd, name) })
 }
 
-// MoveOut moves what has a name in d to a private place.
+// MoveOut renames the entry name in d to the path to, which no job can reach.
 func (d Dir) MoveOut(name, to string) error {
 	return d.withDescriptor(func(fd int) error { return unix.Renameat(fd, name, unix.AT_FDCWD, to) })
 }

@@ -15,11 +15,11 @@ import (
 // Dir is an open directory, which stays the same whatever happens to its path.
 type Dir int
 
-// Path leads to the directory until it is closed.
+// Path returns a path that refers to this directory until it is closed.
 func (d Dir) Path() string { return "/proc/self/fd/" + strconv.Itoa(int(d)) }
 
 // Close closes the directory.
-func (d Dir) Close() { _ = unix.Close(int(d)) } // nothing was written to it
+func (d Dir) Close() { _ = unix.Close(int(d)) } // a directory handle has nothing to flush
 
 // Hold opens a directory below root without following links. It makes missing directories if
 // create is not nil.
@@ -58,8 +58,8 @@ func OpenRoot(root, dir string) (*os.Root, error) {
 	return os.OpenRoot(held.Path())
 }
 
-// MoveIn moves a directory from a private place to a name in d.
+// MoveIn renames the directory from, which no job can reach, to name in d.
 func (d Dir) MoveIn(from, name string) error { return os.Rename(from, d.Path()+"/"+name) }
 
-// MoveOut moves what has a name in d to a private place.
+// MoveOut renames the entry name in d to the path to, which no job can reach.
 func (d Dir) MoveOut(name, to string) error { return os.Rename(d.Path()+"/"+name, to) }

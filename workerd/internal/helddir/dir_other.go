@@ -15,11 +15,12 @@ import (
 // Dir is an open directory, which stays the same whatever happens to its path.
 type Dir struct{ *os.Root }
 
-// Path may lead elsewhere by now. It is not for changes that a job could not make itself.
+// Path returns the path at which the directory was opened, which may lead elsewhere by now. Use it
+// only for changes that the job could make itself.
 func (d Dir) Path() string { return d.Name() }
 
 // Close closes the directory.
-func (d Dir) Close() { _ = d.Root.Close() } // nothing was written to it
+func (d Dir) Close() { _ = d.Root.Close() } // a directory handle has nothing to flush
 
 // Hold opens a directory below root without following links. It makes missing directories if
 // create is not nil.
@@ -41,7 +42,7 @@ func Hold(root, dir string, create *Create) (Dir, error) {
 }
 
 func (d Dir) holdEntry(name string, create *Create) (Dir, error) {
-	if filepath.Base(name) != name { // on Windows, it has a backslash or a drive
+	if filepath.Base(name) != name { // On Windows, this means that the name has a backslash or a drive.
 		return Dir{}, fmt.Errorf("open %q: separate directories with /", name)
 	}
 	named, err := d.Lstat(name)
@@ -63,7 +64,8 @@ func (d Dir) holdEntry(name string, create *Create) (Dir, error) {
 	if err != nil {
 		return Dir{}, fmt.Errorf("open %q: %w", name, err)
 	}
-	if opened, err := below.Stat("."); err != nil || !os.SameFile(named, opened) { // it was replaced just now
+	if opened, err := below.Stat("."); err != nil || !os.SameFile(named, opened) {
+		// The directory was replaced between Lstat and OpenRoot.
 		return Dir{}, errors.Join(fmt.Errorf("%q is %w", name, ErrNotDirectory), below.Close())
 	}
 	return Dir{below}, nil

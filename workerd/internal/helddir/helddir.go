@@ -1,5 +1,6 @@
-// Package helddir opens, makes and moves directories in a place that a job can write, without following a link that it
-// may have left there. Reading the files below such a directory is the job of package tree.
+// Package helddir opens, makes and moves directories in a place that a job can write, without
+// following any link that the job may have left there. Package tree reads the files below such a
+// directory.
 package helddir
 
 import (
@@ -9,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// ErrNotDirectory says what a name is, if a directory was expected.
+// ErrNotDirectory means that a name which should be a directory is a symbolic link or a file.
 var ErrNotDirectory = errors.New("a symbolic link or a file, not a directory")
 
 // Create asks Hold to make missing directories.
@@ -17,7 +18,8 @@ type Create struct {
 	Owner *bundle.Owner // nil: the worker's user
 }
 
-// Make makes a directory as a job would. owner may be nil.
+// Make creates a directory with mode 0755 and gives it to owner, as if the job had made it. owner
+// may be nil.
 func Make(dir string, owner *bundle.Owner) error {
 	if err := os.Mkdir(dir, 0o755); err != nil || owner == nil {
 		return err

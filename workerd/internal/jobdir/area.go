@@ -19,17 +19,17 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Settings are what the directories of all kinds of job depend on.
+// Settings configure the directories of attempts, for any kind of job.
 type Settings struct {
 	WorkDir string          // belongs to one kind of job; other users may enter but not list it
 	Source  *git.Source     // nil: jobs with a repository fail
 	JobUser *supervise.User // makes checkouts, and runs jobs on the host; nil: the worker's own user
 	PassEnv []string        // names of the worker's variables that jobs get
 	Secrets *secretdir.Area // nil: jobs that need their secrets as files fail
-	// Hide lists directories that look empty to jobs, such as the state directory. Some modes
-	// of the runner cannot do this, so their permissions must protect them too.
+	// Hide lists directories that look empty to jobs, such as the state directory. Some modes of
+	// the runner cannot hide directories, so their permissions must protect them too.
 	Hide  []string
-	Trash *trash.Bin   // nil: results wait for the deletion of files
+	Trash *trash.Bin   // deletes files in the background; nil: a job's result waits for the deletion
 	Log   hclog.Logger // nil: nothing is logged
 }
 
@@ -45,14 +45,16 @@ const (
 	BuildContext
 )
 
-// Area is a directory of attempts.
+// Area is a work directory that holds the directories of attempts.
 type Area struct {
 	Settings
 	Passed []string // the variables that PassEnv names, as NAME=VALUE
 	use    Use
 
-	mu         sync.Mutex
-	sharedDirs map[uint64]*sharedDir // by the jobs that follow edits there, or have
+	mu sync.Mutex
+	// directories that other commands may share, by the id of the job that follows or followed
+	// edits there
+	sharedDirs map[uint64]*sharedDir
 }
 
 // Open makes the work directory and removes the attempts that an earlier worker left in it. It
@@ -83,9 +85,10 @@ func Open(s Settings, use Use) (a *Area, err error) {
 // HasClone reports whether the worker still has a clone that an attempt has left: see executor.Cacher.
 func (a *Area) HasClone(name string) bool { return a.Source != nil && a.Source.HasClone(name) }
 
-// makeAttemptDir makes an attempt's directory. On the host it has the lowest free number, so that paths
-// repeat. Health checks take 0, which leaves the jobs' numbers alone. A workspace begins at a number of its
-// own, since its path must not change. For the same reason, the number of a kept directory is not free.
+// makeAttemptDir makes an attempt's directory, whose name ends in a number. On the host that is the
+// lowest free number, so that paths repeat between jobs. Health checks take 0, which leaves the
+// jobs' numbers alone. A workspace's number is derived from its id, since its path must not change.
+// For the same reason, the number of a kept directory is not reused.
 func (a *Area) makeAttemptDir(t executor.Task, isBorrower bool) (string, error) {
 	if dir := a.reclaimKeptPath(t); dir != "" {
 		return dir, nil
@@ -95,7 +98,7 @@ func (a *Area) makeAttemptDir(t executor.Task, isBorrower bool) (string, error) 
 	case a.use != Host:
 	case t.Lease == executor.HealthcheckLease:
 		n = 0
-	case isBorrower: // above those of all workspaces
+	case isBorrower: // These numbers are above those of all workspaces.
 		n += 1 << 34
 	case t.Spec.GetWorkspace() != nil:
 		n = 1<<32 + uint64(crc32.ChecksumIEEE([]byte(t.Spec.Workspace.Id)))

@@ -27,7 +27,8 @@ import (
 type Attempt struct {
 	Task executor.Task
 	Dir  string
-	// OwnDir is Dir, except for a borrower. Then no job can reach it.
+	// OwnDir is the same as Dir, unless the attempt borrows another attempt's directory (see
+	// IsBorrower). It is then a separate directory that no job can reach.
 	OwnDir string
 	// User makes the checkout, and on the host owns the files. A kind may choose another before Prepare.
 	User      *supervise.User
@@ -36,21 +37,21 @@ type Attempt struct {
 	area         *Area
 	tree         jobfiles.Tree // the working directory, after Prepare
 	seenAs       string        // see Contents
-	checkoutName string        // of a workspace
+	checkoutName string        // the name of the checkout, if it is a workspace
 	scratch      []string
 	caches       *jobfiles.Caches
-	isKept       bool // the directory is that of a failed job
+	isKept       bool // the attempt has reopened the kept directory of a failed job
 	hasStarted   bool
-	graceEnd     atomic.Pointer[time.Time] // nil: nobody has asked the program to stop
+	graceEnd     atomic.Pointer[time.Time] // when the grace period ends; nil: nobody has asked the program to stop
 
 	shared           *sharedDir
 	hasReportedStart bool
 	hasEnded         bool // see EndCommand
-	isLast           bool // to end, of the commands in the directory
+	isLast           bool // this command was the last in the shared directory to end
 
-	sources     filetimes.Sources // those whose times weir sets
-	indexes     []gitIndex        // until they are dated
-	newestInput int64             // of the inputs that keep their times
+	sources     filetimes.Sources // the files whose times weir sets
+	indexes     []gitIndex        // the checkout's git indexes, until dateSources has updated them
+	newestInput int64             // the latest time of the inputs that keep their own times
 }
 
 // Run gives an attempt its directory, and calls run, which must leave no process. Afterwards it keeps the
@@ -81,7 +82,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		outcome, err = executor.BlameJob(outcome, runErr)
 	}
 	hasMadeRoom := attempt.makeRoomAfterFailure(ctx, outcome, runErr)
-	if t.Disks.HasCausedFailure() && t.IsRepeatable() { // nothing is kept, since the next attempt needs the room
+	if t.Disks.HasCausedFailure() && t.IsRepeatable() { // Keep nothing, since the next attempt needs the room.
 		executor.CloseCaches(attempt.caches, outcome, out)
 		writeLine(out, madeRoomLine)
 		return outcome, err
@@ -100,7 +101,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 			foreign.HasFailed = hasFailed
 		}
 		t.Files.WarnOfLackedObject(attempt.tree, out)
-		t.CollectArtifacts(attempt.tree) // first, since they may be in a cache
+		// Collect artifacts before closing the caches, since they may be inside a cache.
+		t.CollectArtifacts(attempt.tree)
 	}
 	isOutOfSpace := hasFailed && (errors.Is(err, syscall.ENOSPC) || diskspace.Full(attempt.Dir) != "")
 	wantsKeeping := attempt.wantsKeeping(outcome)
@@ -119,7 +121,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	return outcome, err
 }
 
-// newAttempt takes the directory that the attempt borrows, or nil. The caller must call removeFiles.
+// newAttempt returns a new attempt. shared is the directory that it borrows, or nil. The caller
+// must call removeFiles.
 func (a *Area) newAttempt(t executor.Task, shared *sharedDir) *Attempt {
 	attempt := &Attempt{Task: t, User: a.JobUser, area: a}
 	if shared != nil {
@@ -155,7 +158,7 @@ func (a *Attempt) Checkout() string {
 	return filepath.Join(a.Dir, cmp.Or(a.checkoutName, jobfiles.CheckoutName))
 }
 
-// WorkingDir is the real path of the directory that Prepare was given.
+// WorkingDir returns the real path of the working directory that was passed to Prepare.
 func (a *Attempt) WorkingDir() string { return filepath.Join(a.tree.Root, a.tree.Dir) }
 
 // Home is the home directory of git, and of a job on the host.
@@ -202,7 +205,7 @@ func (a *Attempt) owner() *bundle.Owner {
 type View struct {
 	Checkout string // the checkout's path
 
-	// The rest is for containers.
+	// The remaining fields are only for containers.
 	Root        string // the container's root directory on the host
 	ImageDigest string
 	Home        string
@@ -244,7 +247,8 @@ func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts [
 	return a.caches.Mounts, nil
 }
 
-// BeginGrace notes that the program is asked to stop, and is killed after a time, which it returns.
+// BeginGrace records that the program has been asked to stop, and will be killed after grace. It
+// returns grace.
 func (a *Attempt) BeginGrace(grace time.Duration) time.Duration {
 	a.graceEnd.CompareAndSwap(nil, new(time.Now().Add(grace)))
 	return grace
@@ -278,7 +282,8 @@ func (a *Attempt) removeFiles() {
 	a.leaveDir()
 }
 
-// discardDir takes "" for a directory that could not be made.
+// discardDir deletes a directory. It does nothing for "", which stands for a directory that could
+// not be made.
 func (a *Attempt) discardDir(dir string) {
 	if dir == "" {
 		return

@@ -10,7 +10,8 @@ import (
 
 const madeRoomLine = "The disk was full, so this worker has removed old results and caches."
 
-// makeRoomAfterFailure makes room if the build has failed while a disk was full, and reports whether it has.
+// makeRoomAfterFailure prunes caches if the build has failed while a disk was full. It reports
+// whether that freed space.
 func (a *Attempt) makeRoomAfterFailure(ctx context.Context, outcome *pb.Outcome, err error) bool {
 	hasFailed := err != nil || outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
 	if !hasFailed || ctx.Err() != nil {
@@ -26,5 +27,5 @@ func (a *Attempt) makeRoomAfterFailure(ctx context.Context, outcome *pb.Outcome,
 }
 
 func writeLine(out io.Writer, line string) {
-	_, _ = fmt.Fprintln(out, "\n"+line) // the last line reports a broken log
+	_, _ = fmt.Fprintln(out, "\n"+line) // a broken log is reported when its last line is written
 }

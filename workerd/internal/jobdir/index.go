@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	maxNesting    = 32 // of submodules
+	maxNesting    = 32 // deepest nesting of submodules
 	maxIndexBytes = 4 << 30
-	maxRefBytes   = 1 << 30 // of packed-refs
+	maxRefBytes   = 1 << 30 // largest file of refs that is read, such as packed-refs
 )
 
 // gitIndex is the index of a checkout, or of one of its submodules.
 type gitIndex struct {
 	*gitindex.Index
-	dir, gitDir string // in the checkout
+	dir, gitDir string // the work tree and its git directory, relative to the checkout
 }
 
 // readIndexes returns the index of the work tree at dir, and those of its submodules.
@@ -36,7 +36,7 @@ func readIndexes(root *os.Root, dir string, depth int) ([]gitIndex, error) {
 		x.gitDir = path.Join(dir, strings.TrimSuffix(strings.TrimPrefix(string(link), "gitdir: "), "\n"))
 	}
 	content, err := tree.ReadFile(root, path.Join(x.gitDir, "index"), maxIndexBytes)
-	if errors.Is(err, fs.ErrNotExist) || depth > maxNesting { // a submodule that is not checked out
+	if errors.Is(err, fs.ErrNotExist) || depth > maxNesting { // A submodule that is not checked out has no index.
 		return nil, nil
 	}
 	if err == nil {
@@ -58,8 +58,9 @@ func readIndexes(root *os.Root, dir string, depth int) ([]gitIndex, error) {
 	return all, nil
 }
 
-// addSources adds the tracked files to a job's sources. Their digests are git's, so no file is read. The
-// attributes and the size count too, since filters such as Git LFS decide what a checkout makes of a blob.
+// addSources adds the tracked files to a job's sources. It uses git's object ids as digests, so no
+// file is read. The .gitattributes files and each file's size go into the salt, since filters such
+// as Git LFS can check out different content for the same blob.
 func (x gitIndex) addSources(sources *filetimes.Sources) {
 	attributes := sha256.New()
 	for i := range x.Entries {
@@ -84,10 +85,11 @@ func (x gitIndex) addSources(sources *filetimes.Sources) {
 	}
 }
 
-// addRefs adds the files that say what is checked out, on which a build's version stamp may depend.
+// addRefs adds HEAD and the refs to the sources, since a build's version stamp may depend on them.
 func (x gitIndex) addRefs(root *os.Root, sources *filetimes.Sources) {
 	for _, top := range []string{"HEAD", "packed-refs", "refs"} {
-		_ = fs.WalkDir(root.FS(), path.Join(x.gitDir, top), func(name string, _ fs.DirEntry, _ error) error { // any may be missing
+		_ = fs.WalkDir(root.FS(), path.Join(x.gitDir, top), func(name string, _ fs.DirEntry, _ error) error {
+			// Ignore errors: any of these files may be missing.
 			if content, err := tree.ReadFile(root, name, maxRefBytes); err == nil {
 				sum := sha256.Sum256(content)
 				sources.Add(filetimes.Source{Name: name, Digest: sum[:], Origin: filetimes.Checkout})
@@ -112,6 +114,7 @@ func (x gitIndex) refreshEntries(root *os.Root, sources *filetimes.Sources) erro
 			e.SetStat(stat)
 		}
 	}
-	_ = root.Chtimes(path.Join(x.gitDir, "logs", "HEAD"), time.Time{}, time.Now()) // some stamps depend on the log, if there is one
+	// Touch the reflog, if there is one: some version stamps depend on it.
+	_ = root.Chtimes(path.Join(x.gitDir, "logs", "HEAD"), time.Time{}, time.Now())
 	return root.WriteFile(path.Join(x.gitDir, "index"), x.Encode(), 0o644)
 }

@@ -30,7 +30,7 @@ func TestDatingLeavesCheckoutClean(t *testing.T) {
 			}
 			return string(out)
 		}
-		// The index is made to have another owner, as after a checkout by the job user.
+		// Make the index record another owner for the files, as after a checkout by the job user.
 		shell(`git init -q "$LIB"; echo 1 >"$LIB/f"; git -C "$LIB" add f; git -C "$LIB" commit -qm one
 			git init -q; mkdir d; echo 1 >d/file; echo 1 >"$(printf 'caf\351')"; echo 1 >changed; ln -s d link; git submodule -q add "$LIB" d/lib
 			git add .; git commit -qm one; chown -h 65534:65534 d/file caf* changed link d/lib/f
@@ -39,7 +39,8 @@ func TestDatingLeavesCheckoutClean(t *testing.T) {
 		must(t, tree.Reown(checkout, 0, 0, nil))
 		must(t, a.listTrackedFiles())
 		must(t, a.dateSources(t.Context(), io.Discard))
-		shell(`[ "$(stat -c %Y d/file)" -lt "$(stat -c %Y .git/index)" ]`) // or git would compare its content
+		// The file must be older than the index, or git would compare its content.
+		shell(`[ "$(stat -c %Y d/file)" -lt "$(stat -c %Y .git/index)" ]`)
 		if dirty := shell(`git diff-index --name-only HEAD --; git -C d/lib diff-index --name-only HEAD --`); dirty != "changed\n" {
 			t.Errorf("%s: git reports these files as modified:\n%s", format, dirty)
 		}

@@ -15,8 +15,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
-// reclaimKeptPath makes an attempt's directory at the path of the kept one that it opens, and returns it.
-// It returns "" if there is none, if that was a path which all jobs have, or if it is in use.
+// reclaimKeptPath handles an attempt that reopens the kept directory of a failed job. It makes the
+// attempt's directory at the path which that job had, and returns the path. It returns "" if there
+// is no such job, if that job saw a path that is the same for all jobs, or if the path is in use.
 func (a *Area) reclaimKeptPath(t executor.Task) string {
 	dir := filepath.Dir(t.Files.FindKeptPath())
 	if filepath.Dir(dir) != a.WorkDir || !hasAttemptName(dir) || os.Mkdir(dir, 0o700) != nil {
@@ -49,8 +50,8 @@ func (a *Attempt) openKept(ctx context.Context, c Contents, out io.Writer) (isOp
 	return true, err
 }
 
-// copyKept gives the attempt a copy of another client's directory, unless that was checked out with credentials
-// which the worker does not lend to this one.
+// copyKept gives the attempt a copy of the kept directory of another client's job. It does not do
+// so if that checkout needed credentials that the worker does not lend to this attempt's client.
 func (a *Attempt) copyKept(ctx context.Context, out io.Writer) (isCopied bool, err error) {
 	err = a.checkMayFetch(ctx, out)
 	if refused, ok := errors.AsType[*jobfault.Failure](err); ok {
@@ -65,7 +66,9 @@ func (a *Attempt) copyKept(ctx context.Context, out io.Writer) (isCopied bool, e
 	return a.Task.Files.CopyKept(ctx, a.keptPlace(), a.Task.Console.ShowNotice, out)
 }
 
-// checkMayFetch fetches all that a checkout of the job's repository has, if it has one, without the job's own credentials.
+// checkMayFetch checks that the job's client may read everything in a checkout of the job's
+// repository, by fetching it without the job's own credentials. It does nothing for a job without a
+// repository.
 func (a *Attempt) checkMayFetch(ctx context.Context, out io.Writer) error {
 	if a.Task.Spec.GetGit() == nil {
 		return nil
@@ -83,7 +86,8 @@ func (a *Attempt) checkMayFetch(ctx context.Context, out io.Writer) error {
 	return a.area.Source.Prepare(ctx, r, filepath.Join(dir, jobfiles.CheckoutName), out)
 }
 
-// wantsKeeping reports whether the attempt's directory is to be kept after this outcome, which may be nil.
+// wantsKeeping reports whether the attempt's directory is to be kept after the outcome o. o may be
+// nil.
 func (a *Attempt) wantsKeeping(o *pb.Outcome) bool {
 	hasFailed := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED || o.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT
 	return hasFailed && a.hasStarted && a.Task.Spec.GetKeepFailedMs() > 0 && a.Task.Files != nil

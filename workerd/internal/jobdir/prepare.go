@@ -13,23 +13,25 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// RunScript runs a program at the top of the checkout as a kind would run the job's command, but without the job's
-// secrets and second processes. streams may be nil.
+// RunScript runs a program at the top of the checkout in the same way as the executor runs the
+// job's command, but without the job's secrets and guests. streams may be nil.
 type RunScript func(argv []string, streams *supervise.Streams) (*pb.Outcome, error)
 
-// RunPrepareScript runs the job's JobSpec.prepare, if that is due. Call it after Start, and before the console hears
-// of the command's start: until then the client reads no input, and leaves its terminal alone. Unless both results
-// are nil, they are the attempt's, and the command must not run.
+// RunPrepareScript runs the job's prepare script (JobSpec.prepare), if it is due. Call it after
+// Start and before ReportStart: until then the client reads no input, and leaves its terminal
+// alone. If either result is not nil, the two are the attempt's result, and the command must not
+// run.
 func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunScript) (*pb.Outcome, error) {
 	t := a.Task
-	if err := jobkind.CheckPrepare(t.Spec); err != nil { // a custom kind must never run a job's own program
+	if err := jobkind.CheckPrepare(t.Spec); err != nil {
+		// A custom kind of job must never run a program that the job supplies.
 		return executor.Failed("%s", err), nil
 	}
 	if t.Spec.GetPrepare() == "" || a.isKept || a.IsBorrower() || !t.Files.BeginPrepare() {
 		return nil, nil
 	}
 	line := describePrepare(t.Spec.Prepare)
-	_, _ = fmt.Fprintln(out, "Running "+line) // the last line reports a broken log
+	_, _ = fmt.Fprintln(out, "Running "+line) // a broken log is reported when its last line is written
 	t.Console.ShowNotice("running " + line)
 	outcome, err := executor.BlameJob(run(listShellArguments(t.Spec.Prepare), chooseErrorStreams(t.Console)))
 	switch {
@@ -39,7 +41,7 @@ func (a *Attempt) RunPrepareScript(ctx context.Context, out io.Writer, run RunSc
 	case err != nil:
 		return nil, fmt.Errorf("run prepare: %w", err)
 	case outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
-		// It has no exit code, which would pass for the command's.
+		// Leave out the script's exit code, which would be mistaken for the command's.
 		failed := executor.Failed("%s%s; --prepare= skips it", jobkind.PrepareFailure, outcome.Message)
 		failed.MemoryKill = outcome.MemoryKill
 		return failed, nil
@@ -66,7 +68,7 @@ func listShellArguments(script string) []string {
 	if runtime.GOOS != "windows" {
 		return []string{"/bin/sh", "-e", "-c", "--", script}
 	}
-	var lines []string // cmd.exe takes only one
+	var lines []string // cmd.exe takes only one line, so join them
 	for line := range strings.Lines(script) {
 		if strings.TrimSpace(line) != "" {
 			lines = append(lines, strings.TrimSpace(line))
@@ -75,13 +77,14 @@ func listShellArguments(script string) []string {
 	return []string{"cmd", "/d", "/c", strings.Join(lines, " && ")}
 }
 
-// chooseErrorStreams returns pipes without input, whose output goes where a console's errors go. The console may be nil.
+// chooseErrorStreams returns streams without input or terminal, which send all output to the
+// console's error stream. It returns nil if c is nil.
 func chooseErrorStreams(c *executor.Console) *supervise.Streams {
 	streams := c.Streams()
 	if streams == nil {
 		return nil
 	}
-	if streams.Stderr != nil { // otherwise the user's errors and output are one file
+	if streams.Stderr != nil { // Without Stderr, the user's errors already go to Stdout.
 		streams.Stdout = streams.Stderr
 	}
 	streams.Stdin, streams.Stderr, streams.Terminal = nil, nil, nil

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// reownCheckout gives a container's user, or the worker's if that is nil, the files that the worker or an
-// earlier job's user has in a checkout.
+// reownCheckout gives a checkout to a container's user or, if user is nil, to the worker's user. It
+// changes only the files that belong to the worker or to the checkout's previous owner.
 func reownCheckout(dir string, user *bundle.Owner) error {
 	top, err := os.Lstat(dir)
 	if err != nil {

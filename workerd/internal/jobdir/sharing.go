@@ -16,13 +16,15 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
-// A command can run in the workspace of a job that follows edits. It then borrows that job's directory, user, mounts
-// and network, and whichever command ends last cleans up. A borrower has its own directory too, for what the worker
-// makes for it: the first job's user could replace anything in the shared one with a link.
+// A command can run in the workspace of a job that follows edits. Such a command is a borrower: it
+// uses that job's directory, user, mounts and network. Whichever command ends last cleans up. A
+// borrower also has its own directory for the files that the worker makes for it, because the first
+// job's user could replace anything in the shared directory with a link.
 
-// sharedDir is what the commands in one directory have in common. Most directories have only one.
+// sharedDir is the state that the commands in one directory share. Most directories have only one
+// command.
 type sharedDir struct {
-	first *Attempt // it has made the directory
+	first *Attempt // the attempt that made the directory
 
 	// The first attempt sets these before ReportStart.
 	mounts       []jobfiles.Mount
@@ -31,13 +33,15 @@ type sharedDir struct {
 	releaseUser  func()
 
 	running int            // the commands that have not ended; under the area's lock
-	leaving sync.WaitGroup // those that have ended before the last, and still read the directory
-	ended   chan struct{}  // closed when the last has ended
+	leaving sync.WaitGroup // commands that ended before the last one, and still read the directory
+	ended   chan struct{}  // closed when the last command has ended
 	closed  chan struct{}  // closed when the workspace is free for another job
 }
 
-// findSharedDir admits a job to the directory that it asks to share. Otherwise it tells the user why not. The job may
-// then need a slot, which it was granted without.
+// findSharedDir returns the directory that a job asks to share, and counts the job as running
+// there. If the job cannot share it, findSharedDir tells the user why and returns nil. needsSlot
+// then reports that the job must go back to the cluster, because it was granted without a slot of
+// its own.
 func (a *Area) findSharedDir(ctx context.Context, t executor.Task, out io.Writer) (_ *sharedDir, needsSlot bool) {
 	job := t.Spec.GetWorkspace().GetShares()
 	if job == 0 {
@@ -62,7 +66,7 @@ func (a *Area) findSharedDir(ctx context.Context, t executor.Task, out io.Writer
 	if !a.admitCommand(shared) {
 		tellUser(jobkind.DescribeNotSharing(job, "that job has ended"))
 		select {
-		case <-shared.closed: // its workspace is free now
+		case <-shared.closed: // That job's workspace is free now.
 		case <-ctx.Done():
 		}
 		return nil, false
@@ -74,7 +78,8 @@ func (a *Area) findSharedDir(ctx context.Context, t executor.Task, out io.Writer
 	return shared, false
 }
 
-// checkJoining is jobfiles.Attempt.CheckJoining, after a comparison of the two jobs.
+// checkJoining returns why the job t may not share the directory, or "". It compares t with the
+// directory's first job, and then calls jobfiles.Attempt.CheckJoining.
 func (s *sharedDir) checkJoining(t executor.Task) (whyNot string, warnings []string) {
 	first := s.first.Task
 	switch why := jobkind.WhyNotShared(first.Spec, t.Spec); {
@@ -88,7 +93,8 @@ func (s *sharedDir) checkJoining(t executor.Task) (whyNot string, warnings []str
 	return first.Files.CheckJoining(t.Spec)
 }
 
-// admitCommand counts a command, unless the directory's last one has ended.
+// admitCommand counts one more running command in the shared directory. It returns false if the
+// directory's last command has already ended.
 func (a *Area) admitCommand(shared *sharedDir) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -105,14 +111,15 @@ func (a *Attempt) borrowDir(shared *sharedDir) {
 	a.shared = shared
 	a.Dir, a.User, a.checkoutName = first.Dir, first.User, first.checkoutName
 	a.tree = jobfiles.Tree{Root: first.tree.Root, Dir: first.checkoutName}
-	a.hasStarted = true // there is no first step to undo
+	a.hasStarted = true // a borrower skips Start's preparation, so it counts as started
 	a.Task.Files.JoinWorkspace(first.Task.Files, a.Task.Console.ShowNotice)
 }
 
-// enterWorkingDir is Prepare for a borrower.
+// enterWorkingDir is Prepare for an attempt that borrows its directory: it only creates and checks
+// the working directory.
 func (a *Attempt) enterWorkingDir(c Contents) error {
 	dir, err := helddir.Hold(a.Dir, path.Join(a.checkoutName, filepath.ToSlash(c.Dir)), &helddir.Create{Owner: a.Task.Files.WorkspaceOwner()})
-	if err == nil { // the next step reports what else it is
+	if err == nil { // Ignore an error here: checkWorkingDir reports what is wrong with the path.
 		dir.Close()
 	}
 	if err := checkWorkingDir(a.Checkout(), c); err != nil {
@@ -128,21 +135,24 @@ func (a *Attempt) enterWorkingDir(c Contents) error {
 // IsBorrower reports whether the attempt runs in the directory of another.
 func (a *Attempt) IsBorrower() bool { return a.shared.first != a }
 
-// LendSurroundings keeps what a kind of job gives to borrowers, such as its network.
+// LendSurroundings stores a value that attempts which borrow this directory need from their
+// executor, such as the job's network.
 func (a *Attempt) LendSurroundings(surroundings any) { a.shared.surroundings = surroundings }
 
 // BorrowSurroundings returns what the directory's first attempt has given to LendSurroundings.
 func (a *Attempt) BorrowSurroundings() any { return a.shared.surroundings }
 
-// DeferCleanup has a function called when the last command in the directory has ended.
+// DeferCleanup registers a function to call when the last command in the directory has ended.
 func (a *Attempt) DeferCleanup(cleanup func()) {
 	a.shared.cleanups = append(a.shared.cleanups, cleanup)
 }
 
-// DeferRelease has a function called when the directory is gone, and with it all files of the attempt's user.
+// DeferRelease registers the function that releases the attempt's user. It is called once the
+// directory, and with it all of that user's files, is gone.
 func (a *Attempt) DeferRelease(releaseUser func()) { a.shared.releaseUser = releaseUser }
 
-// ReportStart is the last step before the command runs. From now on, others may join it.
+// ReportStart tells the console that the command starts, and is the last step before it runs. If
+// the job follows edits, other commands may share its directory from now on.
 func (a *Attempt) ReportStart(checkout string) {
 	if jobkind.TakesEdits(a.Task.Spec) {
 		a.area.mu.Lock()
@@ -153,8 +163,9 @@ func (a *Attempt) ReportStart(checkout string) {
 	a.Task.Console.ReportStart(checkout)
 }
 
-// EndCommand is called once the attempt's processes are gone. After the directory's last command, it waits for
-// the others to leave, and runs the cleanups. Further calls do nothing.
+// EndCommand is called once the attempt's processes are gone. If this was the last command in the
+// directory, it waits for the other attempts to leave, and runs the cleanups. Further calls do
+// nothing.
 func (a *Attempt) EndCommand() {
 	if a.hasEnded {
 		return

@@ -24,7 +24,7 @@ import (
 // Contents say what a kind of job needs in its checkout.
 type Contents struct {
 	Dir      string // the working directory, into which inputs are unpacked
-	DirTitle string // what messages call it; "": the working directory
+	DirTitle string // the name for Dir in messages; "": "the working directory"
 	// WithoutGit leaves out .git, which differs between checkouts of one commit.
 	WithoutGit bool
 	SeenAs     string // the checkout's path for the program, if that can differ between attempts
@@ -62,7 +62,7 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 	if err != nil || a.area.use != BuildContext {
 		return err
 	}
-	return a.finishSource(ctx, nil, out) // no Start follows
+	return a.finishSource(ctx, nil, out) // Start is not called for a build context, so finish here
 }
 
 // openWorkspace makes the checkout and the home of a job whose worker keeps them.
@@ -85,7 +85,7 @@ func (a *Attempt) finishSource(ctx context.Context, owner *bundle.Owner, out io.
 	if err := a.dateSources(ctx, out); err != nil {
 		return err
 	}
-	if a.Task.Files.HasWorkspace() { // which has a record of its own
+	if a.Task.Files.HasWorkspace() { // A workspace keeps its own record of its sources.
 		a.sources = filetimes.Sources{}
 	}
 	return a.Task.Files.FinishSource(ctx, a.tree, owner)
@@ -93,7 +93,8 @@ func (a *Attempt) finishSource(ctx context.Context, owner *bundle.Owner, out io.
 
 // unpackUpload makes the source of a job without a repository: its uploaded directory, or an empty one.
 func (a *Attempt) unpackUpload(ctx context.Context, out io.Writer) error {
-	if err := errors.Join(os.Mkdir(a.Checkout(), 0o700), os.Chmod(a.Checkout(), 0o755)); err != nil { // whatever the umask
+	if err := errors.Join(os.Mkdir(a.Checkout(), 0o700), os.Chmod(a.Checkout(), 0o755)); err != nil {
+		// Chmod overrides the umask.
 		return fmt.Errorf("make work directory: %w", err)
 	}
 	if err := a.Task.Files.UnpackSource(ctx, a.Checkout(), &a.sources, out); err != nil {
@@ -121,7 +122,7 @@ func (a *Attempt) checkOutRepository(ctx context.Context, seesGit bool, out io.W
 	if err := source.Prepare(ctx, r, a.Checkout(), out); err != nil {
 		return err
 	}
-	if use != BuildContext { // whose engines leave better caches
+	if use != BuildContext { // Not for a build context: its engine reports a more useful cache than the clone.
 		a.Task.LeaveCache(source.Clone(r))
 	}
 	if err := handOver(a.Dir, a.User); err != nil {
@@ -158,7 +159,8 @@ func (a *Attempt) Fingerprint(ctx context.Context, selections []git.Selection, o
 	return a.area.Source.Fingerprint(ctx, a.gitRequest(false), selections, out)
 }
 
-// checkWorkingDir refuses a working directory that is none, or that ".." or a link puts outside the checkout.
+// checkWorkingDir refuses a working directory that is not a directory, or that ".." or a link puts
+// outside the checkout.
 func checkWorkingDir(checkout string, c Contents) error {
 	root, err := os.OpenRoot(checkout)
 	if err != nil {
@@ -181,7 +183,8 @@ func checkWorkingDir(checkout string, c Contents) error {
 	return jobfault.Failed("%s %q %s", cmp.Or(c.DirTitle, "the working directory"), c.Dir, why)
 }
 
-// handOver gives a directory and its files to a user, unless that is nil. The worker follows no link in it afterwards.
+// handOver gives a directory and its files to a user, unless user is nil. After that the user can
+// change them, so the worker must not follow links in the directory.
 func handOver(dir string, user *supervise.User) error {
 	if user == nil {
 		return nil
@@ -192,7 +195,7 @@ func handOver(dir string, user *supervise.User) error {
 	return nil
 }
 
-// removeGitDirs removes .git, and its files in submodules.
+// removeGitDirs removes every entry named .git from the checkout, including those of submodules.
 func removeGitDirs(checkout string) error {
 	err := filepath.WalkDir(checkout, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() != ".git" {

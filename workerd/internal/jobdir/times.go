@@ -36,7 +36,8 @@ func (a *Attempt) listTrackedFiles() error {
 	return nil
 }
 
-// dateSources gives the sources their times, once the caches are in place. The checkout stays clean for git.
+// dateSources sets the modification times of the sources. Call it once the caches are in place. It
+// also updates git's index, so that git still sees a clean checkout.
 func (a *Attempt) dateSources(ctx context.Context, out io.Writer) error {
 	if a.sources.IsEmpty() {
 		return nil
@@ -48,8 +49,8 @@ func (a *Attempt) dateSources(ctx context.Context, out io.Writer) error {
 	defer root.Close()
 	options := filetimes.Options{ClockDir: a.tree.Root}
 	if a.area.use == Container && slices.ContainsFunc(a.indexes, func(x gitIndex) bool { return x.usesLFS(root) }) {
-		// Git reads a file again that is from the same second as its index. Without git-lfs in the job's
-		// image, it then looks modified.
+		// Git rereads a file whose time is in the same second as its index. If the job's image
+		// lacks git-lfs, an LFS file then looks modified.
 		options.Age = time.Second
 	}
 	caches := a.caches.ForDating()

@@ -15,7 +15,7 @@ import (
 // reservedPrefix begins the names that only the worker sets.
 const reservedPrefix = "WEIR_"
 
-// CheckVariableName refuses a name that a shell could not use, or that is the worker's.
+// CheckVariableName refuses a name that a shell could not use, or that is reserved for the worker.
 func CheckVariableName(name string) error {
 	const digits, letters = "0123456789", "_ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 	switch {
@@ -45,8 +45,8 @@ func CheckPassEnv(names []string) error {
 	return nil
 }
 
-// LookUpPassed returns the variables of this process that have these names. Missing ones are not an
-// error, so that several machines can share the list.
+// LookUpPassed returns the named environment variables of this process, as NAME=VALUE. Missing ones
+// are not an error, so that several machines can share the list.
 func LookUpPassed(names []string) (env []string) {
 	for _, name := range names {
 		if value, isSet := os.LookupEnv(name); isSet {

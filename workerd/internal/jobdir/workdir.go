@@ -36,7 +36,8 @@ var (
 
 	hasAttemptName = owndir.Named(`attempt-\d+`)
 	hasAreaName    = owndir.Named(`docker|obuilder|sandbox`)
-	// isWorkspaceAttempt knows the numbers of makeAttemptDir. The checkout of such an attempt may have any name.
+	// isWorkspaceAttempt matches the numbers that makeAttemptDir gives to workspaces. The checkout
+	// of such an attempt may have any name.
 	isWorkspaceAttempt = owndir.Named(`attempt-[4-8]\d{9}`)
 	attemptLayout      = owndir.Layout{Holds: owndir.Named(`checkout|home|tmp|scratch-[a-z]+`)}
 )
@@ -118,8 +119,9 @@ func isUsedArea(path string) bool {
 	return (isArea(path) && hasTraverseOnlyMode(path)) || (hasAreaName(path) && isDir(path) && slices.ContainsFunc(listPaths(path), isAttempt))
 }
 
-// wasUsed reports whether a worker has used dir, as its mode or one of its entries proves, and
-// whether RemoveAttempts would remove only attempts.
+// wasUsed reports whether dir is certainly a worker's directory. Its mode must show that, or proves
+// must return true for one of its entries. In addition, every entry that RemoveAttempts would
+// remove must really be an attempt.
 func wasUsed(dir string, proves func(path string) bool) bool {
 	paths := listPaths(dir)
 	if slices.ContainsFunc(paths, func(path string) bool { return hasAttemptName(path) && !isAttempt(path) }) {

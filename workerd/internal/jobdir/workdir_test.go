@@ -18,7 +18,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// openWorkDir does to a work directory what a worker for commands and Dockerfiles does.
+// openWorkDir opens a work directory as a worker that runs commands and Dockerfiles does.
 func openWorkDir(dir string) error {
 	if err := ClaimWorkDir(dir); err != nil {
 		return err
@@ -32,7 +32,7 @@ func openWorkDir(dir string) error {
 func TestWorkDirLosesOnlyAttempts(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode       os.FileMode
-		kept, gone string // files
+		kept, gone string // files that must remain, and files that must be removed
 		refused    bool
 	}{
 		"fresh disk":              {mode: 0o755, kept: "lost+found/1"},

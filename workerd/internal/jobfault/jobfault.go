@@ -24,7 +24,8 @@ func (f *Failure) Error() string { return f.Text }
 // Failed makes a failure.
 func Failed(format string, args ...any) *Failure { return &Failure{Text: fmt.Sprintf(format, args...)} }
 
-// DescribeMachineKill says that something was killed because the machine had no memory left.
+// DescribeMachineKill returns the message for a process that was killed because the machine had no
+// memory left. what is the subject of the message, such as "the program".
 func DescribeMachineKill(what string) string {
 	return what + " was killed because the worker ran out of memory, not at a limit of its own: use a larger worker, or give all large jobs --memory in a pool that reserves it"
 }

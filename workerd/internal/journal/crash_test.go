@@ -15,7 +15,7 @@ import (
 type checkpoint struct {
 	size    int
 	begun   []uint64
-	results []uint64 // stored and not settled
+	results []uint64 // leases whose results are stored but not yet settled
 }
 
 // writeHistory writes a journal and returns its bytes and checkpoints.
@@ -124,7 +124,8 @@ func TestDamagedAtEveryByte(t *testing.T) {
 		damaged := slices.Clone(b)
 		damaged[at] ^= 0x55
 		j := reopen(t, dir, damaged)
-		for _, lease := range final.begun[:len(final.begun)-1] { // the last one may be the torn tail
+		for _, lease := range final.begun[:len(final.begun)-1] {
+			// Skip the last lease: damage to its record looks like a torn write.
 			if _, fresh := j.Begin(numberedLease(lease)); fresh {
 				t.Fatalf("byte %d damaged: lease %d would start a second time", at, lease)
 			}

@@ -16,13 +16,13 @@ import (
 // that are over.
 const minCompactSize = 1 << 20
 
-// headroom is how much disk space is reserved beyond the file's end, so that results can
-// be stored when the disk is full: about 200 of the largest. When half of it is used,
-// more is reserved.
+// headroom is how much disk space is reserved beyond the file's end, so that results can be stored
+// when the disk is full. It is enough for about 200 results of the largest size. When half of it is
+// used, more is reserved.
 const headroom = 1 << 20
 
-// appendRecord applies a record and adds it to the next flush; mu is held. It fails only if the
-// outcome cannot be encoded, and then changes nothing.
+// appendRecord applies a record to the state and adds it to the next flush. The caller holds mu. It
+// fails only if the outcome cannot be encoded, and then changes nothing.
 func (j *Journal) appendRecord(r record) (*flushBatch, error) {
 	b, err := r.appendTo(j.pending)
 	if err != nil {
@@ -161,8 +161,10 @@ func (j *Journal) stageFile(image []byte) (f *os.File, reservedTo int64, err err
 }
 
 func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error {
-	if runtime.GOOS == "windows" && j.file != nil { // an open file cannot be replaced there
-		_ = j.file.Close() // if the rename fails, so does the next append, and a new file is written
+	if runtime.GOOS == "windows" && j.file != nil { // Windows cannot replace an open file.
+		// If the rename then fails, the next append fails too, and the flush after it writes a new
+		// file.
+		_ = j.file.Close()
 	}
 	err := os.Rename(j.stagingPath(), j.path())
 	if err == nil {
@@ -172,7 +174,7 @@ func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error 
 		return errors.Join(err, f.Close())
 	}
 	if j.file != nil {
-		// The new file has all its content, so a close error loses nothing.
+		// The new file has everything that the old one had, so an error of Close loses nothing.
 		_ = j.file.Close()
 	}
 	j.file, j.size, j.reservedTo = f, int64(len(image)), reservedTo
@@ -199,7 +201,7 @@ func (j *Journal) loadFile() error {
 		j.state.applyRecord(r)
 	}
 	if damage >= 0 || (!sound && len(b) > len(magic)) {
-		// Some lost records may be leases, so none of these numbers may start again.
+		// The lost records may have been leases, so treat every number up to the highest as seen.
 		j.state.floor = j.state.highest
 		j.log.Warn("journal was damaged: kept all intact records; leases up to highest_lease will not start again",
 			"file", j.path(), "offset", len(b)-len(rest)+max(damage, 0), "highest_lease", j.state.highest)

@@ -54,7 +54,9 @@ func TestResultsAreStoredOnFullDisk(t *testing.T) {
 		if err := os.Remove(filler); err != nil {
 			t.Fatal(err)
 		}
-		for j.size > minCompactSize/2 { // it is written anew at four times its size when it was opened
+		for j.size > minCompactSize/2 {
+			// The file is compacted when it reaches four times the size that it had when it was
+			// opened.
 			add(true)
 			if j.size > 8*minCompactSize {
 				t.Fatal("with room again the file is not written anew")

@@ -46,7 +46,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add([]byte(nil))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		if versionOf(file) > version {
-			return // the program says so
+			return // Open refuses a file of a newer version
 		}
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, fileName), file, 0o600); err != nil {

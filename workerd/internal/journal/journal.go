@@ -35,13 +35,13 @@ type Journal struct {
 	sync   func(*os.File) error
 
 	mu          sync.Mutex
-	flushed     sync.Cond // a flush has ended
+	flushed     sync.Cond // signalled when a flush has ended
 	state       *state
 	pending     []byte      // encoded records of the next flush
-	batch       *flushBatch // that flush
+	batch       *flushBatch // the next flush, which will write pending
 	flushing    bool
 	closed      bool
-	err         error // of the last flush; if set, the next one rewrites the file
+	err         error // error of the last flush; if set, the next flush rewrites the whole file
 	file        *os.File
 	size        int64
 	reservedTo  int64 // space is reserved up to this offset

@@ -92,7 +92,7 @@ func TestLeaseSurvivesRestarts(t *testing.T) {
 			t.Errorf("lease %d would start a second time", lease)
 		}
 	}
-	begin(t, j, 6) // a lower number that never arrived before
+	begin(t, j, 6) // a lower number is still accepted if it was never begun
 }
 
 func TestFinishKeepsFirstResult(t *testing.T) {
@@ -131,7 +131,7 @@ func TestConcurrentCallersShareFlushes(t *testing.T) {
 	var flushes atomic.Int64
 	j.sync = func(f *os.File) error {
 		flushes.Add(1)
-		<-time.After(time.Millisecond) // a disk that takes its time
+		<-time.After(time.Millisecond) // simulate a slow disk
 		return fsutil.SyncData(f)
 	}
 	const n = 500
@@ -196,7 +196,7 @@ func TestCompactionKeepsFileSmall(t *testing.T) {
 	for lease := range uint64(n) {
 		begin(t, j, lease+1)
 		if lease+1 == 17 {
-			continue // one build that runs all the while
+			continue // lease 17 stays open for the whole test
 		}
 		finish(t, j, lease+1, "some message of the usual length")
 		j.Settle(lease + 1)

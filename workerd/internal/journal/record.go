@@ -41,18 +41,18 @@ func versionOf(b []byte) int {
 type kind byte
 
 const (
-	kindFloor   kind = 1 // every lease up to here has been seen
+	kindFloor   kind = 1 // every lease up to this number counts as seen
 	kindSeen    kind = 2 // a lease was given to this worker
 	kindResult  kind = 3 // the attempt has ended; not acknowledged yet
-	kindSettled kind = 4 // the cluster needs nothing more
+	kindSettled kind = 4 // the cluster has acknowledged or fenced the lease
 )
 
 type record struct {
 	kind    kind
 	lease   uint64
-	job     uint64      // only of kindSeen
-	attempt uint32      // only of kindSeen
-	outcome *pb.Outcome // only of kindResult
+	job     uint64      // only for kindSeen
+	attempt uint32      // only for kindSeen
+	outcome *pb.Outcome // only for kindResult
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

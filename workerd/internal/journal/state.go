@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxSettled is how many settled leases are remembered individually. Every number up to
-// the floor counts as seen.
+// maxSettled is how many settled leases are remembered individually. Older ones are covered by
+// state.floor: every number up to the floor counts as seen.
 const maxSettled = 4096
 
 // state is the result of applying all records.
@@ -29,8 +29,8 @@ func newState() *state {
 	}
 }
 
-// applyRecord applies a record. Damage may have changed the order of records, so one that
-// belongs earlier in a lease's life is ignored.
+// applyRecord applies a record. Damage may have changed the order of records, so a record is
+// ignored if its lease has already reached a later state.
 func (s *state) applyRecord(r record) {
 	s.highest = max(s.highest, r.lease)
 	if (hasLease(s.settled, r.lease) && r.kind != kindFloor) || (hasLease(s.results, r.lease) && r.kind == kindSeen) {

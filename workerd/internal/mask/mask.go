@@ -31,8 +31,8 @@ type Writer struct {
 	to          io.Writer
 	values      [][]byte
 	byFirstByte [256][][]byte // values by their first byte
-	held        []byte        // may be the beginning of a value
-	covered     int           // bytes of held that belong to a value already begun
+	held        []byte        // text that is held back because it may be the beginning of a value
+	covered     int           // bytes at the start of held that belong to a value whose Mark is already written
 }
 
 // New returns a writer that masks the values in its text and passes the text on to to.
@@ -54,7 +54,7 @@ func (w *Writer) addWithLines(v []byte) {
 	// A file's final newline is seldom part of what is printed.
 	whole := bytes.TrimRight(v, "\r\n")
 	w.addValue(whole)
-	w.addValue(bytes.ReplaceAll(whole, []byte("\n"), []byte("\r\n"))) // as a terminal shows it
+	w.addValue(bytes.ReplaceAll(whole, []byte("\n"), []byte("\r\n"))) // the value as a terminal shows it, with CRLF
 	for line := range bytes.Lines(v) {
 		line = bytes.TrimSpace(line)
 		if len(line) >= MinLine {

@@ -112,8 +112,9 @@ func TestRandomTexts(t *testing.T) {
 	}
 }
 
-// naiveMask marks every byte that a value covers, also one that the end cuts off; values
-// that touch are two runs.
+// naiveMask is a simple reference implementation. It masks every byte that a value covers,
+// including a value that is cut off by the end of the text. Values that touch without overlapping
+// get two marks.
 func naiveMask(text string, values [][]byte) string {
 	out := ""
 	covered := 0

@@ -33,7 +33,7 @@ const (
 type Error struct {
 	Service string // such as "git server git.example.org"
 	Err     error
-	After   time.Duration // how long the attempt has waited for it; 0: it has not waited
+	After   time.Duration // how long the attempt has waited for the service; 0: it has not waited
 }
 
 func (e *Error) Error() string {
@@ -59,8 +59,8 @@ const maxFailedLookups = 4
 // Waiter waits for unavailable services. The zero value is ready for use.
 type Waiter struct {
 	Limit time.Duration // for each call of Do; 0: DefaultLimit
-	// Known is set if the service has answered before. A failed DNS lookup then counts as an outage,
-	// since a container loses its name while it restarts.
+	// Known is set if the service has answered before. A failed DNS lookup then counts as an
+	// outage, since a service in a container loses its DNS name while it restarts.
 	Known bool
 }
 
@@ -73,7 +73,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 	if limit == 0 {
 		limit = DefaultLimit
 	}
-	began := time.Time{} // of the outage
+	began := time.Time{} // when the outage began
 	unnamed := 0
 	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff}
 	for {

@@ -29,11 +29,11 @@ func CallWithin(ctx context.Context, service string, limit time.Duration, call f
 // RunWithin is CallWithin for a program without a supervisor. cmd comes from exec.Command.
 func RunWithin(ctx context.Context, limit time.Duration, cmd *exec.Cmd) error {
 	return CallWithin(ctx, filepath.Base(cmd.Path), limit, func(ctx context.Context) error {
-		cmd.WaitDelay = 5 * time.Second // for children that hold its output open
+		cmd.WaitDelay = 5 * time.Second // do not wait long for children that hold the program's output open
 		if err := cmd.Start(); err != nil {
 			return err
 		}
-		defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })() // it may just have ended
+		defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })() // the process may just have ended
 		return cmd.Wait()
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Name is a phase as users read it: at most 32 lowercase letters and spaces.
+// Name is the name of a phase, as users see it: at most 32 lowercase letters and spaces.
 type Name string
 
 // The phases.

@@ -18,8 +18,9 @@ const mode = "--weir-port-relay"
 // HostNetworkWarning is for the user of a job that shares the worker's loopback interface.
 const HostNetworkWarning = "warning: the job is on its worker's network, so another job or program there may answer on a forwarded port"
 
-// Arguments returns the command that runs a program of the worker as the relay to ports of the loopback interface.
-// A port's further address, if it has one, is tried last.
+// Arguments returns the command line that runs the worker's program as the relay to the given ports
+// of the loopback interface. If further has an address for a port, the relay tries that address
+// last.
 func Arguments(program string, ports []uint32, further map[uint32]netip.Addr) []string {
 	argv := []string{program, mode}
 	for _, port := range ports {
@@ -37,7 +38,8 @@ func Arguments(program string, ports []uint32, further map[uint32]netip.Addr) []
 // FindProgram returns the path of the worker's program for a job on its host.
 func FindProgram() (string, error) {
 	if runtime.GOOS == "linux" {
-		return "/proc/self/exe", nil // the supervisor's, which the job need not be able to find
+		// This is the supervisor's executable. The job need not have access to its real path.
+		return "/proc/self/exe", nil
 	}
 	return os.Executable()
 }
@@ -47,7 +49,7 @@ func Main() {
 	if len(os.Args) < 2 || os.Args[1] != mode {
 		return
 	}
-	runtime.GOMAXPROCS(1) // its threads count as processes of the job
+	runtime.GOMAXPROCS(1) // threads count towards the job's limit on processes
 	if err := relayToTargets(os.Args[2:]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

@@ -14,32 +14,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// All addresses of a private network are link-local. Jobs must not reach such addresses outside, so
-// these hide nothing that a job could use, whichever ranges the worker's own network has.
+// All addresses of a private network are link-local. Jobs are barred from link-local addresses
+// outside anyway, so these addresses cannot shadow any that a job could use, whichever ranges the
+// worker's own network has.
 var (
 	slirpRange    = netip.MustParsePrefix("169.254.76.0/23")
 	slirpAddress  = netip.MustParseAddr("169.254.76.2")
 	routerAddress = netip.MustParsePrefix("169.254.77.1/24")
 	jobAddress    = netip.MustParsePrefix("169.254.77.100/24")
-	// relayAddresses stand for the worker's name servers. Resolvers use at most three.
+	// relayAddresses are the addresses at which jobs reach the worker's name servers. Resolvers use
+	// at most three.
 	relayAddresses = []netip.Addr{routerAddress.Addr(), netip.MustParseAddr("169.254.77.2"), netip.MustParseAddr("169.254.77.3")}
 )
 
 // Names of interfaces.
 const (
 	jobLink    = "eth0" // in the job's namespace
-	routerLink = "job0" // its other end
+	routerLink = "job0" // the other end of jobLink, in the router's namespace
 	slirpLink  = "tap0"
 )
 
-// mtu is large, since slirp4netns takes time for each packet. It ends TCP connections itself, so
-// the MTU of the worker's own network does not matter.
+// mtu is large, since slirp4netns has a cost per packet. slirp4netns terminates TCP connections
+// itself, so the MTU of the worker's own network does not matter.
 const mtu = 65520
 
-// A new namespace inherits the IPv4 settings of the machine, so all that matter are set.
+// Sysctls of the two namespaces. A new namespace inherits the machine's IPv4 settings, so every
+// setting that matters is set here.
 var (
 	jobSettings = []string{
-		"ipv6/conf/default/disable_ipv6=1",                                          // ::1 stays
+		"ipv6/conf/default/disable_ipv6=1",                                          // the loopback interface keeps ::1
 		"-ipv4/ip_unprivileged_port_start=0", "-ipv4/ping_group_range=0 2147483647", // as in Docker
 	}
 	routerSettings = []string{
@@ -82,14 +85,16 @@ func linkNamespaces(job, router *os.File) error {
 		if err != nil {
 			return err
 		}
-		// The router's refusal takes TCP a second to notice, and cloud libraries ask such an address at every start.
+		// Refuse link-local addresses here too. TCP takes a second to notice the router's refusal,
+		// and cloud libraries query such an address at every start.
 		return errors.Join(netlink.RouteAdd(&netlink.Route{Dst: toIPNet(linkLocal), Type: unix.RTN_PROHIBIT}), addDefaultRoute(link, routerAddress.Addr()))
 	})
 }
 
-// addSlirpLink makes the interface that slirp4netns will use. It runs in the router's namespace. An interface
-// that slirp4netns made would end with that process, and the job's result would wait some 30 ms for the
-// kernel. This one goes with the namespace, in the background.
+// addSlirpLink makes the interface that slirp4netns will use. It runs in the router's namespace. If
+// slirp4netns made the interface, the kernel would remove it when that process ends, which delays
+// the job's result by some 30 ms. An interface that we make is removed with the namespace, in the
+// background.
 func addSlirpLink() error {
 	link := &netlink.Tuntap{LinkAttrs: netlink.NewLinkAttrs(), Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI}
 	link.Name = slirpLink
@@ -110,7 +115,8 @@ func removeSlirpLink() error {
 	return netlink.LinkDel(link)
 }
 
-// routeToSlirp opens the way out. It runs in the router's namespace.
+// routeToSlirp adds the router's default route to slirp4netns, which connects the network to the
+// outside. It runs in the router's namespace.
 func routeToSlirp() error {
 	link, err := raiseLink(slirpLink)
 	if err != nil {
@@ -140,7 +146,8 @@ func raiseLink(name string, addresses ...netip.Prefix) (netlink.Link, error) {
 	return link, nil
 }
 
-// addDefaultRoute adds a route that yields even to a refusal of 0.0.0.0/0.
+// addDefaultRoute adds a default route with a low priority, so that even a route that refuses
+// 0.0.0.0/0 takes precedence.
 func addDefaultRoute(link netlink.Link, gateway netip.Addr) error {
 	err := netlink.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: gateway.AsSlice(), Flags: unix.RTNH_F_ONLINK, Priority: 100})
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// HasListener reports whether one of the processes has a socket that listens on a TCP port of the network.
-// It also returns true if the worker may not look.
+// HasListener reports whether one of the processes has a socket that listens on a TCP port of the
+// network. It also returns true if the worker lacks permission to check.
 func (n *Network) HasListener(pids []int, port uint16) bool {
 	sockets, err := n.findListeners(port)
 	if err != nil || len(sockets) == 0 {
@@ -27,8 +27,8 @@ func (n *Network) IsPortTaken(port uint16) bool {
 	return len(sockets) > 0
 }
 
-// mayHoldSocket reports whether a process has one of the sockets, or the worker may not look. It asks every thread,
-// since /proc/PID/fd is empty once the first has exited.
+// mayHoldSocket reports whether a process has one of the sockets, or the worker lacks permission to
+// check. It checks every thread, since /proc/PID/fd is empty once the main thread has exited.
 func mayHoldSocket(pid int, sockets []string) bool {
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	for _, thread := range threads {

@@ -20,7 +20,7 @@ const (
 	dnsPort      = 53
 	maxQueries   = 128 // at a time, for each name server and protocol
 	queryTimeout = 30 * time.Second
-	maxDatagram  = 4096 // the most that resolvers ask for
+	maxDatagram  = 4096 // the largest DNS message that resolvers ask for
 	dnsHeader    = 12   // bytes
 )
 
@@ -40,7 +40,7 @@ func (n *Network) Hosts(local ...string) string {
 			fmt.Fprintln(&text, strings.Join(fields, " "))
 		}
 	}
-	for _, name := range local { // last, so that 127.0.0.1 is still called localhost
+	for _, name := range local { // Add these last, so that 127.0.0.1 still resolves back to localhost.
 		fmt.Fprintf(&text, "127.0.0.1 %s\n", name)
 	}
 	return text.String()
@@ -61,7 +61,8 @@ func translateResolver(text string) (servers []netip.Addr, translated string) {
 		}
 	}
 	if len(servers) == 0 {
-		servers = append(servers, netip.MustParseAddr("127.0.0.1")) // as resolvers assume
+		// the default of resolvers when no name server is listed
+		servers = append(servers, netip.MustParseAddr("127.0.0.1"))
 	}
 	for i := range servers {
 		translated += fmt.Sprintf("nameserver %s\n", relayAddresses[i])
@@ -77,8 +78,9 @@ func readOptional(file string) (string, error) {
 	return string(text), err
 }
 
-// relayNames passes the job's queries to the worker's name servers until life ends. These are often at
-// addresses that the job cannot reach. The relay of slirp4netns knows only the first, and only IPv4.
+// relayNames relays the job's DNS queries to the worker's name servers until life ends. Those
+// servers are often at addresses that the job cannot reach. The DNS relay of slirp4netns is not
+// enough: it uses only the first server, and only IPv4.
 func (n *Network) relayNames(life context.Context) error {
 	text, err := readOptional("/etc/resolv.conf")
 	if err != nil {
@@ -109,8 +111,9 @@ func (n *Network) relayNames(life context.Context) error {
 	})
 }
 
-// startQuery calls relay in the background with a connection to a name server, or with nil if there is
-// none. The connection is closed after queryTimeout. It waits for room among the slots.
+// startQuery waits for a free element of slots, and then calls relay in the background with a
+// connection to a name server. relay gets nil if the server cannot be reached. The connection is
+// closed after queryTimeout.
 func (n *Network) startQuery(life context.Context, slots chan struct{}, network, server string, relay func(net.Conn)) {
 	slots <- struct{}{}
 	n.background.Go(func() {
@@ -134,7 +137,8 @@ func (n *Network) relayDatagrams(life context.Context, from *net.UDPConn, server
 			continue
 		}
 		n.startQuery(life, slots, "udp", server, func(to net.Conn) {
-			_, _ = from.WriteToUDPAddrPort(askServer(to, query[:size]), job) // the job asks again
+			// if the answer is lost, the job asks again
+			_, _ = from.WriteToUDPAddrPort(askServer(to, query[:size]), job)
 		})
 	}
 }
@@ -159,7 +163,7 @@ func (n *Network) relayStreams(life context.Context, from *net.TCPListener, serv
 	slots := make(chan struct{}, maxQueries)
 	for life.Err() == nil {
 		job, err := from.AcceptTCP()
-		if err != nil { // closed, or out of files
+		if err != nil { // The listener is closed, or the worker is out of file descriptors.
 			select {
 			case <-life.Done():
 			case <-time.After(time.Second):
@@ -174,7 +178,7 @@ func (n *Network) relayStreams(life context.Context, from *net.TCPListener, serv
 			defer context.AfterFunc(life, func() { _ = job.Close() })()
 			_ = job.SetDeadline(time.Now().Add(queryTimeout))
 			n.background.Go(func() {
-				_, _ = io.Copy(to, job) // an error ends the connection, which says enough
+				_, _ = io.Copy(to, job) // on error the connection ends, which is all that the job needs to know
 				_ = to.(*net.TCPConn).CloseWrite()
 			})
 			_, _ = io.Copy(job, to)

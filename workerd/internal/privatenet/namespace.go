@@ -37,7 +37,8 @@ func runAfter(enter, f func() error) error {
 			return
 		}
 		err = f()
-		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil { // else the thread must end with this goroutine
+		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
+			// If the thread cannot move back, it stays locked, and ends with this goroutine.
 			runtime.UnlockOSThread()
 		}
 		done <- err

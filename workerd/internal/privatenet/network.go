@@ -15,9 +15,9 @@ import (
 
 // Network is a private network.
 type Network struct {
-	job, router *os.File // namespaces
+	job, router *os.File // the network namespaces of the job and of the router
 	resolver    string
-	hosts       string // the worker's
+	hosts       string // the text of the worker's /etc/hosts
 
 	stop       context.CancelCauseFunc
 	background sync.WaitGroup
@@ -49,7 +49,7 @@ func (n *Network) connectToOutside(ctx, life context.Context, program string, de
 	if err := RunIn(n.router, addSlirpLink); err != nil {
 		return err
 	}
-	helper, err := startSlirp(life, program, n.router) // it starts while the rest is made
+	helper, err := startSlirp(life, program, n.router) // slirp4netns starts up while the rest is set up
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (n *Network) connectToOutside(ctx, life context.Context, program string, de
 	n.background.Go(func() {
 		why := helper.wait()
 		if <-isConnected && !errors.Is(context.Cause(life), errClosed) {
-			_ = RunIn(n.router, removeSlirpLink) // else connections time out instead of failing at once
+			_ = RunIn(n.router, removeSlirpLink) // without this, connections would time out instead of failing at once
 			note(fmt.Sprintf("[the private network has lost its connection to the outside: %v]", cmp.Or(context.Cause(life), why)))
 		}
 	})
@@ -84,13 +84,13 @@ func (n *Network) connectToOutside(ctx, life context.Context, program string, de
 func (n *Network) Close() {
 	n.stop(errClosed)
 	n.background.Wait()
-	_, _ = n.job.Close(), n.router.Close() // they may be nil
+	_, _ = n.job.Close(), n.router.Close() // either file may be nil, which Close accepts
 }
 
-// File returns the namespace for jobs. It belongs to the network.
+// File returns the network namespace for jobs. The caller must not close it.
 func (n *Network) File() *os.File { return n.job }
 
-// Path returns a name of File for other processes of root.
+// Path returns a path by which other root processes can open the namespace of File.
 func (n *Network) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), n.job.Fd()) }
 
 // IsListening reports whether a TCP port of the network's 127.0.0.1 accepts a connection.

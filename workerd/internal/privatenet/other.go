@@ -10,7 +10,7 @@ import (
 // Network is a private network. None exists on this system.
 type Network struct{}
 
-// Open fails.
+// Open always fails, because private networks need Linux.
 func (Policy) Open(context.Context, func(line string)) (*Network, error) {
 	return nil, errors.New("private networks need Linux")
 }

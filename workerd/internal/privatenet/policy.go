@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 )
 
-// Policy is what a worker does about private networks. The zero value is the default.
+// Policy holds a worker's settings for private networks. The zero value is the default.
 type Policy struct {
 	Denied       []netip.Prefix // further ranges that jobs cannot reach
 	ReplacesHost bool           // jobs that ask for the host's network get a private one

@@ -34,7 +34,7 @@ func openNetwork(t *testing.T, p privatenet.Policy) *privatenet.Network {
 	return n
 }
 
-// dial connects from a network; nil: from the worker.
+// dial connects from the network n or, if n is nil, from the worker's own network.
 func dial(n *privatenet.Network, network, address string) (conn net.Conn, err error) {
 	connect := func() error {
 		conn, err = net.DialTimeout(network, address, patience)
@@ -59,8 +59,8 @@ func reaches(n *privatenet.Network, address string) bool {
 	return len(said) > 0
 }
 
-// isRefused reports whether the router refuses an address. Unlike reaches, it does not hang if that
-// begins during the connection.
+// isRefused reports whether the router refuses an address. Unlike reaches, it does not hang if the
+// router begins to refuse while the connection is open.
 func isRefused(n *privatenet.Network, address string) bool {
 	conn, err := dial(n, "tcp", net.JoinHostPort(address, world.Port))
 	if err == nil {
@@ -83,7 +83,8 @@ func TestNetworkReachesOnlyTheOutside(t *testing.T) {
 				t.Errorf("the job reaches %s: %v, want %v", address, got, want)
 			}
 		}
-		for _, address := range []string{"169.254.76.2", "169.254.76.3", "169.254.77.1"} { // of slirp4netns and the router
+		for _, address := range []string{"169.254.76.2", "169.254.76.3", "169.254.77.1"} {
+			// The addresses of slirp4netns and of the router.
 			if reaches(n, address) {
 				t.Errorf("the job reaches the worker through %s", address)
 			}
@@ -132,7 +133,8 @@ func TestRefusedRangesFollowTheWorker(t *testing.T) {
 	})
 }
 
-// The refusals are not in the job's namespace, so they hold for a job that ignores its own routes.
+// The routes that refuse packets are in the router's namespace, so they also stop a job that
+// bypasses its own routes with raw packets.
 func TestRawPacketsObeyTheRouter(t *testing.T) {
 	world.Run(t, func(t *testing.T, w *world.World) {
 		n := openNetwork(t, privatenet.Policy{})
@@ -146,7 +148,8 @@ func TestRawPacketsObeyTheRouter(t *testing.T) {
 		testenv.Must(t, privatenet.RunIn(n.File(), func() error {
 			return sendFrames("127.0.0.1", "0.0.0.0", world.Worker, "169.254.76.2", "224.0.0.1", "255.255.255.255", "10.0.2.255", world.LinkLocal, world.Outside)
 		}))
-		// Packets keep their order, so the last one comes first only if all others were dropped.
+		// Packets keep their order, so the last packet sent is the first to arrive only if all
+		// others were dropped.
 		if got := readDatagram(t, outside); got != world.Outside {
 			t.Errorf("the outside got the packet for %s", got)
 		}
@@ -171,7 +174,8 @@ func readDatagram(t *testing.T, conn net.PacketConn) string {
 
 // sendFrames sends a datagram for each address straight to the router's hardware address. Each contains its address.
 func sendFrames(addresses ...string) error {
-	if conn, err := net.Dial("tcp4", net.JoinHostPort(world.Outside, world.Port)); err == nil { // learns the hardware address
+	if conn, err := net.Dial("tcp4", net.JoinHostPort(world.Outside, world.Port)); err == nil {
+		// This connection puts the router's hardware address into the ARP table.
 		conn.Close()
 	}
 	neighbours, _ := os.ReadFile("/proc/thread-self/net/arp")
@@ -218,7 +222,7 @@ func TestNamesAreResolvedAsOnTheWorker(t *testing.T) {
 	})
 }
 
-// The outside's MTU is much smaller than the job's.
+// A large transfer works although the outside's MTU is much smaller than the job's.
 func TestLargeTransfer(t *testing.T) {
 	world.Run(t, func(t *testing.T, w *world.World) {
 		const size = 16 << 20
@@ -252,7 +256,7 @@ func findHelper(parent int) int {
 
 func TestHelperEndsQuietlyOnlyWithItsNetwork(t *testing.T) {
 	world.Run(t, func(t *testing.T, _ *world.World) {
-		shared := t.TempDir() // slirp4netns would unmount what is below it
+		shared := t.TempDir() // slirp4netns would unmount what is below this directory if its mounts were not private
 		below := filepath.Join(shared, "below")
 		testenv.Must(t, errors.Join(syscall.Mount("", shared, "tmpfs", 0, ""), syscall.Mount("", shared, "", syscall.MS_SHARED, ""),
 			os.Mkdir(below, 0o700), syscall.Mount("", below, "tmpfs", 0, "")))

@@ -24,10 +24,11 @@ var neverReached = []netip.Prefix{
 // engineBridges are the interfaces behind which Docker and BuildKit run the steps of other jobs.
 var engineBridges = []string{"docker0", "buildkit0"}
 
-// refuseRanges makes the router refuse what jobs must not reach, and follows the worker's addresses
-// until life ends. If that fails, it cuts the network off.
+// refuseRanges makes the router refuse the ranges that jobs must not reach, and keeps them up to
+// date with the worker's addresses until life ends. If an update fails, it disconnects the network
+// from the outside.
 func (n *Network) refuseRanges(life context.Context, denied []netip.Prefix) error {
-	changes, err := subscribeToRoutes() // first, so that no change is missed
+	changes, err := subscribeToRoutes() // subscribe before the first update, so that no change is missed
 	if err != nil {
 		return fmt.Errorf("watch the worker's addresses: %w", err)
 	}
@@ -38,7 +39,7 @@ func (n *Network) refuseRanges(life context.Context, denied []netip.Prefix) erro
 	}
 	n.background.Go(func() {
 		for {
-			_, err := changes.Read(make([]byte, 1)) // what has changed does not matter
+			_, err := changes.Read(make([]byte, 1)) // the message only signals a change; its content does not matter
 			if err == nil || errors.Is(err, unix.ENOBUFS) {
 				err = r.updateRoutes()
 			}
@@ -51,8 +52,8 @@ func (n *Network) refuseRanges(life context.Context, denied []netip.Prefix) erro
 	return nil
 }
 
-// subscribeToRoutes returns a socket with a message for each change of the worker's routes. Each of
-// its addresses has a route.
+// subscribeToRoutes returns a socket with a message for each change of the worker's routes. That
+// covers changes of its addresses too, since each address has a route.
 func subscribeToRoutes() (*os.File, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
@@ -85,7 +86,9 @@ func (r *refusals) updateRoutes() error {
 	}
 	wanted := map[netip.Prefix]bool{}
 	for _, p := range slices.Concat(r.fixed, own) {
-		if p.Bits() <= linkLocal.Bits() || !linkLocal.Contains(p.Addr()) { // else it is covered, and might hide the job itself
+		if p.Bits() <= linkLocal.Bits() || !linkLocal.Contains(p.Addr()) {
+			// Skip ranges inside the link-local range. They are refused already, and a more
+			// specific route might block the job's own address.
 			wanted[p] = true
 		}
 	}
@@ -109,7 +112,8 @@ func changeRefusals(change func(*netlink.Route) error, ranges, except map[netip.
 	return nil
 }
 
-// listWorkerRanges returns what the worker delivers to itself, and the ranges of engineBridges.
+// listWorkerRanges returns the address ranges that are local to the worker, and the ranges of
+// engineBridges.
 func listWorkerRanges() (ranges []netip.Prefix, err error) {
 	var bridges []int
 	for _, name := range engineBridges {

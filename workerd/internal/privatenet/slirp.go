@@ -19,7 +19,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/sidelog"
 )
 
-// findSlirp returns the path of slirp4netns, or says which need of private networks is not met.
+// findSlirp returns the path of slirp4netns, or an error that says which requirement of private
+// networks is not met.
 func findSlirp() (string, error) {
 	if os.Geteuid() != 0 {
 		return "", errors.New("private networks need root: run the worker as root")
@@ -42,7 +43,7 @@ type slirp struct {
 	leash  *os.File // the process exits when this is closed, as it is when the worker dies
 
 	ended chan struct{}
-	why   error // once ended
+	why   error // why the process ended; set before ended is closed
 }
 
 // startSlirp starts slirp4netns for a namespace. It is killed when life ends. The caller must call wait.
@@ -62,8 +63,9 @@ func startSlirp(life context.Context, program string, namespace *os.File) (*slir
 		"--disable-host-loopback", "--enable-sandbox", "--enable-seccomp", "--netns-type=path", "/proc/self/fd/5", slirpLink)
 	s.cmd.ExtraFiles = []*os.File{theirReady, theirLeash, namespace}
 	s.cmd.Dir, s.cmd.Env, s.cmd.Stderr, s.cmd.WaitDelay = "/", []string{}, s.output, time.Second
-	// As root, --enable-sandbox unmounts what is below the machine's shared mounts. Unshareflags,
-	// unlike Cloneflags, also makes all mounts private.
+	// Give slirp4netns a private mount namespace. As root, --enable-sandbox would otherwise unmount
+	// what is below the machine's shared mounts. Unshareflags, unlike Cloneflags, also makes all
+	// mounts private.
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS, Setsid: true}
 	if err := s.cmd.Start(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start slirp4netns: %w", err), ready.Close(), leash.Close())
@@ -71,7 +73,8 @@ func startSlirp(life context.Context, program string, namespace *os.File) (*slir
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
 		files.Cur = min(files.Max, maxConnections)
-		_ = unix.Prlimit(s.cmd.Process.Pid, unix.RLIMIT_NOFILE, &files, nil) // else it keeps the usual 1024
+		// if this fails, slirp4netns keeps the usual limit of 1024 files
+		_ = unix.Prlimit(s.cmd.Process.Pid, unix.RLIMIT_NOFILE, &files, nil)
 	}
 	return s, nil
 }
@@ -81,7 +84,7 @@ const maxConnections = 8192
 
 // wait waits for the end of the process, and describes it.
 func (s *slirp) wait() error {
-	_ = s.cmd.Wait() // ProcessState says more
+	_ = s.cmd.Wait() // ProcessState says more than the error
 	s.why = fmt.Errorf("slirp4netns ended (%v)", s.cmd.ProcessState)
 	if said := strings.Fields(s.output.String()); len(said) > 0 && s.cmd.ProcessState.Exited() {
 		s.why = fmt.Errorf("%w: %s", s.why, strings.Join(said, " "))

@@ -8,10 +8,12 @@ import (
 	"strings"
 )
 
-// listEntries asks ps, since the kernel's tables change between releases. It leaves out arguments: ps
-// escapes some of their characters, and a secret among them would no longer be recognised.
+// listEntries runs ps, since the kernel's process tables change between releases of the system. It
+// leaves out arguments: ps escapes some of their characters, so a secret among them would no longer
+// be recognised and masked.
 func listEntries() (entries []Entry) {
-	table, _ := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "state=", "-o", "ucomm=").Output() // then nothing is listed
+	// on failure, the list is empty
+	table, _ := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "state=", "-o", "ucomm=").Output()
 	for line := range strings.Lines(string(table)) {
 		fields := strings.Fields(line)
 		if len(fields) < 4 {

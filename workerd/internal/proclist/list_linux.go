@@ -15,7 +15,7 @@ func DescribeProcesses(pids []int) []Process { return describeEntries(readEntrie
 
 func listEntries() []Entry {
 	var pids []int
-	dirs, _ := os.ReadDir("/proc") // what was read before an error counts
+	dirs, _ := os.ReadDir("/proc") // after an error, use the entries read so far
 	for _, dir := range dirs {
 		if pid, err := strconv.Atoi(dir.Name()); err == nil {
 			pids = append(pids, pid)
@@ -28,7 +28,7 @@ func readEntries(pids []int) (entries []Entry) {
 	for _, pid := range pids {
 		status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 		if err != nil {
-			continue // it has ended
+			continue // the process has ended
 		}
 		e := Entry{ID: pid, Process: Process{PID: pid}}
 		for line := range strings.Lines(string(status)) {
@@ -39,7 +39,7 @@ func readEntries(pids []int) (entries []Entry) {
 				e.State, _, _ = strings.Cut(value, " ")
 			case "PPid":
 				e.Parent, _ = strconv.Atoi(value)
-			case "NSpid": // the last is that of the innermost namespace
+			case "NSpid": // The last number is the pid in the innermost namespace.
 				e.PID, _ = strconv.Atoi(value[strings.LastIndexByte(value, '\t')+1:])
 			}
 		}
@@ -51,7 +51,7 @@ func readEntries(pids []int) (entries []Entry) {
 func describeEntries(entries []Entry) []Process {
 	for i, e := range entries {
 		if file, err := os.Open("/proc/" + strconv.Itoa(e.ID) + "/cmdline"); err == nil {
-			text, _ := io.ReadAll(io.LimitReader(file, maxCommand)) // it may have ended
+			text, _ := io.ReadAll(io.LimitReader(file, maxCommand)) // the process may have ended
 			file.Close()
 			entries[i].Command = strings.ReplaceAll(strings.TrimRight(string(text), "\x00"), "\x00", " ")
 		}

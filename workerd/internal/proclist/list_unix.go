@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ListNames returns the programs of those processes that still run. Unlike arguments, a process cannot delay them.
+// ListNames returns the program names of those of the processes that still run. It does not read
+// their arguments, because a process can delay that.
 func ListNames(pids []int) (names []string) {
 	for _, e := range listEntries() {
 		if e.State != "Z" && slices.Contains(pids, e.ID) {

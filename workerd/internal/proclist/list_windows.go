@@ -14,7 +14,7 @@ func ListJobObject(job windows.Handle) []Process {
 	if err != nil {
 		return nil
 	}
-	defer func() { _ = windows.CloseHandle(snapshot) }() // it is open
+	defer func() { _ = windows.CloseHandle(snapshot) }() // closing a valid handle does not fail
 	var entries []Entry
 	p := windows.ProcessEntry32{Size: uint32(unsafe.Sizeof(windows.ProcessEntry32{}))}
 	for err := windows.Process32First(snapshot, &p); err == nil; err = windows.Process32Next(snapshot, &p) {
@@ -30,7 +30,7 @@ func isInJobObject(pid uint32, job windows.Handle) bool {
 	if err != nil {
 		return false
 	}
-	defer func() { _ = windows.CloseHandle(process) }() // it is open
+	defer func() { _ = windows.CloseHandle(process) }() // closing a valid handle does not fail
 	var isIn int32
 	ok, _, _ := isProcessInJob.Call(uintptr(process), uintptr(job), uintptr(unsafe.Pointer(&isIn)))
 	return ok != 0 && isIn != 0

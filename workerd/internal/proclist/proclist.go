@@ -1,7 +1,8 @@
 // Package proclist tells which processes a job had when it was stopped.
 //
-// Code that is about to stop a job's processes calls ReportProcesses. Whoever wants to know has put an observer
-// into the job's context. The texts are the job's own: they may contain secrets and control characters.
+// Code that is about to stop a job's processes calls ReportProcesses. That calls the observer, if
+// one was put into the job's context with WithObserver. Names and arguments come from the job: they
+// may contain secrets and control characters.
 package proclist
 
 import (
@@ -18,8 +19,8 @@ type Process struct {
 	Command string // its arguments, joined by spaces; may be cut off or empty
 }
 
-// Observer is told that processes are about to be stopped, which waits for it. list may take long: a
-// process can delay the reading of its arguments until it is killed.
+// Observer is called when a job's processes are about to be stopped. They are not stopped until it
+// returns. list may take long: a process can delay the reading of its arguments until it is killed.
 type Observer func(list func() []Process)
 
 type observerKey struct{}

@@ -4,12 +4,12 @@ package proclist
 type Shell struct {
 	Ancestor int // a process from which all processes of the job descend
 
-	pid int // 0: it has not been found yet
+	pid int // the shell's process id; 0: it has not been found yet
 }
 
 // ShellState says what a shell is doing.
 type ShellState struct {
 	IsAtPrompt bool
-	Reader     int    // the shell that has the terminal, which may be one in the first
-	Activity   string // it is another text whenever the shell has run in between
+	Reader     int    // pid of the shell that has the terminal, which may be a shell started inside the first one
+	Activity   string // a token that differs between two states if the shell has run in between
 }

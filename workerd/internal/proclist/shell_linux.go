@@ -16,11 +16,12 @@ import (
 // shellNames are the programs whose prompts count, also if the user has started one in the first shell.
 var shellNames = []string{"sh", "bash", "dash", "ash", "zsh", "fish", "ksh", "mksh", "csh", "tcsh"}
 
-// busyCalls are the system calls in which a shell waits for its commands. -1 stands for none.
+// busyCalls are the system calls in which a shell waits for its commands, not for its user. -1
+// means that the shell is not in a system call.
 var busyCalls = []int{-1, unix.SYS_WAIT4, unix.SYS_WAITID, unix.SYS_RT_SIGSUSPEND, unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_OPENAT}
 
-// ReadState fails if the shell has not started or has ended, if a sandbox such as gVisor hides it, or if this process
-// may not trace it.
+// ReadState returns what the shell is doing. It fails if the shell has not started or has ended, if
+// a sandbox such as gVisor hides it, or if this process may not trace it.
 func (s *Shell) ReadState() (ShellState, error) {
 	stat, err := readStat(s.pid)
 	if err != nil {
@@ -33,12 +34,13 @@ func (s *Shell) ReadState() (ShellState, error) {
 	reader := s.pid
 	if stat.foreground > 0 && stat.foreground != reader {
 		reader = stat.foreground
-		stat, _ = readStat(reader) // if it has ended, it is no shell
+		stat, _ = readStat(reader) // if the process has ended, stat is empty and does not count as a shell
 	}
 	if !slices.Contains(shellNames, stat.name) || stat.state != "S" {
 		return ShellState{}, nil
 	}
-	// The count comes first, so that whatever the shell does after the look at its system call changes it.
+	// Read the count before the system call. Then anything that the shell does after we have
+	// checked its system call changes the count.
 	activity := fmt.Sprint(reader, " ", countSleeps(reader))
 	isWaiting, err := waitsForInput(reader)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
@@ -47,7 +49,8 @@ func (s *Shell) ReadState() (ShellState, error) {
 	return ShellState{IsAtPrompt: isWaiting, Reader: reader, Activity: activity}, err
 }
 
-// IsAlone reports whether the job has no process but the shell that ReadState has found, and those that have started it.
+// IsAlone reports whether the job's only processes are the shell that ReadState has found and its
+// ancestors.
 func (s *Shell) IsAlone() bool {
 	children, last := listChildren(), s.Ancestor
 	for len(children[last]) == 1 && last != s.pid {
@@ -89,7 +92,7 @@ func readStat(pid int) (processStat, error) {
 	if err != nil {
 		return processStat{}, err
 	}
-	const stateField, foregroundField = 0, 5 // after the name, which may have any character
+	const stateField, foregroundField = 0, 5 // positions after the name, which may contain any character
 	nameStart, nameEnd := bytes.IndexByte(text, '(')+1, bytes.LastIndexByte(text, ')')
 	fields := strings.Fields(string(text[nameEnd+1:]))
 	if nameEnd < nameStart || len(fields) <= foregroundField {
@@ -115,13 +118,14 @@ func waitsForInput(pid int) (bool, error) {
 	}
 	var call int
 	var descriptor uint64
-	if _, err := fmt.Sscanf(string(text), "%d %v", &call, &descriptor); err != nil { // it has woken up
+	if _, err := fmt.Sscanf(string(text), "%d %v", &call, &descriptor); err != nil { // The shell has woken up.
 		return false, nil
 	}
 	if call != unix.SYS_READ {
 		return !slices.Contains(busyCalls, call), nil // line editors wait in one of the many forms of select and poll
 	}
 	input, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/0", pid))
-	read, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, descriptor)) // zsh reads from a copy
+	// zsh reads from a duplicate of its standard input
+	read, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, descriptor))
 	return read == input, err
 }

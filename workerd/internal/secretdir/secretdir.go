@@ -122,7 +122,7 @@ func (a *Area) checkOwner() error {
 
 // Close removes the area if it is empty.
 func (a *Area) Close() {
-	if os.Remove(a.dir) == nil { // else the next Open of any worker removes it
+	if os.Remove(a.dir) == nil { // If the directory is not empty, the next Open of any worker removes it.
 		_ = os.Remove(a.dir + lockSuffix)
 	}
 	a.unlock()

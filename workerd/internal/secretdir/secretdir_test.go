@@ -24,7 +24,7 @@ func openHere(t *testing.T) *Area {
 	return a
 }
 
-// remove leaves nothing of an area.
+// remove removes an area and its lock file.
 func remove(t *testing.T, a *Area) {
 	if err := os.RemoveAll(a.dir); err != nil {
 		t.Error(err)

@@ -14,7 +14,7 @@ type Log struct {
 	mu      sync.Mutex
 	to      io.Writer
 	inLine  bool   // the last line is not complete
-	pending []byte // notes that wait for its end
+	pending []byte // notes that wait for the end of that line
 }
 
 // New returns a log that writes to a writer, one Write at a time.
@@ -31,8 +31,8 @@ func (l *Log) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Note adds lines as soon as the job's current line is complete. In the middle of it, they could split
-// a secret, which would then not be masked.
+// Note adds lines to the log as soon as the job's current line is complete. A note in the middle of
+// a line could split a secret, which would then not be masked.
 func (l *Log) Note(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -50,7 +50,8 @@ func (l *Log) Flush() {
 	l.writePending()
 }
 
-// Close is Flush for a job whose network or services may outlast it. Their later notes are dropped.
+// Close flushes the log and drops all later notes. Use it instead of Flush if the job's network or
+// services may outlast the job.
 func (l *Log) Close() {
 	l.Flush()
 	l.mu.Lock()
@@ -83,7 +84,8 @@ func (t *Tail) Write(p []byte) (int, error) {
 	defer t.mu.Unlock()
 	t.text = append(t.text, p...)
 	if excess := len(t.text) - maxTail; excess > 0 {
-		// Begin at a line if possible: the rest of one could hold a part of a secret, which is not masked.
+		// Cut at the start of a line if possible. A partial line could begin with part of a secret,
+		// which would not be masked.
 		_, rest, _ := bytes.Cut(t.text[excess-1:], []byte("\n"))
 		t.text = t.text[excess:]
 		if len(rest) > 0 {
@@ -93,7 +95,7 @@ func (t *Tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String returns the lines, without the end of the last.
+// String returns the kept lines, without a final newline.
 func (t *Tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,11 +15,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
-// prefix and a number form the name of a private directory in which a tree waits. It is beside the
-// tree's old place, and so on the same file system.
+// prefix, followed by a number, names a private directory in which a tree waits to be deleted. That
+// directory is beside the tree's old place, and so on the same file system.
 const prefix = ".weir-trash-"
 
-// IsTrash reports whether path has the name of a directory in which a tree waits.
+// IsTrash reports whether path has the name of a directory in which a tree waits to be deleted.
 var IsTrash = owndir.Named(`\.weir-trash-\d+`)
 
 // filesAfterStop is how many more files a bin deletes after Stop: enough for small trees, and about a second's work.
@@ -36,7 +36,7 @@ type Bin struct {
 	filesLeft atomic.Int64 // counts down once the bin is stopped
 
 	mu    sync.Mutex
-	queue []*entry // the first is being deleted
+	queue []*entry // the first entry is being deleted
 }
 
 type entry struct {
@@ -45,15 +45,16 @@ type entry struct {
 	deleted  chan struct{}
 }
 
-// New returns a bin for at most limit trees, which takes none from a disk with fewer than minFree
-// bytes free.
+// New returns a bin that queues at most limit trees. It queues none from a disk with fewer than
+// minFree bytes free; Discard deletes those at once.
 func New(limit int, minFree int64, log hclog.Logger) *Bin {
 	b := &Bin{minFree: minFree, log: log, places: make(chan struct{}, limit), wake: make(chan struct{}, 1)}
 	b.filesLeft.Store(filesAfterStop)
 	return b
 }
 
-// Stop makes all deletions end soon, also those that Discard waits for. Resume finds what they leave.
+// Stop makes all deletions end soon, including those that Discard waits for. After the next start,
+// Resume finds what they leave.
 func (b *Bin) Stop() {
 	if b != nil {
 		b.stopped.Store(true)
@@ -70,8 +71,9 @@ func (b *Bin) deleteTree(dir string) error {
 	return err
 }
 
-// Discard frees the path of a directory that weir made, and has the directory deleted. Meanwhile only the worker's
-// user can reach it. If the bin is full or the disk is low, the caller waits for the deletion.
+// Discard moves a directory that weir made out of the way, so that its path is free, and queues it
+// for deletion. Meanwhile only the worker's user can reach it. If the bin is full or the disk is
+// low, Discard deletes it before returning.
 //
 // Unmount what is mounted in the directory first, or it is not deleted. Remove secrets first.
 func (b *Bin) Discard(dir string) error {
@@ -105,7 +107,8 @@ func moveAside(dir string) (string, error) {
 	return private, nil
 }
 
-// Resume has the trees deleted that still waited in a directory when an earlier worker stopped or crashed.
+// Resume queues the trees in parent that were still waiting for deletion when an earlier worker
+// stopped or crashed.
 func (b *Bin) Resume(parent string) error {
 	entries, err := os.ReadDir(parent)
 	for _, e := range entries {

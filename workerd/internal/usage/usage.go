@@ -32,8 +32,8 @@ func MeterOf(ctx context.Context) *Meter {
 	return m
 }
 
-// AddCommand counts a command that has ended. Times add up. Of the peaks the largest counts, because a job's
-// memory limit applies to each of its commands.
+// AddCommand counts a command that has ended. Processor times are added up. For memory, only the
+// largest peak counts, because a job's memory limit applies to each of its commands separately.
 func (m *Meter) AddCommand(peakBytes int64, cpu time.Duration) {
 	if m == nil {
 		return
@@ -54,6 +54,6 @@ func (m *Meter) Total() *pb.Usage {
 	if m.peak == 0 && m.cpu == 0 {
 		return nil
 	}
-	roundedUp := m.cpu + time.Millisecond - 1 // since 0 would mean unknown
+	roundedUp := m.cpu + time.Millisecond - 1 // round up, since 0 would mean unknown
 	return &pb.Usage{PeakMemoryBytes: m.peak, CpuMs: roundedUp.Milliseconds()}
 }

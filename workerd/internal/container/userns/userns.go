@@ -89,7 +89,8 @@ func (r *Range) mountDir() error {
 	return nil
 }
 
-// removeDir never removes files: those below the directory belong to the mounts.
+// removeDir unmounts and removes the range's directory. It never removes files, because any files
+// below the directory belong to what is mounted there.
 func (r *Range) removeDir() error {
 	for unix.Unmount(r.dir, unix.MNT_DETACH) == nil {
 	}
@@ -105,7 +106,8 @@ func (r *Range) Release() error { return errors.Join(r.removeDir(), r.lock.Close
 // RemoveLeftovers removes the mounts of ranges whose processes were killed.
 func RemoveLeftovers() error {
 	entries, err := os.ReadDir(runDir)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // as for the root of a user namespace, who has none
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		// Permission is denied to the root of a user namespace, who cannot have left any ranges.
 		return nil
 	}
 	for _, e := range entries {

@@ -39,7 +39,7 @@ func runOnTmpfs(t *testing.T, options string, test func(t *testing.T, dir string
 		if err := syscall.Mount("weir-test", dir, "tmpfs", 0, options); err != nil {
 			testenv.Missing(t, fmt.Sprintf("mount a small disk: %v", err))
 		}
-		t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) }) // it ends with the namespace anyway
+		t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) }) // the mount ends with the namespace anyway
 		test(t, dir)
 		return
 	}

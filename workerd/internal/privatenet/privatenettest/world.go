@@ -33,10 +33,10 @@ const (
 	HostsName   = "listed" // the name of Outside2 in the worker's /etc/hosts
 )
 
-// World is the surroundings of a test's process, which is the worker.
+// World is the simulated network around a test's process, which acts as the worker.
 type World struct {
 	t       *testing.T
-	outside *exec.Cmd // holds the outside's namespace
+	outside *exec.Cmd // a process that keeps the outside's network namespace alive
 	servers sync.WaitGroup
 }
 
@@ -89,14 +89,15 @@ func newWorld(t *testing.T) *World {
 	})
 	w.serveAddress()
 	w.serveNames("127.0.0.53:53")
-	w.replaceFile("/etc/resolv.conf", "nameserver 127.0.0.54\nnameserver 127.0.0.53\nsearch example.test\n") // the first is down
+	// the first name server is down
+	w.replaceFile("/etc/resolv.conf", "nameserver 127.0.0.54\nnameserver 127.0.0.53\nsearch example.test\n")
 	w.replaceFile("/etc/hosts", "127.0.0.1 localhost\n"+Outside2+" "+HostsName+"\n")
 	return w
 }
 
 func (w *World) must(err error) {
 	if err != nil {
-		panic(err) // it may run in another goroutine than the test's
+		panic(err) // t.Fatal is not allowed here: this may run outside the test's goroutine
 	}
 }
 
@@ -109,7 +110,8 @@ func (w *World) IP(commands ...string) {
 	}
 }
 
-// AddLink connects the worker, at an address, to the outside. Both ends have the name, and a small MTU.
+// AddLink connects the worker to the outside with a veth pair, and gives the worker's end an
+// address. Both ends have the given name and a small MTU.
 func (w *World) AddLink(name, address string) {
 	up := "link set " + name + " up mtu 1280"
 	w.IP(fmt.Sprintf("link add %s type veth peer name %[1]s netns %d", name, w.outside.Process.Pid), up, "address add "+address+" dev "+name)
