@@ -24,7 +24,7 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-const maxMessage = 1024 // bytes of an outcome's message
+const maxMessage = 1024 // maximum length of an outcome's message, in bytes
 
 // runAttempt handles an attempt from its grant to its report: it waits for the journal, runs
 // the job, finishes the log, then stores and reports the result. If refusal is set, the
@@ -58,9 +58,13 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	if hint := jobkind.CacheHint(task.Spec); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
-	outcome = proto.CloneOf(outcome) // an executor may return the same one to several attempts
+	// Copy the outcome before changing it: an executor may return the same value to several
+	// attempts.
+	outcome = proto.CloneOf(outcome)
 	outcome.Phases, outcome.Usage = phases, meter.Total()
-	task.Files.Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced()) // before a draining worker sees the attempt end
+	// Call Finish before endAttempt, because a draining worker may stop as soon as it sees the
+	// attempt end.
+	task.Files.Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced())
 	w.endAttempt(a, cleanOutcome(outcome), label, time.Since(start))
 }
 
@@ -97,8 +101,8 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	return outcome, phases, err
 }
 
-// keepLongOutput puts an output that is too long for an outcome at the end of the log, and a
-// reference to it in its place.
+// keepLongOutput handles a job output that is too long for an outcome. It appends the output to the
+// job's log, and returns an outcome that holds a reference to it instead.
 func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
 	if len(o.Output) <= longoutput.MaxInlineBytes {
 		return o
@@ -134,8 +138,8 @@ func runExecutor(ctx context.Context, exec executor.Executor, task executor.Task
 	return o, err
 }
 
-// endAttempt stores and reports a result, or drops it if the attempt was fenced. An empty label
-// stands for the outcome's usual metrics label.
+// endAttempt stores and reports a result, or drops it if the attempt was fenced (its lease is
+// over). label is the outcome's label in the metrics; if it is empty, the outcome's kind decides.
 func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took time.Duration) {
 	label = cmp.Or(label, outcomeLabels[outcome.Kind])
 	err := journal.ErrOver
@@ -156,9 +160,9 @@ func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took 
 	}
 }
 
-// explainInLog writes to the log why an attempt did not run or was interrupted, and finishes
-// the log: readers would wait for the end of an unfinished one. If the disk is full, the
-// log is in memory.
+// explainInLog writes to the job's log why an attempt did not run or was interrupted. It then
+// finishes the log, since readers would otherwise keep waiting for its end. If the log cannot be
+// created on disk, as when the disk is full, it is kept in memory.
 func (w *Worker) explainInLog(id spool.ID, why error) {
 	log, ok := w.spool.Get(id.Lease)
 	var err error
@@ -197,8 +201,8 @@ func workerError(err error) *pb.Outcome {
 	return o
 }
 
-// errorLabel returns a metrics label of its own for a service that was unavailable, since
-// that is not the worker's fault.
+// errorLabel returns a separate metrics label if err means that an external service was
+// unavailable, since that is not the worker's fault. Otherwise it returns "".
 func errorLabel(err error) string {
 	if _, away := errors.AsType[*outage.Error](err); away {
 		return unavailableLabel

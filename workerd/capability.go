@@ -14,7 +14,8 @@ import (
 // EnvCapability is the environment variable for the capability; --connect overrides it.
 const EnvCapability = "WEIR_CAPABILITY"
 
-// envConnect is the environment variable for --connect. It may hold a capability, too.
+// envConnect is the environment variable for --connect. Like EnvCapability, it may hold a
+// capability.
 const envConnect = "WEIR_CONNECT"
 
 // takeCapability reads the capability from connect or from the environment, and removes
@@ -42,8 +43,8 @@ func takeCapability(connect string) (capability.Capability, error) {
 	}
 }
 
-// capabilityFile returns the absolute path of the capability's file, or "" if connect is
-// a capability itself or empty.
+// capabilityFile returns the absolute path of the capability file that connect names. It returns ""
+// if connect is empty or is the text of a capability.
 func capabilityFile(connect string) (string, error) {
 	connect = strings.TrimSpace(connect)
 	if connect == "" || strings.Contains(connect, "://") {

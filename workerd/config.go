@@ -24,58 +24,58 @@ import (
 
 // Config holds all settings of a worker.
 type Config struct {
-	// Required.
-	Connect  string // a capability, or a file that holds one; empty: EnvCapability
+	// Required settings.
+	Connect  string // a capability, or a file that holds one; empty: read EnvCapability
 	StateDir string
 
 	HTTPProxy string // for the connections to the cluster; empty: none
 
 	// The worker's identity.
 	Name   string   // empty: the host's name
-	Pool   string   // empty: the one that the capability names
+	Pool   string   // empty: the pool that the capability names
 	Labels []string // name=value
 
 	// How jobs run. The flags that select the kinds of job are in package engines.
 	Slots         int
-	ExtraSlots    int // further slots, only for jobs with streams
+	ExtraSlots    int // additional slots, only for jobs with streams (weir exec and weir shell)
 	JobUser       string
 	PassEnv       []string
-	WorkDir       string // empty: beside the state directory
+	WorkDir       string // empty: StateDir with the suffix "-work"
 	JobPaths      string // auto, same or host
-	UpdateCommand string // a program; empty: the cluster cannot have the worker updated
+	UpdateCommand string // program that updates the worker; empty: the cluster cannot update this worker
 
 	Lifetime
 
 	// Tuning.
 	Grace           time.Duration
 	DrainWait       time.Duration
-	LogLimit        int64         // bytes; 0: the pool's alone
-	SpoolLimit      int64         // bytes
-	GitCacheLimit   int64         // bytes; 0: none
-	CacheLimit      int64         // bytes of the idle caches of jobs; 0: none
+	LogLimit        int64         // bytes of a job's log; 0: only the pool's limit applies
+	SpoolLimit      int64         // bytes of all logs that the cluster does not have yet
+	GitCacheLimit   int64         // bytes of all git clones; 0: no limit
+	CacheLimit      int64         // bytes of all job caches that are not in use; 0: no limit
 	GitCredentials  string        // a file; empty: none
-	GitClients      []string      // that may use the worker's git credentials; nil: all
-	RegistryClients []string      // that may use the worker's registry logins; nil: all
-	MinFree         int64         // bytes; 0: any
-	HealthCheck     time.Duration // between two; 0: none
+	GitClients      []string      // clients that may use the worker's git credentials; nil: all
+	RegistryClients []string      // clients that may use the worker's registry logins; nil: all
+	MinFree         int64         // free bytes on disk that are needed to start a job; 0: no minimum
+	HealthCheck     time.Duration // interval between health checks; 0: no checks
 	HealthCommand   string        // a program; empty: none
 	MetricsListen   string
 	MetricsPages    []string // NAME=URL
 	LogLevel        string
 	LogJSON         bool
 
-	Update func(context.Context) error // not a flag: updates the worker instead of UpdateCommand
-	// Page has no flag either. It returns the named metrics page, replacing the pages of this
-	// process and machine.
+	Update func(context.Context) error // Update, if set, updates the worker instead of UpdateCommand. It has no flag.
+	// Page, if set, returns the named metrics page, and replaces the pages of this process and
+	// machine. It has no flag.
 	Page func(ctx context.Context, name string) (string, error)
 
 	Version      string       // announced to the cluster; not a flag
-	Revision     *pb.Revision // announced as well
-	FeatureLevel uint32       // likewise
+	Revision     *pb.Revision // announced to the cluster; not a flag
+	FeatureLevel uint32       // announced to the cluster; not a flag
 
 	capability  capability.Capability // set by Complete
-	keys        []seal.Key            // likewise: of the capability
-	file        string                // likewise: that it was read from; empty: it came as a line
+	keys        []seal.Key            // the capability's keys for sealed secrets; set by Complete
+	file        string                // the capability's file, set by Complete; empty if the capability was given as text
 	syncJournal func(*os.File) error  // nil: fdatasync
 }
 
@@ -165,7 +165,8 @@ func (c *Config) Complete() error {
 	if c.WorkDir == "" && c.StateDir != "" {
 		c.WorkDir = filepath.Clean(c.StateDir) + "-work"
 	}
-	for _, dir := range []*string{&c.StateDir, &c.WorkDir} { // jobs have working directories of their own
+	for _, dir := range []*string{&c.StateDir, &c.WorkDir} {
+		// Make the paths absolute, because jobs run in other working directories.
 		if *dir == "" {
 			continue
 		}

@@ -84,7 +84,7 @@ func TestWhereACapabilityComesFrom(t *testing.T) {
 	}
 }
 
-// Directories may be given from where the worker is started.
+// The state and work directories may be relative to the directory in which the worker is started.
 func TestRelativeDirectories(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
@@ -95,7 +95,7 @@ func TestRelativeDirectories(t *testing.T) {
 	}
 }
 
-// The worker's side of the cluster must not know the cluster's own layers.
+// The worker and the client library must not import fsm, raftnode, scheduler or cli.
 func TestLayers(t *testing.T) {
 	for _, pkg := range []string{"workerd", "proto/client"} {
 		out, err := exec.Command("go", "list", "-deps", "github.com/weirbuild/weir/"+pkg).Output()

@@ -36,7 +36,8 @@ func (d *consoleDialer) answerTicket(ctx context.Context, ticket string) (consol
 	if d.link == link {
 		stream, err = d.openStream(ctx)
 	}
-	if stream == nil && ctx.Err() == nil { // the connection is of an earlier session, or has broken
+	if stream == nil && ctx.Err() == nil {
+		// The connection belongs to an earlier session or has broken, so dial a new one.
 		if err = d.dialLink(link); err == nil {
 			stream, err = d.openStream(ctx)
 		}

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// lateGrantWait is how long a draining worker still accepts grants, which the leader may
-	// have sent before it knew.
+	// lateGrantWait is how long a draining worker still accepts grants. The leader may have sent
+	// them before it learned of the drain.
 	lateGrantWait = 250 * time.Millisecond
 	// finalDeliveryTimeout is how long a worker that was told to stop at once tries to deliver
 	// results.
@@ -32,9 +32,9 @@ func (w *Worker) Drain() { w.leave.raise(); w.drain.raise() }
 // It may follow Drain.
 func (w *Worker) Stop() { w.leave.raise(); w.stop.raise() }
 
-// runUntilShutdown waits until the worker is told to leave, or until background ends because the
-// cluster refuses the worker. It returns when no job runs and everything that can be
-// delivered has been.
+// runUntilShutdown waits until the worker is told to drain or stop, or until background ends
+// because the cluster refuses the worker. It returns once no job runs and the results and logs are
+// delivered, as far as that is possible.
 func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 	ended := context.AfterFunc(ctx, w.Stop)
 	defer ended()
@@ -49,7 +49,9 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.isRaised())
 		w.logAwaitedJobs()
 		w.StatusChanged()
-		if !w.retire.isRaised() { // a worker that leaves by its own decision has all the time
+		if !w.retire.isRaised() {
+			// A worker that retires by its own decision can wait as long as its jobs need, so it
+			// does not warn their users.
 			w.consoles.AnnounceShutdown("worker " + w.cfg.Name + " is about to stop: save your work, and end this command")
 		}
 		w.waitIdle(refused)
@@ -67,11 +69,12 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 	w.awaitDelivery(refused, w.stop.ch, w.cfg.DrainWait)
 }
 
-// logAwaitedJobs names the jobs that a drain waits for, since a signal has no other way to answer.
+// logAwaitedJobs logs the jobs that a drain waits for. An operator who starts the drain with a
+// signal gets no other answer.
 func (w *Worker) logAwaitedJobs() {
 	for _, a := range w.table.listAttempts() {
 		var spec pb.JobSpec
-		_ = proto.Unmarshal(a.grant.Spec, &spec) // the attempt reports an unreadable one
+		_ = proto.Unmarshal(a.grant.Spec, &spec) // the attempt itself reports an unreadable spec
 		w.log.Info("waiting for a job", "job", a.grant.Job, "client", a.grant.Client, "age", time.Since(a.granted).Round(time.Second).String(),
 			"time_limit", durationFromMillis(a.grant.TimeLimitMs).String(), "shell", consoles.IsShell(&spec), "to_end_it", fmt.Sprint("weir job cancel ", a.grant.Job))
 	}
@@ -118,8 +121,9 @@ func (w *Worker) killAll() {
 	}
 }
 
-// awaitDelivery waits until the cluster has acknowledged every result and completed every log, and caches are
-// saved, or until waiting is pointless. The rest stays on disk.
+// awaitDelivery waits until the cluster has acknowledged every result and completed every log, and
+// all caches are saved. It gives up when refused or hurry is closed, or after the timeout.
+// Undelivered results and logs stay on disk for the next start.
 func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Duration) {
 	over := time.After(timeout)
 	tick := time.Tick(deliveryPollInterval)

@@ -23,7 +23,7 @@ func scrubEnvVar(name string) error {
 	if err != nil {
 		return err
 	}
-	defer mem.Close() // what was written is written
+	defer mem.Close() // writes to /proc/self/mem take effect at once, so an error here does not matter
 	block := make([]byte, to-from)
 	if _, err := mem.ReadAt(block, from); err != nil {
 		return fmt.Errorf("read own environment: %w", err)

@@ -8,8 +8,9 @@ import (
 	"runtime"
 )
 
-// scrubEnvVar fails for a variable that holds a capability: other processes of the same user, such as
-// jobs, can read the environment that a process was started with.
+// scrubEnvVar returns an error if the variable is set, because this system cannot erase its value.
+// Other processes of the same user, such as jobs, can read the environment that a process was
+// started with, and would find the capability there.
 func scrubEnvVar(name string) error {
 	if _, ok := os.LookupEnv(name); !ok {
 		return nil

@@ -23,8 +23,8 @@ func featuresOf(executors map[string]executor.Executor) jobkind.Features {
 	return features
 }
 
-// findMissingFeatures notes for each kind of job what this system or its executor cannot enforce. It
-// returns and logs all of that.
+// findMissingFeatures records, for each kind of job, the features that this system or the kind's
+// executor cannot enforce. It logs and returns the missing features of all kinds together.
 func (w *Worker) findMissingFeatures(executors map[string]executor.Executor) executor.Missing {
 	all := executor.Missing{}
 	w.missing = map[string]executor.Missing{}
@@ -45,8 +45,8 @@ func (w *Worker) findMissingFeatures(executors map[string]executor.Executor) exe
 	return all
 }
 
-// checkFeatures refuses a job that needs what this worker cannot enforce. Only a node of an earlier
-// release grants one.
+// checkFeatures refuses a job that needs a feature which this worker cannot enforce. Only a node of
+// an earlier release grants such a job.
 func (w *Worker) checkFeatures(kind string, spec *pb.JobSpec) error {
 	missing := w.missing[kind]
 	if len(missing) == 0 {

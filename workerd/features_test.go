@@ -18,7 +18,8 @@ func (lackingScript) MissingFeatures() executor.Missing {
 	return executor.Missing{jobkind.ConcurrencyKey: "daemons escape", jobkind.Limits: "no cgroups", jobkind.Secrets: "no tmpfs"}
 }
 
-// A node of an earlier release does not read what a worker lists as missing.
+// The worker refuses a job that needs a missing feature. A node of an earlier release may grant
+// such a job, since it ignores the worker's list of missing features.
 func TestJobThatNeedsAMissingFeatureIsRefused(t *testing.T) {
 	b := newFixture(t)
 	b.build = func(Env) (map[string]executor.Executor, error) {
@@ -40,5 +41,5 @@ func TestJobThatNeedsAMissingFeatureIsRefused(t *testing.T) {
 		lease++
 	}
 	b.grant(lease, "ok")
-	b.runs(lease) // and none before it
+	b.runs(lease) // none of the refused jobs has run before this one
 }

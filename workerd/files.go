@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
-// openFiles opens what moves the files of jobs and keeps their caches. The work directory must be claimed.
+// openFiles opens w.files, which transfers the files of jobs and keeps their caches. The work
+// directory must already be claimed.
 func (w *Worker) openFiles() (err error) {
 	w.cluster.Store(new(w.state.cluster))
 	dir := filepath.Join(w.cfg.WorkDir, jobfiles.DirName)
@@ -21,7 +22,8 @@ func (w *Worker) openFiles() (err error) {
 	return err
 }
 
-// connectForFiles returns a client with the worker's current capability, apart from its session.
+// connectForFiles returns a cluster client for file transfers. It uses the worker's current
+// capability, but not the session's connection.
 func (w *Worker) connectForFiles(retryFor time.Duration) (jobfiles.Cluster, error) {
 	known := w.cluster.Load()
 	return client.New(w.session.Capability(), client.Options{

@@ -44,8 +44,8 @@ func TestFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
 	})
 }
 
-// No log can be begun on the worker's disk: the attempt has one all the same, which says
-// why and ends, so that nobody waits for it.
+// If the worker's disk has no room to create a log, the attempt still gets one. That log gives the
+// reason and is finished, so that no reader keeps waiting for it.
 func TestAttemptWithoutRoomForALogHasOne(t *testing.T) {
 	disktest.Inodes(t, 64, func(t *testing.T, dir string) {
 		b := newFixture(t)

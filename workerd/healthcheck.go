@@ -9,8 +9,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/health"
 )
 
-// newHealthChecker returns the health checker for executors that have a test build, and for the operator's
-// command, which may be nil. It also notes the executors that depend on other services, or set their own pace.
+// newHealthChecker returns a health checker that runs the executors' test builds and the operator's
+// command, which may be nil. It also records in w the executors that depend on other services or
+// limit their own number of jobs.
 func (w *Worker) newHealthChecker(executors map[string]executor.Executor, command func(context.Context) error) *health.Checker {
 	c := health.Config{Interval: w.cfg.HealthCheck, Command: command, Changed: w.StatusChanged, Log: w.log.Named("health"), Registerer: w.reg}
 	for _, kind := range slices.Sorted(maps.Keys(executors)) {
@@ -27,7 +28,8 @@ func (w *Worker) newHealthChecker(executors map[string]executor.Executor, comman
 	return health.New(c)
 }
 
-// missingService says which service that an executor depends on does not respond; "" if all do.
+// missingService describes an unresponsive service that an executor depends on. It returns "" if
+// all services respond.
 func (w *Worker) missingService() string {
 	for _, e := range w.outside {
 		if why := e.Unready(); why != "" {
@@ -37,7 +39,8 @@ func (w *Worker) missingService() string {
 	return ""
 }
 
-// maxJobs is the limit of --one-job, or of an executor that sets its own pace; nil: there is none.
+// maxJobs returns the limit on jobs at a time that --one-job or an executor.Paced sets, or nil if
+// there is no such limit.
 func (w *Worker) maxJobs() *uint32 {
 	if w.cfg.OneJob {
 		return new(uint32(1))

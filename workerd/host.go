@@ -65,8 +65,8 @@ func (h host) Welcome(w *pb.Welcome) error {
 	return nil
 }
 
-// Grants implements session.Host. It answers a repeated grant with the state of the
-// first.
+// Grants implements session.Host. A repeated grant starts nothing: it is ignored if its attempt is
+// still running, and answered with the result if the attempt has finished.
 func (h host) Grants(grants []*pb.Grant) {
 	for _, g := range grants {
 		if _, ok := h.table.findAttempt(g.Lease); ok {
@@ -119,9 +119,13 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	}
 	a.slots, a.isInteractive = max(1, int(task.Spec.Slots)), task.Spec.Streams
 	if r := g.Reservation; r != nil {
-		a.slots, a.isInteractive = int(r.Slots), false // extra slots have no memory of their own
+		// A job that reserves memory may not use the extra slots, which have no memory of their
+		// own.
+		a.slots, a.isInteractive = int(r.Slots), false
 	}
-	if task.Spec.Workspace.GetShares() != 0 && g.Attempt == 1 { // the cluster may have granted it without a free slot
+	if task.Spec.Workspace.GetShares() != 0 && g.Attempt == 1 {
+		// A job that shares a running job's workspace takes no slot: the cluster may have granted
+		// it although no slot is free.
 		a.slots = 0
 	}
 	task.Warnings = warnOfShortfalls(task.Spec, g, h.resources)

@@ -55,15 +55,16 @@ func (w *Worker) unreadyReason() string {
 func writeHealthReply(rw http.ResponseWriter, why string) {
 	if why != "" {
 		rw.WriteHeader(http.StatusServiceUnavailable)
-		_, _ = fmt.Fprintln(rw, why) // the client is gone if it fails
+		_, _ = fmt.Fprintln(rw, why) // a write fails only if the client is gone
 		return
 	}
-	_, _ = fmt.Fprintln(rw, "ok") // likewise
+	_, _ = fmt.Fprintln(rw, "ok") // a write fails only if the client is gone
 }
 
 // run serves until ctx ends.
 func (h *httpServer) run(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, func() { _ = h.server.Close() }) // the listener's close is all that matters
+	// Close is only needed to make Serve return, so its error does not matter.
+	stop := context.AfterFunc(ctx, func() { _ = h.server.Close() })
 	defer stop()
 	if err := h.server.Serve(h.lis); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve metrics: %w", err)

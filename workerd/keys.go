@@ -43,8 +43,8 @@ func (r *keyring) get() []seal.Key {
 	return r.keys
 }
 
-// CacheKey returns a secret that the pool's workers share and no client knows, for names
-// of caches. It is nil if the pool has no key.
+// CacheKey returns a secret from which names of caches are derived. All workers of the pool share
+// it, and no client knows it. It is nil if the pool has no key.
 func (c *Config) CacheKey() []byte {
 	if len(c.keys) == 0 {
 		return nil

@@ -44,8 +44,8 @@ func newKey(t *testing.T) seal.Key {
 	return k
 }
 
-// grantSealed grants a job that prints its secret; change is what somebody does to
-// it on the way.
+// grantSealed grants a job that prints its secret. change tampers with the job's spec after the
+// secret is sealed.
 func (b *fixture) grantSealed(lease uint64, k seal.Key, change func(*pb.JobSpec)) {
 	b.t.Helper()
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"tell"}}}}
@@ -98,8 +98,8 @@ func TestSealedSecretsReachTheJobAndNotTheLog(t *testing.T) {
 	}
 }
 
-// A worker that reads its capability again tells the cluster of its new keys, keeps
-// what runs, and decrypts what was encrypted to any of them.
+// A worker that reloads its capability tells the cluster of its new keys, keeps its running jobs,
+// and decrypts secrets that were encrypted to any of the keys.
 func TestReloadTakesNewKeysAndKeepsJobs(t *testing.T) {
 	b := newFixture(t)
 	old, key := newKey(t), newKey(t)

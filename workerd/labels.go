@@ -30,8 +30,8 @@ func (c *Config) parseLabels() ([]*pb.Label, error) {
 	return labels, nil
 }
 
-// withFound adds detected labels to given ones. Given labels win, also if there are too
-// many.
+// withFound adds the detected labels in found to the operator's labels in given. A given label wins
+// over a detected one of the same name, and detected labels are dropped once there are maxLabels.
 func withFound(given, found []*pb.Label) []*pb.Label {
 	labels := slices.Clone(given)
 	for _, f := range found {

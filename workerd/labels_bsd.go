@@ -5,6 +5,6 @@ package workerd
 import "golang.org/x/sys/unix"
 
 func kernelRelease() string {
-	release, _ := unix.Sysctl("kern.osrelease") // without it, there is no label
+	release, _ := unix.Sysctl("kern.osrelease") // on error, the worker has no kernel label
 	return release
 }

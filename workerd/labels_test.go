@@ -21,7 +21,7 @@ func listed(labels []*pb.Label) string {
 	return strings.Join(all, " ")
 }
 
-// What the operator says wins over what was found out, and has the room.
+// The operator's labels override detected ones, and are kept first if there are too many labels.
 func TestGivenLabelsWin(t *testing.T) {
 	found := []*pb.Label{{Name: "os", Value: "linux"}, {Name: "arch", Value: "amd64"}, {Name: "userns", Value: "yes"}}
 	for _, c := range []struct {
@@ -47,7 +47,7 @@ func TestGivenLabelsWin(t *testing.T) {
 	}
 }
 
-// recorded are files of another machine.
+// recorded holds cgroup files that were recorded on another machine.
 type recorded struct {
 	cgroup.Files
 	files map[string]string

@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-// draining waits until the worker has told the leader.
+// draining waits until the worker has told the leader that it is draining.
 func (b *fixture) draining() {
 	b.t.Helper()
 	over := time.After(deadline)
@@ -41,7 +41,7 @@ func TestDrainedWorkerEndsItsJobsFirst(t *testing.T) {
 	b.runs(1)
 	b.worker.Drain()
 	b.draining()
-	b.grant(2, "wait") // it was on its way
+	b.grant(2, "wait") // a grant that was already on its way when the drain began
 	b.runs(2)
 	close(b.script.release)
 	for range 2 {
@@ -136,7 +136,7 @@ func TestLostClusterEndsNoJob(t *testing.T) {
 	b.runs(1)
 	b.cluster.Nodes[0].Kill()
 	b.until("the loss", func() bool { return b.worker.session.Link() == nil })
-	close(b.script.release) // it ends while there is no cluster
+	close(b.script.release) // the job ends while the cluster is unreachable
 	b.until("a stored result", func() bool { return b.worker.journal.Waiting() == 1 })
 	b.cluster.Nodes[0].Start(t)
 	if h := b.hello(); len(h.Running) != 0 || h.HighestLease != 1 {

@@ -14,11 +14,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
-// Lifetime holds the settings of a worker that comes and goes.
+// Lifetime holds the settings of an ephemeral worker: when it exits, and what it does then.
 type Lifetime struct {
 	ExitWhenIdle time.Duration // 0: never
 	OneJob       bool
-	HandBack     bool // at Terminate
+	HandBack     bool // Terminate kills the jobs and hands them back, instead of draining
 	ForgetOnExit bool
 }
 
@@ -32,19 +32,19 @@ func (l *Lifetime) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&l.ForgetOnExit, "forget-on-exit", l.ForgetOnExit, "remove this worker from the cluster's list when it exits, except for an update or SIGUSR2")
 }
 
-// maxFreeHandBacks is the last attempt of a job that is handed back at no cost. Without a limit, a
-// job that outlasts every machine would run for ever.
+// maxFreeHandBacks is the highest attempt number at which a job can be handed back without counting
+// as a failed attempt. Without a limit, a job that outlasts every machine would run for ever.
 const maxFreeHandBacks = 10
 
 var errHandedBack = errors.New("the worker is shutting down, and hands the job back to the cluster")
 
-// grantRefusedError is why a worker that leaves does not start a job.
+// grantRefusedError says why a worker that is shutting down does not start a granted job.
 type grantRefusedError struct{ why string }
 
 func (e *grantRefusedError) Error() string { return e.why }
 
-// Terminate is what a machine asks of its worker before it shuts down: Drain, or with
-// [Lifetime.HandBack], Stop without cost to the jobs.
+// Terminate is called when the worker's machine is about to shut down. It calls Drain or, with
+// [Lifetime.HandBack], Stop. Jobs that are handed back lose no attempt.
 func (w *Worker) Terminate() {
 	w.terminate.raise()
 	if w.cfg.HandBack {
@@ -57,14 +57,15 @@ func (w *Worker) Terminate() {
 // isHandingBack reports whether jobs that are killed now go back to the cluster.
 func (w *Worker) isHandingBack() bool { return w.cfg.HandBack && w.terminate.isRaised() }
 
-// retireWorker drains the worker by its own decision.
+// retireWorker starts a drain that the worker has decided on itself, as for --one-job or
+// --exit-when-idle.
 func (w *Worker) retireWorker(why string) {
 	if !w.retire.isRaised() {
 		w.log.Info("takes no more jobs, and will exit", "why", why)
 	}
 	w.retire.raise()
 	w.drain.raise()
-	w.StatusChanged() // before any result, so that the leader does not fill the free slots
+	w.StatusChanged() // Report this before any result, so that the leader does not fill the freed slots.
 }
 
 // admitAttempt adds an attempt to the table. It returns an error if the attempt must not run.
@@ -83,8 +84,9 @@ func (w *Worker) admitAttempt(a *attempt) error {
 	return &grantRefusedError{refusal}
 }
 
-// returnedOutcome returns the outcome of an attempt that ended with err because the worker leaves, or
-// nil if it ended for another reason.
+// returnedOutcome returns the outcome of an attempt that ended with err because the worker is
+// shutting down, or because the job's files are unavailable. It returns nil if the attempt ended
+// for another reason.
 func (w *Worker) returnedOutcome(a *attempt, err error) *pb.Outcome {
 	_, isRefused := errors.AsType[*grantRefusedError](err)
 	isHandedBack := err != nil && context.Cause(a.ctx) == errHandedBack
@@ -103,7 +105,7 @@ func (w *Worker) returnedOutcome(a *attempt, err error) *pb.Outcome {
 	return nil
 }
 
-// warnOfOldNodes says which settings the leader cannot honour.
+// warnOfOldNodes warns about the worker's settings that a leader of an older release cannot honour.
 func (w *Worker) warnOfOldNodes(welcome *pb.Welcome) {
 	if welcome.FeatureLevel != 0 {
 		return
@@ -129,12 +131,12 @@ func (w *Worker) retireWhenIdle(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-w.drain.ch: // perhaps for an update, after which it returns
+		case <-w.drain.ch: // The worker is draining already, perhaps for an update, after which it comes back.
 			return
 		case <-tick:
 		}
 		running, _ := w.table.currentLoad()
-		lease := w.journal.Highest() // shows a job that began and ended between two ticks
+		lease := w.journal.Highest() // a higher lease reveals a job that began and ended between two ticks
 		isBusy := running > 0 || lease != lastLease || !w.wasAdmitted.Load()
 		if isBusy || wasBusy {
 			idleSince = time.Now()
@@ -152,8 +154,9 @@ func (w *Worker) isDelivered() bool {
 	return logs == 0 && w.journal.Waiting() == 0
 }
 
-// awaitFullDelivery holds a worker that exits by its own decision until the cluster has all results
-// and logs, however long that takes: its disk may not outlast it. A signal ends the wait.
+// awaitFullDelivery keeps a retiring worker from exiting until the cluster has all results and
+// logs, however long that takes, because the worker's disk may disappear when it exits. A signal
+// ends the wait.
 func (w *Worker) awaitFullDelivery(refused <-chan struct{}) {
 	tick := time.Tick(deliveryPollInterval)
 	late := time.After(finalDeliveryTimeout)
@@ -173,11 +176,13 @@ func (w *Worker) awaitFullDelivery(refused <-chan struct{}) {
 const (
 	// forgetTimeout is how long a worker waits to be removed from the list. It covers an election.
 	forgetTimeout = 10 * time.Second
-	// forgetInterval is how often it asks. The leader ignores the request while a grant is on its way.
+	// forgetInterval is how often a worker repeats its request to be removed from the list. The
+	// leader ignores the request while a grant is on its way.
 	forgetInterval = 200 * time.Millisecond
 )
 
-// leaveCluster has the cluster forget a worker that will not return.
+// leaveCluster asks the cluster to remove this worker from its list, if --forget-on-exit is set and
+// the worker is exiting for good.
 func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	isFinal := w.terminate.isRaised() || w.retire.isRaised()
 	if !w.cfg.ForgetOnExit || !isFinal || chans.IsClosed(refused) || !w.wasAdmitted.Load() {

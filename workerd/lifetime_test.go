@@ -89,7 +89,9 @@ func TestIdleTimeStartsAtAdmission(t *testing.T) {
 	testenv.Must(t, err)
 	defer w.close()
 	synctest.Test(t, func(t *testing.T) {
-		w.drain, w.retire = newSignal(), newSignal() // only the bubble's channels let its clock advance
+		// Make the channels inside the synctest bubble. Its clock advances only while goroutines
+		// wait on its own channels.
+		w.drain, w.retire = newSignal(), newSignal()
 		go w.retireWhenIdle(t.Context())
 		time.Sleep(time.Hour)
 		if w.retire.isRaised() {
@@ -135,7 +137,8 @@ func TestHandBack(t *testing.T) {
 	}
 }
 
-// Drain is how a package upgrade restarts the worker.
+// Drain neither hands jobs back nor leaves the cluster, because a package upgrade uses it to
+// restart the worker.
 func TestDrainNeitherHandsBackNorLeaves(t *testing.T) {
 	b := startWithLifetime(t, 12, Lifetime{HandBack: true, ForgetOnExit: true})
 	b.grant(1, "wait")
@@ -160,7 +163,7 @@ func TestPendingCapabilityOutlastsRefusals(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
 	var first atomic.Pointer[time.Time]
-	var lateRefusals atomic.Int32 // after which another worker would have given up
+	var lateRefusals atomic.Int32 // refusals that come after an ordinary worker would have given up
 	b.cluster.Nodes[0].OnSession(func(s sessiontest.Stream) error {
 		first.CompareAndSwap(nil, new(time.Now()))
 		if time.Since(*first.Load()) > 5*time.Second && lateRefusals.Add(1) > 1 {

@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// beWorker is a worker process that can be killed and stopped.
+// beWorker runs the test binary as a worker process, which tests can kill and suspend.
 func beWorker() int {
 	cfg := Default()
 	cfg.Connect, cfg.StateDir = os.Getenv("WEIR_TEST_CAP"), os.Getenv("WEIR_TEST_STATE")
@@ -61,8 +61,8 @@ func beWorker() int {
 	return 0
 }
 
-// beEnviron prints what the process still shows of its environment once the
-// capability was taken out of it.
+// beEnviron removes the capability from the environment, and prints what the process then still
+// shows of its environment.
 func beEnviron() int {
 	if _, err := takeCapability(""); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -106,14 +106,14 @@ func (s *script) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 		return nil, fmt.Errorf("clone repository: %w", &outage.Error{Service: "git server git.example.org", Err: syscall.ECONNREFUSED})
 	case "panic":
 		panic("a bug")
-	case "wait": // ends politely when asked, or when released
+	case "wait": // Ends when it is cancelled or released.
 		select {
 		case <-ctx.Done():
 			return executor.Ended(ctx)
 		case <-s.release:
 			return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil
 		}
-	case "chatty": // prints more than a small disk holds
+	case "chatty": // Prints more than a small disk holds.
 		line := []byte(strings.Repeat("x", 8<<10-1) + "\n")
 		for range 1 << 10 {
 			if _, err := out.Write(line); err != nil {
@@ -126,11 +126,11 @@ func (s *script) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 		case <-s.release:
 			return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil
 		}
-	case "slow to die": // ends when killed, and released
+	case "slow to die": // Ends only after it is both killed and released.
 		<-t.Kill
 		<-s.release
 		return executor.Ended(ctx)
-	case "stubborn": // ends only when killed
+	case "stubborn": // Ends only when it is killed.
 		<-t.Kill
 		return executor.Ended(ctx)
 	}

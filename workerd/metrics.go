@@ -46,7 +46,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Name: "weir_worker_prune_seconds", Help: "Time during which no new job started because caches were being pruned.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 4, 8)}),
 	}
-	// Prometheus sees no increase in the first value of a series, so each begins at 0.
+	// Start each series at 0, because Prometheus does not count a series' first value as an
+	// increase.
 	for _, outcome := range slices.AppendSeq([]string{fencedLabel, unavailableLabel}, maps.Values(outcomeLabels)) {
 		m.outcomes.WithLabelValues(outcome)
 	}
@@ -65,7 +66,8 @@ func (m *metrics) observePrune(took time.Duration) { m.pruning.Observe(took.Seco
 
 func (m *metrics) observeFsync(took time.Duration) { m.fsync.Observe(took.Seconds()) }
 
-// outcomeLabels is fixed, so that no label comes from outside.
+// outcomeLabels maps outcomes to values of the metrics label. The set is fixed, so that no label
+// value comes from outside.
 var outcomeLabels = map[pb.OutcomeKind]string{
 	pb.OutcomeKind_OUTCOME_SUCCEEDED:        "succeeded",
 	pb.OutcomeKind_OUTCOME_FAILED:           "failed",
@@ -119,7 +121,7 @@ func (d disks) Collect(out chan<- prometheus.Metric) {
 	for name, dir := range d {
 		free, size, err := diskspace.Usage(dir)
 		if err != nil {
-			continue // the worker is not ready then, and says why
+			continue // the worker's status reports the error
 		}
 		out <- prometheus.MustNewConstMetric(diskFree, prometheus.GaugeValue, float64(free), name)
 		out <- prometheus.MustNewConstMetric(diskSize, prometheus.GaugeValue, float64(size), name)

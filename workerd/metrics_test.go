@@ -63,7 +63,8 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	}
 }
 
-// A git server that is away is no fault of the worker's, which an alert would report.
+// An unavailable git server has its own outcome in the metrics. It is not the worker's fault, and
+// must not trigger an alert on worker errors.
 func TestAServiceThatIsAwayIsCountedApart(t *testing.T) {
 	b := newFixture(t)
 	b.start()
@@ -91,8 +92,8 @@ func TestAServiceThatIsAwayIsCountedApart(t *testing.T) {
 	}
 }
 
-// Two workers on one machine, neither told where to serve its metrics: both run.
-// An address that somebody chose is another matter.
+// If two workers on one machine use the default metrics address, both run. But a worker does not
+// start if an address that the operator chose is taken.
 func TestASecondWorkerGoesWithoutTheDefaultMetrics(t *testing.T) {
 	taken, err := net.Listen("tcp", DefaultMetricsListen)
 	if err == nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A worker that is rolled back to an earlier release leaves what the later one has
-// stored as it is, and says so.
+// A worker that is rolled back to an earlier release refuses to start on a file of the later
+// release. It says why, and leaves the file as it is.
 func TestFileOfALaterReleaseStopsTheWorker(t *testing.T) {
 	for name, content := range map[string]string{
 		"journal":       "weir worker journal 2\nrecords of another kind",
@@ -41,7 +41,7 @@ func TestFileOfALaterReleaseStopsTheWorker(t *testing.T) {
 	}
 }
 
-// What releases without version numbers have stored opens whole.
+// Files of releases that wrote no version numbers are read completely, as version 1.
 func TestFilesWithoutAVersionAreOfTheFirst(t *testing.T) {
 	b := newFixture(t)
 	dir := b.config().StateDir

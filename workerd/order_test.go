@@ -21,13 +21,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/journal"
 )
 
-// disk is a journal's disk that can be held up, and can fail. What is durable is
-// what the file had when a sync ended well.
+// disk simulates the journal's disk, which a test can block or break. Its durable content is what
+// the file had at the last successful sync.
 type disk struct {
 	syncing chan struct{} // one for each sync that begins while the disk is held
 
 	mu      sync.Mutex
-	held    chan struct{} // closed: continue
+	held    chan struct{} // closed to let the blocked syncs continue
 	fault   error
 	durable []byte
 }
@@ -90,8 +90,8 @@ func (d *disk) knows(t *testing.T, lease uint64) bool {
 	return !fresh
 }
 
-// While the disk holds a lease's number back nothing of its job has begun, and
-// when the job begins the number is durable.
+// A job does not begin while the sync of its lease number is blocked. When the job begins, the
+// number is durable.
 func TestLeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 	b, d := newFixture(t), newDisk()
 	b.start(func(c *Config) { c.syncJournal = d.sync })
@@ -107,7 +107,7 @@ func TestLeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 		select {
 		case <-b.script.started:
 			t.Fatalf("lease %d: its job began before its number was on the disk", lease)
-		case <-time.After(200 * time.Millisecond): // for one that does not wait to show
+		case <-time.After(200 * time.Millisecond): // Long enough for a job that does not wait for the sync to show up.
 		}
 		release()
 		b.runs(lease)
@@ -119,7 +119,7 @@ func TestLeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 	}
 }
 
-// A lease whose number the disk refuses is given back, and its job never begins.
+// If a lease number cannot be written to disk, the lease is given back, and its job never begins.
 func TestLeaseThatTheDiskRefusesIsNotStarted(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	b, d := newFixture(t), newDisk()

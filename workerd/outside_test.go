@@ -25,7 +25,8 @@ func (l *leaning) Unready() string {
 	return ""
 }
 
-// While what an executor needs is away the worker says that it is not ready, and why.
+// While a service that an executor needs is unavailable, the worker says that it is not ready, and
+// why.
 func TestWorkerIsNotReadyWithoutWhatItsJobsNeed(t *testing.T) {
 	b := newFixture(t)
 	e := &leaning{script: b.script}
@@ -44,7 +45,7 @@ func TestWorkerIsNotReadyWithoutWhatItsJobsNeed(t *testing.T) {
 	}
 }
 
-// Workers with one key name caches alike, others do not.
+// Workers whose first key is the same have the same CacheKey. Other workers do not.
 func TestCacheKey(t *testing.T) {
 	one, two := newKey(t), newKey(t)
 	of := func(keys ...seal.Key) []byte { return (&Config{keys: keys}).CacheKey() }

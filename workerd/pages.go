@@ -19,10 +19,10 @@ import (
 	"github.com/prometheus/common/expfmt"
 )
 
-// Pages that every worker has.
+// Names of the metrics pages that every worker has.
 const (
-	MetricsPage = "metrics"      // the worker's own
-	HostPage    = "host-metrics" // its machine's, from a node exporter
+	MetricsPage = "metrics"      // the worker's own metrics
+	HostPage    = "host-metrics" // the metrics of the worker's machine, from a node exporter
 )
 
 // DefaultHostPage is the default address of Prometheus' node exporter.
@@ -30,7 +30,7 @@ const DefaultHostPage = "http://127.0.0.1:9100/metrics"
 
 const (
 	pageTimeout = 5 * time.Second
-	pageBytes   = 8 << 20 // uncompressed
+	pageBytes   = 8 << 20 // largest page, uncompressed
 	// packedBytes is the largest compressed page that the leader accepts. A message above
 	// the nodes' own limit would end the session.
 	packedBytes = 1 << 20
@@ -41,10 +41,11 @@ type pages struct {
 	own    prometheus.Gatherer
 	others map[string]string // URLs on this machine, by name
 	client *http.Client
-	from   func(ctx context.Context, name string) (string, error) // has all pages instead; nil: these are they
+	from   func(ctx context.Context, name string) (string, error) // if set, supplies all pages instead of own and others
 }
 
-// newPages adds the pages of NAME=URL pairs, which may replace the default one.
+// newPages returns the worker's pages. Each of pairs is NAME=URL, and adds a page or replaces the
+// default HostPage.
 func newPages(own prometheus.Gatherer, pairs []string) (*pages, error) {
 	p := &pages{own: own, others: map[string]string{HostPage: DefaultHostPage}, client: &http.Client{Timeout: pageTimeout}}
 	for _, pair := range pairs {

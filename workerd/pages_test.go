@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// The cluster can ask for nothing but what the worker's operator named, and the
-// operator can name nothing but this machine.
+// The cluster can request only the pages that the worker's operator has named, and the operator can
+// name only URLs on this machine.
 func TestPagesOfOtherMachinesAreRefused(t *testing.T) {
 	for pair, ok := range map[string]bool{
 		"room=http://127.0.0.1:9000/metrics": true, "room=http://[::1]:9000/": true, "host-metrics=http://localhost:9101/metrics": true,
@@ -56,8 +56,7 @@ func TestLargePageIsRefused(t *testing.T) {
 	}
 }
 
-// What cannot be packed small enough never becomes a message: that would end the
-// session.
+// A page that is too large even when compressed is refused. Sending it would end the session.
 func TestPageThatPacksBadlyIsRefused(t *testing.T) {
 	noise := make([]byte, packedBytes+packedBytes/8)
 	rand.NewChaCha8([32]byte{1}).Read(noise)

@@ -35,10 +35,10 @@ func (b *fixture) startProcess() (*process, *pb.WorkerHello) {
 		for lines := bufio.NewScanner(stderr); lines.Scan(); {
 			b.t.Log(lines.Text())
 		}
-		_ = p.Wait() // killed, most of the time
+		_ = p.Wait() // most tests kill the process, so ignore the error
 	}()
 	b.t.Cleanup(func() {
-		_ = p.Process.Kill() // it may have ended
+		_ = p.Process.Kill() // the process may have ended
 		<-p.done
 	})
 	return p, b.hello()
@@ -90,12 +90,12 @@ func TestKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 func TestStoppedWorkerIsFencedWhenItResumes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	b := newFixture(t)
-	b.Welcome.HeartbeatMs = 200 // it has missed some when it continues
+	b.Welcome.HeartbeatMs = 200 // so that the worker has missed some heartbeats when it resumes
 	p, first := b.startProcess()
 	b.grant(1, "wait")
 	b.begun(1)
 	testenv.Must(t, p.Process.Signal(syscall.SIGSTOP))
-	<-time.After(2 * time.Second) // the stop itself: the lease passes to another worker meanwhile
+	<-time.After(2 * time.Second) // keep the worker suspended while its lease passes to another worker
 	testenv.Must(t, p.Process.Signal(syscall.SIGCONT))
 	again := b.hello()
 	if again.BootId != first.BootId || len(again.Running) != 1 || again.Running[0].Lease != 1 {
@@ -104,7 +104,7 @@ func TestStoppedWorkerIsFencedWhenItResumes(t *testing.T) {
 	b.stop(1, pb.StopReason_STOP_FENCED)
 	b.until("a heartbeat without the job", func() bool { _, running := b.Beats(); return len(running) == 0 })
 	b.grant(2, "ok")
-	b.result(2) // fails on a result of lease 1
+	b.result(2) // fails if a result of lease 1 arrives instead
 }
 
 func TestCapabilityLeavesTheProcess(t *testing.T) {

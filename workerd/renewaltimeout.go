@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// renewalCheckInterval is how often timeouts are checked. One long timer would stand
-	// still while the machine sleeps.
+	// renewalCheckInterval is how often renewal timeouts are checked. They are polled because a
+	// single long timer would stand still while the machine sleeps.
 	renewalCheckInterval = 100 * time.Millisecond
-	// maxKillMargin is how early a job is killed before its timeout ends, at most. For a
-	// short timeout, it is an eighth.
+	// maxKillMargin is the most by which a job is killed ahead of its renewal timeout. The margin
+	// is an eighth of the timeout, up to this limit.
 	maxKillMargin = 2 * time.Second
 	// watchdogKillDelay is how long this process may take to kill a job before the watchdog kills
 	// this process.
@@ -28,7 +28,7 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 	if a.grant.LeashMs <= 0 {
 		return func() {}
 	}
-	w.checkRenewal(a) // before it begins
+	w.checkRenewal(a) // check once before the job begins
 	over, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// warnOfShortfalls returns a warning for each limit of which a job gets less than it asks for.
+// warnOfShortfalls returns a warning for each resource of which a job gets less than it asks for.
 func warnOfShortfalls(spec *pb.JobSpec, g *pb.Grant, worker *pb.WorkerResources) (warnings []string) {
 	asked, allowed := spec.GetLimits(), worker.GetStepLimits()
 	for _, l := range []struct {

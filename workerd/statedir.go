@@ -71,7 +71,8 @@ var stateLayout = owndir.Layout{
 	},
 }
 
-// stateFileStarts says how the files that a worker overwrites begin.
+// stateFileStarts has, for each file that a worker overwrites, a pattern that matches the beginning
+// of the file if a worker wrote it.
 var stateFileStarts = map[string]*lazyregexp.Regexp{
 	lockFile:    lazyregexp.New(`^\d*\s*$`),
 	"journal":   lazyregexp.New(`^weir worker journal `),
@@ -115,7 +116,7 @@ func openState(path string, log hclog.Logger) (*stateDir, error) {
 }
 
 func checkDir(path string) error {
-	if err := owndir.Make(path, 0o700); err != nil { // jobs may have to pass its parents
+	if err := owndir.Make(path, 0o700); err != nil { // owndir.Make lets jobs traverse the parents that it creates.
 		return misconfig.Path(fmt.Errorf("make state directory: %w", err))
 	}
 	info, err := os.Stat(path)
@@ -136,7 +137,7 @@ func lockDir(path string) (*os.File, error) {
 		return nil, fmt.Errorf("lock state directory: %w", err)
 	}
 	if err := fsutil.TryLockFile(f); err != nil {
-		holder, _ := os.ReadFile(f.Name()) // only for the message
+		holder, _ := os.ReadFile(f.Name()) // the holder's pid is only for the message
 		_ = f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("lock state directory: another worker (pid %s) uses %s: give each worker its own --state-dir",

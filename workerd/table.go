@@ -19,20 +19,20 @@ import (
 type attemptTable struct {
 	slots      int
 	extraSlots int           // only for interactive attempts
-	wake       chan struct{} // buffer 1: an attempt has ended
+	wake       chan struct{} // buffer 1; gets a value when an attempt has ended
 
 	mu      sync.Mutex
-	used    slotCount // of all attempts
-	taken   slotCount // of attempts that may run
+	used    slotCount // slots of all attempts in the table
+	taken   slotCount // slots of the attempts that have been given their turn
 	running map[uint64]*attempt
-	waiting []*attempt // for the slots of fenced attempts that have not ended yet
+	waiting []*attempt // attempts that wait for the slots of fenced attempts that have not ended yet
 	closed  string     // why new grants are refused; empty: they are not
 }
 
 // slotCount counts the slots of some attempts.
 type slotCount struct {
 	all   int
-	batch int // of the attempts that are not interactive
+	batch int // slots of the attempts that are not interactive
 }
 
 func (c *slotCount) add(a *attempt, sign int) {
@@ -133,7 +133,7 @@ func (t *attemptTable) findAttempt(lease uint64) (*attempt, bool) {
 	return a, ok
 }
 
-// listAttempts returns a copy.
+// listAttempts returns the attempts in the table, in a new slice.
 func (t *attemptTable) listAttempts() []*attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -171,17 +171,17 @@ type attempt struct {
 	slots   int
 	granted time.Time
 
-	isInteractive bool // it may use extra slots
+	isInteractive bool // the attempt may use the extra slots
 
 	ctx    context.Context
-	cancel context.CancelCauseFunc // with one of executor's causes
-	kill   chan struct{}           // closed: no grace
-	turn   chan struct{}           // closed: it has its slots
+	cancel context.CancelCauseFunc // called with one of the causes in package executor
+	kill   chan struct{}           // closed to kill the attempt without a grace period
+	turn   chan struct{}           // closed when the attempt has its slots
 
 	mu     sync.Mutex
 	fenced bool
 	killed bool
-	log    interface{ Size() int64 } // nil until there is one
+	log    interface{ Size() int64 } // the attempt's log; nil until it is created
 }
 
 func newAttempt(g *pb.Grant) *attempt {

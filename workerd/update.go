@@ -19,7 +19,7 @@ import (
 const (
 	// updateTimeout is how long an update command may take.
 	updateTimeout = 5 * time.Minute
-	// updateTail is how much of its last output is kept.
+	// updateTail is how many bytes at the end of the update command's output are kept.
 	updateTail = 2 << 10
 	// updateFile holds the error of the latest update.
 	updateFile = "update-error"
@@ -32,9 +32,9 @@ func (w *Worker) beginUpdate() {
 	w.drain.raise()
 }
 
-// Restart reports, once Run has returned, that the worker was told to update itself: the
-// caller should start the program again with the same arguments. It is false if the worker
-// was also told to stop by its own machine, or exits by its own decision.
+// Restart reports, once Run has returned, that the worker was told to update itself: the caller
+// should start the program again with the same arguments. It is false if the worker was also told
+// to stop by a signal, or exits by its own decision, as with --one-job.
 func (w *Worker) Restart() bool {
 	return w.update.isRaised() && !w.leave.isRaised() && !w.retire.isRaised()
 }
@@ -79,8 +79,8 @@ func runUpdateCommand(ctx context.Context, program string) error {
 	var out tail
 	cmd := exec.CommandContext(ctx, program)
 	cmd.Stdout, cmd.Stderr = &out, &out
-	cmd.WaitDelay = time.Second // for what holds its output open
-	cmd.Env = os.Environ()      // the capability is not in it any more
+	cmd.WaitDelay = time.Second // do not wait long for children that hold the command's output open
+	cmd.Env = os.Environ()      // the capability has already been removed from the environment
 	err := cmd.Run()
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)

@@ -46,14 +46,17 @@ type Env struct {
 	WorkDir    string
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
-	// Trash deletes the trees of jobs after their results. It may be nil.
+	// Trash deletes the directories of jobs in the background, so that their results need not wait.
+	// It may be nil.
 	Trash *trash.Bin
-	// AddCache has a cache pruned when its disk runs short; no new job starts meanwhile.
+	// AddCache registers a cache to be pruned when its disk runs short. No new job starts during
+	// the pruning.
 	AddCache func(diskspace.Cache)
 	// Feature adds the label NAME=yes, which tells jobs that they can use something on
 	// this machine. A label that the operator set wins.
 	Feature func(name string)
-	// ReportIsolation tells the cluster why the worker does not keep clients apart; no gaps: it does.
+	// ReportIsolation tells the cluster the ways in which the worker fails to isolate clients from
+	// each other. An empty list means that it isolates them.
 	ReportIsolation func(gaps []string)
 	// ReportResources tells the cluster what the worker can give to jobs.
 	ReportResources func(*pb.WorkerResources)
@@ -61,7 +64,7 @@ type Env struct {
 	SetHealthCommand func(run func(context.Context) error)
 }
 
-// Build makes the executors, by the kinds of job that they run; see package jobkind.
+// Build makes the executors, keyed by the kind of job that each runs; see package jobkind.
 type Build func(Env) (map[string]executor.Executor, error)
 
 // Worker is one worker daemon.
@@ -84,7 +87,7 @@ type Worker struct {
 	pruner     *diskspace.Pruner
 	trash      *trash.Bin
 	files      *jobfiles.Manager
-	cluster    atomic.Pointer[cluster] // as the last session knew it
+	cluster    atomic.Pointer[cluster] // the cluster's id and addresses, from the latest session
 	disk       atomic.Pointer[pb.Disk] // see measureDisk
 	keys       keyring
 	cacheHints *cachehints.Record
@@ -98,11 +101,11 @@ type Worker struct {
 
 	drain  signal
 	stop   signal
-	leave  signal // a signal on this machine told it to stop or drain
+	leave  signal // the worker was told locally, by a signal, to stop or drain
 	update signal // the cluster requested an update
 
-	terminate signal // its machine is shutting down
-	retire    signal // it exits by its own decision
+	terminate signal // the worker's machine is shutting down
+	retire    signal // the worker exits by its own decision, as with --one-job
 }
 
 // signal is an event that happens once.
@@ -130,7 +133,8 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 		err = dataformat.Explain(cfg.StateDir, err)
 	}
 	if err == nil && cfg.Version != "" {
-		_ = dataformat.Note(cfg.StateDir, cfg.Version) // a hint: a full disk does not keep the worker from starting
+		// only a hint, so a full disk must not keep the worker from starting
+		_ = dataformat.Note(cfg.StateDir, cfg.Version)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start worker: %w", err), w.close())
@@ -151,7 +155,8 @@ func (w *Worker) openResources(build Build) error {
 	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
 		return err
 	}
-	// A job in a container leaves two trees: its checkout and its root file system.
+	// Allow two trees per slot, since a job in a container leaves its checkout and its root file
+	// system.
 	w.trash = trash.New(max(4, 2*w.cfg.Slots), 2*w.cfg.MinFree, w.log.Named("trash"))
 	w.pruner = &diskspace.Pruner{AwaitDeletions: w.trash.Wait, MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.observePrune,
 		Running: func() int { n, _ := w.table.currentLoad(); return n }}
@@ -266,7 +271,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	end()
 	err := group.Wait()
 	w.attempts.Wait()
-	w.trash.Run(background) // for the last attempts
+	w.trash.Run(background) // delete what the last attempts have discarded
 	w.storeCacheHints()
 	if err == nil && w.Restart() {
 		w.runUpdate(ctx)
@@ -275,7 +280,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	return errors.Join(err, w.close())
 }
 
-// close releases everything that open has acquired, in reverse order.
+// close releases everything that openResources has acquired, in reverse order.
 func (w *Worker) close() error {
 	var errs []error
 	if w.http != nil {
@@ -295,7 +300,7 @@ func (w *Worker) close() error {
 
 // shipLogs delivers logs over their own connection.
 func (w *Worker) shipLogs(ctx context.Context) error {
-	// It ends only with ctx.
+	// logship.Run returns only when ctx ends, so its error is of no interest.
 	_ = logship.Run(ctx, logship.Config{
 		Dial: w.dialLogs, Moved: w.session.LinkChanged, Spool: w.spool, Logger: w.log.Named("logs"), Registerer: w.reg,
 	})
@@ -334,7 +339,7 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 			return
 		case <-tick:
 		}
-		_ = w.journal.Sync() // why tells its error
+		_ = w.journal.Sync() // noNewJobsReason reports the error
 		w.finishLogs()
 		why := w.noNewJobsReason()
 		if why == told {
@@ -361,8 +366,8 @@ func (w *Worker) logReady(told, why string) {
 
 var numbers = lazyregexp.New(`[0-9]+`)
 
-// finishLogs tries again to finish the logs of ended attempts. The first failure was
-// logged.
+// finishLogs tries again to finish the logs of attempts that have ended. It ignores errors, because
+// the first failure was already logged.
 func (w *Worker) finishLogs() {
 	for _, l := range w.spool.Pending() {
 		if _, runs := w.table.findAttempt(l.ID().Lease); !runs {
@@ -402,8 +407,8 @@ func (w *Worker) jobDirs() []string {
 	return dirs
 }
 
-// measureDisk notes the disk with the least free space. Heartbeats only read the note, so
-// that a disk that hangs does not hold them up.
+// measureDisk stores the size and free space of the disk with the least free space in w.disk.
+// Heartbeats only read the stored value, so that a disk that hangs does not hold them up.
 func (w *Worker) measureDisk() {
 	var least *pb.Disk
 	for _, dir := range w.jobDirs() {

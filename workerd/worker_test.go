@@ -29,7 +29,7 @@ type fixture struct {
 	logs    *sessiontest.Logs
 	dir     string
 	script  *script
-	build   Build // nil: scripted
+	build   Build // nil: use the script executor
 
 	worker *Worker
 	ended  chan struct{}
@@ -110,7 +110,7 @@ func (b *fixture) stop(lease uint64, why pb.StopReason) {
 	b.send(&pb.NodeMessage{Stops: []*pb.Stop{{Lease: lease, Reason: why}}})
 }
 
-// heard waits until the worker has taken in all that was sent to it.
+// heard waits until the worker has processed all messages that were sent to it.
 func (b *fixture) heard() {
 	b.t.Helper()
 	b.send(&pb.NodeMessage{Probe: &pb.Probe{Nonce: 1}})
@@ -179,7 +179,7 @@ func (b *fixture) until(what string, ok func() bool) {
 	testenv.WaitUntil(b.t, what, ok)
 }
 
-// stopped waits for the end of the worker and returns what Run did.
+// stopped waits for the end of the worker and returns the error of Run.
 func (b *fixture) stopped() error {
 	b.t.Helper()
 	select {
@@ -259,7 +259,7 @@ func TestUnrunnableJobIsRefusedAndItsLogSaysWhy(t *testing.T) {
 		t.Errorf("outcome %v", o)
 	}
 	later := &pb.CommandJob{Argv: []string{"ok"}}
-	later.ProtoReflect().SetUnknown([]byte{0x78, 1}) // field 15
+	later.ProtoReflect().SetUnknown([]byte{0x78, 1}) // an unknown field 15, as from a later release
 	b.grantSpec(5, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: later}})
 	if o := b.result(5); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || !strings.Contains(o.Message, "field 15 of CommandJob") {
 		t.Errorf("outcome %v", o)
@@ -280,24 +280,24 @@ func TestLeaseIsNeverStartedTwice(t *testing.T) {
 	b.start()
 	b.grant(1, "wait")
 	b.runs(1)
-	b.grant(1, "wait") // while it runs
+	b.grant(1, "wait") // repeated while the job runs
 	b.heard()
 	close(b.script.release)
 	b.result(1)
-	b.grant(1, "wait") // while its result waits
+	b.grant(1, "wait") // repeated while the result is unacknowledged
 	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("repeated result %v", o)
 	}
 	b.ack(1)
 	b.until("the acknowledgement", func() bool { return b.worker.journal.Waiting() == 0 })
-	b.grant(1, "wait") // when all is over
+	b.grant(1, "wait") // repeated after the acknowledgement
 	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
 		t.Errorf("answer to a lease that is over: %v", o)
 	}
 	b.worker.Stop()
 	testenv.Must(t, b.stopped())
 	b.start()
-	b.grant(1, "wait") // after a restart
+	b.grant(1, "wait") // repeated after a restart
 	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
 		t.Errorf("answer after a restart: %v", o)
 	}
@@ -324,12 +324,12 @@ func TestFencedJobDiesAndReportsNothing(t *testing.T) {
 	b.start()
 	b.grant(1, "stubborn")
 	b.runs(1)
-	b.stop(1, pb.StopReason_STOP_CANCELLED) // it does not listen
-	b.stop(1, pb.StopReason_STOP_FENCED)    // this ends its grace
+	b.stop(1, pb.StopReason_STOP_CANCELLED) // the job ignores this
+	b.stop(1, pb.StopReason_STOP_FENCED)    // this ends the job's grace period
 	b.until("its end", func() bool { n, _ := b.worker.table.currentLoad(); return n == 0 })
 	b.grant(2, "ok")
 	b.runs(2)
-	b.result(2) // fails on a result of lease 1
+	b.result(2) // fails if a result of lease 1 arrives instead
 	if n := b.worker.journal.Waiting(); n != 1 {
 		t.Errorf("%d results wait, want that of lease 2", n)
 	}
@@ -337,8 +337,8 @@ func TestFencedJobDiesAndReportsNothing(t *testing.T) {
 	b.until("no result", func() bool { return b.worker.journal.Waiting() == 0 })
 }
 
-// The cluster gives the slots of a fenced job to others at once, and its processes take a
-// moment to end: the next job waits for that, and can be stopped meanwhile.
+// The cluster gives the slots of a fenced job to other jobs at once, but the fenced job's processes
+// take a moment to end. The next job waits for that, and can be stopped meanwhile.
 func TestNextJobWaitsForTheEndOfAFencedOne(t *testing.T) {
 	b := newFixture(t)
 	b.start() // two slots
@@ -355,7 +355,7 @@ func TestNextJobWaitsForTheEndOfAFencedOne(t *testing.T) {
 		t.Errorf("outcome %v", o)
 	}
 	b.stop(4, pb.StopReason_STOP_CANCELLED)
-	b.runs(4) // an executor says how a stopped job ended
+	b.runs(4) // the executor still runs, since it decides the outcome of a stopped job
 	if o := b.result(4); o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
 		t.Errorf("outcome %v", o)
 	}
