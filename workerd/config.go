@@ -64,7 +64,8 @@ type Config struct {
 	LogLevel        string
 	LogJSON         bool
 
-	Update func(context.Context) error // Update, if set, updates the worker instead of UpdateCommand. It has no flag.
+	// Update, if set, updates the worker instead of UpdateCommand. It has no flag.
+	Update func(context.Context) error
 	// Page, if set, returns the named metrics page, and replaces the pages of this process and
 	// machine. It has no flag.
 	Page func(ctx context.Context, name string) (string, error)

@@ -61,9 +61,9 @@ func (s *stopping) checkProgress() {
 }
 
 // IsHandlingSignal reports whether a process group that has got the user's signal should get more
-// time to handle it. pids must include the group's members. That is so if a member does not ignore
-// the signal, or if the leader still runs: a leader that ignores Ctrl-C may want to finish. After
-// SIGHUP the leader does not count by itself, since the user is no longer waiting.
+// time to handle it. It should if a member does not ignore the signal, or if the leader still runs:
+// a leader that ignores Ctrl-C may want to finish. After SIGHUP a running leader is not enough,
+// since the user is no longer waiting. pids must include the group's members.
 func IsHandlingSignal(group int, hasLeader bool, pids []int, signal syscall.Signal) bool {
 	if hasLeader && signal != unix.SIGHUP {
 		return true

@@ -76,8 +76,8 @@ func (c startOrder) mayUseTerminals() bool { return c.HasTerminal || c.TakesGues
 
 type stopOrder struct {
 	Grace time.Duration // 0: kill now
-	// the user's signal, sent before SIGTERM; 0: none. A second stop order ends the wait for the
-	// process to handle it.
+	// Signal is the user's signal, which is sent before SIGTERM; 0: none. A second stop order ends
+	// the wait for the process to handle it.
 	Signal syscall.Signal
 }
 
