@@ -21,16 +21,16 @@ import (
 
 // Store holds snapshot files.
 type Store interface {
-	// List returns the names of the files there.
+	// List returns the names of the files in the store.
 	List(ctx context.Context) ([]string, error)
 	// Put stores a file of the given size. It returns ErrExists if the name is taken.
 	Put(ctx context.Context, name string, file io.ReadSeeker, size int64) error
 	Remove(ctx context.Context, name string) error
-	// Location describes where a file is.
+	// Location returns the path or URL of the named file.
 	Location(name string) string
 }
 
-// ErrExists means that a name is taken.
+// ErrExists means that the store already has a file with that name.
 var ErrExists = errors.New("there is a file with that name")
 
 // Cluster is the part of the cluster's API that the agent uses.
@@ -43,25 +43,27 @@ type Cluster interface {
 // Agent stores a snapshot in each interval.
 type Agent struct {
 	Interval time.Duration
-	Keep     int // snapshots
+	Keep     int // how many snapshots to keep
 	Store    Store
 	Cluster  Cluster
 	Log      hclog.Logger
 	Metrics  *Metrics
-	Requests <-chan os.Signal // each asks for a further snapshot at once
+	Requests <-chan os.Signal // each signal asks for an extra snapshot at once
 
-	ReadNodeSpace func(dir string) (free int64, isNodeDisk bool) // the function of that name
+	// the package's ReadNodeSpace, unless a test replaces it
+	ReadNodeSpace func(dir string) (free int64, isNodeDisk bool)
 
 	active bool       // this agent stored the last snapshot
-	sent   *pb.Backup // the last snapshot that it tried to store, until it is known to have arrived
+	sent   *pb.Backup // the last snapshot that the agent tried to store; nil once the store is known to have it
 
 	mu        sync.Mutex
 	lastError string
 }
 
-// Run works until ctx ends. It returns an error if the cluster does not allow the first snapshot.
+// Run stores snapshots until ctx ends. It returns an error if the cluster denies permission for the
+// first snapshot.
 func (a *Agent) Run(ctx context.Context) error {
-	a.active = true // until another one is faster
+	a.active = true // until another agent stores a snapshot first
 	isRequested := false
 	for first := true; ; first = false {
 		slot := time.Now().UTC().Truncate(a.Interval)
@@ -102,7 +104,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 }
 
-// storeRequestedSnapshot names the snapshot after the next second, so that no earlier one can stand in for it.
+// storeRequestedSnapshot stores an extra snapshot on request. It names the file after the next
+// second, so that an existing snapshot cannot be mistaken for the requested one.
 func (a *Agent) storeRequestedSnapshot(ctx context.Context) error {
 	err := a.ensureSnapshot(ctx, time.Now().UTC().Truncate(time.Second).Add(time.Second))
 	if err == nil {
@@ -111,7 +114,8 @@ func (a *Agent) storeRequestedSnapshot(ctx context.Context) error {
 	return err
 }
 
-// retryDelay is how long an agent waits before it tries again, or steps in for another one.
+// retryDelay is how long an agent waits before it retries, or before it takes over from an agent
+// that has missed a snapshot.
 func (a *Agent) retryDelay() time.Duration { return min(a.Interval/10, time.Minute) }
 
 func (a *Agent) recordResult(err error) {
@@ -140,7 +144,7 @@ func (a *Agent) callWithTimeout(ctx context.Context, what string, f func(ctx con
 	return nil
 }
 
-// ensureSnapshot makes sure that there is a snapshot for an interval.
+// ensureSnapshot stores a snapshot for the interval that starts at slot, unless one exists.
 func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 	var cluster string
 	var files []string
@@ -167,7 +171,8 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 	if !slices.Contains(files, name) {
 		a.removeOldFiles(ctx, snapshots.listUnfinished(files, name))
 		err = a.storeSnapshot(ctx, name, older)
-	} else if a.sent.GetTo() != a.Store.Location(name) { // otherwise only the answer was lost
+	} else if a.sent.GetTo() != a.Store.Location(name) {
+		// If the locations match, this agent's last upload arrived and only the answer was lost.
 		err = ErrExists
 	}
 	surplus := older[:max(0, len(older)+1-a.Keep)]
@@ -176,7 +181,7 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 		a.sent = nil
 		a.enterStandby(slot, name)
 		return nil
-	case errors.Is(err, syscall.ENOSPC) && a.Keep > 1: // the next try may then succeed
+	case errors.Is(err, syscall.ENOSPC) && a.Keep > 1: // free some space, so that the next try may succeed
 		a.removeOldFiles(ctx, surplus)
 		return err
 	case err != nil:
@@ -210,7 +215,8 @@ func (a *Agent) enterStandby(slot time.Time, name string) {
 	a.Metrics.recordStandby(slot)
 }
 
-// storeSnapshot saves the cluster's state to a temporary file and then to its place.
+// storeSnapshot saves the cluster's state to a temporary file and then copies that file to the
+// store.
 func (a *Agent) storeSnapshot(ctx context.Context, name string, older []string) error {
 	if err := a.makeRoom(ctx, older, 0); err != nil {
 		return err
@@ -219,7 +225,9 @@ func (a *Agent) storeSnapshot(ctx context.Context, name string, older []string) 
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
-	if os.Remove(f.Name()) != nil { // so that a crash leaves nothing; Windows keeps an open file
+	if os.Remove(f.Name()) != nil {
+		// Unlink the file now, so that a crash leaves nothing behind. Windows cannot remove an open
+		// file.
 		defer func() { _ = os.Remove(f.Name()) }()
 	}
 	defer f.Close()
@@ -247,7 +255,8 @@ func (a *Agent) storeSnapshot(ctx context.Context, name string, older []string) 
 	})
 }
 
-// removeOldFiles reports a failure itself, since the new snapshot does not depend on it.
+// removeOldFiles removes files from the store. It logs a failure instead of returning it, because
+// the new snapshot does not depend on the removal.
 func (a *Agent) removeOldFiles(ctx context.Context, names []string) {
 	for _, name := range names {
 		if err := a.removeFile(ctx, name); err != nil {
@@ -278,7 +287,7 @@ func (s series) fileName(slot time.Time) string {
 	return string(s) + slot.Format(slotTimeLayout) + suffix
 }
 
-// includesFile reports whether a file is one of the series.
+// includesFile reports whether name is the file name of a snapshot in this series.
 func (s series) includesFile(name string) bool {
 	rest, ours := strings.CutPrefix(name, string(s))
 	slot, whole := strings.CutSuffix(rest, suffix)
@@ -286,16 +295,17 @@ func (s series) includesFile(name string) bool {
 	return ours && whole && err == nil
 }
 
-// splitAt sorts the series' files into those before a name and those after it. The later ones come from
-// a wrong clock, this agent's or another's: they are neither removed nor counted.
+// splitAt divides the series' files into those older and those later than name. Later files come
+// from a wrong clock, on this agent or another. They are neither removed nor counted.
 func (s series) splitAt(files []string, name string) (older, later []string) {
 	files = slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !s.includesFile(file) || file == name })
-	slices.Sort(files) // by time
+	slices.Sort(files) // the names sort by time
 	at, _ := slices.BinarySearch(files, name)
 	return files[:at], files[at:]
 }
 
-// listUnfinished returns the temporary files, .NAME.NUMBER, that a crash has left in the intervals before that of name.
+// listUnfinished returns the temporary files (.NAME.NUMBER) that a crash has left behind, for
+// snapshots older than name.
 func (s series) listUnfinished(files []string, name string) (unfinished []string) {
 	for _, file := range files {
 		rest, isHidden := strings.CutPrefix(file, ".")

@@ -24,7 +24,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// cluster stands in for a cluster of processes, which cli/e2e/processtest has.
+// cluster is a fake Cluster. The tests with real processes are in cli/e2e/processtest.
 type cluster struct {
 	saves int
 	notes []*pb.Backup
@@ -69,7 +69,8 @@ func testStore(t *testing.T, store Store) {
 	if c.saves != 5 || !first.active || second.active {
 		t.Errorf("%d snapshots were saved for 5 intervals; the agents work: %v, %v", c.saves, first.active, second.active)
 	}
-	if err := second.ensureSnapshot(ctx, slot.Add(5*time.Hour)); err != nil || !second.active { // the first one is gone
+	if err := second.ensureSnapshot(ctx, slot.Add(5*time.Hour)); err != nil || !second.active {
+		// the first agent has stopped
 		t.Errorf("the second agent did not step in: %v", err)
 	}
 	want := []string{"other.txt", "weir-01234567-20260301T030000Z.snap", "weir-01234567-20260301T040000Z.snap", "weir-01234567-20260301T050000Z.snap", "weir-01234567-yesterday.snap"}
@@ -122,7 +123,7 @@ func TestAgentStoresAFurtherSnapshotWhenAsked(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- a.Run(ctx) }()
-		requests <- syscall.SIGHUP // in the very second of the first snapshot
+		requests <- syscall.SIGHUP // within the same second as the first snapshot
 		synctest.Wait()
 		cancel()
 		testenv.Must(t, <-ended)

@@ -15,7 +15,7 @@ import (
 // Dir is a Store backed by a directory.
 type Dir string
 
-// OpenDir makes the directory if necessary.
+// OpenDir returns a Store for the directory at path, and creates the directory if necessary.
 func OpenDir(path string) (Dir, error) {
 	path, err := filepath.Abs(path)
 	if err == nil {
@@ -56,7 +56,8 @@ func (d Dir) Put(_ context.Context, name string, file io.ReadSeeker, _ int64) er
 
 // Remove implements Store.
 func (d Dir) Remove(_ context.Context, name string) error {
-	if err := os.Remove(d.Location(name)); !errors.Is(err, fs.ErrNotExist) { // another agent was faster
+	if err := os.Remove(d.Location(name)); !errors.Is(err, fs.ErrNotExist) {
+		// a missing file is fine: another agent has removed it
 		return err
 	}
 	return nil

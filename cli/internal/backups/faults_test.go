@@ -56,7 +56,7 @@ func TestStallShowsEvenIfTheCallCannotBeCancelled(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { _ = a.Run(ctx) })
-		time.Sleep(2 * stallTimeout) // the durations are the point, and pass at once on synctest's clock
+		time.Sleep(2 * stallTimeout) // the test is about durations, and synctest's clock makes the sleep instant
 		if why := a.LastError(); !strings.Contains(why, "list snapshots") || !strings.Contains(why, "no answer for 1m") {
 			t.Errorf("during the stall, the trouble is %q", why)
 		}
@@ -105,7 +105,8 @@ func TestPruneIgnoresNamesFromTheFuture(t *testing.T) {
 	}
 }
 
-// startOddS3 serves a bucket on loopback. odd may answer a request itself; store stores its object.
+// startOddS3 serves a fake bucket on loopback. The hook odd sees each request first and may answer
+// it. The hook can call store to save the request's object.
 func startOddS3(t *testing.T, odd func(w http.ResponseWriter, r *http.Request, store func() (isNew bool)) (answered bool)) (endpoint string) {
 	var objects sync.Map
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -214,7 +215,8 @@ func TestS3UsesARoleOnlyWhenAsked(t *testing.T) {
 	for name, value := range map[string]string{"AWS_EC2_METADATA_SERVICE_ENDPOINT": metadata.URL + "/", "AWS_CONTAINER_CREDENTIALS_FULL_URI": metadata.URL + "/backup"} {
 		s3test.UseKeys(t, "", "")
 		t.Setenv("AWS_REGION", "r1")
-		t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.URL) // never the machine's own
+		// use the fake, never this machine's metadata service
+		t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.URL)
 		t.Setenv(name, value)
 		asked.Store(false)
 		if _, err := OpenS3("s3://backups", s3.Options{Endpoint: endpoint}); err == nil || asked.Load() {
@@ -225,7 +227,7 @@ func TestS3UsesARoleOnlyWhenAsked(t *testing.T) {
 	}
 }
 
-// Each setting overrides those before it. Nothing is dialled.
+// Each AWS setting in the test overrides the earlier ones. The test makes no connections.
 func TestS3FindsAWSSettings(t *testing.T) {
 	s3test.UseKeys(t, "id", "secret")
 	file := filepath.Join(t.TempDir(), "config")

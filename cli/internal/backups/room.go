@@ -14,24 +14,28 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// A node without room on its disk stops taking part in commits. So on a node's disk, the agent leaves
-// as much free as its snapshots take, and at least nodeReserve.
+// nodeReserve is the least space that the agent leaves free on a node's disk, because a node with a
+// full disk stops taking part in commits. If the snapshots take more space than this, the agent
+// leaves as much free as they take.
 
 const nodeReserve = 256 << 20
 
-// ReadNodeSpace returns the free space at dir, and whether dir is on the disk of a node that set-up has made.
+// ReadNodeSpace returns the free space at dir, and whether dir shares its disk with a node that
+// weir setup has installed.
 func ReadNodeSpace(dir string) (free int64, isNodeDisk bool) {
 	disk, err := fsutil.StatDisk(dir)
-	if err != nil || disk.Size == 0 { // writing reports what is wrong
+	if err != nil || disk.Size == 0 { // a later write will report the problem
 		return 0, false
 	}
-	// Subvolumes share their space and have one size, but not one device.
+	// Compare sizes, not devices: subvolumes share their space and report the same size, but have
+	// different device numbers.
 	node, err := fsutil.StatDisk(backup.NodeDir)
 	return disk.Free, err == nil && (dir == backup.NodeDir || node.Size == disk.Size)
 }
 
-// makeRoom removes the first of the older snapshots, but never the last, until the node's disk can take
-// one of this size. With size 0, it expects one like the last.
+// makeRoom removes snapshots in older, oldest first, until the node's disk has room for a new
+// snapshot of the given size. It never removes the newest. If size is 0, it assumes the size of the
+// newest snapshot.
 func (a *Agent) makeRoom(ctx context.Context, older []string, size int64) error {
 	dir, isDir := a.Store.(Dir)
 	if !isDir {
@@ -58,20 +62,20 @@ func (a *Agent) makeRoom(ctx context.Context, older []string, size int64) error 
 	return nil
 }
 
-// makeRoomWithoutCluster is for a cluster that does not tell its id, perhaps because its disks are full.
-// The newest snapshot tells it instead.
+// makeRoomWithoutCluster calls makeRoom when the cluster does not answer with its id, perhaps
+// because its disks are full. It takes the id from the newest snapshot's name instead.
 func (a *Agent) makeRoomWithoutCluster(ctx context.Context, slot time.Time) error {
 	dir, isDir := a.Store.(Dir)
 	if !isDir {
 		return nil
 	}
-	files, _ := dir.List(ctx) // the cluster's error comes first
+	files, _ := dir.List(ctx) // the caller already has the cluster's error to report
 	snapshots := findNewestSeries(files)
 	older, _ := snapshots.splitAt(files, snapshots.fileName(slot.Add(a.Interval)))
 	return a.makeRoom(ctx, older, 0)
 }
 
-// findNewestSeries returns that of the latest snapshot among the files.
+// findNewestSeries returns the series to which the latest snapshot among the files belongs.
 func findNewestSeries(files []string) (newest series) {
 	var latest string
 	for _, file := range files {
@@ -98,7 +102,8 @@ func explainLackOfRoom(dir string, free int64) error {
 	return fmt.Errorf("the disk of %s has only %v left, which the node needs: make room there", dir, bytesize.Size(free&^(1<<20-1)))
 }
 
-// sparingWriter writes to a file in dir, unless that would take the last room of a node's disk.
+// sparingWriter writes to a file in dir. It refuses a write that would leave less than nodeReserve
+// free on a node's disk.
 type sparingWriter struct {
 	to            io.Writer
 	dir           string

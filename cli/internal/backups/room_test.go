@@ -21,7 +21,7 @@ func slotAt(hour int) time.Time { return firstSlot.Add(time.Duration(hour) * tim
 
 func nameAt(hour int) string { return seriesOf("01234567").fileName(slotAt(hour)) }
 
-// makeSnapshots fills a directory with sparse files for the first hours.
+// makeSnapshots returns a directory with one sparse snapshot file for each of the given hours.
 func makeSnapshots(t *testing.T, hours int, size int64) Dir {
 	dir := Dir(t.TempDir())
 	for hour := range hours {
@@ -41,7 +41,7 @@ func checkFiles(t *testing.T, store Store, want ...string) {
 func TestAgentLeavesRoomOnANodesDisk(t *testing.T) {
 	const size = 100 << 20
 	for name, c := range map[string]struct {
-		size, room int64 // room: without any snapshot
+		size, room int64 // room is the free space if there were no snapshots
 		wantHours  []int
 	}{
 		"plenty":                     {size, 100 * size, []int{0, 1, 2, 3, 4}},
@@ -104,7 +104,7 @@ func TestTemporaryFileLeavesRoomOnANodesDisk(t *testing.T) {
 	checkFiles(t, a.Store)
 }
 
-// smallStore has room for so many files.
+// smallStore is a Store that is full once it holds room files.
 type smallStore struct {
 	Store
 	room int

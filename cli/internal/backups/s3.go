@@ -72,11 +72,13 @@ func (s *S3) Put(ctx context.Context, name string, file io.ReadSeeker, size int6
 		err := s.putIfAbsent(ctx, name, file, size, o)
 		answer := minio.ToErrorResponse(err)
 		s.unconditional = answer.StatusCode == http.StatusNotImplemented || answer.Code == "NotImplemented"
-		if !s.unconditional && answer.StatusCode != http.StatusBadRequest { // which some servers answer instead
+		if !s.unconditional && answer.StatusCode != http.StatusBadRequest {
+			// some servers reject conditional writes with 400, not 501
 			return err
 		}
 	}
-	// Two agents may now both find the name free. One whole snapshot then replaces another.
+	// Without conditional writes, two agents may both find the name free. That is harmless: one
+	// complete snapshot then replaces the other.
 	names, err := s.List(ctx)
 	if err != nil {
 		return err
@@ -91,8 +93,9 @@ func (s *S3) Put(ctx context.Context, name string, file io.ReadSeeker, size int6
 	return err
 }
 
-// putIfAbsent makes a conditional write. The client repeats a request whose answer is lost: if the
-// name is taken then, the earlier request has arrived.
+// putIfAbsent stores an object only if its name is free. The S3 client repeats a request whose
+// answer is lost. If a repeated request finds the name taken, putIfAbsent assumes that the earlier
+// request arrived, and reports success.
 func (s *S3) putIfAbsent(ctx context.Context, name string, file io.Reader, size int64, o minio.PutObjectOptions) error {
 	var sent atomic.Int32
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaderField: func(key string, _ []string) {

@@ -16,10 +16,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// bareService is a service without logic, for measuring the limit. It serves the same clients and
-// workers with the same messages and streams as the real one, and commits a job's three commands.
-// It checks no capability, stores no job, plans nothing, and forwards logs to another node, which
-// does not store them.
+// bareService is a scheduler without any logic. Its throughput is the upper limit with which the
+// real scheduler is compared. It serves the same clients and workers with the same messages and
+// streams, and commits a job's three commands. It checks no capability, stores no job and plans
+// nothing. It forwards logs to another node, which does not store them.
 type bareService struct {
 	pb.UnimplementedJobServiceServer
 	pb.UnimplementedWorkerServiceServer
@@ -33,7 +33,7 @@ type bareService struct {
 	watchers    []*outbox[*pb.FinishedAttempt]
 }
 
-// bareSession holds the messages for a worker.
+// bareSession queues the messages for one worker.
 type bareSession struct {
 	holder *pb.Holder
 	*outbox[workerMessage]
@@ -46,8 +46,8 @@ type workerMessage struct {
 	beat  *pb.HeartbeatAck
 }
 
-// commitCommand stamps and proposes a command, like a leader. If the command fails, it calls fail
-// instead of done, which ends the measurement.
+// commitCommand timestamps and proposes a command, as a leader does, and calls done once it is
+// committed. If the command fails, it calls fail instead, which ends the measurement.
 func (b *bareService) commitCommand(c *pb.Command, fail func(error), done func()) {
 	c.IssuedAtMs = time.Now().UnixMilli()
 	data, err := proto.Marshal(c)

@@ -9,10 +9,9 @@ import (
 	"math/rand/v2"
 )
 
-// buildLog makes the text of a build's log: lines like those of test runners,
-// compilers and package managers, with counting names, random times and a few
-// digests. It is the same in each run. S2 compresses it to a fifth, and the logs of
-// real builds to between a fifth and an eighth.
+// buildLog generates the text of a build log: lines like those of test runners, compilers and
+// package managers, with numbered names, random times and a few digests. The text is the same in
+// each run. S2 compresses it to a fifth; real build logs compress to between a fifth and an eighth.
 type buildLog struct {
 	random *rand.Rand
 	lines  int
@@ -23,7 +22,7 @@ func newBuildLog() *buildLog {
 	return &buildLog{random: rand.New(rand.NewPCG(1, 2))}
 }
 
-// Read implements io.Reader. It never ends.
+// Read implements io.Reader. It never returns io.EOF.
 func (l *buildLog) Read(p []byte) (int, error) {
 	for l.rest.Len() < len(p) {
 		l.appendLine()
@@ -55,10 +54,10 @@ type noise struct{ random *rand.ChaCha8 }
 
 func newNoise() noise { return noise{rand.NewChaCha8([32]byte{1})} }
 
-// Read implements io.Reader. It never ends.
+// Read implements io.Reader. It never returns io.EOF.
 func (n noise) Read(p []byte) (int, error) {
 	raw := make([]byte, len(p)/4*3)
-	_, _ = n.random.Read(raw) // it never fails
+	_, _ = n.random.Read(raw) // ChaCha8.Read never fails
 	if len(raw) == 0 {
 		return copy(p, "="), nil
 	}

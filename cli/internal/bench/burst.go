@@ -9,8 +9,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 
-// measureBursts simulates bursts of jobs with a new cache hint on idle pools. It prints the one that
-// compares worst with giving every job the first free slot.
+// measureBursts simulates bursts of jobs that share a new cache hint, on idle pools. The baseline
+// gives every job the first free slot. It prints the burst that is slowest relative to its
+// baseline.
 func (b *bench) measureBursts() error {
 	const times = 1.2
 	var worst, worstLimit time.Duration

@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// measureCheckouts measures what a large repository costs a job whose worker already has it.
+// measureCheckouts measures the checkout time of a large repository that the worker has already
+// cached.
 func (b *bench) measureCheckouts(ctx context.Context) (err error) {
 	c, err := b.startGitCluster(ctx, "checkout", "--allow-command")
 	if err != nil {
@@ -46,7 +47,8 @@ func checkoutJob(r *repository, noHistory bool, commits ...string) *pb.JobSpec {
 	return spec
 }
 
-// measureWarmJobs compares jobs with a local clone, alternately.
+// measureWarmJobs compares jobs whose repository is cached on the worker with a local git clone. It
+// alternates between the jobs and the clone.
 func (b *bench) measureWarmJobs(ctx context.Context, c *gitCluster) error {
 	size := b.largeRepository()
 	r, err := c.server.generateRepository(ctx, "large", size)
@@ -89,7 +91,8 @@ func (b *bench) measureWarmJobs(ctx context.Context, c *gitCluster) error {
 	return nil
 }
 
-// timeLocalClone returns the time of a clone that links the repository's packs, and of its checkout.
+// timeLocalClone times a local git clone, which hard-links the repository's packs, plus the
+// checkout.
 func (c *gitCluster) timeLocalClone(ctx context.Context, r *repository) (time.Duration, error) {
 	if err := c.waitWorkerIdle(ctx); err != nil {
 		return 0, err
@@ -102,7 +105,8 @@ func (c *gitCluster) timeLocalClone(ctx context.Context, r *repository) (time.Du
 	return time.Since(began), errors.Join(err, os.RemoveAll(dir))
 }
 
-// measureGrowth compares warm jobs in two repositories, and returns the larger one.
+// measureGrowth compares the time and memory of jobs in a small and a large repository, both cached
+// on the worker. It returns the large repository.
 func (b *bench) measureGrowth(ctx context.Context, c *gitCluster, what string, small, large repositorySize) (r *repository, err error) {
 	var took [2]sample
 	var peakMB [2]float64
@@ -133,7 +137,8 @@ func (b *bench) measureGrowth(ctx context.Context, c *gitCluster, what string, s
 	return r, nil
 }
 
-// measureResultDelay measures the time from a command's end to its result. The command prints the time.
+// measureResultDelay measures the time from the end of a job's command until the client has the
+// result. The command prints the current time, which marks its end.
 func (b *bench) measureResultDelay(ctx context.Context, c *gitCluster, r *repository, files int) error {
 	spec := checkoutJob(r, false, r.main)
 	spec.GetCommand().Argv = []string{"date", "+ended %s%N"}

@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// child is a process of the benchmark. It gets its instructions as flags and prints its results
+// child is a subprocess of the benchmark. It gets its instructions as flags and prints its results
 // as JSON lines on standard output.
 type child struct {
 	cmd   *exec.Cmd

@@ -25,11 +25,11 @@ type benchCluster struct {
 	*local.Cluster
 	admin     *client.Client
 	submit    capability.Capability
-	workerCap string // files
+	workerCap string // workerCap and submitCap are paths of capability files
 	submitCap string
 }
 
-// startCluster starts a cluster for one section.
+// startCluster starts a cluster for one section of the benchmark.
 func (b *bench) startCluster(ctx context.Context, name string, c local.Config, pool *pb.PoolConfig) (*benchCluster, error) {
 	dir, err := b.makeDir(name)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 )
 
 // delayProxy forwards a listener's connections to an address until ctx ends. It delays bytes by
-// half the round trip in each direction, and a new connection by a whole one, like TCP's handshake.
+// half the round trip in each direction. It delays a new connection by a whole round trip, like
+// TCP's handshake.
 func delayProxy(ctx context.Context, l net.Listener, to string, roundTrip time.Duration) {
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	var conns sync.WaitGroup
@@ -35,7 +36,8 @@ func delayProxy(ctx context.Context, l net.Listener, to string, roundTrip time.D
 	}
 }
 
-// copyDelayed copies until from ends, then closes to. It keeps reading while earlier bytes are delayed.
+// copyDelayed copies bytes between two connections with a delay, and closes the destination when
+// the source ends. It keeps reading while earlier bytes are delayed.
 func copyDelayed(to, from net.Conn, delay time.Duration) {
 	type packet struct {
 		data []byte

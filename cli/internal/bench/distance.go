@@ -17,14 +17,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// measureDistance measures each profile at each round trip between the nodes.
+// measureDistance measures a cluster for each combination of timing profile and round-trip time
+// between the nodes.
 func (b *bench) measureDistance(ctx context.Context) error {
 	for _, profile := range b.Profiles {
 		for _, roundTrip := range b.RoundTrips {
 			name := fmt.Sprintf("%s, %v", profile, roundTrip)
 			if err := b.measureRoundTrip(ctx, name, profile, roundTrip); ctx.Err() != nil {
 				return context.Cause(ctx)
-			} else if err != nil { // a profile may not work at all at a distance
+			} else if err != nil { // a profile may not work at all with a long round trip
 				b.printFigure(Figure{Name: name, Want: "a working cluster", Detail: err.Error()})
 			}
 		}
@@ -60,7 +61,8 @@ func (b *bench) measureRoundTrip(ctx context.Context, name, profile string, roun
 	return nil
 }
 
-// measureCommits measures submits by a client next to the leader, one at a time.
+// measureCommits measures the latency of submits, one at a time, from a client that reaches the
+// leader without any added delay.
 func (b *bench) measureCommits(ctx context.Context, r *benchCluster, name string) error {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
@@ -130,7 +132,7 @@ func (b *bench) measureFullLoad(ctx context.Context, r *benchCluster, name strin
 	defer stop()
 	term, jobs := r.highestTerm(ctx), 0
 	for i := 0; load.Err() == nil; i++ {
-		cl, err := r.newClient(ctx, fmt.Sprint("load", i)) // a single one would reach its limit of request keys
+		cl, err := r.newClient(ctx, fmt.Sprint("load", i)) // a single client would reach its limit of request keys
 		if err != nil {
 			return err
 		}

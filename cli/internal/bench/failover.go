@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// heldJobs is the number of jobs that run during all failovers.
+// heldJobs is the number of jobs that keep running through all failovers.
 const heldJobs = 20
 
 // isHeldJob reports whether a grant is for a job that its worker never finishes.
@@ -85,7 +85,8 @@ func submitHeld(ctx context.Context, cl *client.Client) (uint64, error) {
 	return reply.GetJob(), err
 }
 
-// killLeader kills the leader and returns how long a job that is submitted then takes to start.
+// killLeader kills the leader, submits a job, and returns the time from the kill to the job's
+// start. It then restarts the killed node.
 func (r *benchCluster) killLeader(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
@@ -122,7 +123,7 @@ func submitAndAwait(ctx context.Context, cl *client.Client, started startedJobs,
 	return time.Since(began), err
 }
 
-// checkHeld checks that the held jobs still run their first attempt.
+// checkHeld checks that the jobs from submitHeld are still running their first attempt.
 func (b *bench) checkHeld(ctx context.Context, cl *client.Client, jobs []uint64, workers []*simWorker) error {
 	kept := 0
 	for _, id := range jobs {

@@ -72,7 +72,7 @@ func (b *bench) startFilesCluster(ctx context.Context) (_ *filesCluster, err err
 	return c, nil
 }
 
-// replaceWorker stops the worker, if there is one, and starts one that has never run a job.
+// replaceWorker stops the current worker, if any, and starts a new worker that has never run a job.
 func (c *filesCluster) replaceWorker(ctx context.Context) (err error) {
 	if c.worker != nil {
 		if err := c.worker.Stop(); err != nil {
@@ -103,7 +103,8 @@ func (c *filesCluster) replaceWorker(ctx context.Context) (err error) {
 // goBuildScript builds packages of the standard library, which needs no network.
 const goBuildScript = `GOCACHE=$HOME/go-cache GOENV=off GOFLAGS= GOTOOLCHAIN=local CGO_ENABLED=0 exec "$@"`
 
-// goBuildCommand takes about 20 s on two cores with an empty cache.
+// goBuildCommand returns the Go build to measure. At full size it takes about 20 s on two cores
+// with an empty cache.
 func (b *bench) goBuildCommand(goProgram string) []string {
 	packages := []string{"net/http", "go/types", "html/template", "encoding/xml", "database/sql", "testing"}
 	switch {
@@ -132,7 +133,7 @@ func (b *bench) measureCaches(ctx context.Context, goProgram string) (err error)
 	if err != nil {
 		return err
 	}
-	if _, err := c.timeBuildByHand(ctx, argv); err != nil { // fills its cache
+	if _, err := c.timeBuildByHand(ctx, argv); err != nil { // fills the cache of the build outside weir
 		return err
 	}
 	var warm, byHand, onNewWorker sample

@@ -46,7 +46,8 @@ func (b *bench) startGitServer(ctx context.Context) (*gitServer, error) {
 	return s, nil
 }
 
-// serveConnection reports no errors: the client fails and says why.
+// serveConnection runs git daemon on conn. It ignores errors, because the git client then fails and
+// reports the reason.
 func (s *gitServer) serveConnection(ctx context.Context, conn *net.TCPConn) {
 	defer conn.Close()
 	socket, err := conn.File()
@@ -74,12 +75,14 @@ type gitCluster struct {
 	client *client.Client
 }
 
-// startGitCluster starts a gitCluster whose worker gets more flags, such as the kinds that it allows.
+// startGitCluster starts a gitCluster. workerFlags are extra flags for the worker, such as the job
+// kinds that it allows.
 func (b *bench) startGitCluster(ctx context.Context, name string, workerFlags ...string) (*gitCluster, error) {
 	return b.startGitClusterWithEnv(ctx, name, nil, workerFlags...)
 }
 
-// startGitClusterWithEnv also gives the worker more variables.
+// startGitClusterWithEnv is like startGitCluster, but also adds workerEnv to the worker's
+// environment.
 func (b *bench) startGitClusterWithEnv(ctx context.Context, name string, workerEnv []string, workerFlags ...string) (_ *gitCluster, err error) {
 	cluster, err := b.startCluster(ctx, name, local.Config{Nodes: 1, Profile: "default"}, &pb.PoolConfig{})
 	if err != nil {

@@ -22,7 +22,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// serveGoImage returns a registry whose only image has this machine's Go in /go, with the sources in one directory.
+// serveGoImage returns the handler of an image registry with a single image. The image has this
+// machine's Go installation in /go. Of Go's source tree it includes only the directory sources.
 func serveGoImage(ctx context.Context, sources string) (http.Handler, error) {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
@@ -55,11 +56,12 @@ func serveGoImage(ctx context.Context, sources string) (http.Handler, error) {
 		case path.Base(dir) == "blobs":
 			body = files
 		}
-		_, _ = w.Write(body) // the worker reports a failure
+		_, _ = w.Write(body) // if the write fails, the worker reports it
 	}), errors.Join(err1, err2, err3)
 }
 
-// packGo returns a tar archive of parts of a Go installation, without what only tests need.
+// packGo returns a tar archive of parts of a Go installation. It leaves out test files, testdata
+// and src/cmd.
 func packGo(root fs.FS, parts ...string) ([]byte, error) {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)

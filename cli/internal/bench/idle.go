@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// idleMB is the target for an idle node's resident memory. Three quarters of that are pages of the
-// program's file, so it grows with the program.
+// idleMB is the target for an idle node's resident memory. Three quarters of that memory are mapped
+// pages of the executable, so it grows with the executable.
 const idleMB = 60
 
 // measureIdle measures idle nodes, first without jobs and then with finished ones.
@@ -52,8 +52,9 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 	return b.measureIdleNodes(ctx, r, fmt.Sprintf("%d finished jobs", jobs), 45*time.Second, 100, 0)
 }
 
-// measureIdleNodes watches the nodes for a while and prints the worst. It first waits until they
-// have finished their work and, after many jobs, returned memory.
+// measureIdleNodes watches the nodes for a while and prints the highest memory and processor use
+// among them. It first sleeps for rest, so that the nodes can finish their work and, after many
+// jobs, release memory.
 func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what string, rest time.Duration, wantMB, wantCPU float64) error {
 	if b.Smoke {
 		rest = 0
@@ -62,7 +63,7 @@ func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what stri
 		return err
 	}
 	var busiest []float64
-	for range 3 { // the same work takes twice the time while a shared machine is busy
+	for range 3 { // take the median of three: the same work takes twice as long while a shared machine is busy
 		cpu, err := busiestNodeCPU(ctx, r, time.Duration(b.fullOrQuick(20, 5))*time.Second)
 		if err != nil {
 			return err

@@ -30,7 +30,8 @@ type isolationSide struct {
 	network string
 }
 
-// jobCost is the median time from submit to result, and the mean processor time of the worker and all that it starts.
+// jobCost is what a job costs: the median time from submit to result, and the mean processor time
+// of the worker and its descendants.
 type jobCost struct{ elapsed, processor time.Duration }
 
 // measureIsolation compares containers that have all protections and a private network with containers
@@ -95,13 +96,14 @@ func checkProtections(ctx context.Context, c *gitCluster) error {
 	return err
 }
 
-// compareSides runs a command on the two sides in turn. A first job fetches the image and does not count.
+// compareSides runs a command on the plain and the isolated worker alternately. The first job on
+// each worker fetches the image and is not counted.
 func compareSides(ctx context.Context, sides [2]isolationSide, runs int, image string, argv ...string) (plain, isolated jobCost, err error) {
 	var elapsed [2]sample
 	var processor [2]time.Duration
 	for run := range 1 + runs {
 		for turn := range 2 {
-			i := (run + turn) % 2 // neither is always first
+			i := (run + turn) % 2 // alternate which worker goes first
 			command := argv
 			if run == 0 {
 				command = []string{"/go/bin/gofmt"}

@@ -19,7 +19,7 @@ import (
 // submitBytes is about the size of a small job's submit in the Raft log.
 const submitBytes = 220
 
-// startedJobs receives each job when its grant reaches a worker.
+// startedJobs receives the id of each job when its grant reaches a worker.
 type startedJobs struct{ ch chan uint64 }
 
 func (s startedJobs) recordStart(g *pb.Grant) {
@@ -67,9 +67,9 @@ func (r *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*
 	return s, all, stop, nil
 }
 
-// measureLatency measures the time from submit to start, one job at a time. The limit is a raw
-// apply: a command of a submit's size, sent to the leader of the limit's cluster. The two
-// alternate, so that both find their processes equally warm.
+// measureLatency measures the time from submit to start, one job at a time. The baseline is one
+// Raft commit of a command as large as a submit, on a cluster of raw nodes (see RunNode). The two
+// measurements alternate, so that both find their processes equally warm.
 func (b *bench) measureLatency(ctx context.Context) error {
 	for _, store := range b.logStores() {
 		if err := b.withRetries(ctx, func() error { return b.measureStoreLatency(ctx, store) }); err != nil {
@@ -148,7 +148,7 @@ func (r *benchCluster) newStartTimer(ctx context.Context) (start func() (time.Du
 }
 
 // waitIdle waits until the cluster has recorded all results and all logs are complete, so that the
-// next job finds it idle.
+// next job finds the cluster idle.
 func waitIdle(ctx context.Context, workers []*simWorker) error {
 	return pollUntil(ctx, "the last job's log to be complete", func() (bool, error) {
 		for _, w := range workers {

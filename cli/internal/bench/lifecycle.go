@@ -29,7 +29,7 @@ func (b *bench) logStores() []string {
 	if len(b.Stores) > 0 {
 		return b.Stores
 	}
-	return slices.Compact([]string{raftnode.DefaultLogStore, raftnode.WAL}) // riscv64 has only one
+	return slices.Compact([]string{raftnode.DefaultLogStore, raftnode.WAL}) // on riscv64 the two are the same store
 }
 
 func (b *bench) inFlightCounts() []int {
@@ -52,9 +52,9 @@ func (b *bench) measureLifecycles(ctx context.Context) error {
 	return nil
 }
 
-// measureLifecycleLoad runs the same load on the real cluster and on the limit's, one after the
-// other, several times, and prints the median pair. Alternating them matters because the speed of
-// a shared machine changes from minute to minute.
+// measureLifecycleLoad runs the same load on the real cluster and then on the baseline cluster,
+// several times, and prints the median pair of runs. The runs alternate because the speed of a
+// shared machine changes from minute to minute.
 func (b *bench) measureLifecycleLoad(ctx context.Context, store string, inFlight int) (err error) {
 	name := fmt.Sprintf("%s-%d", store, inFlight)
 	real, err := b.realTarget(ctx, "lifecycle-"+name, store)
@@ -92,12 +92,12 @@ func (b *bench) measureLifecycleLoad(ctx context.Context, store string, inFlight
 	return nil
 }
 
-// runPair is a run on the real cluster and the run for the limit right after it.
+// runPair is a run on the real cluster and the run on the baseline cluster right after it.
 type runPair struct{ got, limit throughput }
 
 func (t runPair) ratioToLimit() float64 { return t.got.rate / t.limit.rate }
 
-// runOnBoth runs jobs on the real cluster, then on the limit's.
+// runOnBoth runs jobs on the real cluster, and then on the baseline cluster (limit).
 func runOnBoth(ctx context.Context, real, limit *target, inFlight, jobs int) (got, most throughput, err error) {
 	if got, err = real.run(ctx, inFlight, jobs); err != nil {
 		return got, most, err

@@ -23,7 +23,8 @@ import (
 )
 
 // measureLogs measures the throughput of a log from a worker's spool through the leader to a client
-// that follows it. The limit is a plain gRPC stream of the same bytes. The two alternate.
+// that follows it. The baseline is a plain gRPC stream of the same size. The two measurements
+// alternate.
 func (b *bench) measureLogs(ctx context.Context) error {
 	return b.withRetries(ctx, func() error { return b.measureLogsOnce(ctx) })
 }
@@ -63,11 +64,12 @@ func (b *bench) measureLogsOnce(ctx context.Context) (err error) {
 	return nil
 }
 
-// warmUpLogs is the number of logs that are not measured, because the nodes' heaps are still growing.
+// warmUpLogs is the number of logs that are sent before measuring starts, while the nodes' heaps
+// are still growing.
 const warmUpLogs = 6
 
-// compareLogThroughput alternates between logs with one kind of text and plain streams, and returns
-// the medians.
+// compareLogThroughput alternately sends a build log filled from text and a plain gRPC stream, and
+// returns the median rate of each in MB/s. The first warm rounds are not counted.
 func (r *benchCluster) compareLogThroughput(ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int) (got, limit float64, err error) {
 	var all, limits []float64
 	for i := range warm + turns {
@@ -88,7 +90,8 @@ func (r *benchCluster) compareLogThroughput(ctx context.Context, cl *client.Clie
 	return all[turns/2], limits[turns/2], nil
 }
 
-// logThroughput measures the log of one job, sent by a worker with this name.
+// logThroughput returns the rate in MB/s at which one job's log reaches a client. It starts a
+// simulated worker with the given name to send the log.
 func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, name string, text io.Reader, size int64) (rate float64, err error) {
 	c, err := capability.Load(r.workerCap)
 	if err != nil {
@@ -132,7 +135,8 @@ func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, nam
 	return float64(read) / 1e6 / took.Seconds(), err
 }
 
-// writeLog fills and finishes the log that a worker has opened for a held job.
+// writeLog writes size bytes of text to the spooled log of a lease, and finishes the log. The
+// simulated worker must already have opened the log.
 func writeLog(to *spool.Spool, lease uint64, text io.Reader, size int64) error {
 	log, ok := to.Get(lease)
 	if !ok {
@@ -157,7 +161,7 @@ func heldLease(w *simWorker) (uint64, error) {
 	return 0, errors.New("the simulated worker holds no lease")
 }
 
-// finishHeldJob ends a held job.
+// finishHeldJob reports success for a job that the worker has kept running.
 func (w *simWorker) finishHeldJob(lease uint64) {
 	f := &pb.FinishedAttempt{Lease: lease, Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}}
 	w.mu.Lock()

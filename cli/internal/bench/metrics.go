@@ -16,7 +16,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 )
 
-// committedBy sums the commands that each node has committed as leader, from their metrics.
+// committedBy reads the nodes' metrics and sums the commands that each node has committed as
+// leader.
 func committedBy(ctx context.Context, c *local.Cluster) (t commitTotals, err error) {
 	for _, n := range c.Nodes {
 		values, err := scrapeMetrics(ctx, n.HTTP)

@@ -24,7 +24,7 @@ import (
 // errMissingPrerequisite means that a section cannot run on this machine.
 var errMissingPrerequisite = errors.New("this section needs")
 
-// checkPrerequisites checks that this process is root, and finds some programs.
+// checkPrerequisites checks that this process runs as root and that the programs are in PATH.
 func checkPrerequisites(programs ...string) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("%w root", errMissingPrerequisite)
@@ -38,7 +38,7 @@ func checkPrerequisites(programs ...string) error {
 }
 
 // measureOBuilder measures OBuilder jobs whose steps are all cached, on a large repository. The
-// limit is updating a kept directory.
+// baseline is to update an existing clone with git fetch, checkout and clean.
 func (b *bench) measureOBuilder(ctx context.Context) (err error) {
 	if err := checkPrerequisites("git", "runc"); err != nil {
 		return err
@@ -77,8 +77,9 @@ func (b *bench) measureOBuilder(ctx context.Context) (err error) {
 	return nil
 }
 
-// compareJobs alternates between a job and the same work by hand, and returns the medians. It calls
-// prepare before each pair. The first pair fills the caches and does not count.
+// compareJobs alternates between running a job and calling byHand, which does the same work without
+// weir. It returns the median time of each. It calls prepare before each pair. The first pair fills
+// the caches and is not counted.
 func (b *bench) compareJobs(ctx context.Context, c *gitCluster, spec *pb.JobSpec, prepare, byHand func() error) (got, limit time.Duration, err error) {
 	var jobs, limits sample
 	for range 1 + b.fullOrQuick(5, 1) {
@@ -101,7 +102,8 @@ func (b *bench) compareJobs(ctx context.Context, c *gitCluster, spec *pb.JobSpec
 	return jobs[1:].quantile(0.5), limits[1:].quantile(0.5), nil
 }
 
-// updateKeptDir brings a clone to a commit, as a CI system that keeps its directory does.
+// updateKeptDir updates an existing clone to a commit, like a CI system that reuses its working
+// directory.
 func updateKeptDir(ctx context.Context, dir string, to *pb.GitContext) error {
 	for _, args := range [][]string{{"fetch", "--quiet", to.Url, "main"}, {"checkout", "--quiet", "--force", to.Commits[0]}, {"clean", "-ffdxq"}} {
 		if _, err := runGit(ctx, dir, args...); err != nil {
@@ -122,7 +124,8 @@ func (r *repository) commitFile(ctx context.Context, name, content string) (stri
 	return runGit(ctx, r.dir, "rev-parse", "main")
 }
 
-// serveEmptyImage is a registry that answers every request for an image with one that has no files.
+// serveEmptyImage acts as an image registry. It answers every request with an image that has no
+// files.
 func serveEmptyImage(w http.ResponseWriter, r *http.Request) {
 	var body []byte
 	switch path.Base(path.Dir(r.URL.Path)) {
@@ -132,5 +135,5 @@ func serveEmptyImage(w http.ResponseWriter, r *http.Request) {
 	case "blobs":
 		body, _ = empty.Image.RawConfigFile()
 	}
-	_, _ = w.Write(body) // the worker reports a failure
+	_, _ = w.Write(body) // if the write fails, the worker reports it
 }

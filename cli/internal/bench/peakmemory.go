@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// measurePeakMemory returns the most memory that the worker and its processes use during a job.
-// Sampling slows the job, so it is not timed.
+// measurePeakMemory returns the peak memory use of the worker and its processes during a job.
+// Sampling slows the job down, so this run is not timed.
 func (c *gitCluster) measurePeakMemory(ctx context.Context, spec *pb.JobSpec) (peakMB float64, err error) {
 	sampling, stop := context.WithCancel(ctx)
 	var sampler sync.WaitGroup
@@ -33,14 +33,14 @@ func (c *gitCluster) measurePeakMemory(ctx context.Context, spec *pb.JobSpec) (p
 
 // residentTreeMB returns the resident memory of a process and its descendants.
 func residentTreeMB(pid int, children map[int][]int) float64 {
-	total, _ := residentMB(pid) // nothing, if it has ended
+	total, _ := residentMB(pid) // 0 if the process has ended
 	for _, child := range children[pid] {
 		total += residentTreeMB(child, children)
 	}
 	return total
 }
 
-// listChildren returns the ids of all processes by that of their parent.
+// listChildren maps the id of each process on the machine to the ids of its children.
 func listChildren() map[int][]int {
 	children := map[int][]int{}
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid

@@ -22,8 +22,9 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// timePlainTransfer measures the limit for a transfer. Up, tar and zstd send a directory through TLS to as many
-// receivers as there are nodes, which hash and sync it. Down, one copy is sent back, hashed and unpacked.
+// timePlainTransfer measures the baseline for file transfers. For the upload, tar and zstd send a
+// directory over TLS to one receiver per node, and each receiver hashes and syncs its copy. For the
+// download, one copy is sent back, hashed and unpacked.
 func (c *filesCluster) timePlainTransfer(ctx context.Context, source string, flush func()) (up, down time.Duration, err error) {
 	dir := filepath.Join(c.Dir, "plain")
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -69,7 +70,8 @@ func runTar(ctx context.Context, in io.Reader, out io.Writer, args ...string) er
 	return nil
 }
 
-// timeTLSStream passes what send writes to some receivers, each over its own connection and through SHA-256.
+// timeTLSStream times sending the output of send to several receivers. Each receiver has its own
+// TLS connection and hashes the data with SHA-256.
 func (c *filesCluster) timeTLSStream(ctx context.Context, receivers int, send func(io.Writer) error, receive func(int, io.Reader) error) (time.Duration, error) {
 	config, err := c.loopbackTLSConfig()
 	if err != nil {
@@ -86,7 +88,8 @@ func (c *filesCluster) timeTLSStream(ctx context.Context, receivers int, send fu
 		}
 		defer near.Close()
 		defer far.Close()
-		defer context.AfterFunc(ctx, func() { _, _ = near.Close(), far.Close() })() // an error ends all sides
+		// an error anywhere closes every connection
+		defer context.AfterFunc(ctx, func() { _, _ = near.Close(), far.Close() })()
 		conn := tls.Client(near, config)
 		senders, writers = append(senders, conn), append(writers, conn)
 		readers = append(readers, io.TeeReader(tls.Server(far, config), sha256.New()))
@@ -109,7 +112,7 @@ func (c *filesCluster) timeTLSStream(ctx context.Context, receivers int, send fu
 	return time.Since(began), err
 }
 
-// loopbackTLSConfig serves both ends of a connection.
+// loopbackTLSConfig returns a TLS configuration that works for both the client and the server.
 func (c *filesCluster) loopbackTLSConfig() (*tls.Config, error) {
 	pair, err := c.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: "plain", Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
 	if err != nil {

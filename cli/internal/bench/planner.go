@@ -76,7 +76,7 @@ func (d plannerScenario) timeGrants(jobs int) time.Duration {
 func ownCPUTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(fmt.Sprintf("getrusage: %v", err)) // the arguments are constants
+		panic(fmt.Sprintf("getrusage: %v", err)) // impossible with these constant arguments
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

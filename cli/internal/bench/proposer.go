@@ -23,7 +23,7 @@ import (
 // proposer sends commands directly to the replicated state.
 type proposer struct {
 	conn        grpc.ClientConnInterface
-	jobs        uint64        // submitted: the state numbers them from 1
+	jobs        uint64        // number of jobs submitted, which is also the last job's id
 	clockOffset time.Duration // how far the state's time is ahead of the clock
 }
 
@@ -35,8 +35,8 @@ func newProposer(ctx context.Context, conn grpc.ClientConnInterface) (*proposer,
 	})
 }
 
-// unlimitedPoolConfig configures a pool without a practical limit on queued jobs. It keeps the given
-// number of finished ones (0: the default).
+// unlimitedPoolConfig configures a pool without a practical limit on queued jobs. The pool keeps
+// the given number of finished jobs (0: the default).
 func unlimitedPoolConfig(keep int64) *pb.PoolConfig {
 	return &pb.PoolConfig{MaxQueued: 2_000_000, MaxQueuedPerClient: 2_000_000, KeepJobs: keep}
 }
@@ -64,7 +64,7 @@ func (p *proposer) commitAll(ctx context.Context, commands []*pb.Command) error 
 	return nil
 }
 
-// sendCommands proposes commands, the first of which has the number seq.
+// sendCommands proposes commands and numbers them consecutively from seq.
 func sendCommands(stream benchpb.Bench_ProposeClient, seq uint64, commands ...*pb.Command) error {
 	out := &benchpb.Commands{}
 	for i, c := range commands {
@@ -85,12 +85,12 @@ func receiveCommitted(stream benchpb.Bench_ProposeClient) (seqs []uint64, err er
 	return in.GetSeqs(), err
 }
 
-// nextTimestamp is the time of the next command.
+// nextTimestamp returns the timestamp for the next command, in Unix milliseconds.
 func (p *proposer) nextTimestamp() int64 { return time.Now().Add(p.clockOffset).UnixMilli() }
 
 func (p *proposer) nextSubmit() *pb.Command {
 	p.jobs++
-	spec, _ := proto.Marshal(&pb.JobSpec{ // cannot fail: it is made here
+	spec, _ := proto.Marshal(&pb.JobSpec{ // marshalling this fixed message cannot fail
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-C", "some/where", "test"}}},
 		Git:  &pb.GitContext{Url: "https://git.example.org/some/project.git", Commits: []string{"0123456789abcdef0123456789abcdef01234567"}},
 	})
@@ -100,7 +100,7 @@ func (p *proposer) nextSubmit() *pb.Command {
 	}}}
 }
 
-// queueJobs queues jobs.
+// queueJobs submits the given number of jobs.
 func (p *proposer) queueJobs(ctx context.Context, jobs int) error {
 	return p.commitGenerated(ctx, jobs, func(int) *pb.Command { return p.nextSubmit() })
 }
@@ -114,7 +114,7 @@ func (p *proposer) cancelAllJobs(ctx context.Context) error {
 	return err
 }
 
-// commitGenerated commits n commands.
+// commitGenerated commits the n commands that command generates, in batches.
 func (p *proposer) commitGenerated(ctx context.Context, n int, command func(i int) *pb.Command) error {
 	const some = 50_000
 	for from := 0; from < n; from += some {
@@ -152,11 +152,11 @@ func (p *proposer) trimFinishedJobs(ctx context.Context, jobs uint64) error {
 	return nil
 }
 
-// steadyInterval gives 500 commits a second.
+// steadyInterval is the time between the submits of submitSteadily: 500 commits a second.
 const steadyInterval = 2 * time.Millisecond
 
-// submitSteadily submits a job every 2 ms, whether or not the last one is committed yet, until
-// done is closed. It returns how long each took from when it was due.
+// submitSteadily submits a job every 2 ms until done is closed, without waiting for earlier
+// commits. It returns each job's latency, from its scheduled send time to its commit.
 func (p *proposer) submitSteadily(ctx context.Context, done <-chan struct{}) (took sample, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

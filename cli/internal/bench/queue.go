@@ -17,14 +17,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// measureQueue measures the real state with a million jobs, first queued and then finished, on
-// three nodes without the service around it.
+// measureQueue measures the real state machine with a million jobs, first queued and then finished.
+// It runs on three raw nodes, which have no scheduler service.
 func (b *bench) measureQueue(ctx context.Context) error {
 	return b.withRetries(ctx, func() error { return b.measureQueueOnce(ctx) })
 }
 
 func (b *bench) measureQueueOnce(ctx context.Context) (err error) {
-	// The timeouts of wan avoid elections, which are not measured here.
+	// The long timeouts of the wan profile avoid elections, which are not measured here.
 	raw, err := b.startRawCluster(ctx, "queue", "wal", "fsm", "wan")
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// startRawCluster starts three raw nodes.
+// startRawCluster starts three raw nodes, which run Raft without the scheduler (see RunNode).
 func (b *bench) startRawCluster(ctx context.Context, name, store, machine, profile string) (*local.Cluster, error) {
 	dir, err := b.makeDir(name)
 	if err != nil {
@@ -56,7 +56,7 @@ func dialRawLeader(ctx context.Context, c *local.Cluster) (*rawLeader, error) {
 	}
 }
 
-// dialRaw connects to a raw node, with its own certificate.
+// dialRaw connects to a raw node, and authenticates with that node's own certificate.
 func dialRaw(n *local.Node) (*rawLeader, error) {
 	dir := n.TLSDir()
 	identity, err := mtls.LoadNode(mtls.Files{Cert: dir + "/node.pem", Key: dir + "/node-key.pem", CA: dir + "/ca.pem"}, nil)
@@ -86,7 +86,8 @@ func (l *rawLeader) heapBytes(ctx context.Context) (float64, error) {
 	return float64(r.GetBytes()), err
 }
 
-// newApplyTimer opens a stream and returns a function that measures one command of the given size.
+// newApplyTimer opens a stream and returns a function that times the commit of one command of the
+// given size.
 func (l *rawLeader) newApplyTimer(ctx context.Context, size int) (apply func() (time.Duration, error), err error) {
 	stream, err := benchpb.NewBenchClient(l).Propose(ctx)
 	if err != nil {

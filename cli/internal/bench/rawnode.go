@@ -25,7 +25,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// NodeConfig is one node of the limit's cluster.
+// NodeConfig configures a raw node: a member of the baseline cluster, which runs Raft without the
+// scheduler.
 type NodeConfig struct {
 	Name      string
 	DataDir   string
@@ -109,7 +110,7 @@ type emptySnapshot struct{}
 func (emptySnapshot) WriteTo(io.Writer) (int64, error) { return 0, nil }
 func (emptySnapshot) Release()                         {}
 
-// stateMachine is the real state without the service around it.
+// stateMachine is weir's real state machine without the scheduler service around it.
 type stateMachine struct{ state *fsm.State }
 
 func (m *stateMachine) Apply(_ uint64, commands [][]byte) []any {
@@ -142,7 +143,7 @@ type rawServer struct {
 	node     *raftnode.Node
 	leads    atomic.Bool
 	workers  atomic.Int32
-	commands atomic.Uint64 // committed, and their bytes
+	commands atomic.Uint64 // number of committed commands; bytes is their total size
 	bytes    atomic.Uint64
 }
 

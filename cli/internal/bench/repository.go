@@ -19,7 +19,7 @@ import (
 // repositorySize is the size of a generated repository.
 type repositorySize struct{ files, commits int }
 
-// largeRepository is about the size of ocaml/opam-repository.
+// largeRepository returns a size close to that of ocaml/opam-repository.
 func (b *bench) largeRepository() repositorySize {
 	return repositorySize{files: b.fullOrQuick(19_000, 200), commits: b.fullOrQuick(70_000, 700)}
 }
@@ -29,10 +29,11 @@ type repository struct {
 	dir   string // the bare repository
 	url   string
 	main  string // the last commit of the default branch
-	topic string // a commit that merges into main, but is not its descendant
+	topic string // a commit on a side branch, which can be merged into main
 }
 
-// generateRepository makes a repository, with more files (name, content, ...) in its first commit.
+// generateRepository creates a repository of the given size. more lists extra files for the first
+// commit, as pairs of name and content.
 func (s *gitServer) generateRepository(ctx context.Context, name string, size repositorySize, more ...string) (*repository, error) {
 	r := &repository{dir: filepath.Join(s.dir, name+".git"), url: "git://" + s.listener.Addr().String() + "/" + name + ".git"}
 	if _, err := runGit(ctx, s.dir, "init", "--quiet", "--bare", "--initial-branch=main", r.dir); err != nil {
@@ -41,7 +42,8 @@ func (s *gitServer) generateRepository(ctx context.Context, name string, size re
 	var said bytes.Buffer
 	cmd := gitCommand(ctx, r.dir, "fast-import", "--quiet")
 	cmd.Stderr = &said
-	// Otherwise glibc gives memory back to the kernel after each object, which takes most of the time.
+	// Without this setting, glibc returns memory to the kernel after each object, which takes most
+	// of the import's time.
 	cmd.Env = append(cmd.Env, "MALLOC_TRIM_THRESHOLD_=1000000000")
 	in, err := cmd.StdinPipe()
 	if err == nil {
@@ -58,8 +60,8 @@ func (s *gitServer) generateRepository(ctx context.Context, name string, size re
 	return r, err
 }
 
-// writeHistory writes the input of git fast-import. The first commit has all files, and each
-// further one changes one of them.
+// writeHistory writes the input of git fast-import. The first commit adds all files, and each later
+// commit changes one file.
 func writeHistory(to io.Writer, size repositorySize, more []string) error {
 	w := bufio.NewWriter(to) // Flush returns the first error
 	random := rand.NewChaCha8([32]byte{})
@@ -93,7 +95,7 @@ func writeHistory(to io.Writer, size repositorySize, more []string) error {
 	return w.Flush()
 }
 
-// gitCommand returns a run of git that ignores the configuration of the machine and the user.
+// gitCommand returns a git command that ignores the system's and the user's git configuration.
 func gitCommand(ctx context.Context, dir string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "git", args...)
 	cmd.Dir = dir

@@ -40,12 +40,12 @@ type clientsReport struct {
 // simClient keeps a number of jobs in flight until all jobs have finished.
 type simClient struct {
 	cfg   ClientsConfig
-	slots chan struct{} // one for each job in flight
+	slots chan struct{} // semaphore: holds one token for each job in flight
 
 	mu      sync.Mutex
-	begun   map[uint64]time.Time // by seq, until acknowledged
-	waiting map[uint64]time.Time // by job, until finished
-	early   map[uint64]time.Time // finished before the acknowledgement was read
+	begun   map[uint64]time.Time // submit time by request seq, until the acknowledgement
+	waiting map[uint64]time.Time // submit time by job id, until the job finishes
+	early   map[uint64]time.Time // finish time of jobs whose acknowledgement is still unread
 	took    sample
 	failed  int
 	done    chan struct{}
@@ -58,7 +58,8 @@ func newSimClient(cfg ClientsConfig) *simClient {
 	}
 }
 
-// RunClients is the process of simulated clients; it reports once.
+// RunClients is the main function of the process that simulates clients. It prints one report at
+// the end.
 func RunClients(ctx context.Context, cfg ClientsConfig) error {
 	c, err := capability.Load(cfg.Capability)
 	if err != nil {
@@ -187,7 +188,8 @@ func (s *simClient) readFinishedJobs(recv func() (*pb.SettledJobs, error)) error
 	}
 }
 
-// recordFinished counts a job and allows the next one. The caller holds the lock.
+// recordFinished records a job's duration and frees its slot for the next job. The caller holds the
+// lock.
 func (s *simClient) recordFinished(begun, end time.Time) {
 	s.took = append(s.took, end.Sub(begun))
 	<-s.slots

@@ -25,8 +25,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// simWorker uses the real session and log protocols. It finishes each job at once, or never if hold
-// returns true.
+// simWorker is a simulated worker that speaks the real session and log protocols. It finishes each
+// job at once, or never if hold returns true.
 type simWorker struct {
 	name    string
 	pool    string
@@ -35,7 +35,7 @@ type simWorker struct {
 	payload []byte // the log of each job
 	hold    func(*pb.Grant) bool
 	started func(*pb.Grant) // may be nil
-	mayShip chan struct{}   // logs stay in the spool until it is closed
+	mayShip chan struct{}   // logs stay in the spool until this channel is closed
 
 	granted atomic.Int64
 	stopped atomic.Int64
@@ -217,7 +217,8 @@ type workersReport struct {
 	Unsealed int
 }
 
-// RunWorkers is the process of simulated workers: it reports until ctx ends.
+// RunWorkers is the main function of the process that simulates workers. It reports their progress
+// until ctx ends.
 func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 	c, err := capability.Load(cfg.Capability)
 	if err != nil {
@@ -226,7 +227,7 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 	g, ctx := errgroup.WithContext(ctx)
 	workers := make([]*simWorker, cfg.Workers)
 	prefix := "sim"
-	if cfg.Hold { // several such processes share a pool
+	if cfg.Hold { // several processes with Hold share a pool, so their workers need distinct names
 		prefix = fmt.Sprintf("sim%d-", os.Getpid())
 	}
 	for i := range workers {

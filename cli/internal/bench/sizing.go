@@ -33,7 +33,8 @@ func (b *bench) measureSizing(ctx context.Context) error {
 // queuePool has no workers, so its jobs stay queued.
 const queuePool = "queue"
 
-// smallPool is how many workers connect only to the leader.
+// smallPool is the largest number of workers that connect only to the leader. In a larger pool,
+// workers also open spare connections to the other nodes.
 const smallPool = 100
 
 // workersPerProcess keeps a process below 20,000 open files: each worker has a connection to each node.
@@ -90,7 +91,8 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	return b.countLostLeases(ctx, r, n/10)
 }
 
-// measureFailovers kills the leader, starts that node again, and then freezes the new leader. It counts the needless elections.
+// measureFailovers kills the leader, restarts that node, and then freezes the new leader. It
+// returns the number of elections beyond those that the two failovers need.
 func (b *bench) measureFailovers(ctx context.Context, r *benchCluster, workers int) (elections int, err error) {
 	killed, term, err := b.measureReconnect(ctx, r, workers, "killed", syscall.SIGKILL)
 	if err != nil {
@@ -114,14 +116,14 @@ func (b *bench) measureFailovers(ctx context.Context, r *benchCluster, workers i
 	return elections + r.highestTerm(ctx) - term, err
 }
 
-// measureReconnect sends the leader a signal and waits for the workers. It returns the old leader, whose process
-// has then ended, and the term of the new one.
+// measureReconnect sends the leader a signal and waits until the workers have reconnected. It
+// returns the old leader, whose process has then ended, and the new leader's term.
 func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers int, how string, signal syscall.Signal) (*local.Node, int, error) {
 	old, err := r.Leader(ctx, r.admin)
 	if err != nil {
 		return nil, 0, err
 	}
-	survivors := *r // asks only the other nodes, since a frozen one would delay each look at the pool
+	survivors := *r // a client for the other nodes only, since a frozen node would delay each query
 	others := slices.DeleteFunc(r.Addresses(), func(addr string) bool { return addr == old.Address })
 	admin, err := r.Admin.At(others, r.Admin.Pins())
 	if err != nil {
@@ -131,7 +133,7 @@ func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers i
 		return nil, 0, err
 	}
 	defer survivors.admin.Close()
-	survivors.highestTerm(ctx) // connects before the workers make the nodes busy
+	survivors.highestTerm(ctx) // connect now, before the reconnecting workers make the nodes busy
 
 	began := time.Now()
 	if err := old.Process.Signal(signal); err != nil {
@@ -146,7 +148,8 @@ func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers i
 	return old, term, b.measureConnectTime(ctx, &survivors, workers, "leader "+how+" to all back", "leader "+how+" to 99 % back", began)
 }
 
-// measureConnectTime waits for the workers, and shows how long 99 % of them took, and how long all.
+// measureConnectTime waits for n workers to connect. It prints the time until 99 % were connected,
+// and the time until all were.
 func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, nameOfAll, nameOfMost string, began time.Time) error {
 	for hasMost := false; ; {
 		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
@@ -168,8 +171,9 @@ func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, 
 	}
 }
 
-// awaitSpareConns waits until the pool is idle: the workers of a large one go on to connect to every node.
-// It counts the nodes' open files, and gives up after a minute.
+// awaitSpareConns waits until the workers of a large pool have opened their spare connections to
+// every node, after which the pool is idle. It checks by counting the nodes' open files, and gives
+// up after a minute.
 func (b *bench) awaitSpareConns(ctx context.Context, r *benchCluster, workers int, began time.Time) error {
 	if workers <= smallPool {
 		return nil
@@ -253,7 +257,8 @@ func (b *bench) measureListings(ctx context.Context, r *benchCluster, lastQueued
 		var took sample
 		for range 3 {
 			var began time.Time
-			err := pollUntil(ctx, "weir "+command+" to succeed", func() (bool, error) { // status fails while a node is not ready
+			err := pollUntil(ctx, "weir "+command+" to succeed", func() (bool, error) {
+				// weir status fails while a node is not ready
 				began = time.Now()
 				return true, exec.CommandContext(ctx, b.Binary, args...).Run()
 			})
@@ -267,7 +272,8 @@ func (b *bench) measureListings(ctx context.Context, r *benchCluster, lastQueued
 	return nil
 }
 
-// countLostLeases shows how many of the jobs that workers hold no longer run their first attempt.
+// countLostLeases prints how many of the held (never-ending) jobs are no longer running their first
+// attempt.
 func (b *bench) countLostLeases(ctx context.Context, r *benchCluster, held int) error {
 	list, err := r.admin.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Pool: poolName, Limit: 1000})
 	if err != nil {

@@ -17,16 +17,16 @@ type Figure struct {
 	Name       string  `json:"name"`
 	Value      float64 `json:"value"`
 	Unit       string  `json:"unit"`
-	Limit      float64 `json:"limit,omitempty"` // the machine's limit, measured in the same run
-	Ratio      float64 `json:"ratio,omitempty"` // of the value to the limit
-	Want       string  `json:"want,omitempty"`  // empty: there is no target
+	Limit      float64 `json:"limit,omitempty"` // the baseline: the machine's limit, measured in the same run
+	Ratio      float64 `json:"ratio,omitempty"` // Value divided by Limit
+	Want       string  `json:"want,omitempty"`  // the target; empty if there is none
 	Met        bool    `json:"met"`
 	Detail     string  `json:"detail,omitempty"`
 	measured   string  // for the text output
 	comparison string
 }
 
-// atMost compares a duration with its maximum.
+// atMost returns a figure whose target is that the duration got does not exceed most.
 func atMost(name string, got, most time.Duration, detail string) Figure {
 	return Figure{
 		Name: name, Value: got.Seconds(), Unit: "s", Want: "<= " + formatDuration(most), Met: got <= most, Detail: detail,
@@ -34,7 +34,8 @@ func atMost(name string, got, most time.Duration, detail string) Figure {
 	}
 }
 
-// atMostOf compares a duration with a multiple of a limit.
+// atMostOf returns a figure whose target is got <= times * limit, where limit is a measured
+// baseline.
 func atMostOf(name string, got, limit time.Duration, times float64, detail string) Figure {
 	ratio := got.Seconds() / limit.Seconds()
 	return Figure{
@@ -44,7 +45,7 @@ func atMostOf(name string, got, limit time.Duration, times float64, detail strin
 	}
 }
 
-// shareOf compares a rate with a share of a limit.
+// shareOf returns a figure whose target is that the rate got reaches a share of the baseline limit.
 func shareOf(name string, got, limit float64, unit string, share float64, detail string) Figure {
 	ratio := got / limit
 	return Figure{
@@ -54,7 +55,8 @@ func shareOf(name string, got, limit float64, unit string, share float64, detail
 	}
 }
 
-// atLeast compares a rate with its minimum, and shows its share of a limit.
+// atLeast returns a figure whose target is that the rate got reaches least. The figure also shows
+// the ratio of got to the baseline limit.
 func atLeast(name string, got, least, limit float64, unit, detail string) Figure {
 	return Figure{
 		Name: name, Value: got, Unit: unit, Limit: limit, Ratio: got / limit, Want: fmt.Sprintf(">= %g%s", least, unit), Met: got >= least, Detail: detail,
@@ -62,7 +64,7 @@ func atLeast(name string, got, least, limit float64, unit, detail string) Figure
 	}
 }
 
-// atMostNumber compares a number with its maximum.
+// atMostNumber returns a figure whose target is that the number got does not exceed most.
 func atMostNumber(name string, got, most float64, unit, detail string) Figure {
 	return Figure{
 		Name: name, Value: got, Unit: unit, Want: fmt.Sprintf("<= %g%s", most, unit), Met: got <= most, Detail: detail,

@@ -16,17 +16,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// target is a cluster under load from processes with simulated clients and workers: the real
-// cluster or the limit's.
+// target is a cluster under load from processes that simulate clients and workers. It is either the
+// real cluster or the baseline cluster.
 type target struct {
 	b               *bench
 	cluster         *local.Cluster
 	close           func() error
 	workers         *child
-	submitCap       string                                      // file
-	committedTotals func(context.Context) (commitTotals, error) // what it has committed
+	submitCap       string                                      // path of the capability file
+	committedTotals func(context.Context) (commitTotals, error) // returns what the cluster has committed so far
 
-	granted int64 // to the workers, in earlier runs
+	granted int64 // jobs granted to the workers in all runs so far
 }
 
 // throughput is the result of a run.
@@ -55,7 +55,8 @@ func (b *bench) realTarget(ctx context.Context, name, store string) (*target, er
 	return t, nil
 }
 
-// bareTarget is the limit: the same commands and messages without the service (bare.go).
+// bareTarget starts the baseline cluster. It handles the same commands and messages as the real
+// cluster, without the scheduler's logic (see bare.go).
 func (b *bench) bareTarget(ctx context.Context, name, store string) (*target, error) {
 	raw, err := b.startRawCluster(ctx, name, store, "empty", "default")
 	if err != nil {
@@ -160,7 +161,7 @@ func (t commitTotals) perJob(jobs int) commitTotals {
 	return commitTotals{t.commands / float64(jobs), t.bytes / float64(jobs)}
 }
 
-// isCloseTo reports whether two runs proposed the same commands, within 5 %.
+// isCloseTo reports whether two runs committed the same number of commands and bytes, within 5 %.
 func (t commitTotals) isCloseTo(o commitTotals) bool {
 	near := func(a, b float64) bool { return math.Abs(a-b) <= max(a, b)/20 }
 	return near(t.commands, o.commands) && near(t.bytes, o.bytes)

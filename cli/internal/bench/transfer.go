@@ -22,11 +22,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// transferCase is a directory that goes up as a job's source, and comes down as its artifacts.
+// transferCase describes a directory that is uploaded as a job's source and then downloaded as the
+// job's artifacts.
 type transferCase struct {
 	files     int
 	fileBytes int64
-	isTimed   bool // otherwise only the memory counts
+	isTimed   bool // if false, only memory use is reported
 }
 
 func (t transferCase) String() string {
@@ -48,7 +49,7 @@ func (b *bench) transferCases() []transferCase {
 // transferResults are the results of all rounds of a case.
 type transferResults struct {
 	up, down, plainUp, plainDown sample
-	clientMB, workerMB, nodeMB   float64 // above idle
+	clientMB, workerMB, nodeMB   float64 // peak memory above that of the idle process
 	submits                      sample
 	elections                    int
 }
@@ -115,7 +116,8 @@ func (t transferCase) generateFiles(dir string) error {
 	return nil
 }
 
-// halfRandom is an endless stream in which each run of random bytes stands twice.
+// halfRandom is an endless stream in which each block of random bytes appears twice, so that it
+// compresses to about half.
 type halfRandom struct{ random io.Reader }
 
 func (h halfRandom) Read(data []byte) (int, error) {
@@ -127,8 +129,9 @@ func (h halfRandom) Read(data []byte) (int, error) {
 	return n, err
 }
 
-// measureTransferRound has a cluster of its own, because a cluster takes the same files only once.
-// Its data is removed at once, because it is many times the source.
+// measureTransferRound measures one upload and download. Each round starts a new cluster, because a
+// cluster does not receive files that it already has. The cluster's data is removed right after the
+// round, because it is many times as large as the source.
 func (b *bench) measureTransferRound(ctx context.Context, t transferCase, source string, r *transferResults) (err error) {
 	c, err := b.startFilesCluster(ctx)
 	if err != nil {
@@ -218,15 +221,15 @@ func (c *filesCluster) startSubmitting(ctx context.Context, took *sample) (stop 
 	}, nil
 }
 
-// clientRun is one run of the command line.
+// clientRun is the result of running one weir command.
 type clientRun struct {
 	output string
 	took   time.Duration
 	peakMB float64
 }
 
-// runClient samples the peak of the memory, because the one that the kernel reports at the exit
-// includes the memory of this process.
+// runClient runs a weir command. It samples the command's peak memory while it runs, because the
+// peak that the kernel reports at exit includes the memory of this parent process.
 func (c *filesCluster) runClient(ctx context.Context, args ...string) (run clientRun, err error) {
 	cmd := exec.CommandContext(ctx, c.Binary, args...)
 	var out, said strings.Builder
@@ -240,7 +243,7 @@ func (c *filesCluster) runClient(ctx context.Context, args ...string) (run clien
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
 		for retry.Sleep(sampling, 20*time.Millisecond) == nil {
-			peak, _ := peakResidentMB(cmd.Process.Pid) // nothing, if it has ended
+			peak, _ := peakResidentMB(cmd.Process.Pid) // 0 if the process has ended
 			run.peakMB = max(run.peakMB, peak)
 		}
 	})

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// lostBackoff is the pool's wait between a lost attempt and the next. The default of one second,
-// together with the lease's TTL, would use up the whole target.
+// lostBackoff is the pool's wait between a lost attempt and the next. With the default of one
+// second, the wait plus the lease's TTL would use up the whole target time of measureWorkerKill.
 const lostBackoff = 500 * time.Millisecond
 
 // measureWorkers measures real workers that run real processes.

@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Mint makes a capability. For a file, it first writes the secret to FILE.pending. If it is
-// interrupted, the same command then makes the same capability. finish adds parameters
-// that the cluster must not, or need not, know.
+// Mint creates a capability and saves it to file, or prints it if file is "". It first writes the
+// secret to FILE.pending, so that repeating an interrupted command creates the same capability. The
+// finishers add parameters that the cluster must not, or need not, know.
 func Mint(e *cmdenv.Env, file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...Finisher) error {
 	if file == "" {
 		t := capability.NewToken()
@@ -46,7 +46,8 @@ func Mint(e *cmdenv.Env, file string, ask func(hash []byte) (*pb.NewCapability, 
 	return os.Remove(pending)
 }
 
-// pendingToken returns the secret of an earlier attempt, or writes a new one.
+// pendingToken returns the secret that an earlier attempt left in the file pending. If there is
+// none, it creates a secret and saves it there.
 func pendingToken(file, pending string) (t capability.Token, earlier bool, err error) {
 	if _, err := os.Lstat(file); err == nil {
 		return t, false, cmdenv.UsageError("%s already exists: name a new file, or move that one away", file)

@@ -74,8 +74,8 @@ func TestMintForgetsARefusedSecret(t *testing.T) {
 	expectFiles(t, filepath.Dir(file))
 }
 
-// What an earlier try has asked for may have been made: a refusal of the next one,
-// which may ask for something else, does not tell.
+// An earlier try with an unknown outcome may have created the capability. A refusal of the next try
+// does not rule that out, because the next try may ask for something else.
 func TestMintKeepsSecretIfOutcomeIsUnknown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "worker.cap")
 	e := &cmdenv.Env{Stdout: io.Discard, Stderr: io.Discard}
@@ -106,7 +106,7 @@ func expectFiles(t *testing.T, dir string, want ...string) {
 	}
 }
 
-// statusError is an error as a node answers it.
+// statusError builds a gRPC error in the form that a node returns.
 func statusError(t *testing.T, code codes.Code, why string) error {
 	t.Helper()
 	s, err := status.New(code, "said so").WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})

@@ -76,8 +76,8 @@ func ParsePoolKeys(pairs []string) (pins []pin, err error) {
 	return pins, nil
 }
 
-// PinsIn lists the key ids in a capability. It skips entries of later versions, which it
-// cannot read.
+// PinsIn lists the pool key ids in a capability. It skips entries that it cannot parse, which come
+// from later releases.
 func PinsIn(c capability.Capability) (pins []pin) {
 	for _, text := range c.Values(capability.ParamSeal) {
 		if pool, id, ok := strings.Cut(text, ":"); ok {
@@ -87,7 +87,7 @@ func PinsIn(c capability.Capability) (pins []pin) {
 	return pins
 }
 
-// WithPins adds key ids to a capability and replaces those of the same pools.
+// WithPins adds pool key ids to a capability. They replace any existing ids for the same pools.
 func WithPins(pins []pin) Finisher {
 	return func(c capability.Capability) (capability.Capability, error) {
 		all := slices.DeleteFunc(PinsIn(c), func(old pin) bool {
@@ -104,8 +104,9 @@ func WithPins(pins []pin) Finisher {
 	}
 }
 
-// PinPools adds the ids of its pools' keys to a new submit capability. The user's ids take
-// precedence over the cluster's.
+// PinPools returns a Finisher that adds the key ids of the given pools (all pools if none is given)
+// to a new submit capability. The ids that the user gives in named take precedence over those that
+// the cluster reports.
 func PinPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools, named []string) (Finisher, error) {
 	pins, err := ParsePoolKeys(named)
 	if err != nil {
@@ -128,7 +129,7 @@ func PinPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools, name
 			return c, nil
 		}
 		pinned, err := WithPins(pins)(c)
-		if err != nil { // too many for a line
+		if err != nil { // the ids exceed a capability's maximum length
 			e.PrintStatus("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
 			return c, nil
 		}
@@ -136,10 +137,11 @@ func PinPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools, name
 	}, nil
 }
 
-// PendingKey returns a new key for a pool, or the key of an earlier attempt to write the
-// same file. The key is on this disk before the cluster learns of it. Call forget with the
-// result of creating the pool: it removes that copy, unless it may be the only one of a key
-// that the cluster uses.
+// PendingKey returns a new key for a pool, or the key from an earlier attempt to write the same
+// file. It saves the key to FILE.pending-key before the cluster learns of the key.
+//
+// Call forget with the result of creating the pool. It removes the pending file, unless that file
+// may hold the only copy of a key that the cluster uses.
 func PendingKey(file string) (k seal.Key, forget func(made error) error, err error) {
 	none := func(error) error { return nil }
 	if file == "" {

@@ -91,8 +91,8 @@ func (o RefreshOptions) renewCapability(ctx context.Context, e *cmdenv.Env, c ca
 	return c.At(addresses, pins)
 }
 
-// addAliases adds the capability's other addresses at which a member answers, such as a load
-// balancer's that was written into it by hand.
+// addAliases appends to addresses any other address in the capability at which a cluster member
+// answers. An example is a load balancer's address that the user added by hand.
 func addAliases(ctx context.Context, e *cmdenv.Env, c capability.Capability, members []*pb.Member, addresses []string) ([]string, error) {
 	others := slices.DeleteFunc(c.Addrs(), func(a string) bool { return slices.Contains(addresses, a) })
 	if len(others) == 0 {
@@ -126,8 +126,9 @@ func ClientAt(e *cmdenv.Env, c capability.Capability, addresses []string) (*clie
 	return client.New(c, options)
 }
 
-// ListMembers returns the leader's view. The answer comes from a node that the capability trusts
-// already. A new load balancer must deliver it, unless --node is given.
+// ListMembers returns the cluster's members as the leader sees them. The answer comes from a node
+// that the capability already trusts. With --balancer, the call goes through the new load balancer,
+// unless --node is given.
 func (o RefreshOptions) ListMembers(ctx context.Context, e *cmdenv.Env, c capability.Capability) (*pb.ListMembersReply, error) {
 	options, err := e.CompleteOptions(client.Options{})
 	var cl *client.Client
@@ -148,7 +149,7 @@ func (o RefreshOptions) ListMembers(ctx context.Context, e *cmdenv.Env, c capabi
 }
 
 func pinsOf(list *pb.ListMembersReply, c capability.Capability) (pins []mtls.Pin, err error) {
-	if len(list.CaPins) == 0 { // an older release
+	if len(list.CaPins) == 0 { // nodes of older releases send no pins
 		return c.Pins(), nil
 	}
 	for _, text := range list.CaPins {
@@ -183,7 +184,8 @@ func rewriteCapability(file string, c capability.Capability) error {
 // Balancers holds the addresses given with --balancer.
 type Balancers []string
 
-// ApplyTo makes a capability name the load balancers, if there are any.
+// ApplyTo replaces the capability's addresses with the load balancers' addresses, if any were
+// given.
 func (b Balancers) ApplyTo(c capability.Capability) (capability.Capability, error) {
 	if len(b) == 0 {
 		return c, nil

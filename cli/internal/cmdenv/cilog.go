@@ -20,21 +20,22 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// ciLog formats weir's messages and the build's log for a CI system. It folds the messages
-// before the build, leaves the log open, and reports the cause of a failure on the run's
-// page. All output goes to one stream, because CI systems read two streams in any order.
+// ciLog formats weir's messages and the build's log for a CI system. It puts the messages before
+// the build in a collapsed section, leaves the build's log expanded, and reports the cause of a
+// failure on the CI run's summary page. All output goes to one stream, because CI systems
+// interleave two streams in any order.
 type ciLog struct {
 	system     ciSystem
 	now        func() time.Time
 	job        string
 	spec       *pb.JobSpec
 	upload     string // the directory of --upload, if any
-	mark       string // of the current section
-	isOpen     bool   // the current section is not folded
+	mark       string // the random word that identifies the current section
+	isOpen     bool   // the current section is expanded
 	logStarted bool   // the build's log has begun
-	Cause      string // of the failure, in a line
+	Cause      string // one line that says why the job failed
 	attempt    uint32
-	finder     failure.Finder // reads that attempt's log
+	finder     failure.Finder // searches the current attempt's log for the error
 	wait       ciWait
 
 	mu      sync.Mutex
@@ -42,14 +43,15 @@ type ciLog struct {
 	midLine bool // the last line is incomplete
 }
 
-// ciSystem is the syntax of a CI system. mark is a random word that no build can guess.
+// ciSystem holds the log syntax of one CI system. The mark that its functions receive is a random
+// word that no build can guess.
 type ciSystem struct {
-	Variable string                                        // "true" in jobs of the system
-	begin    func(c *ciLog, title, mark string, open bool) // a section of the log
+	Variable string                                        // environment variable that the system sets to "true"
+	begin    func(c *ciLog, title, mark string, open bool) // begins a section of the log
 	end      func(c *ciLog, mark string, open bool)
 	fail     func(c *ciLog, title, text string, at failure.Excerpt)
-	warn     func(c *ciLog, text string) // in the log and on the run's page
-	notice   func(c *ciLog, text string) // on the run's page
+	warn     func(c *ciLog, text string) // shows a warning in the log and on the run's page
+	notice   func(c *ciLog, text string) // shows a notice on the run's page
 	outputs  string                      // the variable that names the file of the step's outputs
 }
 
@@ -62,8 +64,9 @@ var CISystems = map[string]ciSystem{
 
 var CINames = []string{"auto", "github", "gitlab", "buildkite", "none"}
 
-// UseCI formats all further output for a CI system, if there is one. If the job is detached, the
-// standard output is for its id alone.
+// UseCI formats all further output for the named CI system, or for the detected one if name is
+// "auto". If the job is detached, standard output is left alone, because it carries only the job's
+// id.
 func (e *Env) UseCI(name string, detached bool) error {
 	if !detached && !slices.Contains(CINames, name) {
 		return UsageError("unknown CI system %q: use %s", name, strings.Join(CINames, ", "))
@@ -91,7 +94,7 @@ func (e *Env) WarnOnRunPage(text string) {
 	e.CI.system.warn(e.CI, text)
 }
 
-// SetJobOutput gives the step the output "job", if the CI system has outputs.
+// SetJobOutput sets the CI step's output "job" to the job's id, if the CI system has step outputs.
 func (e *Env) SetJobOutput(job uint64) {
 	if e.CI == nil || os.Getenv(e.CI.system.outputs) == "" {
 		return
@@ -164,7 +167,8 @@ func (c *ciLog) RecordLog(d *pb.LogData) {
 	_, _ = c.finder.Write(d.Data)
 }
 
-// FinishJob ends the log. err is the command's error.
+// FinishJob closes the last section. If err, the command's error, is a failure, it also reports the
+// cause to the CI system.
 func (c *ciLog) FinishJob(err error) {
 	if c == nil || c.job == "" {
 		return
@@ -181,8 +185,8 @@ func (c *ciLog) FinishJob(err error) {
 	c.system.fail(c, c.job, strings.Join(append([]string{c.Cause}, excerpt.Texts()...), "\n"), excerpt)
 }
 
-// GitHub reads commands from every line of a log, so it must stop doing so before the
-// build's output begins.
+// beginGitHub begins a section on GitHub. GitHub reads workflow commands from every line of a log,
+// so this turns them off before the build's output begins.
 func beginGitHub(c *ciLog, title, mark string, open bool) {
 	if !open {
 		c.writeCommand("::group::%s", title)
@@ -205,7 +209,8 @@ func warnGitHub(c *ciLog, text string) {
 	c.writeCommand("::warning title=weir::%s", escapeForGitHub(text))
 }
 
-// failGitHub names the source file only if it is in the repository.
+// failGitHub writes an error annotation. It names the source file only if that file is in the
+// repository.
 func failGitHub(c *ciLog, title, text string, at failure.Excerpt) {
 	var checkout fs.FS
 	if dir := cmp.Or(c.upload, os.Getenv("GITHUB_WORKSPACE")); dir != "" {
@@ -218,7 +223,8 @@ func failGitHub(c *ciLog, title, text string, at failure.Excerpt) {
 	c.writeCommand("::error title=%s::%s", title, escapeForGitHub(text))
 }
 
-// GitLab's sections have names, so a build cannot end ours.
+// beginGitLab begins a section on GitLab. The section's name contains the random mark, so a build
+// cannot end the section.
 func beginGitLab(c *ciLog, title, mark string, open bool) {
 	options := "[collapsed=true]"
 	if open {
@@ -248,8 +254,8 @@ func warnBuildkite(c *ciLog, text string) {
 	annotateBuildkite(c, "warning", "weir-"+rand.Text(), "weir", text)
 }
 
-// annotateBuildkite annotates the build through the agent's program, in place of an earlier annotation
-// with that id. Indented text stays plain.
+// annotateBuildkite annotates the build by running buildkite-agent, and replaces any earlier
+// annotation with the same id. It indents the text so that Buildkite does not read it as Markdown.
 func annotateBuildkite(c *ciLog, style, id, title, text string) {
 	ctx, stop := context.WithTimeout(context.Background(), 10*time.Second)
 	defer stop()

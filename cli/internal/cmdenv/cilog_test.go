@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// shownBy is what a CI system gets of a build that fails.
+// shownBy returns the output that a CI system receives for a failing build.
 func shownBy(t *testing.T, variable string) string {
 	t.Helper()
 	for _, s := range CISystems {
@@ -39,8 +39,8 @@ func shownBy(t *testing.T, variable string) string {
 	return out.String()
 }
 
-// GitHub runs no command that a build prints: before each line that is not weir's own
-// it was told to stop, with a word that comes again only after the last.
+// GitHub must not run workflow commands that a build prints. weir writes stop-commands before the
+// build's first line, and repeats the word that resumes commands only after the build's last line.
 func TestGitHubRunsNoCommandOfABuild(t *testing.T) {
 	var obeyed []string
 	stopped := ""
@@ -95,7 +95,7 @@ func TestCILogIsPlainWithoutACISystem(t *testing.T) {
 	if err := e.UseCI("auto", false); err != nil || e.CI != nil {
 		t.Errorf("%v, %v", e.CI, err)
 	}
-	e.CI.BeginJob(1, nil, "") // nothing happens
+	e.CI.BeginJob(1, nil, "") // does nothing, since e.CI is nil
 	e.CI.RecordLog(&pb.LogData{Data: []byte("x")})
 	e.CI.FinishJob(nil)
 	if err := e.UseCI("travis", false); err == nil {

@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	waitNoticeDelay    = 10 * time.Second // a shorter wait stays in the folded section
+	waitNoticeDelay    = 10 * time.Second // a shorter wait is shown only in the collapsed section
 	waitReportInterval = time.Minute
 )
 
-// ciWait is the time that the job of a CI step spends in the queue.
+// ciWait tracks a job's wait in the queue, so that the CI log can report it.
 type ciWait struct {
 	mu        sync.Mutex
 	text      string
 	begun     time.Time
 	timer     *time.Timer // nil: the job is not waiting
-	hasNotice bool        // a job gets one, since a run's page has room for few
+	hasNotice bool        // the notice was sent; a job gets only one, since a CI run's page shows only a few
 }
 
-// ReportWaiting records what the job waits for. If the wait lasts, the run's page gets a notice, and the log
-// an unfolded line each minute.
+// ReportWaiting records what the job waits for. After waitNoticeDelay, the CI run's page gets a
+// notice, and from then on the log gets a visible line each minute.
 func (c *ciLog) ReportWaiting(text string) {
 	if c == nil || c.job == "" {
 		return
@@ -39,7 +39,7 @@ func (c *ciLog) ReportWaiting(text string) {
 	}
 }
 
-// EndWaiting stops the reports of ReportWaiting. None is written after it has returned.
+// EndWaiting stops the reports that ReportWaiting started. No report is written after it returns.
 func (c *ciLog) EndWaiting() {
 	if c == nil {
 		return

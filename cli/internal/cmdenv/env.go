@@ -14,7 +14,7 @@ type Env struct {
 	Stdout           io.Writer
 	Stderr           io.Writer
 	Now              func() time.Time
-	Version          string // of this program
+	Version          string // this program's release
 	Connect          string
 	HTTPProxy        string
 	Output           string
@@ -26,6 +26,6 @@ type Env struct {
 	cachedCapability capability.Capability
 	capabilitySource string
 	progress         progressLine
-	IsAttached       atomic.Bool // a remote process has the streams
+	IsAttached       atomic.Bool // a remote process is using the standard streams
 	CI               *ciLog      // nil: the output is not formatted for a CI system
 }

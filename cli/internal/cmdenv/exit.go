@@ -59,7 +59,7 @@ type quietError struct{ error }
 // WithExitCode makes a command exit with a code of its choice.
 func WithExitCode(code int, err error) error { return &CodedError{code, err} }
 
-// MarkReported keeps weir from printing an error that the user has already been told about.
+// MarkReported wraps an error that the user has already seen, so that weir does not print it again.
 func MarkReported(err error) error { return &quietError{err} }
 
 // UsageError returns an error with which a command exits with ExitUsage.
@@ -118,7 +118,8 @@ func ErrorMessage(err error) string {
 	return deniedMethod.ReplaceAllString(text, "this is not allowed with a")
 }
 
-// These match what nodes of older releases say about gRPC methods.
+// These patterns match the errors in which nodes of older releases name gRPC methods. ErrorMessage
+// rewords them for users.
 var (
 	unknownMethod = lazyregexp.New(`unknown (method \w+ for )?service weir\.[\w.]+`)
 	deniedMethod  = lazyregexp.New(`\b[A-Z][A-Za-z]+ is not allowed with a`)
@@ -137,15 +138,17 @@ func PrintError(w io.Writer, err error) {
 	fmt.Fprintf(w, "weir: %s\n", ErrorMessage(err))
 }
 
-// CommandExit is an exit code that a local command would have had too.
+// CommandExit is an error that makes weir exit as the remote command would have if it had run
+// locally.
 type CommandExit struct {
 	Code       int
 	Err        error
 	Interrupts interruptTarget
 }
 
-// interruptTarget says who gets SIGINT before weir exits. A shell goes on with its script or loop after Ctrl-C,
-// unless the command has died of that signal.
+// interruptTarget says whether weir sends SIGINT to itself or to its process group before it exits.
+// This matters because a shell continues its script or loop after Ctrl-C unless the command died of
+// SIGINT.
 type interruptTarget int
 
 const (
@@ -157,12 +160,12 @@ func (e *CommandExit) Error() string { return e.Err.Error() }
 
 func (e *CommandExit) Unwrap() error { return e.Err }
 
-// QuietExit is a CommandExit about which weir says nothing.
+// QuietExit returns a CommandExit for which weir prints no message.
 func QuietExit(code int) *CommandExit {
 	return &CommandExit{Code: code, Err: MarkReported(fmt.Errorf("exit code %d", code))}
 }
 
-// CheckText refuses text that protobuf cannot carry.
+// CheckText returns a usage error if a string in m is not valid UTF-8, which protobuf requires.
 func CheckText(m proto.Message) error {
 	return protorange.Range(m.ProtoReflect(), func(p protopath.Values) error {
 		if text, ok := p.Index(-1).Value.Interface().(string); ok && !utf8.ValidString(text) {

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// IgnoreSIGHUP handles SIGHUP, which service managers send for a reload and which would
-// otherwise end the process.
+// IgnoreSIGHUP calls explain for each SIGHUP, until stop is called. Service managers send SIGHUP
+// for a reload, and it would otherwise end the process.
 func IgnoreSIGHUP(explain func()) (stop func()) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)

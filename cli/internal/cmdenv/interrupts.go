@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// duplicateSignalWindow is how soon after a signal another one counts as the same: timeout(1) and
-// some CI runners signal a process and then its group.
+// duplicateSignalWindow is the time after a signal in which a second signal is ignored as a
+// duplicate. timeout(1) and some CI runners signal a process and then its group.
 const duplicateSignalWindow = 500 * time.Millisecond
 
 // Interrupts receives the signals that ask a command to end.
 type Interrupts struct {
 	Signals chan os.Signal
-	Last    time.Time // of the last signal that counted
+	Last    time.Time // time of the last signal that was not a duplicate
 }
 
 // NotifyInterrupts catches SIGINT and SIGTERM until Stop is called.

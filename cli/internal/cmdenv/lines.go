@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 )
 
-// LinePrinter prints messages as they come: as text with line, or as JSON with one object
-// on each line.
+// LinePrinter returns a function that prints one message in the format of -o: as text formatted by
+// line, or as one line of JSON.
 func LinePrinter[M proto.Message](e *Env, line func(M) string) (func(M) error, error) {
 	switch e.Output {
 	case "", "text":
@@ -49,7 +49,7 @@ func LinePrinter[M proto.Message](e *Env, line func(M) string) (func(M) error, e
 	return nil, e.unknownOutput()
 }
 
-// WithInput opens a file, or the standard input.
+// WithInput calls f with the named file, or with standard input if name is "-".
 func (e *Env) WithInput(name string, f func(io.Reader) error) error {
 	if name == "-" {
 		return f(textfile.NewReader(e.Stdin))

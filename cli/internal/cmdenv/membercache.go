@@ -18,8 +18,9 @@ import (
 // maxMemberFiles limits the number of member lists in the user's cache.
 const maxMemberFiles = 64
 
-// WithMemberCache makes a client keep the addresses of nodes that its capability lacks in the user's
-// cache, so that a later command finds a cluster that has moved. Commands work without the cache.
+// WithMemberCache returns options with which a client saves node addresses in the user's cache
+// directory, if its capability lacks them. A later command can then find a cluster that has moved.
+// Commands also work without the cache.
 func WithMemberCache(c capability.Capability, o client.Options) client.Options {
 	cache, err := os.UserCacheDir()
 	if err != nil {

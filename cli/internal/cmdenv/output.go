@@ -16,7 +16,8 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// AddOutputFlag gives a command -o; answers are the messages that it prints as JSON.
+// AddOutputFlag adds the flag -o to a command. answers lists the message types that the command
+// prints as JSON.
 func (e *Env) AddOutputFlag(c *cobra.Command, answers ...proto.Message) {
 	c.Flags().StringVarP(&e.Output, "output", "o", "text", "`format`: text, json=v2, or json (an older form)")
 	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json=v2", "json"}, cobra.ShellCompDirectiveNoFileComp))
@@ -75,7 +76,8 @@ func (e *Env) PrintStatus(format string, args ...any) {
 	e.progress.writeAbove(e.Stderr, e.fitTerminal(fmt.Sprintf("weir: "+format+"\n", args...)))
 }
 
-// PrintFailure is PrintError for the error with which the command ends.
+// PrintFailure prints the error with which the command ends, like PrintError, and wraps it to the
+// terminal's width if FitsTerminal is set.
 func (e *Env) PrintFailure(err error) {
 	var text strings.Builder
 	PrintError(&text, err)
@@ -89,7 +91,7 @@ func (e *Env) fitTerminal(message string) string {
 	return ui.WrapMessage(message, cmp.Or(TerminalWidth(e.Stderr), math.MaxInt))
 }
 
-// messageWidth is that of PrintWrapped.
+// messageWidth is the number of columns at which PrintWrapped wraps.
 const messageWidth = 80
 
 // PrintWrapped is PrintStatus for a message that may be long. Its lines fit 80 columns, also in a pipe.
@@ -97,7 +99,7 @@ func (e *Env) PrintWrapped(format string, args ...any) {
 	e.progress.writeAbove(e.Stderr, ui.WrapMessage(fmt.Sprintf("weir: "+format, args...), messageWidth)+"\n")
 }
 
-// PrintNotice is PrintStatus in the form of client.Options.Notice.
+// PrintNotice calls PrintStatus. Its signature fits client.Options.Notice.
 func (e *Env) PrintNotice(line string) { e.PrintStatus("%s", line) }
 
 // ReportSuccess reports a change on standard error if it succeeded.
@@ -119,7 +121,7 @@ func PrintNames[T interface{ GetName() string }](t *ui.Table, list []T) {
 	}
 }
 
-// TerminalWidth is 0 if the output is not a terminal.
+// TerminalWidth returns the width of the terminal w, or 0 if w is not a terminal.
 func TerminalWidth(w io.Writer) int {
 	out, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(out.Fd()) {

@@ -12,21 +12,23 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// progressInterval is how often the progress line is redrawn. A shorter wait has none.
+// progressInterval is how often the progress line is redrawn. A wait shorter than this shows no
+// progress line.
 const progressInterval = 200 * time.Millisecond
 
-// progressLine says on a terminal what a command waits for, and for how long it has waited.
+// progressLine is a status line on a terminal. It shows what a command is waiting for and how long
+// it has waited.
 type progressLine struct {
 	mu    sync.Mutex
 	to    io.Writer
 	text  string
 	begun time.Time
-	timer *time.Timer // nil: there is no line
+	timer *time.Timer // nil while no progress line is active
 	drawn string      // what is on the screen
 }
 
-// WantsProgress reports whether a person watches standard error. Some CI systems give their steps a
-// terminal, and keep every redrawn line in the log.
+// WantsProgress reports whether standard error is a terminal that a person watches. It is false in
+// CI, because some CI systems give their steps a terminal and keep every redrawn line in the log.
 func (e *Env) WantsProgress() bool {
 	return TerminalWidth(e.Stderr) > 0 && e.CI == nil && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
 }
@@ -76,7 +78,7 @@ func (p *progressLine) drawText() {
 	p.timer.Reset(progressInterval)
 }
 
-// eraseText clears the line until it is drawn again. The lock is held.
+// eraseText clears the line until it is drawn again. The caller holds the lock.
 func (p *progressLine) eraseText() {
 	if p.drawn != "" {
 		fmt.Fprintf(p.to, "\r%*s\r", ansi.StringWidth(p.drawn), "")
@@ -92,7 +94,8 @@ func (p *progressLine) writeAbove(to io.Writer, lines string) {
 	fmt.Fprint(to, lines)
 }
 
-// TransferReporter returns the function that shows how far one phase of a transfer is.
+// TransferReporter returns a function that shows the progress of one phase of a transfer. It
+// returns nil unless WantsProgress is true.
 func (e *Env) TransferReporter(phase string) func(bytes, total int64) {
 	if !e.WantsProgress() {
 		return nil
@@ -104,7 +107,8 @@ func (e *Env) TransferReporter(phase string) func(bytes, total int64) {
 	}
 }
 
-// ProgressCounter shows how many bytes of a transfer of unknown size have been written to it.
+// ProgressCounter is an io.Writer that counts bytes and shows the count in the progress line. It is
+// for transfers of unknown size.
 type ProgressCounter struct {
 	Env   *Env
 	Phase string

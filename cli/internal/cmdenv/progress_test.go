@@ -16,7 +16,7 @@ func TestProgressMakesRoomForMessages(t *testing.T) {
 	e.progress.drawText()
 	e.PrintStatus("news")
 	e.EndProgress()
-	e.progress.drawText() // as a timer that has just fired would
+	e.progress.drawText() // simulates a timer that fires just as the line ends
 	got := screen.String()
 	if !strings.HasPrefix(got, "\rweir: waiting [") || !strings.Contains(got, " \rweir: news\n") || (!strings.HasSuffix(got, "\n") && !strings.HasSuffix(got, " \r")) {
 		t.Errorf("the screen got %q", got)

@@ -29,7 +29,8 @@ func (e *Env) ProxyURL() (string, error) {
 	return text, nil
 }
 
-// CompleteOptions adds what all clients of a command have in common.
+// CompleteOptions adds the options that all clients of a command share: the user agent and the HTTP
+// proxy.
 func (e *Env) CompleteOptions(o client.Options) (_ client.Options, err error) {
 	o.Agent = "weir/" + e.Version
 	o.Proxy, err = e.ProxyURL()

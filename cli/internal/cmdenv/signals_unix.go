@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// DieOfInterrupt returns only if the signal is ignored.
+// DieOfInterrupt ends this process by sending SIGINT to it or to its process group. It returns only
+// if the signal is ignored.
 func DieOfInterrupt(target interruptTarget) {
 	pid := os.Getpid()
 	if target == InterruptGroup {
@@ -17,12 +18,13 @@ func DieOfInterrupt(target interruptTarget) {
 	}
 	signal.Reset(syscall.SIGINT)
 	if !signal.Ignored(syscall.SIGINT) && syscall.Kill(pid, syscall.SIGINT) == nil {
-		time.Sleep(time.Second) // another thread may take the signal
+		time.Sleep(time.Second) // wait to die: the signal may be delivered to another thread
 	}
 }
 
-// AwaitPendingSignals returns when the signals that this process has got so far are in their channels. It sends itself
-// a harmless one with a higher number, which both the kernel and Go deliver after them.
+// AwaitPendingSignals waits until the signals that this process has received so far have reached
+// their channels. To know when, it sends itself SIGWINCH. That signal is harmless and has a higher
+// number, so both the kernel and Go deliver it after the others.
 func AwaitPendingSignals() {
 	last := make(chan os.Signal, 1)
 	signal.Notify(last, syscall.SIGWINCH)
@@ -32,6 +34,6 @@ func AwaitPendingSignals() {
 	}
 	select {
 	case <-last:
-	case <-time.After(time.Second): // it is blocked
+	case <-time.After(time.Second): // give up if SIGWINCH is blocked
 	}
 }

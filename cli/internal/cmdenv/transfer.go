@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// RunInterruptibly runs f, and ends its context at Ctrl-C or SIGTERM, so that it can clean up.
+// RunInterruptibly runs f and cancels f's context at Ctrl-C or SIGTERM, so that f can clean up. It
+// then returns an error with the text interrupted.
 func RunInterruptibly(ctx context.Context, interrupted string, f func(context.Context) error) error {
 	signalled, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -23,7 +24,8 @@ func RunInterruptibly(ctx context.Context, interrupted string, f func(context.Co
 	return err
 }
 
-// RunTransfer is RunInterruptibly for work whose errors may contain the names of files.
+// RunTransfer is like RunInterruptibly, but also makes the error's text safe for a terminal,
+// because the text may contain file names.
 func RunTransfer(ctx context.Context, interrupted string, f func(context.Context) error) error {
 	err := RunInterruptibly(ctx, interrupted, f)
 	if _, down := errors.AsType[*client.UnavailableError](err); err == nil || down {
@@ -32,7 +34,7 @@ func RunTransfer(ctx context.Context, interrupted string, f func(context.Context
 	return WithExitCode(ExitCode(err), errors.New(ui.Clean(ErrorMessage(err))))
 }
 
-// maxWarnings limits the lines about single files of a transfer.
+// maxWarnings limits the number of warnings about individual files in a transfer.
 const maxWarnings = 20
 
 // PrintSkipped warns of the first few files that a transfer has left out.

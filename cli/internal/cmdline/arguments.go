@@ -11,11 +11,12 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// NameWrongArguments makes a command say which argument is missing or too many, instead of counting them.
+// NameWrongArguments makes a command's errors name the missing or unexpected argument. Cobra's own
+// errors only give the number of arguments.
 func NameWrongArguments(c *cobra.Command) {
 	check := c.Args
 	if check == nil {
-		return // the command checks them itself
+		return // the command checks its arguments itself
 	}
 	c.Args = func(c *cobra.Command, args []string) error {
 		err := check(c, args)
@@ -34,7 +35,8 @@ func NameWrongArguments(c *cobra.Command) {
 	}
 }
 
-// RequiredArguments returns the names in a command's usage line, up to the first optional one or flag.
+// RequiredArguments returns the argument names in a command's usage line, up to the first optional
+// argument or flag.
 func RequiredArguments(c *cobra.Command) (names []string) {
 	for _, word := range strings.Fields(c.Use)[1:] {
 		if word == "--" {
@@ -56,7 +58,7 @@ func missingArgumentError(c *cobra.Command, names, args []string) error {
 	case len(missing) > 1:
 		text = strings.Join(missing, " and ") + " are missing"
 	case strings.ToLower(missing[0]) == missing[0]:
-		text = "the kind is missing" // the usage line has the choices
+		text = "the kind is missing" // a lower-case name is a list of choices, which the usage line shows
 	}
 	if last := len(args) - 1; last >= 0 {
 		text += fmt.Sprintf(" (%q was taken as %s)", args[last], names[last])
@@ -68,8 +70,8 @@ func describeUsage(c *cobra.Command) string {
 	return fmt.Sprintf("see `%s --help`\nUsage: %s", c.CommandPath(), strings.TrimSuffix(c.UseLine(), " [flags]"))
 }
 
-// WorkerChoiceError is the error of a command that takes a pool and either workers or --all, and got
-// both or neither. Often the user has named a worker and left out its pool.
+// WorkerChoiceError returns the error for a command that needs a pool and either worker names or
+// --all, but got both or neither. Often the user has named a worker and left out its pool.
 func WorkerChoiceError(command string, args []string) error {
 	if len(args) > 1 {
 		return cmdenv.UsageError("name the workers, or give --all, but not both")
@@ -77,15 +79,16 @@ func WorkerChoiceError(command string, args []string) error {
 	return cmdenv.UsageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
 }
 
-// WarnOfLongReason says that the cluster will cut off a --reason. That is no cause to leave a job
-// running, or a worker unpaused.
+// WarnOfLongReason warns that the cluster will truncate a long --reason. It is only a warning,
+// because a long reason should not prevent cancelling a job or pausing a worker.
 func WarnOfLongReason(e *cmdenv.Env, c *cobra.Command) {
 	if f := c.Flags().Lookup("reason"); f != nil && len(f.Value.String()) > fsm.MaxReasonLen {
 		e.PrintStatus("warning: --reason is %d bytes long; only the first %d are kept", len(f.Value.String()), fsm.MaxReasonLen)
 	}
 }
 
-// WarnOfEmptyConcurrency says that a --concurrency without a value limits nothing. Its usual cause is a variable that is not set.
+// WarnOfEmptyConcurrency warns that an empty --concurrency limits nothing. The usual cause is a
+// shell variable that is not set.
 func WarnOfEmptyConcurrency(e *cmdenv.Env, c *cobra.Command) {
 	f := c.Flags().Lookup("concurrency")
 	if f != nil && f.Changed && f.Value.String() == "" {

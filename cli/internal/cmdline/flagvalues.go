@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/internal/duration"
 )
 
-// checkedValue wraps every flag's value. It normalizes common spellings to the one that the flag
-// parses, and warns when a value replaces a different one.
+// checkedValue wraps a flag's value. It converts common spellings, such as "yes", to the form that
+// the flag parses. It warns if a single-value flag is given twice with different values.
 type checkedValue struct {
 	pflag.Value
 	name         string
@@ -26,7 +26,8 @@ type checkedValue struct {
 	warned       bool
 }
 
-// CheckedByCluster annotates a memory limit that the cluster refuses, with its own exit code.
+// CheckedByCluster is an annotation for a memory flag. It turns off the local check for too small a
+// limit, because the cluster refuses such a limit, with a different exit code.
 const CheckedByCluster = "checked-by-cluster"
 
 // CheckValues wraps each flag's value in a checkedValue, unless it is already wrapped.
@@ -64,7 +65,8 @@ func UnwrapValue(v pflag.Value) pflag.Value {
 	return v
 }
 
-// Set implements pflag.Value. The warning names no value, because one may be a secret.
+// Set implements pflag.Value. The warning about a repeated flag does not show the values, because
+// they may be secrets.
 func (v *checkedValue) Set(text string) error {
 	if v.limitsMemory {
 		if err := checkMemory(text); err != nil {
@@ -138,7 +140,7 @@ func ParseSwitch(text string) (bool, error) {
 	return false, fmt.Errorf("%q is neither on nor off: write true, yes or on, or else false, no or off", text)
 }
 
-// checkMemory refuses a limit with which no build can start.
+// checkMemory refuses a memory limit that is too small for any build to start.
 func checkMemory(text string) error {
 	const minProcess, minContainer = 1 << 20, 6 << 20
 	var size bytesize.Size

@@ -12,14 +12,16 @@ import (
 )
 
 // checkMissingValues refuses a command line on which a flag would take "--" or another flag as its
-// value. That is what a shell makes of --name $UNSET --ref main.
+// value. This happens when a shell expands an unset variable, as in --name $UNSET --ref main.
 func checkMissingValues(c *cobra.Command, rest []string) error {
 	c.InitDefaultHelpFlag()
 	for i := 1; i < len(rest); i++ {
 		if rest[i] != "--" && !isFlagOf(c, rest[i]) {
 			continue
 		}
-		// The parser knows best whether the word before is a flag, a value or part of the job's command.
+		// Parse the words before this one, to find out whether the last of them is a flag that
+		// lacks its value. Only the parser can tell a flag from a value or a part of the job's
+		// command.
 		err := c.Flags().ParseAll(rest[:i], func(*pflag.Flag, string) error { return nil })
 		if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && !takesAnyValue(c, missing.GetFlag().Name) {
 			return cmdenv.UsageError("--%s needs a value, but is followed by %s\nIf that is the value, write --%[1]s=%[2]s",
@@ -49,7 +51,8 @@ func isFlagOf(c *cobra.Command, word string) bool {
 	return isShort && letters != ""
 }
 
-// takesAnyValue reports whether a flag is one of release 0.2.0, where scripts may rely on that.
+// takesAnyValue reports whether a flag may take a value that looks like a flag. The flags of
+// release 0.2.0 may, because existing scripts may rely on it.
 func takesAnyValue(c *cobra.Command, flag string) bool {
 	return slices.Contains(strings.Fields(releasedFlags[commandWords(c)]), flag)
 }

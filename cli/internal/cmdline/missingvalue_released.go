@@ -1,6 +1,7 @@
 package cmdline
 
-// releasedFlags are the flags with a value that each command had in release 0.2.0. The table never grows.
+// releasedFlags lists, for each command, the flags that took a value in release 0.2.0. Do not add
+// newer flags.
 var releasedFlags = map[string]string{
 	"admin init":             "tls-dir node file wait",
 	"admin set":              "output web-url connect",

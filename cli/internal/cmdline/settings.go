@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 )
 
-// AddConfigFlag gives a daemon the flag of its configuration file.
+// AddConfigFlag adds --config, which names a daemon's configuration file.
 func AddConfigFlag(fs *pflag.FlagSet) {
 	fs.String(ConfigFlag, "", "YAML `file` that sets flags by name, for example \"name: n1\"")
 }
@@ -71,8 +71,8 @@ func setFlag(fs *pflag.FlagSet, f *pflag.Flag, text string) error {
 	return clearList(f)
 }
 
-// clearList empties a list flag, even of its default. It leaves other flags alone. The list is not nil
-// afterwards, since for some flags nil means "not set" and allows everything.
+// clearList empties a list flag, including its default, and ignores flags of other types. The list
+// is not nil afterwards, because for some flags nil means "not set" and allows everything.
 func clearList(f *pflag.Flag) error {
 	f.Changed = f.Changed || IsRepeatable(f.Value)
 	if list, ok := UnwrapValue(f.Value).(pflag.SliceValue); ok {
@@ -107,7 +107,7 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 func SetFromPairs(fs *pflag.FlagSet, file string, pairs []*yaml.Node) error {
 	const maxErrors = 20
 	var errs []error
-	seen := map[string]int{} // lines, by key
+	seen := map[string]int{} // the line on which each key first appeared
 	for pair := range slices.Chunk(pairs, 2) {
 		key, value := pair[0], pair[1]
 		if len(errs) == maxErrors {
@@ -125,7 +125,8 @@ func SetFromPairs(fs *pflag.FlagSet, file string, pairs []*yaml.Node) error {
 	return errors.Join(errs...)
 }
 
-// ReadPairs returns keys and values in turn, from all documents of a YAML text.
+// ReadPairs returns the top-level keys and values of all documents in a YAML text, as one list:
+// key, value, key, value.
 func ReadPairs(text string) (pairs []*yaml.Node, err error) {
 	documents := yaml.NewDecoder(strings.NewReader(text))
 	for {
@@ -153,8 +154,8 @@ func hasContent(item *yaml.Node) bool {
 	return item.Kind != yaml.ScalarNode || (!IsNull(item) && item.Value != "")
 }
 
-// offWhenEmpty are the flags whose default an empty string switches off. YAML takes a key with
-// nothing after it for null, but for these it has always meant the empty string.
+// offWhenEmpty lists the flags for which an empty string turns off the default. YAML reads a key
+// with nothing after it as null, but for these flags that has always meant the empty string.
 var offWhenEmpty = []string{"http-listen", "metrics-listen", "buildkit-root"}
 
 func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {

@@ -78,7 +78,7 @@ func TestMissingFile(t *testing.T) {
 	}
 }
 
-// A list sets a flag once for each item, for both kinds of list flags.
+// A YAML list sets a flag once for each item, for both array flags and slice flags.
 func TestListsOfAFile(t *testing.T) {
 	c := workerd.Default()
 	fs := pflag.NewFlagSet("worker", pflag.ContinueOnError)
@@ -106,7 +106,8 @@ func TestEmptyListClearsADefault(t *testing.T) {
 	}
 }
 
-// Not to set --git-credentials-for allows all clients, so an empty list must never look like that.
+// Leaving --git-credentials-for unset allows all clients, so an empty list must never be read as
+// unset.
 func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
 	const key, variable = "git-credentials-for: ", "WEIR_GIT_CREDENTIALS_FOR="
 	for setting, wantAll := range map[string]bool{

@@ -24,8 +24,8 @@ func unknownCommandError(c *cobra.Command, word string) error {
 	return cmdenv.UsageError("unknown command %q for %q; %s", word, c.CommandPath(), adviseOnMistake(c, meant))
 }
 
-// suggestCommands returns the subcommands of c that resemble a word, or else the commands elsewhere
-// that have this name.
+// suggestCommands returns the subcommands of c whose names resemble word. If there are none, it
+// returns the commands anywhere in the tree that are named word.
 func suggestCommands(c *cobra.Command, word string) (meant []string) {
 	var names []string
 	for _, sub := range c.Commands() {
@@ -70,7 +70,7 @@ func VisitCommands(c *cobra.Command, visit func(*cobra.Command)) {
 	}
 }
 
-// foreignFlags maps the flags of other programs to ours.
+// foreignFlags maps flag names that users know from other programs to weir's flags.
 var foreignFlags = map[string]string{
 	"branch": "ref", "title": "name", "url": "link", "status": "state", "json": "output", "format": "output", "sha": "commit",
 	"grep": "search", "filter": "search", "max": "limit", "count": "limit", "capability": "connect", "cap": "connect",
@@ -82,7 +82,7 @@ func FlagError(c *cobra.Command, err error) error {
 	var meant []string
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		typed := unknown.GetSpecifiedName()
-		if group := unknown.GetSpecifiedShortnames(); group != "" { // -pool for --pool
+		if group := unknown.GetSpecifiedShortnames(); group != "" { // the user typed one dash for two, as in -pool
 			typed, _, _ = strings.Cut(group, "=")
 		}
 		for _, name := range suggestFlags(c, typed) {
@@ -112,8 +112,8 @@ func adviseOnMistake(c *cobra.Command, meant []string) string {
 	return fmt.Sprintf("see `%s --help`\nDid you mean %s?", c.CommandPath(), strings.Join(meant[:min(len(meant), MaxSuggestions)], " or "))
 }
 
-// FindSimilar returns the names that are the fewest slips away from a word, or else those that
-// contain the word or begin it.
+// FindSimilar returns the names with the smallest edit distance to word. If none is close enough,
+// it returns the names that contain word or are a prefix of it.
 func FindSimilar(word string, names []string) (similar []string) {
 	word = strings.ToLower(word)
 	fewest := min(len(word)/3, 2)

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/jobview"
 )
 
-// synonymousVerbs are words that stand for each other among the subcommands of any command.
+// synonymousVerbs lists groups of verbs that are interchangeable as the subcommand of any command.
 var synonymousVerbs = [][]string{
 	{"list", "ls"},
 	{"create", "add", "new"},
@@ -20,7 +20,8 @@ var synonymousVerbs = [][]string{
 	{"unpause", "resume"},
 }
 
-// SynonymousCommands maps other obvious guesses to the commands that they mean. Help lists none of them.
+// SynonymousCommands maps commands that users are likely to guess to the real commands. The help
+// does not list these synonyms.
 var SynonymousCommands = map[string]string{
 	"version": "--version", "log": "logs", "list": "jobs", "ls": "jobs", "ps": "jobs",
 	"show": "job show", "explain": "job explain", "wait": "job wait", "cancel": "job cancel", "rerun": "job rerun",
@@ -31,14 +32,15 @@ var SynonymousCommands = map[string]string{
 	"node": "raft", "snapshot create": "snapshot save",
 }
 
-// pluralCommands list their things, or take the subcommands of the singular.
+// pluralCommands maps a plural to its command. The plural alone means the list subcommand ("weir
+// workers" is "weir worker list"). With more words it stands for the singular.
 var pluralCommands = map[string]string{
 	"workers": "worker", "pools": "pool", "clients": "client", "caps": "cap", "capabilities": "cap", "caches": "cache", "nodes": "raft",
 }
 
-// ResolveSynonyms rewrites a command line so that it names a command that exists. The error for a
-// word that names none suggests what was meant. It comes before errors about flags, which would
-// only follow from it.
+// ResolveSynonyms replaces synonyms in a command line with the real commands. For an unknown
+// command it returns an error with suggestions. That error comes before any errors about flags,
+// which would only be its consequence.
 func ResolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
 		return args, nil
@@ -48,7 +50,8 @@ func ResolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
 	root.InitDefaultVersionFlag()
 	for {
 		c, rest, err := root.Find(args)
-		if err := checkMissingValues(c, rest); err != nil { // before a value is taken for a command
+		if err := checkMissingValues(c, rest); err != nil {
+			// check first, so that a flag's value is not mistaken for a command
 			return nil, err
 		}
 		at := findFirstArgument(c, rest)
@@ -69,7 +72,8 @@ func ResolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
 	}
 }
 
-// findSynonym returns the command, without "weir", that a word after c stands for, or "".
+// findSynonym returns the real command (without "weir") that word stands for as a subcommand of c,
+// or "" if word is not a synonym.
 func findSynonym(c *cobra.Command, word string, hasMoreWords bool) string {
 	path := commandWords(c)
 	if meant, ok := SynonymousCommands[strings.TrimSpace(path+" "+word)]; ok {

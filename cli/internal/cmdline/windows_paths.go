@@ -14,12 +14,13 @@ const quotingAdvice = "in double quotes, a backslash begins an escape: put a Win
 
 var (
 	quotedDrive = lazyregexp.New(`"[A-Za-z]:\\`)
-	// What YAML makes of \t, \n, \_, \L and the like.
+	// escapedChar matches the characters that YAML produces from escapes such as \t, \n, \_ and \L.
 	escapedChar  = lazyregexp.New(`[\p{Cc}\x{a0}\x{2028}\x{2029}]`)
 	escapedDrive = lazyregexp.New(`^[A-Za-z]:(\\.*)?` + escapedChar.String())
 )
 
-// explainBackslash adds advice to an error about a YAML text, if a Windows path can be its cause.
+// explainBackslash adds advice on quoting to a YAML parse error, if a Windows path may have caused
+// the error.
 func explainBackslash(err error, text string) error {
 	if strings.Contains(err.Error(), "escape") || strings.Contains(err.Error(), "hexdecimal") || quotedDrive.MatchString(text) {
 		return fmt.Errorf("%w; %s", err, quotingAdvice)
@@ -27,7 +28,8 @@ func explainBackslash(err error, text string) error {
 	return err
 }
 
-// checkQuotedPath refuses a Windows path in which YAML has replaced the backslashes, such as "C:\temp\new".
+// checkQuotedPath refuses a Windows path whose backslashes YAML has read as escapes, such as
+// "C:\temp\new".
 func checkQuotedPath(key string, value *yaml.Node) error {
 	isFreeText := key == "env" || key == "service-env" || key == "service-arg"
 	if value.Style&yaml.DoubleQuotedStyle != 0 && !isFreeText &&

@@ -15,7 +15,8 @@ import (
 
 const artifactName = "hello.txt"
 
-// storeArtifact runs a small job that keeps a file, and returns when the file is stored.
+// storeArtifact runs a small job that produces an artifact, and returns the job's id once the
+// artifact is stored.
 func (d *demo) storeArtifact(ctx context.Context, cl *client.Client) (uint64, error) {
 	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
 		Kind:      &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", `echo "made by job $WEIR_JOB_ID" >` + artifactName}}},

@@ -24,7 +24,7 @@ import (
 
 // Options tune the demo.
 type Options struct {
-	Dir    string // "" makes a temporary one and removes it
+	Dir    string // if "", Run creates a temporary directory and removes it
 	Binary string
 	Serve  bool      // do not kill the leader; run until ctx ends
 	Out    io.Writer // the build's log

@@ -23,7 +23,7 @@ type measurements struct {
 	killed               time.Time
 	outage               time.Duration // from the kill to the next acknowledged submit
 	nextJob              uint64        // the job of that submit
-	artifactJob          uint64        // stored its file before the kill
+	artifactJob          uint64        // the job that stored an artifact before the kill
 	logPause             time.Duration
 }
 
@@ -62,7 +62,7 @@ func (d *demo) runFailover(ctx context.Context) error {
 	})
 	if err := group.Wait(); err != nil {
 		if ctx.Err() != nil {
-			return context.Cause(ctx) // rather than the error that it caused in a goroutine
+			return context.Cause(ctx) // report the cause, not the resulting error from a goroutine
 		}
 		return err
 	}
@@ -125,7 +125,8 @@ func (d *demo) killLeader(ctx context.Context, view *viewer, measured *measureme
 	return nil
 }
 
-// measureOutage submits another small job until it is acknowledged.
+// measureOutage submits another small job, and records how long after the kill the cluster
+// acknowledges it.
 func (d *demo) measureOutage(ctx context.Context, a *measurements) error {
 	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute})
 	if err != nil {

@@ -55,7 +55,7 @@ func serveGit(ctx context.Context, root string) (url string, stop func() error, 
 		ReadHeaderTimeout: 10 * time.Second,
 	}
 	done := make(chan error, 1)
-	go func() { done <- server.Serve(l) }() // stop waits for it
+	go func() { done <- server.Serve(l) }() // stop waits for this goroutine
 	stop = func() error {
 		err := server.Shutdown(context.WithoutCancel(ctx))
 		if served := <-done; !errors.Is(served, http.ErrServerClosed) {

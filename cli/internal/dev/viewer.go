@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// viewer prints the build's log, records when its parts arrive, and keeps the worker's copy.
+// viewer prints the build's log and records when each part arrives. It also keeps the worker's own
+// copy of the log for comparison.
 type viewer struct {
 	demo        *demo
 	job         uint64
@@ -26,7 +27,7 @@ type viewer struct {
 	mu           sync.Mutex
 	log          bytes.Buffer
 	arrived      []time.Time
-	printed      int // bytes of log
+	printed      int // how many bytes of log have been printed
 	halfwayOnce  sync.Once
 	runningOnce  sync.Once
 	finishedOnce sync.Once
@@ -89,7 +90,8 @@ func (v *viewer) printWholeLines() error {
 	return err
 }
 
-// longestPauseAround is the longest pause in the log around a moment.
+// longestPauseAround returns the longest gap between parts of the log that overlaps the five
+// seconds after moment.
 func (v *viewer) longestPauseAround(moment time.Time) time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -102,8 +104,8 @@ func (v *viewer) longestPauseAround(moment time.Time) time.Duration {
 	return longest
 }
 
-// linkSpoolFile makes a hard link to the worker's log, which the worker deletes once the cluster
-// has the log.
+// linkSpoolFile makes a hard link to the worker's log file and returns the link's path. The link is
+// needed because the worker deletes its file once the cluster has the log.
 func (d *demo) linkSpoolFile(job uint64) (string, error) {
 	found, err := filepath.Glob(filepath.Join(d.Dir, "w[12]", "state", "spool", fmt.Sprintf("*-%d-*.open", job)))
 	if err != nil || len(found) != 1 {

@@ -19,7 +19,8 @@ import (
 const watchedEvents = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MODIFY | unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_MOVE |
 	unix.IN_MOVE_SELF | unix.IN_ONLYDIR | unix.IN_DONT_FOLLOW | unix.IN_EXCL_UNLINK
 
-// sharedFileSystems can change without an event on this machine.
+// sharedFileSystems are the types of file system on which files can change without an inotify event
+// on this machine.
 var sharedFileSystems = []uint32{
 	unix.NFS_SUPER_MAGIC, unix.SMB_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC,
 	unix.CEPH_SUPER_MAGIC, unix.AFS_SUPER_MAGIC, unix.AFS_FS_MAGIC, unix.CODA_SUPER_MAGIC, unix.OCFS2_SUPER_MAGIC,
@@ -31,12 +32,13 @@ var sharedFileSystems = []uint32{
 	0x6a656a63, // Docker Desktop
 }
 
-// Watcher is an instance of inotify. Only Wait may be called at the same time as another method.
+// Watcher watches directories with inotify. Only Wait may be called at the same time as another
+// method.
 type Watcher struct {
 	fd     int
 	file   *os.File
 	conn   syscall.RawConn
-	dirs   map[int]string // by their watches
+	dirs   map[int]string // directory paths by watch descriptor
 	buffer []byte
 }
 
@@ -47,15 +49,15 @@ func Open() (*Watcher, error) {
 		return nil, fmt.Errorf("watch for changes: %w; raise fs.inotify.max_user_instances", err)
 	}
 	w := &Watcher{fd: fd, file: os.NewFile(uintptr(fd), "inotify"), buffer: make([]byte, 64<<10)}
-	w.conn, _ = w.file.SyscallConn() // it fails only for nil
+	w.conn, _ = w.file.SyscallConn() // SyscallConn fails only for a nil file
 	return w, nil
 }
 
-// Close ends all watches, and a call of Wait.
-func (w *Watcher) Close() { _ = w.file.Close() } // nothing was written
+// Close ends all watches, and makes a pending Wait return.
+func (w *Watcher) Close() { _ = w.file.Close() } // nothing was written, so the error does not matter
 
-// SetDirs replaces the watched directories, and passes over those that do not exist. It reports whether one of them was not
-// watched under that path before.
+// SetDirs replaces the set of watched directories, and skips paths that do not exist. hasNew
+// reports whether any directory was not already watched under the same path.
 func (w *Watcher) SetDirs(paths []string) (hasNew bool, err error) {
 	dirs := make(map[int]string, len(paths))
 	for _, path := range paths {
@@ -79,7 +81,7 @@ func (w *Watcher) SetDirs(paths []string) (hasNew bool, err error) {
 	}
 	for watch := range w.dirs {
 		if dirs[watch] == "" {
-			_, _ = unix.InotifyRmWatch(w.fd, uint32(watch)) // it may have gone with its directory
+			_, _ = unix.InotifyRmWatch(w.fd, uint32(watch)) // the watch is already gone if its directory was deleted
 		}
 	}
 	w.dirs = dirs
@@ -94,11 +96,12 @@ func isShared(path string) bool {
 // countQueuedBytes returns the size of the unread events.
 func countQueuedBytes(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCINQ) }
 
-// ReadChanges returns the entries that have changed since the last call. It does not wait. Unless the list is complete,
-// anything may have changed.
+// ReadChanges returns the entries that have changed since the last call. It does not wait. If
+// isComplete is false, events were lost and anything may have changed.
 func (w *Watcher) ReadChanges() (paths []string, isComplete bool) {
 	changed := map[string]bool{}
-	left, err := countQueuedBytes(w.fd) // a busy program must not keep this loop going
+	// read only what is queued now, so that a busy program cannot keep this loop going
+	left, err := countQueuedBytes(w.fd)
 	isComplete = err == nil
 	for left > 0 {
 		n, err := unix.Read(w.fd, w.buffer)
@@ -111,7 +114,8 @@ func (w *Watcher) ReadChanges() (paths []string, isComplete bool) {
 	return slices.Collect(maps.Keys(changed)), isComplete
 }
 
-// addEvents reads a sequence of unix.InotifyEvent, and reports whether none is missing.
+// addEvents parses a sequence of unix.InotifyEvent and adds their paths to changed. It returns
+// false if events may have been lost.
 func (w *Watcher) addEvents(events []byte, changed map[string]bool) (isComplete bool) {
 	isComplete = true
 	for len(events) > 0 {
@@ -129,9 +133,10 @@ func (w *Watcher) addEvents(events []byte, changed map[string]bool) (isComplete 
 	return isComplete
 }
 
-// Wait returns when there are changes to read, the watcher is closed, or ctx ends. After that, it never waits again.
+// Wait returns when there are changes to read, the watcher is closed, or ctx ends. Once a ctx has
+// ended, all later calls return at once.
 func (w *Watcher) Wait(ctx context.Context) {
-	// Each of the errors means that it is time to return.
+	// The errors are ignored, because any error means that Wait should return.
 	defer context.AfterFunc(ctx, func() { _ = w.file.SetReadDeadline(time.Now()) })()
 	_ = w.conn.Read(func(fd uintptr) bool {
 		queued, err := countQueuedBytes(int(fd))

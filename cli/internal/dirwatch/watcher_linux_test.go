@@ -31,7 +31,8 @@ func TestWatcherSaysWhenEventsAreLost(t *testing.T) {
 		t.Errorf("got %q, complete: %v", paths, isComplete)
 	}
 	for i := range queueLength + 1 {
-		testenv.Must(t, os.Chmod(files[i%2], 0o600)) // equal events in a row would count as one
+		// alternate files, since inotify merges identical consecutive events
+		testenv.Must(t, os.Chmod(files[i%2], 0o600))
 	}
 	if _, isComplete := w.ReadChanges(); isComplete {
 		t.Error("the changes count as complete after the queue has overflowed")

@@ -7,30 +7,31 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// candidate is an error whose lines are being collected.
+// candidate is an error in the log that may be the cause of the failure. It collects the log lines
+// that belong to the error.
 type candidate struct {
-	rule   *rule      // nil for a Go test or package
-	goTest *goFailure // nil for anything else
+	rule   *rule      // the rule that matched; nil for a Go test or package
+	goTest *goFailure // nil unless the error is a failed Go test
 	lines  []Line
 	anchor int  // the number of the line to look at first
-	seeks  bool // rule.anchor has not come yet
+	seeks  bool // still waiting for a line that matches rule.anchor
 	proven bool
 	closed bool // no more lines belong to it
 
 	file     string
 	fileLine int
-	dir      string // that the build tool had entered
+	dir      string // the directory that the build tool had entered
 
 	goPackage string // the import path of a Go test's package
-	goDir     string // its directory in the module, as gotestsum names it
-	isBare    bool   // it says that a Go package failed, and nothing else
-	isFinal   bool   // gotestsum's summary has confirmed it
+	goDir     string // the package's directory in the module, as gotestsum names it
+	isBare    bool   // the lines say only that a Go package failed, not why
+	isFinal   bool   // gotestsum's summary has confirmed this candidate
 
-	ctestNumber string // of the test that printed it under ctest -V
+	ctestNumber string // the number of the test that printed the error under ctest -V
 }
 
-// startCandidate starts a candidate at a line that matches the rule. It returns nil if the lines before it
-// show that this is no error.
+// startCandidate starts a candidate at a line that matches the rule. It returns nil if the rule
+// needs a header line and the preceding lines have none.
 func (r *rule) startCandidate(f *Finder, line rawLine) *candidate {
 	c := &candidate{rule: r, anchor: line.number, proven: r.proven, seeks: r.anchor != nil}
 	before := f.linesBefore(max(r.lookBack, r.before))
@@ -59,7 +60,8 @@ func (c *candidate) addLine(l Line) {
 	if len(c.lines) > 0 && c.rule.skip != nil && c.rule.skip.MatchString(l.Text) {
 		return
 	}
-	if len(c.lines) == 0 || (len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text)) { // there is always a title
+	if len(c.lines) == 0 || (len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text)) {
+		// always keep the first line, which is the title
 		c.lines = append(c.lines, l)
 	}
 	if c.file == "" && c.rule.place != nil {
@@ -79,7 +81,7 @@ func findPlace(place *lazyregexp.Regexp, text string) (file string, line int) {
 
 // addNextLine adds the next line of the log, or closes the candidate.
 func (c *candidate) addNextLine(f *Finder, line rawLine) {
-	const mostAfterAnchor = 200 // lines in which the source file may still be named
+	const mostAfterAnchor = 200 // how many lines after the anchor may still name the source file
 	switch r := c.rule; {
 	case c.goTest != nil:
 		c.closed = !c.goTest.addLine(line, &f.goTests)
@@ -87,7 +89,7 @@ func (c *candidate) addNextLine(f *Finder, line rawLine) {
 		c.closed, c.proven = true, c.proven && (!r.needsBody || len(c.lines) > 1)
 	case r.chain != nil && r.chain.Match(line.text):
 		c.lines, c.anchor, c.seeks, c.file, c.fileLine = append(c.lines[:1], line.copyToLine()), line.number, true, "", 0
-	case c.seeks && r.anchor.Match(line.text): // keep the title, and skip to here
+	case c.seeks && r.anchor.Match(line.text): // keep the title, and drop the lines up to just before this anchor
 		title, begun := c.lines[0], c.anchor
 		c.lines, c.anchor, c.seeks, c.file = nil, line.number, false, ""
 		before := slices.DeleteFunc(f.linesBefore(3), func(l Line) bool { return l.Number <= begun })

@@ -3,12 +3,14 @@ package failure
 import "bytes"
 
 var (
-	// ctestOutput matches a line of a test under ctest -V, which mixes the output of parallel tests.
+	// ctestOutput matches a line of test output under ctest -V. It starts with the test's number,
+	// because ctest interleaves the output of parallel tests.
 	ctestOutput = re(`^(\d+): (.*)`)
 	ctestResult = re(`^[ \d/]*Test +#(\d+): .*?( Passed +)?[\d.]+ sec$`)
 )
 
-// beginCTestFailure returns a suspect if a sanitizer's report begins at a line of ctest -V.
+// beginCTestFailure returns an unproven candidate if a sanitizer's report begins at this line of
+// ctest -V output.
 func (f *Finder) beginCTestFailure(line rawLine) *candidate {
 	if line.text[0] < '1' || line.text[0] > '9' || !bytes.Contains(line.text, []byte("Sanitizer: ")) {
 		return nil
@@ -22,7 +24,9 @@ func (f *Finder) beginCTestFailure(line rawLine) *candidate {
 	return c
 }
 
-// followCTest gives the suspect the lines of its own test, until that test's result proves or clears it.
+// followCTest adds to the current candidate the lines of the test that printed it. When that test's
+// result arrives, it marks the candidate as proven if the test failed, and drops it if the test
+// passed.
 func (f *Finder) followCTest(line rawLine) {
 	c := f.best
 	if m := ctestOutput.FindSubmatch(line.text); m != nil {

@@ -20,7 +20,8 @@ func readSample(t testing.TB, name string) string {
 	return string(data)
 }
 
-// findIn writes a log in pieces that end anywhere.
+// findIn returns the excerpt of a log. It writes the log to a Finder in small pieces that split
+// lines.
 func findIn(log string) Excerpt {
 	var f Finder
 	for piece := range slices.Chunk([]byte(log), 37) {
@@ -129,7 +130,8 @@ func TestFinderKeepsAnAssertionAmongManySubtests(t *testing.T) {
 	}
 }
 
-// Backspaces make the title look like a library's frame, which an excerpt leaves out.
+// Backspaces make the title look like a library's stack frame. An excerpt normally leaves such
+// frames out, but must keep the title.
 func TestFinderKeepsAnOverwrittenTitle(t *testing.T) {
 	e := findIn("---- \b\b\b\b\b  at node:fs:1 stdout ----\nthread 'a' panicked at src/lib.rs:3:5:\n")
 	if len(e.Lines) != 2 || e.Line != 2 || e.File != "src/lib.rs" {

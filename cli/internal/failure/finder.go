@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	maxLines     = 16      // of an excerpt
-	maxWidth     = 300     // characters of a line in an excerpt
-	maxLineBytes = 8 << 10 // of a line that are looked at; an event of go test -json fits
-	lastLines    = 10      // of a log without a known error
+	maxLines     = 16      // most lines in an excerpt
+	maxWidth     = 300     // most characters in a line of an excerpt
+	maxLineBytes = 8 << 10 // bytes examined per line; enough for a go test -json event
+	lastLines    = 10      // lines shown for a log without a recognized error
 	recentLines  = 32
 )
 
 // Line is a line of a log as a terminal shows it, without colours.
 type Line struct {
-	Number int // from 1
+	Number int // counted from 1
 	Text   string
 }
 
@@ -37,12 +37,12 @@ type Excerpt struct {
 
 	File     string // the source file, as the tool named it; may be empty
 	FileLine int
-	dir      string // that make or its like had entered
+	dir      string // the directory that make or a similar tool had entered
 
-	goPackage, goDir string // see candidate
+	goPackage, goDir string // see the fields of the same names in candidate
 }
 
-// rawLine is a line whose memory is reused.
+// rawLine is a log line whose text is in a buffer that is reused. Use copyToLine to keep it.
 type rawLine struct {
 	number int
 	text   []byte
@@ -54,24 +54,25 @@ func (l rawLine) copyToLine() Line {
 
 // Finder looks for the first error in a log that is written to it. The zero value is ready.
 //
-// Passing tests print errors too. So a compiler's message or a panic is only a suspect: a later
-// line that says that a test passed clears it, and one that says that the build stopped proves it.
+// Passing tests print errors too, so a compiler message or a panic starts as an unproven candidate.
+// A later line saying that a test passed drops the candidate. A line saying that the build stopped
+// proves it.
 type Finder struct {
-	partial []byte // a line without its end
+	partial []byte // the start of a line whose newline has not arrived yet
 	number  int
-	recent  [recentLines]rawLine // a ring of the lines that are not blank
-	count   int                  // of those lines
+	recent  [recentLines]rawLine // ring buffer of the latest non-blank lines
+	count   int                  // how many lines were ever added to recent
 	goTests goTests
-	inTests bool // in pytest's list of failures
+	inTests bool // inside pytest's list of failures
 	started bool // the worker's opening lines are over
 	dirs    enteredDirs
 
-	inProcesses bool // in the worker's list of processes at the time limit
+	inProcesses bool // inside the process list that the worker prints at the time limit
 	services    serviceLines
 
 	goEvents    goEvents
-	isGoPackage bool // it reads the output of one package of go test -json
-	inSplitLine bool // the last event of that package had only a part of a line
+	isGoPackage bool // this Finder reads the output of one package of go test -json
+	inSplitLine bool // that package's last event held only part of a line
 
 	goSummary    goSummary
 	nextestTries nextestTries
@@ -91,7 +92,7 @@ func (f *Finder) Write(data []byte) (int, error) {
 			continue
 		}
 		if i := bytes.LastIndexByte(line[:max(len(line)-2, 0)], '\r'); i >= 0 && len(f.partial)+len(line) > maxLineBytes {
-			f.partial, line = f.partial[:0], line[i:] // a long progress bar
+			f.partial, line = f.partial[:0], line[i:] // a long progress bar: keep only the text after the last \r
 		}
 		f.partial = append(f.partial, line[:min(len(line), maxLineBytes-len(f.partial))]...)
 		if ended {
@@ -136,7 +137,8 @@ func (f *Finder) addLine(text []byte) {
 	f.count++
 }
 
-// isAboutProcesses reports whether the next line belongs to a list of processes, whose arguments may look like errors.
+// isAboutProcesses reports whether a line belongs to the worker's list of processes that were still
+// running. The list is skipped, because the processes' arguments may look like errors.
 func (f *Finder) isAboutProcesses(text []byte) bool {
 	f.inProcesses = string(text) == "Processes that were still running:" || (f.inProcesses && listedProcess.Match(text))
 	return f.inProcesses
@@ -162,7 +164,7 @@ func (f *Finder) searchLine(line rawLine) {
 	}
 }
 
-// judgeLine looks whether a line begins an error, or decides about the suspect.
+// judgeLine checks whether a line begins a new error, or proves or clears the current candidate.
 func (f *Finder) judgeLine(line rawLine) {
 	if c := cmp.Or(f.goTests.addLine(line), f.nextestTries.addLine(f, line)); c != nil {
 		f.considerCandidate(c)
@@ -238,7 +240,8 @@ func IsWorkersLine(text []byte) bool {
 	return isClosingLine(text) || hasAnyPrefix(text, "weir: ", "[weir: ", "Time limit of ", "Output of the job, ")
 }
 
-// isClosingLine reports whether a line is about the attempt's files, times or outcome.
+// isClosingLine reports whether a line is one of the worker's final messages about the attempt's
+// files, times or outcome.
 func isClosingLine(text []byte) bool {
 	return hasAnyPrefix(text, "Job succeeded", "Job failed", "Job cancelled", "Job stopped", "Time: waiting ", "Artifacts: ", "Caches: ",
 		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ", "The job's directory ") ||

@@ -7,12 +7,12 @@ import (
 	"unicode/utf8"
 )
 
-// maxGoPackages is how many packages are followed separately. Any others that run at the same time
-// share one Finder.
+// maxGoPackages is how many Go packages get a Finder of their own. Any further packages that run at
+// the same time share one Finder.
 const maxGoPackages = 128
 
-// minSplitBytes is the length of the parts, except the last, into which go test -json splits a long line:
-// 1 KiB, less an incomplete character.
+// minSplitBytes is the shortest length of the parts into which go test -json splits a long line,
+// except for the last part. It is 1 KiB minus room for an incomplete character.
 const minSplitBytes = 1<<10 - utf8.UTFMax
 
 // goEvent is a line of go test -json.
@@ -25,11 +25,11 @@ func parseGoEvent(text []byte) (e goEvent, ok bool) {
 	return e, ok && e.Action != ""
 }
 
-// goEvents follows go test -json, which mixes the output of packages. Each package has its own Finder
-// until its result comes.
+// goEvents reads the output of go test -json, which interleaves packages. Each package has its own
+// Finder until its result arrives.
 type goEvents struct {
 	packages map[string]*Finder
-	bytes    int // of the tests' output that all of them keep
+	bytes    int // total bytes of test output that the Finders keep
 }
 
 // addEvent returns a candidate if the event says that a package failed.
@@ -67,7 +67,7 @@ func (g *goEvents) addOutput(f *Finder, number int, e goEvent) {
 		return // an excerpt shows only the start of a line
 	}
 	g.bytes -= f.goTests.bytes
-	f.goTests.current = f.goTests.outputs[e.Test] // events replace the "=== NAME" lines
+	f.goTests.current = f.goTests.outputs[e.Test] // the event names its test, in place of a "=== NAME" line
 	f.number = number - 1
 	f.addLine([]byte(e.Output))
 	if g.bytes+f.goTests.bytes > maxGoOutput {

@@ -43,12 +43,14 @@ func (f *Finder) beginPackageFailure(line rawLine) *candidate {
 	return c
 }
 
-// needsGoPackage reports whether the candidate may be a Go test whose package has not been named yet.
+// needsGoPackage reports whether the candidate may come from a Go test whose package the log has
+// not named yet.
 func (c *candidate) needsGoPackage() bool {
 	return c != nil && c.goPackage == "" && c.goDir == "" && (c.rule == nil || c.rule.inGoTest)
 }
 
-// noteGoPackage records the package if the line names it: go test does so after the package's tests.
+// noteGoPackage records the candidate's Go package if this line names it. go test names a package
+// after running its tests.
 func (c *candidate) noteGoPackage(text []byte) {
 	if hasAnyPrefix(text, "FAIL\t") {
 		if m := goPackageFailed.FindSubmatch(text); m != nil {
@@ -61,14 +63,15 @@ func (c *candidate) noteGoPackage(text []byte) {
 	}
 }
 
-// findGoFile returns the path of a Go test's file from the top of the checkout, or "" if it cannot tell.
-// go test names a file without its directory, or, with -trimpath, behind the package's import path.
+// findGoFile returns the path of a Go test's file relative to the top of the checkout, or "" if it
+// cannot tell. go test prints a file's name without its directory or, with -trimpath, prefixed with
+// the package's import path.
 func (e Excerpt) findGoFile(repository, workDir string, checkout fs.FS) string {
 	name, importPath := path.Base(e.File), e.goPackage
 	if dir := path.Dir(e.File); dir != "." {
 		importPath = dir
 	} else if first, _, _ := strings.Cut(e.goDir, "/"); len(first) > 1 && strings.Contains(first, ".") {
-		importPath = e.goDir // outside the module in which gotestsum ran
+		importPath = e.goDir // goDir is an import path: the package is outside the module in which gotestsum ran
 	} else if e.goDir != "" {
 		return path.Join(workDir, e.goDir, name)
 	}
@@ -84,12 +87,13 @@ func (e Excerpt) findGoFile(repository, workDir string, checkout fs.FS) string {
 	return guessGoFile(elements, name, repository, workDir)
 }
 
-// guessGoFile finds the end of the module's path among the elements of an import path by convention: a
-// module is named after its repository, or by one word.
+// guessGoFile guesses a Go file's path in the checkout from the elements of its package's import
+// path. To find where the module's path ends, it assumes that a module is named after its
+// repository, or has a one-word name.
 func guessGoFile(elements []string, name, repository, workDir string) string {
 	from := 0
 	if len(elements) > 2 && slices.Contains([]string{"github.com", "gitlab.com"}, elements[0]) {
-		from = 2 // the owner may have the repository's name
+		from = 2 // skip the owner, whose name may equal the repository's
 	}
 	repository = strings.TrimSuffix(path.Base(repository), ".git")
 	i := slices.IndexFunc(elements[from:], func(element string) bool { return strings.EqualFold(element, repository) })
@@ -101,7 +105,7 @@ func guessGoFile(elements []string, name, repository, workDir string) string {
 		}
 		dir := path.Join(below...)
 		if strings.HasPrefix(dir+"/", path.Clean(workDir)+"/") {
-			workDir = "" // the module's path has its directory
+			workDir = "" // the import path already includes workDir
 		}
 		return path.Join(workDir, dir, name)
 	case !strings.Contains(elements[0], "."):

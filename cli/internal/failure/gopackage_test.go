@@ -64,7 +64,8 @@ func TestFinderSeparatesThePackagesOfGoEvents(t *testing.T) {
 		}
 	}
 	for i := range failing {
-		log := slices.Concat(failing[:i], passing, failing[i:len(failing)-1]) // and the job is stopped before the result
+		// leave out the last event, as if the job was stopped before the result
+		log := slices.Concat(failing[:i], passing, failing[i:len(failing)-1])
 		e := findIn(strings.Join(log, ""))
 		if text := strings.Join(e.Texts(), "\n"); !strings.Contains(log[e.Line-1], "want 243") || strings.Contains(text, "zed") {
 			t.Errorf("after %d events: line %d:\n%s", i, e.Line, text)

@@ -10,10 +10,10 @@ import (
 
 const (
 	maxGoOutput    = 4 << 20 // bytes kept for tests that have no result yet
-	goEntryBytes   = 100     // what a test or a line costs besides its text
-	assertionLines = 10      // of a test's output, from its first assertion
-	trailingLines  = 6       // of a test's output, at its end
-	maxGoFailures  = 4       // a test and its subtests
+	goEntryBytes   = 100     // memory overhead counted for each test and each line
+	assertionLines = 10      // lines kept of a test's output, from its first assertion
+	trailingLines  = 6       // lines kept from the end of a test's output
+	maxGoFailures  = 4       // failures kept for a test and its subtests
 )
 
 var (
@@ -21,8 +21,8 @@ var (
 	goTestFrame = re(`^\s+(\S+_test\.go):(\d+) `)
 )
 
-// isAssertion reports whether a test's message looks like a failed check. The output of go test does not
-// tell t.Error from t.Log.
+// isAssertion reports whether a test's message looks like a failed check. It has to guess, because
+// t.Error and t.Log look the same in the output of go test.
 func isAssertion(text []byte) bool {
 	for _, word := range []string{"want", ": expected", ", expected", "Expected", "unexpected", "Error Trace:", "mismatch", " != "} {
 		if bytes.Contains(text, []byte(word)) {
@@ -34,8 +34,8 @@ func isAssertion(text []byte) bool {
 
 // testOutput is what is kept of one test's output.
 type testOutput struct {
-	assertion []Line // from the message with the first assertion
-	anchor    int    // the number of that message's first line
+	assertion []Line // the lines around the first message that looks like an assertion
+	anchor    int    // the line number at which that message starts
 	last      []Line
 	bytes     int
 }
@@ -62,11 +62,11 @@ func (o *testOutput) addLine(line rawLine) {
 	}
 }
 
-// goTests follows go test -v, which prints a test's messages long before it says whether the test
-// failed, and mixes them with those of parallel tests.
+// goTests reads the output of go test -v, which prints a test's messages long before the test's
+// result, interleaved with the messages of parallel tests.
 type goTests struct {
-	outputs map[string]*testOutput // of the tests without a result
-	current *testOutput            // of the test whose lines come now
+	outputs map[string]*testOutput // by test name, for tests that have no result yet
+	current *testOutput            // the output of the test that is printing now
 	bytes   int
 }
 
@@ -85,13 +85,16 @@ func parseResult(text []byte) (name string, failed, ok bool) {
 // addLine returns a candidate if the line says that a test failed.
 func (g *goTests) addLine(line rawLine) *candidate {
 	text := line.text
-	if i := bytes.Index(text, []byte("--- FAIL: Test")); i > 0 && text[0] != ' ' { // after output without a newline
+	if i := bytes.Index(text, []byte("--- FAIL: Test")); i > 0 && text[0] != ' ' {
+		// the result may follow output that lacks a newline
 		text = text[i:]
 	}
 	name, failed, isResult := parseResult(text)
 	switch {
 	case isResult && failed && text[0] == '-':
-		c := &candidate{goTest: &goFailure{name: name}, anchor: line.number, proven: !g.isRunning() || g.outputs[name] != nil} // or a test prints it
+		// A result for a test that never started may just be text that a running test printed, so
+		// it is not proven.
+		c := &candidate{goTest: &goFailure{name: name}, anchor: line.number, proven: !g.isRunning() || g.outputs[name] != nil}
 		c.goTest.addTest(line, g.takeOutput(name))
 		return c
 	case isResult:
@@ -139,7 +142,8 @@ func (g *goTests) takeOutput(name string) *testOutput {
 	return o
 }
 
-// dropOutputs makes room: it forgets the subtests without an assertion, or all tests if that is not enough.
+// dropOutputs frees memory. It discards the output of subtests without an assertion, or of all
+// tests if that is not enough.
 func (g *goTests) dropOutputs() {
 	maps.DeleteFunc(g.outputs, func(name string, o *testOutput) bool {
 		drop := o.anchor == 0 && o != g.current && strings.Contains(name, "/")
@@ -156,11 +160,11 @@ func (g *goTests) dropOutputs() {
 // goFailure is a failed test with its failed subtests, and the panic that may follow.
 type goFailure struct {
 	name      string
-	inSummary bool // of gotestsum, where all of the test's output follows its title
+	inSummary bool // from gotestsum's summary, where all of the test's output follows its title
 
 	results []Line
 	outputs []*testOutput
-	current *testOutput // gets the indented lines, which follow the result without -v
+	current *testOutput // receives the indented lines, which follow the result when -v is off
 	panic   []Line
 }
 
@@ -171,11 +175,12 @@ func (f *goFailure) addTest(result rawLine, output *testOutput) {
 	}
 }
 
-// addLine reports whether a line belongs to the failure.
+// addLine adds a line to the failure. It returns false if the line does not belong to the failure.
 func (f *goFailure) addLine(line rawLine, tests *goTests) bool {
 	name, failed, isResult := parseResult(line.text)
 	switch {
-	case f.inSummary && hasAnyPrefix(line.text, "=== RUN "): // gotestsum removes it only for names that begin with Test
+	case f.inSummary && hasAnyPrefix(line.text, "=== RUN "):
+		// skip the line; gotestsum itself removes it only for names that begin with Test
 	case f.inSummary && hasAnyPrefix(line.text, "=== ", "DONE "):
 		return false
 	case f.panic != nil || hasAnyPrefix(line.text, "panic: "):
@@ -195,7 +200,8 @@ func (f *goFailure) addLine(line rawLine, tests *goTests) bool {
 	return true
 }
 
-// isExampleOutput reports whether a line is among those, not indented, that say what a failed example printed.
+// isExampleOutput reports whether a line is part of the unindented text that shows what a failed Go
+// example printed.
 func (f *goFailure) isExampleOutput(text []byte) bool {
 	return strings.HasPrefix(f.name, "Example") && !hasAnyPrefix(text, "FAIL", "=== ", "--- ") && !IsWorkersLine(text)
 }

@@ -5,7 +5,8 @@ import (
 	"strconv"
 )
 
-// maxLinesToSummary is how far after a Go failure gotestsum's summary is looked for.
+// maxLinesToSummary is how many lines after a Go failure the Finder keeps looking for gotestsum's
+// summary.
 const maxLinesToSummary = 100_000
 
 var (
@@ -24,10 +25,10 @@ func beginSummaryFailure(line rawLine) *candidate {
 	return c
 }
 
-// goSummary follows gotestsum's summary. With --rerun-fails it lists every failed try, and only those
-// of the last run have failed the build.
+// goSummary tracks gotestsum's summary. With --rerun-fails the summary lists every failed try, but
+// only the failures of the last run fail the build.
 type goSummary struct {
-	hasBest       bool       // it lists the Finder's candidate
+	hasBest       bool       // the summary lists the Finder's current candidate
 	rerun         int        // the highest number of a re-run so far
 	failedRerun   *candidate // the first failure in that re-run
 	failedPackage *candidate // the first package that failed outside its tests
@@ -65,7 +66,7 @@ func (f *Finder) addSummaryTitle(line rawLine) {
 	if c == nil {
 		return
 	}
-	if f.best.isBare { // as in the format standard-quiet
+	if f.best.isBare { // the candidate has no details, as with gotestsum's format standard-quiet
 		f.considerCandidate(beginSummaryFailure(line))
 	}
 	s.hasBest = s.hasBest || (f.best.goTest != nil && f.best.goTest.name == c.goTest.name)
@@ -74,7 +75,8 @@ func (f *Finder) addSummaryTitle(line rawLine) {
 	}
 }
 
-// endSummary replaces the candidate with what failed in the last run, if there were several. That may be nothing.
+// endSummary handles the summary's last line. If gotestsum made several runs, it replaces the
+// candidate with the failure from the last run, or with nil if that run had none.
 func (f *Finder) endSummary(line rawLine) {
 	s := &f.goSummary
 	if runs := findNumber(gotestsumRuns.FindSubmatch(line.text)); runs > 0 {

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// goTries collects the test cases of gotestsum's report, which has one for each time that a test ran.
+// goTries collects the test cases in gotestsum's JUnit report, which has a separate case for each
+// run of a test.
 type goTries struct {
 	tests   []*triedTest
 	inSuite map[string]*triedTest // nil unless gotestsum wrote the current suite
@@ -14,7 +15,7 @@ type goTries struct {
 type triedTest struct {
 	firstFailure testCase
 	runs, passes int
-	hasPanicked  bool // gotestsum reruns nothing after that
+	hasPanicked  bool // gotestsum does not rerun tests after a panic
 }
 
 func (g *goTries) addTry(c testCase) {
@@ -34,8 +35,9 @@ func (g *goTries) addTry(c testCase) {
 	}
 }
 
-// addToReport counts each test once. One that both failed and passed has passed under --rerun-fails, but
-// failed under -count. The report names neither flag, but -count also repeats the tests that pass.
+// addToReport counts each test once. A test that both failed and passed counts as passed under
+// --rerun-fails, but as failed under -count. The report names neither flag, so a passing test that
+// ran only once is taken as the sign of --rerun-fails: -count would have repeated it.
 func (g *goTries) addToReport(r *Report) {
 	isRerun := slices.ContainsFunc(g.tests, func(t *triedTest) bool { return t.runs == 1 && t.passes == 1 })
 	for _, t := range g.tests {
@@ -47,7 +49,8 @@ func (g *goTries) addToReport(r *Report) {
 	}
 }
 
-// addProperty notes that the current suite is gotestsum's if it has the property for Go's version.
+// addProperty handles a property of the current suite. The property go.version marks the suite as
+// written by gotestsum.
 func (g *goTries) addProperty(name string) {
 	if name == "go.version" {
 		g.inSuite = map[string]*triedTest{}

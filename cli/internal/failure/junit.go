@@ -17,12 +17,12 @@ import (
 // Limits on reading reports.
 const (
 	maxArtifacts   = 100_000
-	maxReports     = 500 // files that are opened
+	maxReports     = 500 // most files that are opened
 	maxReportBytes = 16 << 20
 	maxTotalBytes  = 64 << 20
 	maxDepth       = 64
-	maxFailedTests = 50 // that are listed
-	maxProblems    = 5  // that are named
+	maxFailedTests = 50 // most failed tests that are listed
+	maxProblems    = 5  // most unreadable files that are named
 )
 
 // FailedTest is a test that a report lists as failed.
@@ -34,12 +34,12 @@ type FailedTest struct {
 // Report sums up the JUnit reports among a job's artifacts.
 type Report struct {
 	Tests, Failed int
-	First         []FailedTest // of the failed ones
+	First         []FailedTest // the first failed tests, at most maxFailedTests
 	Problem       string       // why the numbers may be too low
 }
 
-// ReadReports reads the artifacts whose names end in .xml and that are JUnit reports. A damaged report
-// is no error, but a Problem.
+// ReadReports reads the artifacts whose names end in .xml and that are JUnit reports. A damaged
+// report does not cause an error; it is noted in Report.Problem.
 func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error) {
 	entries, err := artifacts.Entries(ctx)
 	if err != nil {
@@ -87,11 +87,12 @@ func summarizeProblems(problems []string, unopened int) string {
 	return strings.Join(problems, "; ")
 }
 
-// addFile adds the tests of a file, and ignores XML of other kinds. A file that is no XML may have been
-// meant as a report, so it is an error.
+// addFile adds the tests in a JUnit report, and ignores other kinds of XML. It returns an error for
+// a file that is not XML, because the file may have been meant as a report.
 func (r *Report) addFile(file io.Reader) error {
 	d := xml.NewDecoder(newXMLText(file))
-	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // it is UTF-8 by now
+	// newXMLText has already converted to UTF-8
+	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil }
 	var open, suites []string
 	var test testCase
 	var tries goTries

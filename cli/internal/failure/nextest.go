@@ -1,6 +1,6 @@
 package failure
 
-// maxNextestTries is of how many tests a failed try is kept.
+// maxNextestTries limits the number of tests whose failed first try is kept.
 const maxNextestTries = 64
 
 var (
@@ -9,8 +9,9 @@ var (
 	nextestFlaky    = re(`^ *FLKY-FL \d+/\d+ \[ *[\d.]+s\] \( *\d+/\d+\) (.+)`)
 )
 
-// nextestTries keeps the first tries of the tests that cargo-nextest retries. With --flaky-result fail,
-// its summary names a test that has passed in the end, and only such a try says what was wrong.
+// nextestTries keeps the failed first tries of the tests that cargo-nextest retries. With
+// --flaky-result fail, a test that passed on a retry still fails the run, and only the failed try
+// shows what was wrong.
 type nextestTries struct {
 	byTest  map[string]*candidate
 	current *candidate
@@ -32,7 +33,7 @@ func (n *nextestTries) addLine(f *Finder, line rawLine) *candidate {
 		n.byTest[string(m[1])] = n.current
 	}
 	m := nextestFlaky.FindSubmatch(line.text)
-	if m == nil || f.goTests.isRunning() { // a test may run any tool
+	if m == nil || f.goTests.isRunning() { // inside a running Go test, the line may come from a tool that the test ran
 		return nil
 	}
 	c := n.byTest[string(m[1])]

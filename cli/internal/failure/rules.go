@@ -10,33 +10,35 @@ var re = lazyregexp.New
 
 // rule describes one kind of error message.
 type rule struct {
-	// The first line begins with prefix after its indentation, and contains hint. These spare most lines the pattern.
+	// An error's first line must begin with prefix (after indentation) and contain hint. These
+	// cheap checks avoid running the regular expression on most lines.
 	prefix, hint string
 
-	start  *lazyregexp.Regexp // the first line
-	proven bool               // the tool says that this failed the build; otherwise it is a suspect
-	pytest bool               // only within pytest's list of failures
-	before int                // lines of context
+	start  *lazyregexp.Regexp // matches the error's first line
+	proven bool               // a match means that the build failed; otherwise a later line must confirm it
+	pytest bool               // the rule applies only within pytest's list of failures
+	before int                // lines of context to show before the first line
 
-	// The excerpt begins at a line within lookBack that matches header, if there is one.
+	// If one of the lookBack lines before the error matches header, the excerpt begins at that
+	// line.
 	header         *lazyregexp.Regexp
 	lookBack       int
 	needsHeader    bool
 	provenByHeader bool
-	hidesHeader    bool // it is only a ruler
+	hidesHeader    bool // the header is only a separator line, so leave it out
 
-	anchor *lazyregexp.Regexp // the line that matters most, which may come much later
-	chain  *lazyregexp.Regexp // says that the error so far was caught, and that another follows
-	stop   *lazyregexp.Regexp // the first line that does not belong to it
-	skip   *lazyregexp.Regexp // lines that explain nothing
-	place  *lazyregexp.Regexp // a source file and a line
+	anchor *lazyregexp.Regexp // matches the most important line, which may come much later
+	chain  *lazyregexp.Regexp // matches a line saying that the error was caught and another follows
+	stop   *lazyregexp.Regexp // matches the first line that is no longer part of the error
+	skip   *lazyregexp.Regexp // matches lines to leave out, because they explain nothing
+	place  *lazyregexp.Regexp // captures a source file and a line number
 
-	needsBody bool // its first line alone is only a suspect: the tool may give the details later
-	inGoTest  bool // its file belongs to the Go package that fails next
+	needsBody bool // the first line alone is unproven, since the tool may give the details later
+	inGoTest  bool // the error's file is in the next Go package that is reported as failed
 }
 
 var (
-	// proof matches lines with which tools give up after an error.
+	// proof matches the lines that tools print when they give up after an error.
 	proof = re(`^(g?make(\[\d+\])?: \*\*\* |ninja: build stopped|FAIL\t|FAILED$|test result: FAILED|error: (could not compile|test run failed)|\d+ (warnings? and \d+ )?errors? generated|collect2: error)`)
 	// acquittal matches lines that say that a test passed, or that an error did no harm.
 	acquittal = re(`^\s*(--- (PASS|SKIP): |(TRY \d+ )?PASS\b|PASSED\b|ok\b|test result: ok|test .* \.\.\. ok$|[✔✓√] |=+ \d+ passed|\S+::\S+ PASSED|g?make.*\(ignored\)$)`)
@@ -74,7 +76,8 @@ var rules = []*rule{
 	{prefix: "=== Errors", start: re(`^=== Errors$`), proven: true, anchor: goPlace, stop: re(`^DONE `), place: goPlace}, // gotestsum
 	{prefix: "panic: ", start: re(`^panic: `), stop: re(`^(FAIL|exit status )`), place: goTestFrame, inGoTest: true},
 	{prefix: "fatal error: ", start: re(`^fatal error: `), stop: re(`^(FAIL|exit status )`), place: goTestFrame, inGoTest: true},
-	{prefix: "goleak: ", start: re(`^goleak: Errors on `), stop: re(`^(FAIL|exit status )`)}, // in TestMain, before long stacks
+	// goleak in TestMain; long stack traces follow its title
+	{prefix: "goleak: ", start: re(`^goleak: Errors on `), stop: re(`^(FAIL|exit status )`)},
 	{ // gcc, clang and tsc
 		hint: "error", start: re(`^[^\s:(]+(:\d+(:\d+)?:|\(\d+,\d+\):|:\d+:\d+ -) (fatal )?error\b`), header: re(`: In (\w+ )?(function|instantiation|constructor)`), lookBack: 1,
 		stop: re(`^(g?make|ninja: |\[ *\d+[%/]|\d+ .*generated|\S+ warning: |\S+: In |(cc|gcc|g\+\+|clang\S*) )`), place: compilerPlace,
@@ -103,7 +106,7 @@ var rules = []*rule{
 	{ // node:test, and others that speak TAP
 		prefix: "not ok ", start: re(`^ *not ok \d+( [^#]*(\\#[^#]*)*)?$`), proven: true, stop: re(`^ *(\.\.\.$|(not )?ok \d|# Subtest|1\.\.\d)`), place: scriptPlace,
 	},
-	{ // node:test's report for people; its summary has the details in every version
+	{ // node:test's human-readable report; in every version its summary has the details
 		prefix: "✖ ", start: re(`^✖ \S.*\([\d.]+m?s\)$`), header: re(`^test at `), lookBack: 1, needsHeader: true, proven: true,
 		stop: re(`^(test at |✖ |npm )`), place: re(`^test at (?:file://)?([^\s:]+):(\d+)`),
 	},
@@ -121,13 +124,13 @@ var rules = []*rule{
 		prefix: "diff ", start: re(`^diff --git `), header: ocamlPlace, lookBack: 3, needsHeader: true, proven: true, stop: ocamlStop, place: ocamlPlace,
 	},
 	{prefix: "Fatal error: ", start: re(`^Fatal error: exception `), before: 2, stop: ocamlStop, place: re(`"([^"]+\.ml)", (?:line )?(\d+)`)},
-	{ // what a build tells GitHub
+	{ // GitHub's ::error command, printed by the build
 		prefix: "::error", start: re(`^::error( .*)?::`), before: 2, place: re(`^::error .*\bfile=([^,:]+),.*\bline=(\d+)`), stop: re(`^::`),
 	},
 }
 
-// nextestRule returns the rule for the tests to which cargo-nextest gives a status. Of a test that is
-// retried, only the last try has a number such as (3/4).
+// nextestRule returns the rule for cargo-nextest's result lines that begin with status. If a test
+// is retried, only its last try has a counter such as (3/4).
 func nextestRule(status string) *rule {
 	return &rule{
 		prefix: status, start: re(`^ *([A-Z+ -]+ \[ *[\d.]+s\] |TRY \d+ [A-Z+ /-]+ \[ *[\d.]+s\] \( *\d+/\d+\) )`), proven: true, needsBody: true,
@@ -137,8 +140,8 @@ func nextestRule(status string) *rule {
 	}
 }
 
-// unittestRule returns the rule for the tests to which Python's unittest gives a status. Of several
-// tracebacks, the last one counts.
+// unittestRule returns the rule for the failures of Python's unittest that begin with status. If a
+// failure has several tracebacks, the last one is used.
 func unittestRule(status string) *rule {
 	return &rule{
 		prefix: status, start: re(`^[A-Z]+: \S+ \(`), header: re(`^={70}$`), lookBack: 1, needsHeader: true, hidesHeader: true, proven: true,
@@ -153,7 +156,7 @@ var harmless = re(`^  ● (Console|Validation Warning:?|Deprecation Warning:?)$|
 // beginCandidate returns the error that begins at a line, or nil.
 func (f *Finder) beginCandidate(line rawLine) *candidate {
 	text := bytes.TrimLeft(line.text, " ")
-	hasColon := bytes.IndexByte(text, ':') >= 0 // as all lines have that the rules with hints match
+	hasColon := bytes.IndexByte(text, ':') >= 0 // a quick filter: every rule with a hint needs a colon
 	for _, r := range rules {
 		if (r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix))) || (r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint)))) {
 			continue
@@ -162,7 +165,8 @@ func (f *Finder) beginCandidate(line rawLine) *candidate {
 			continue
 		}
 		if c := r.startCandidate(f, line); c != nil {
-			c.proven = c.proven && !f.goTests.isRunning() // a test may run any tool
+			// inside a running Go test, the error may come from a tool that the test ran
+			c.proven = c.proven && !f.goTests.isRunning()
 			return c
 		}
 	}

@@ -1,11 +1,12 @@
 package failure
 
-// serviceLines follows what a worker writes about a job's services. Their last output comes after the build's own
-// last lines, and would hide those. It explains a failure only if the build has printed nothing.
+// serviceLines tracks the lines that a worker writes about a job's services. The services' last
+// output comes after the build's own last lines and would push them out of the excerpt. So that
+// output is used only if the build has printed nothing.
 type serviceLines struct {
 	areReady       bool
 	hasBuildOutput bool
-	prefix         string // of the lines of a service's output, while they last
+	prefix         string // the prefix of the service output that is being hidden, or ""
 }
 
 var (

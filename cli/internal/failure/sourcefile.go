@@ -56,16 +56,18 @@ func (e Excerpt) RepositoryFile(spec *pb.JobSpec, checkout fs.FS) string {
 	}
 	isGoTest := !path.IsAbs(file) && (e.goPackage != "" || e.goDir != "")
 	if isGoTest {
-		file = "." // where go test ran
+		file = "." // resolve the directory in which go test ran; findGoFile adds the file
 	}
-	// ninja names its directory as it was given, and never says that it has left it.
+	// ninja may name a relative directory, and never reports leaving it. So a relative directory is
+	// applied only to files that start with "../".
 	if !path.IsAbs(file) && (path.IsAbs(e.dir) || strings.HasPrefix(file, "../")) {
 		file = path.Join(e.dir, file)
 	}
 	inside := true
 	switch {
 	case !path.IsAbs(file):
-		file = path.Join(spec.GetCommand().GetDir(), spec.GetSandbox().GetCommand().GetDir(), file) // a job has at most one
+		// at most one of the two directories is set
+		file = path.Join(spec.GetCommand().GetDir(), spec.GetSandbox().GetCommand().GetDir(), file)
 	case spec.GetSandbox() != nil:
 		file, inside = strings.CutPrefix(path.Clean(file)+"/", "/workspace/")
 	case spec.GetCommand() != nil:

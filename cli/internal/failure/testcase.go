@@ -13,9 +13,9 @@ import (
 // testCase is the <testcase> that is being read.
 type testCase struct {
 	name            string
-	status          string // CTest's: "fail", "notrun" and others
+	status          string // set by CTest: "fail", "notrun" and others
 	failed, skipped bool
-	message         string // of its first failure
+	message         string // the message of the test's first failure
 	body            []byte // that failure's text
 	output          []byte // what the test printed
 }
@@ -48,7 +48,8 @@ func (c *testCase) addElement(e xml.StartElement, suites []string) {
 		*c = testCase{name: name, status: attribute(e, "status")}
 	case "failure", "error":
 		c.failed = true
-		if c.message == "" && attribute(e, "message") != "Failed" { // Go's tools and CTest say no more there
+		if c.message == "" && attribute(e, "message") != "Failed" {
+			// Go's tools and CTest write only "Failed", which explains nothing
 			c.message = strings.TrimSpace(attribute(e, "message"))
 		}
 		if kind := attribute(e, "type"); c.message == "" && kind == "test timeout" { // cargo-nextest
@@ -74,8 +75,10 @@ func (c *testCase) addText(open []string, text []byte) {
 }
 
 var (
-	goTestOutput    = re(`(?m)\A=== RUN |^ *--- FAIL: |^FAIL\t`)
-	goSubtestIndent = re(`(?m)^ +--- FAIL: `) // as older releases of Go write it; the Finder would wait for the parent's result
+	goTestOutput = re(`(?m)\A=== RUN |^ *--- FAIL: |^FAIL\t`)
+	// Older releases of Go write a subtest's indented result like this. The indentation is removed,
+	// because the Finder would otherwise wait for the parent test's result.
+	goSubtestIndent = re(`(?m)^ +--- FAIL: `)
 	goExampleOutput = re(`(?s)--- FAIL: Example\S* \S+\n(got:\n.*)`)
 	rustPanicText   = re(`(?s)panicked at (.*?)(\nnote: run with |\nstack backtrace:|\z)`)
 	sanitizerReport = re(`ERROR: (\w+Sanitizer: .*?)( on (unknown )?address .*)?$`)
@@ -95,7 +98,7 @@ func (c *testCase) explainFailure() string {
 	}
 	title, _, _ := strings.Cut(string(bytes.TrimSpace(c.body)), "\n")
 	if class, message, _ := strings.Cut(title, ": "); message == c.message && strings.HasPrefix(class, "java.") {
-		return cleanText(title) // the message of a NoClassDefFoundError is only a name
+		return cleanText(title) // include the class: the message of a NoClassDefFoundError is only a name
 	}
 	return cleanText(cmp.Or(c.message, string(c.body)))
 }

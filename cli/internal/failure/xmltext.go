@@ -14,17 +14,19 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 )
 
-// escapeStandIn carries the escape character of a colour code through the XML decoder.
+// escapeStandIn replaces the escape character of colour codes while the text passes through the XML
+// decoder, which would refuse that character.
 const escapeStandIn = "\x7f"
 
 var (
 	xmlDeclaration = re(`^\s*<\?xml\s[^>]*\?>`)
 	latinEncoding  = re(`(?i)encoding\s*=\s*["'](iso[-_]?8859[-_]15?|latin-?1|(windows-|cp)1252)["']`)
-	charReference  = re(`^#(?:x([0-9a-fA-F]+)|([0-9]+));`) // after the &
+	charReference  = re(`^#(?:x([0-9a-fA-F]+)|([0-9]+));`) // matches a character reference after its &
 )
 
-// xmlText is a report as UTF-8, without the characters that XML forbids but that test tools copy into
-// reports, as they are or as references. Of an unknown encoding, only ASCII stays readable.
+// xmlText reads a report as UTF-8. It replaces the characters that XML forbids but that test tools
+// copy into reports, either literally or as character references. If the encoding is unknown, only
+// ASCII stays readable.
 type xmlText struct{ *bufio.Reader }
 
 func newXMLText(file io.Reader) xmlText {
@@ -39,7 +41,7 @@ func newXMLText(file io.Reader) xmlText {
 	}
 	head, _ := in.Peek(256)
 	declaration := bytes.Clone(xmlDeclaration.Find(head))
-	_, _ = in.Discard(len(declaration)) // the decoder would refuse version 1.1
+	_, _ = in.Discard(len(declaration)) // drop the declaration: the decoder would refuse XML version 1.1
 	if latinEncoding.Match(declaration) {
 		decodeWith(charmap.Windows1252.NewDecoder())
 	}
@@ -72,7 +74,7 @@ func (t xmlText) ReadByte() (byte, error) {
 	if len(digits) == 0 {
 		digits, base = m[2], 10
 	}
-	n, _ := strconv.ParseInt(string(digits), base, 32) // the largest rune if it is out of range
+	n, _ := strconv.ParseInt(string(digits), base, 32) // on overflow n is the largest int32, which is then replaced
 	if r := replaceForbidden(rune(n)); r != rune(n) {
 		_, err = t.Discard(len(m[0]))
 		return byte(r), err

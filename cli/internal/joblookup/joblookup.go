@@ -1,4 +1,5 @@
-// Package joblookup reads the jobs that a view of a pool or a worker names only by their ids.
+// Package joblookup fetches the details of jobs that the view of a pool or a worker lists only by
+// id.
 package joblookup
 
 import (
@@ -16,8 +17,8 @@ const (
 	lookupTimeout = 2 * time.Second
 )
 
-// ByID returns jobs without their specs. Since they only add detail to a list, it leaves out those
-// that it cannot read in time.
+// ByID fetches jobs by id, without their specs. It leaves out jobs that it cannot read in time,
+// because they only add detail to a list.
 func ByID(ctx context.Context, service pb.JobServiceClient, ids []uint64) map[uint64]*pb.Job {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

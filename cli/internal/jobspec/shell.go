@@ -24,9 +24,10 @@ func hasFailedItself(j *pb.Job) bool {
 	return len(j.Attempts) > 0 && (kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT)
 }
 
-// hasFailedBeforeCommand reports whether a job's source, image or services have failed, as they would for a shell.
+// hasFailedBeforeCommand reports whether a job failed while setting up its source, image or
+// services. A shell for the job would fail in the same way.
 func hasFailedBeforeCommand(j *pb.Job) bool {
-	if jobkind.HasPrepareFailed(j.Outcome) { // a shell then does without it
+	if jobkind.HasPrepareFailed(j.Outcome) { // a shell skips the failed prepare step
 		return false
 	}
 	return j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && j.Outcome.ExitCode == 0 && j.Outcome.Signal == "" && !j.Spec.RequireArtifacts
@@ -43,10 +44,12 @@ func KeptUntil(j *pb.Job) time.Time {
 // IsShared reports whether the caller sees a job only because its client shares it.
 func IsShared(j *pb.Job) bool { return j.GetShared() != pb.JobAccess_JOB_ACCESS_UNSPECIFIED }
 
-// ShellOffer is a command with which a job's client, or one that it shares with, gets into the job.
+// ShellOffer is a suggested command that opens a shell in a job. It is shown to the job's client
+// and to clients with which the job is shared.
 type ShellOffer struct{ Command, What string }
 
-// OfferShell returns the offer for a job that runs or has failed; nil if the command would not work.
+// OfferShell returns the shell command to suggest for a running or failed job, or nil if the
+// command would not work.
 func OfferShell(j *pb.Job, now time.Time, readPool func() (*pb.Pool, error)) *ShellOffer {
 	offer := &ShellOffer{Command: fmt.Sprint("weir shell ", j.Id)}
 	switch left := KeptUntil(j).Sub(now); {
@@ -65,7 +68,7 @@ func OfferShell(j *pb.Job, now time.Time, readPool func() (*pb.Pool, error)) *Sh
 	default:
 		offer.What = "a shell with its source and settings"
 	}
-	// A cluster of an earlier release has no such setting, and no shells.
+	// A cluster of an older release has no Terminals setting, and supports no shells.
 	if pool, err := readPool(); err != nil || pool.Effective.GetTerminals() != pb.Switch_SWITCH_ON {
 		return nil
 	}

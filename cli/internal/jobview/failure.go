@@ -16,11 +16,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// failureTimeout limits the search in a log, and that in the artifacts.
+// failureTimeout limits each of the two searches: for the error in a log, and for test reports in
+// the artifacts.
 const failureTimeout = 10 * time.Second
 
-// ShowFailure adds why a job failed: the first error in its log, and the failed tests in its reports.
-// The rest of `weir job show` is useful without them, so it only notes what it cannot read.
+// ShowFailure adds to t why a job failed: the first error in its log, and the failed tests in its
+// reports. If it cannot read these, it only adds a note, because the rest of `weir job show` is
+// still useful.
 func ShowFailure(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
 	if hasLogOfFailure(j) {
 		excerpt, err := readExcerpt(ctx, e, cl, j)
@@ -49,7 +51,8 @@ func ShowFailure(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Ta
 	showReport(t, report)
 }
 
-// FillFirstError adds the first error in its log to a failed job, for JSON.
+// FillFirstError sets FirstError of a failed job to the first error in the job's log, for JSON
+// output.
 func FillFirstError(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *pb.Job) {
 	if !hasLogOfFailure(j) {
 		return
@@ -122,8 +125,9 @@ func showReport(t *ui.Table, r *failure.Report) {
 	}
 }
 
-// AdviseShell explains a command that was not found because it is meant for a shell: a whole line, as ssh
-// takes one, or a command after variables.
+// AdviseShell prints advice if a job's command was not found because it was written for a shell.
+// That is the case for a whole command line in one argument, as ssh takes it, and for a command
+// that starts with VAR=value.
 func AdviseShell(e *cmdenv.Env, spec *pb.JobSpec, job *pb.Job) {
 	argv := jobspec.CommandOf(spec).GetArgv()
 	outcome := job.GetOutcome()

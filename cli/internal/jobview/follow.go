@@ -25,7 +25,7 @@ func Follow(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, di
 	ended := make(chan struct{})
 	listened := make(chan struct{})
 	cancelled := false
-	go func() { // ends when the job has been followed to its end
+	go func() { // this goroutine returns once ended is closed
 		defer close(listened)
 		cancelled = cancelOnSignal(ctx, e, cl, id, interrupts, ended, leave)
 	}()
@@ -72,7 +72,7 @@ func cancelOnSignal(ctx context.Context, e *cmdenv.Env, cl *client.Client, id ui
 	e.PrintStatus("cancelling job %d (interrupt again to stop waiting for it)", id)
 	ctx, stop := context.WithCancel(ctx)
 	asked := make(chan struct{})
-	go func() { // ends with the call, which stop ends
+	go func() { // this goroutine ends with the Cancel call, which stop aborts
 		defer close(asked)
 		_, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: CancelReason})
 		cancelled = err == nil
@@ -92,7 +92,7 @@ func cancelOnSignal(ctx context.Context, e *cmdenv.Env, cl *client.Client, id ui
 // standard error.
 type ProgressPrinter struct {
 	Env      *cmdenv.Env
-	Reported map[string]bool // lines printed since its last attempt
+	Reported map[string]bool // status lines printed since the job's last attempt ended
 	Attempt  uint32
 	midLine  bool // the log ended in the middle of a line
 }
@@ -104,7 +104,7 @@ func (p *ProgressPrinter) Event(ev *pb.JobEvent) error {
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF:
 		why, _, _ := strings.Cut(ev.Why, "; attempt ") // reportEndedAttempts prints that part
-		if why != "" {                                 // a new leader does not know yet
+		if why != "" {                                 // the reason is empty while a new leader does not know it yet
 			why = ": " + why
 		}
 		line = fmt.Sprintf("job %d is waiting%s", j.Id, why)
@@ -119,10 +119,12 @@ func (p *ProgressPrinter) Event(ev *pb.JobEvent) error {
 	}
 	p.reportEndedAttempts(j)
 	told := line
-	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" { // its text changes with the remaining time
+	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" {
+		// use a fixed key, since the text changes with the remaining time
 		told = "back-off"
 	}
-	if line != "" && !p.Reported[told] { // a reason may come and go, for example when the leader changes
+	if line != "" && !p.Reported[told] {
+		// print each line once: a reason may come and go, for example when the leader changes
 		p.Reported[told] = true
 		p.printStatus("%s", line)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Who follows a job reads each thing once: a back-off counts down in silence, a reason
-// that is not known yet is left out, and an outcome is not said twice.
+// Following a job prints each status once. The countdown of a back-off prints nothing, a reason
+// that is not known yet is left out, and an outcome is not repeated.
 func TestFollowPrintsEachStatusOnce(t *testing.T) {
 	var out bytes.Buffer
 	p := &ProgressPrinter{Env: &cmdenv.Env{Stderr: &out}, Reported: map[string]bool{}}
@@ -37,8 +37,8 @@ func TestFollowPrintsEachStatusOnce(t *testing.T) {
 	}
 }
 
-// A job that was to end with the command does not simply go on when the cluster is out
-// of reach: that is the moment when it ends.
+// If the cluster is unreachable, the message must not say that a job keeps running when it is set
+// to be cancelled on disconnect: losing the connection cancels that job.
 func TestFollowDescribesUnreachableJob(t *testing.T) {
 	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
 	testenv.Must(t, err)

@@ -35,7 +35,7 @@ func ParseIDs(texts []string) (ids []uint64, err error) {
 
 func FormatID(id uint64) string { return strconv.FormatUint(id, 10) }
 
-// LastAttempt returns nil if the job has never started.
+// LastAttempt returns the job's latest attempt, or nil if the job has never started.
 func LastAttempt(j *pb.Job) *pb.Attempt {
 	if len(j.Attempts) == 0 {
 		return nil
@@ -73,7 +73,8 @@ func PageURL(ctx context.Context, cl *client.Client, job uint64) string {
 	return fmt.Sprintf("%s/job/%d", r.WebUrl, job)
 }
 
-// DescribeArtifacts summarizes the artifacts of a job that has some, or had.
+// DescribeArtifacts summarizes a job's artifacts, which may have been deleted or have expired.
+// j.Artifacts must not be nil.
 func DescribeArtifacts(j *pb.Job) string {
 	if j.Artifacts.Deleted {
 		return "deleted (they were " + ui.Size(j.Artifacts.Bytes) + ")"
@@ -90,7 +91,7 @@ func FindJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 	return FindJobsWhere(ctx, cl, req, func(*pb.Job) bool { return true })
 }
 
-// FindJobsWhere is FindJobs with a filter that nodes do not have.
+// FindJobsWhere is like FindJobs, but also filters the jobs on the client with isWanted.
 func FindJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, isWanted func(*pb.Job) bool) (*pb.ListJobsReply, error) {
 	found := &pb.ListJobsReply{}
 	for want := req.Limit; ; {

@@ -11,24 +11,24 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// tailFunc is client.Tail.
+// tailFunc has the signature of client.Client.Tail.
 type tailFunc func(context.Context, *pb.ReadLogRequest, func(*pb.LogData) error) error
 
 var errEnoughRead = errors.New("enough of the log has been read")
 
-// SeekLastLines sets a request to begin at the last lines of a log. It reads the log backwards, in
-// blocks that grow, and only as far as it must.
+// SeekLastLines sets req.Offset to the start of the last lines of a log. It reads the log backwards
+// in growing blocks, and only as far as necessary.
 func SeekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, lines int) error {
 	const firstBlock, largestBlock = 64 << 10, 8 << 20
 	var block []byte
-	var start int64 // of block
+	var start int64 // the offset of block in the log
 	read := func(offset, n int64) error {
 		block = block[:0]
 		err := tail(ctx, &pb.ReadLogRequest{Job: req.Job, Attempt: req.Attempt, Offset: offset, Stale: req.Stale}, func(d *pb.LogData) error {
 			if len(block) == 0 {
 				start = d.Offset
 			}
-			req.Attempt = max(req.Attempt, d.Attempt) // a new attempt may begin meanwhile
+			req.Attempt = max(req.Attempt, d.Attempt) // stay with this attempt, since a new one may begin meanwhile
 			block = append(block, d.Data[:min(int64(len(d.Data)), n-int64(len(block)))]...)
 			if int64(len(block)) == n {
 				return errEnoughRead
@@ -47,7 +47,7 @@ func SeekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, l
 	if lines == 0 {
 		return nil
 	}
-	block = bytes.TrimSuffix(block, []byte("\n")) // it ends the last line, and begins none
+	block = bytes.TrimSuffix(block, []byte("\n")) // the final newline does not start another line
 	for size := int64(firstBlock); ; size = min(2*size, largestBlock) {
 		for i := bytes.LastIndexByte(block, '\n'); i >= 0; i = bytes.LastIndexByte(block[:i], '\n') {
 			lines--
@@ -61,12 +61,12 @@ func SeekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, l
 			return nil
 		}
 		if err := read(max(start-size, 0), min(size, start)); err != nil || len(block) == 0 {
-			return err // without one, reading from here says why the rest is missing
+			return err // if err is nil, the caller's read from req.Offset reports why earlier lines are missing
 		}
 	}
 }
 
-// logTimeLayout has a fixed width.
+// logTimeLayout is the format of the time before each log line. It has a fixed width.
 const logTimeLayout = "2006-01-02T15:04:05.000Z "
 
 // Timestamper writes a log with the time before each line.
@@ -75,8 +75,8 @@ type Timestamper struct {
 	Warn    func() // called for the first line without a time
 	attempt uint32
 	midLine bool
-	erased  bool   // a terminal would write what follows over the time
-	stamp   []byte // of the current line
+	erased  bool   // a terminal would overwrite the timestamp with the text that follows
+	stamp   []byte // the timestamp of the current line
 	warned  bool
 	out     []byte
 }
@@ -97,7 +97,7 @@ func (s *Timestamper) WriteData(d *pb.LogData) error {
 		offset += int64(len(line))
 		if !s.midLine {
 			line = bytes.TrimLeft(line, "\r")
-			if len(line) == 0 { // these move no cursor
+			if len(line) == 0 { // carriage returns at the start of a line do not move the cursor
 				continue
 			}
 			s.stamp, s.erased = s.stamp[:0], false
@@ -116,10 +116,12 @@ func (s *Timestamper) WriteData(d *pb.LogData) error {
 	return err
 }
 
-// lineRestart matches what makes a terminal go back to the start of the line, or erase it.
+// lineRestart matches the control sequences that move a terminal's cursor to the start of the line,
+// or erase the line.
 var lineRestart = lazyregexp.New(`(\r|\x1b\[[01]?G|\x1b\[[12]K)+`)
 
-// appendLine adds a line or a part of one. It repeats the time wherever a progress display begins the line anew.
+// appendLine adds a line, or part of a line, to the output. It repeats the timestamp wherever a
+// progress display restarts the line.
 func (s *Timestamper) appendLine(line []byte) {
 	for len(line) > 0 {
 		text, restart := line, []byte(nil)

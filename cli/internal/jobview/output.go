@@ -13,11 +13,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// outputTimeout is how long a command waits for an output that is kept with the job's log.
+// outputTimeout is how long a command waits to fetch a long output value, which is stored in the
+// job's log.
 const outputTimeout = 10 * time.Second
 
-// FillOutput puts a long output, which is kept with the job's log, into the job in place of the
-// reference to it.
+// FillOutput replaces the reference in a job's outcome with the full output value. An output that
+// is too long for the outcome is stored in the job's log instead.
 func FillOutput(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *pb.Job) {
 	short := j.GetOutcome().GetOutput()
 	if _, long := longoutput.Parse(short); !long {
@@ -38,14 +39,15 @@ func FillOutput(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *pb.Job
 	}
 }
 
-// formatOutput is a job's output for people: if it is long, its beginning and how to get all of it.
+// formatOutput formats a job's output value for display. For a long output it returns the
+// beginning, and a command that prints all of it.
 func formatOutput(j *pb.Job) string {
 	const beginning = 200
 	whole := j.GetOutcome().GetOutput()
 	if len(whole) <= longoutput.MaxInlineBytes {
 		return ui.Clean(whole)
 	}
-	// The output ends the log, with a newline.
+	// The output is at the end of the log, followed by a newline.
 	return fmt.Sprintf("%s (%d bytes; for all of it: weir logs --from -%d %d)", ui.Clip(whole, beginning), len(whole), len(whole)+1, j.Id)
 }
 

@@ -11,8 +11,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// PinImages adds to the images of a job and its services the digests that they had in an earlier run, since
-// tags move. Only that run's log has them. It returns the images for which it has found none.
+// PinImages appends to each image of a job and its services the digest that the image had in an
+// earlier run, because a tag may have moved since. The digests are recorded only in that run's log.
+// It returns the images for which it found no digest.
 func PinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
 	sandbox := spec.GetSandbox()
 	if sandbox == nil {
@@ -27,7 +28,8 @@ func PinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
 		if strings.Contains(*image, "@") {
 			continue
 		}
-		// The first such line is the worker's: it comes before the command starts.
+		// Use the first match. The worker writes it before the command starts, so it is not the
+		// build's own output.
 		line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(*image) + ` is (sha256:[0-9a-f]{64})\b`)
 		if found := line.FindSubmatch(readLog()); found != nil {
 			*image += "@" + string(found[1])

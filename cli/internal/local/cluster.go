@@ -36,7 +36,8 @@ type Config struct {
 	NodesBy   map[string][]string // a program that starts a node, by the node's name; see StartWorkerBy
 	Command   []string            // a node's command; nil: "server", and Start makes an admin capability
 
-	// Proxy starts a proxy to a node, and returns the address that the node advertises; nil: no proxies.
+	// Proxy, if not nil, starts a proxy to a node's address and returns the address for the node to
+	// advertise.
 	Proxy func(to string) (address string, err error)
 }
 
@@ -44,7 +45,7 @@ type Config struct {
 type Node struct {
 	Name    string
 	Address string
-	Listen  string // behind the proxy; empty without one
+	Listen  string // the node's real address behind the proxy; empty without a proxy
 	HTTP    string
 	Dir     string
 	Process *Process
@@ -194,7 +195,7 @@ func (c *Cluster) initAdmin(ctx context.Context) error {
 	return nil
 }
 
-// Client makes a client with a capability.
+// Client returns a client that uses the given capability.
 func (c *Cluster) Client(with capability.Capability, o client.Options) (*client.Client, error) {
 	return client.New(with, o)
 }
@@ -204,11 +205,11 @@ func (c *Cluster) StartWorker(name string, capFile string, flags ...string) (*Pr
 	return c.StartWorkerBy(nil, name, capFile, flags...)
 }
 
-// StartWorkerBy starts a worker through another program with its arguments, such as nsenter.
-// That program must replace itself with the worker.
+// StartWorkerBy starts a worker through a wrapper command, such as nsenter. by holds the wrapper
+// and its arguments. The wrapper must exec the worker.
 func (c *Cluster) StartWorkerBy(by []string, name string, capFile string, flags ...string) (*Process, error) {
 	dir := c.WorkerDir(name)
-	if err := owndir.Make(dir, 0o755); err != nil { // for builds as another user, whatever the umask
+	if err := owndir.Make(dir, 0o755); err != nil { // builds run as another user, so ignore the umask
 		return nil, fmt.Errorf("start worker %s: %w", name, err)
 	}
 	argv := append(slices.Clone(by), c.Binary, "worker", "--connect", capFile, "--name", name, "--state-dir", filepath.Join(dir, "state"),

@@ -24,7 +24,7 @@ type Process struct {
 	Name string
 	Log  string // path of its log
 	cmd  *exec.Cmd
-	done chan struct{} // closed once it was waited for
+	done chan struct{} // closed once the process has ended and been reaped
 }
 
 // startProcess starts the binary and appends its output to a log file.
@@ -36,7 +36,7 @@ func startProcess(name, log, binary string, env []string, args ...string) (*Proc
 	cmd := exec.Command(binary, args...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = out, out
-	// A separate process group, so that Ctrl-C does not end all processes at the same time.
+	// Use a separate process group, so that Ctrl-C does not end all processes at the same time.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	p := &Process{Name: name, Log: log, cmd: cmd, done: make(chan struct{})}
 	started := make(chan error)
@@ -99,7 +99,7 @@ func (p *Process) Stop() error {
 
 // stopWorker stops a worker without waiting for its builds: a second SIGTERM kills them.
 func (p *Process) stopWorker() error {
-	_ = p.Signal(syscall.SIGTERM) // it may have ended
+	_ = p.Signal(syscall.SIGTERM) // fails if the process has already ended
 	select {
 	case <-p.done:
 		return nil

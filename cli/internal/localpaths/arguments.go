@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/internal/shellquote"
 )
 
-// optionIntro matches what may stand before a path in one argument, as in -I/path, --file=/path and PREFIX=/path.
+// optionIntro matches a prefix that may come before a path in the same argument, as in -I/path,
+// --file=/path and PREFIX=/path.
 var optionIntro = lazyregexp.New(`^([\w.:-]+=|-[A-Za-z]+)`)
 
 // containerCheckout is where a command in a container finds the working tree.
@@ -22,7 +23,8 @@ func IsPathInTree(argument, top string) bool {
 	return isInTree
 }
 
-// TranslateForContainer returns a command whose absolute paths into the working tree at top name a container's copy.
+// TranslateForContainer rewrites the arguments that are absolute paths into the working tree at
+// top, so that they point into the container's copy of the tree.
 func TranslateForContainer(argv []string, top string) []string {
 	translated := slices.Clone(argv)
 	for i, argument := range argv {
@@ -34,15 +36,16 @@ func TranslateForContainer(argv []string, top string) []string {
 	return translated
 }
 
-// TranslateForHost does the same for a command on a worker's host. Only the worker knows where that copy is, so a
-// shell fills it in and then becomes the command. That works with workers of every release.
+// TranslateForHost is like TranslateForContainer, for a command that runs directly on a worker's
+// host. Only the worker knows where its copy of the tree is, so the command is wrapped in a shell
+// that expands $WEIR_CHECKOUT and then execs it. That works with workers of every release.
 func TranslateForHost(argv []string, top string) []string {
 	words := []string{"exec"}
 	for _, argument := range argv {
 		intro, rest, isInTree := splitArgument(argument, top)
 		word := shellquote.Join([]string{argument})
 		if isInTree {
-			word = intro + `"$WEIR_CHECKOUT"` // an intro needs no quotes
+			word = intro + `"$WEIR_CHECKOUT"` // intro never contains characters that need quoting
 		}
 		if rest != "" {
 			word += shellquote.Join([]string{rest})
@@ -52,7 +55,8 @@ func TranslateForHost(argv []string, top string) []string {
 	return []string{"/bin/sh", "-c", strings.Join(words, " ")}
 }
 
-// splitArgument returns what stands before and after the path of the working tree. rest is empty, or begins with a slash.
+// splitArgument splits an argument around the working tree's path top, and returns the text before
+// it (intro) and after it (rest). rest is empty or begins with a slash.
 func splitArgument(argument, top string) (intro, rest string, isInTree bool) {
 	intro = optionIntro.FindString(argument)
 	rest, isInTree = cutTop(argument[len(intro):], top)
@@ -62,7 +66,8 @@ func splitArgument(argument, top string) (intro, rest string, isInTree bool) {
 	return intro, filepath.ToSlash(rest), true
 }
 
-// cutTop returns the part of an absolute path that is below top. The path may reach top through links, as $PWD does.
+// cutTop returns the part of an absolute path that is below top. The path may reach top through
+// symbolic links, as $PWD can.
 func cutTop(file, top string) (rest string, isInTree bool) {
 	topInfo, err := os.Stat(top)
 	if err != nil || !filepath.IsAbs(file) {
@@ -83,7 +88,8 @@ func cutTop(file, top string) (rest string, isInTree bool) {
 	return "", false
 }
 
-// LeavesMention reports whether an argument, such as a script or a list of paths, names top even after its translation.
+// LeavesMention reports whether an argument would still contain the path top after translation.
+// That happens if the argument is a script or a list of paths.
 func LeavesMention(argument, top string) bool {
 	_, text, isInTree := splitArgument(argument, top)
 	if !isInTree {

@@ -17,7 +17,7 @@ func TestTranslatedArgumentsAreAbsolutePaths(t *testing.T) {
 	testenv.Must(t, errors.Join(os.MkdirAll(home+"/app/sub", 0o755), os.Symlink("app", home+"/link")))
 	const checkout = "/a worker's $HOME/*"
 	t.Setenv("WEIR_CHECKOUT", checkout)
-	for argument, want := range map[string]string{ // @ is the checkout
+	for argument, want := range map[string]string{ // @ stands for the checkout
 		"~/app": "@", "~/app/": "@/", "~/link/sub/new/": "@/sub/new/", "~/app/sub/...": "@/sub/...", "~/app/sub/../d/.": "@/sub/../d/.",
 		"--file=~/app/a b": "--file=@/a b", "-I~/app/x": "-I@/x", "-isystem~/app": "-isystem@", "PREFIX=~/app/'$x*\n": "PREFIX=@/'$x*\n",
 		"~/app2/x": "", "~/app/../x": "", "~": "", "cat ~/app/x": "", "sub/x": "", "": "", `"$(false)" *`: "",

@@ -1,5 +1,5 @@
-// Package localpaths rewrites the path of a job's checkout in its output, so that messages name the
-// user's own files. It changes no other byte, however writes split the text.
+// Package localpaths rewrites the path of a job's checkout in the job's output, so that messages
+// name the user's own files. It changes no other byte, no matter how the text is split into writes.
 package localpaths
 
 import (
@@ -13,43 +13,47 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// A person sees what may be the beginning of the path after holdTime, or after echoHoldTime if it is
-// as short as the echo of a key.
+// Text that may be the beginning of the path is held back. If a person is watching, it is shown
+// anyway after holdTime. If the write had at most echoBytes, like the echo of a key press, it is
+// shown after echoHoldTime.
 const (
 	holdTime     = time.Second
 	echoHoldTime = 20 * time.Millisecond
 	echoBytes    = 2
 )
 
-// maxLineBytes is how far after a path the end of its line is looked for.
+// maxLineBytes is how far past a path the Writer looks for the end of the line.
 const maxLineBytes = 16 << 10
 
-// contextBytes is how much text before a path is looked at.
+// contextBytes is how much text before a path the Writer examines.
 const contextBytes = 32
 
 // Options say what a Writer replaces.
 type Options struct {
 	Remote, Local string
 	IsWatched     bool        // a person waits for the output
-	IsPaused      func() bool // reports whether text must keep its width now; may be nil
-	// SparesPrompts leaves a path alone unless the end of its line follows at once. A line editor counts
-	// the columns of its prompt, and of what is typed after it.
+	IsPaused      func() bool // while it returns true, paths are not rewritten; may be nil
+	// SparesPrompts leaves a path unchanged unless the rest of its line, with the newline, arrives
+	// right away. Such a path may be in a shell's prompt, whose width must not change, because the
+	// line editor counts its columns.
 	SparesPrompts bool
 }
 
-// Writer rewrites paths in what it passes on. It is safe for concurrent use.
+// Writer rewrites paths in the text that it forwards to another writer. It is safe for concurrent
+// use.
 type Writer struct {
 	to      io.Writer
 	options Options
 
 	mu     sync.Mutex
-	text   []byte // the end of what was passed on, and then what is held back
-	passed int    // the length of the first part
+	text   []byte // the tail of the text already forwarded, followed by the text held back
+	passed int    // how many bytes of text were already forwarded
 	timer  *time.Timer
-	err    error // of a write by the timer
+	err    error // the first write error, which may come from the timer's flush
 }
 
-// NewWriter returns a writer on which the caller must call Flush at the end.
+// NewWriter returns a Writer that forwards to another writer. The caller must call Flush at the
+// end.
 func NewWriter(to io.Writer, o Options) *Writer { return &Writer{to: to, options: o} }
 
 // Write implements io.Writer.
@@ -66,19 +70,20 @@ func (w *Writer) Write(p []byte) (int, error) {
 		if len(p) <= echoBytes || mayBePrompt {
 			hold = echoHoldTime
 		}
-		w.timer = time.AfterFunc(hold, func() { _ = w.Flush() }) // the next call returns its error
+		w.timer = time.AfterFunc(hold, func() { _ = w.Flush() }) // the next Write or Flush returns any error
 	}
 	return len(p), nil
 }
 
-// Flush passes on what is held back.
+// Flush forwards the text that is held back.
 func (w *Writer) Flush() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.passText(true)
 }
 
-// passText passes on all text that more of it cannot turn into the path.
+// passText rewrites and forwards the buffered text. Unless isEnd is set, it holds back an ending
+// that further text could complete to the path.
 func (w *Writer) passText(isEnd bool) error {
 	if w.timer != nil {
 		w.timer.Stop()
@@ -104,7 +109,9 @@ func (w *Writer) passText(isEnd bool) error {
 	return w.err
 }
 
-// findPath returns where the next path begins, or else where one may begin, or else the end of the text.
+// findPath returns the offset of the next occurrence of the remote path, and true. Otherwise it
+// returns false, with the offset at which the path may begin once more text arrives, or with the
+// length of the text.
 func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 	remote := []byte(w.options.Remote)
 	for at = w.passed; ; at++ {
@@ -128,10 +135,12 @@ func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 	}
 }
 
-// pathIntro matches text before a path that ends as a name does: a colour, a compiler's option, or a URL's scheme.
+// pathIntro matches prefixes that may directly precede a path, although they end like part of a
+// file name: a colour code, a compiler option or a URL scheme.
 var pathIntro = lazyregexp.New(`(\x1b\[[0-9;]*[A-Za-z]|\x1b\(B|(^|\s)-[A-Za-z]|file://)$`)
 
-// canPrecedePath reports whether an absolute path can begin after the text. In /usr/src, /src does not.
+// canPrecedePath reports whether an absolute path can begin right after text. For example, the /src
+// in /usr/src is not an absolute path.
 func canPrecedePath(text []byte) bool {
 	last, _ := utf8.DecodeLastRune(text)
 	return (!isInName(last) && !bytes.ContainsRune([]byte(`/\})*`), last)) || pathIntro.Match(text)

@@ -53,7 +53,7 @@ func TestPromptKeepsItsWidth(t *testing.T) {
 		for _, part := range []string{"/src/a.c:", "1: error\r\nme:/src$ "} {
 			_, _ = w.Write([]byte(part))
 		}
-		time.Sleep(echoHoldTime) // it passes at once on synctest's clock
+		time.Sleep(echoHoldTime) // synctest's clock makes this sleep instant
 		synctest.Wait()
 		if want := "/home/me/a.c:1: error\r\nme:/src$ "; got.String() != want {
 			t.Errorf("got %q, want %q", &got, want)

@@ -36,7 +36,8 @@ type Config struct {
 	Logger    hclog.Logger
 }
 
-// CheckKind returns why a value of Config.Kinds matches no job that OCluster's workers can build, or nil.
+// CheckKind returns an error if kind, a value for Config.Kinds, is not a kind of job that
+// OCluster's workers can build.
 func CheckKind(kind string) error {
 	name, isCustom := strings.CutPrefix(kind, jobkind.Custom(""))
 	switch err := fsm.ValidateName("kind of job", name); {
@@ -130,7 +131,8 @@ func (q *queue) startWorker(ctx context.Context, card capability.Capability) err
 	cfg.Connect, cfg.HTTPProxy, cfg.Name, cfg.Slots = card.Reveal(), q.bridge.HTTPProxy, q.name, q.slots
 	cfg.JobUser = "nobody" // no job runs on this machine
 	cfg.HealthCheck, cfg.MetricsListen, cfg.Version = 0, "", q.bridge.Version
-	cfg.Labels = []string{jobkind.OClusterLabel + "=yes", "os=unknown", "arch=unknown"} // instead of this machine's
+	// replace the labels of the bridge's own machine
+	cfg.Labels = []string{jobkind.OClusterLabel + "=yes", "os=unknown", "arch=unknown"}
 	if slices.Contains(q.bridge.Kinds, "obuilder") {
 		cfg.Labels = append(cfg.Labels, jobkind.OBuilderLabel+"=yes")
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A worker may be back before the end of its last connection is noticed.
+// A worker may reconnect before the bridge notices that its previous connection has ended.
 func TestClaimNameWaitsForOldConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(Config{})

@@ -20,8 +20,9 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// supportedFeatures are the job features that OCluster's workers support. They always pull for a Dockerfile,
-// and never for an OBuilder spec: the planner gives them no such spec.
+// supportedFeatures are the job features that OCluster's workers support. Pull is listed because
+// they always pull base images for a Dockerfile. They never pull for an OBuilder spec, so the
+// planner does not give them OBuilder jobs that ask for a pull.
 const supportedFeatures = jobkind.ConcurrencyKey | jobkind.Pull | jobkind.AnyGitAddress | jobkind.BuildKit | jobkind.AnyBuildArgName
 
 // encodeJob returns a function that writes the task as an OCluster JobDescr.
@@ -32,7 +33,7 @@ func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 	case *pb.JobSpec_Docker:
 		action, err = encodeDockerAction(kind.Docker, t.Secrets[seal.DockerConfig])
 	case *pb.JobSpec_Obuilder:
-		if t.Spec.Pull { // from a node of 0.3.0 or older
+		if t.Spec.Pull { // only nodes of 0.3.0 or older grant such a job
 			err = errors.New("OCluster's workers do not support --pull for OBuilder specs: upgrade the nodes, which then give such jobs to weir's workers")
 		}
 		action = func(b capnp.Builder) {

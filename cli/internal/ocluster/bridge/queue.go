@@ -27,7 +27,7 @@ type queue struct {
 	ended    chan struct{}      // closed when the weir worker has stopped
 	requests chan *jobRequest
 	slots    int
-	daemon   atomic.Pointer[workerd.Worker] // its weir worker
+	daemon   atomic.Pointer[workerd.Worker] // the weir worker that represents this OCluster worker
 
 	mu              sync.Mutex
 	active          bool
@@ -36,9 +36,9 @@ type queue struct {
 	countsChangedAt time.Time // when either count last changed
 }
 
-// idleTimeout is how long a worker with free slots may go without requesting a job and still count as
-// ready. It makes no requests during its health check, or while it runs a job that it counts as
-// several.
+// idleTimeout is how long an OCluster worker with free slots may go without requesting a job and
+// still count as ready. Such a worker makes no requests during its health check, or while it runs a
+// job that it counts as several slots.
 const idleTimeout = 5 * time.Second
 
 // unreadyReason returns why the worker accepts no jobs now, or "" if it does.
@@ -70,8 +70,8 @@ func (q *queue) reportStatus() {
 	}
 }
 
-// maxJobs is the number of jobs that the worker has or asks for. It may ask for fewer than its
-// slots, since it counts some jobs as two or three.
+// maxJobs returns the number of jobs that the OCluster worker is running or requesting. That may be
+// fewer than its slots, because it counts some jobs as two or three slots.
 func (q *queue) maxJobs() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -116,8 +116,8 @@ func (q *queue) waitForJob(ctx context.Context, job *vat.Ref) (vat.Payload, erro
 	p := &jobRequest{job: job, task: make(chan func(capnp.Builder), 1)}
 	q.adjustCounts(1, 0)
 	select {
-	case q.requests <- p: // the runner counts it as running now
-		describe := <-p.task // it is sent at once
+	case q.requests <- p: // the runner now counts the request as a running job
+		describe := <-p.task // the runner sends the task at once
 		return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { describe(b.Struct(0, 1, 5)) }}, nil
 	case <-ctx.Done():
 		q.adjustCounts(-1, 0)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A worker with free slots that asks for no job gets none.
+// A worker that has free slots but requests no jobs must be reported as not ready.
 func TestWorkerWithoutRequestsIsUnready(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &queue{active: true, slots: 2, countsChangedAt: time.Now()}

@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// popTimeout is how long a job waits for its worker to request one before it is returned to the
-	// cluster. That happens if the worker has withdrawn its request, or the leader ignores MaxJobs.
+	// popTimeout is how long a granted job waits for the OCluster worker to request a job. After
+	// that, the job is returned to the cluster. This happens if the worker has withdrawn its
+	// request, or if the leader ignores MaxJobs.
 	popTimeout = 30 * time.Second
 	// cancelTimeout is how long a cancelled job may take to stop.
 	cancelTimeout = 30 * time.Second

@@ -29,7 +29,7 @@ func sampleMessage() *Writer {
 	return w
 }
 
-// readAllFields reads everything that a message like sample holds.
+// readAllFields reads every field of a message that is laid out like sampleMessage.
 func readAllFields(t *testing.T, m *Message) (all []any) {
 	t.Helper()
 	s := m.Root().Struct()
@@ -76,7 +76,7 @@ func splitIntoSegments(t *testing.T, m []byte) []byte {
 	body := m[8:]
 	root := binary.LittleEndian.Uint64(body)
 	far := uint64(1)<<32 | 2 // to the landing pad at word 0 of segment 1
-	pad := root              // the struct follows the pad at once
+	pad := root              // the struct directly follows the pad
 	var all bytes.Buffer
 	for _, n := range []uint32{1, 1, uint32(len(body) / 8), 0} { // two segments, their words, padding
 		_ = binary.Write(&all, binary.LittleEndian, n)

@@ -10,7 +10,7 @@ import (
 
 // Limits on incoming messages.
 const (
-	MaxBytes    = 8 << 20 // of all segments
+	MaxBytes    = 8 << 20 // total size of all segments
 	maxSegments = 64
 	maxDepth    = 40
 
@@ -45,7 +45,7 @@ func Read(r io.Reader) (*Message, error) {
 	if count > maxSegments {
 		return nil, fmt.Errorf("read message: %d segments; the limit is %d", count, maxSegments)
 	}
-	table := make([]byte, 4*(count/2*2)) // with its padding
+	table := make([]byte, 4*(count/2*2)) // the rest of the segment table, with its padding
 	if _, err := io.ReadFull(r, table); err != nil {
 		return nil, truncatedError(err)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// build is a job that an OCluster client has submitted. It is cancelled when its last holder releases
-// it.
+// build is a job that an OCluster client has submitted. Its holders are the ticket and job objects
+// that refer to it. The job is cancelled when the last holder releases it.
 type build struct {
 	account    *account
 	digest     digest
@@ -25,7 +25,7 @@ type build struct {
 	err     error         // why the job can no longer be watched
 	changed chan struct{} // closed at the next change
 	holders int
-	adopted chan struct{}          // for an orphan: closed when its client has reconnected
+	adopted chan struct{}          // while the build has no client (an orphan): closed when the client reconnects
 	output  map[uint32]outputState // by attempt; see lost.go
 }
 
@@ -103,9 +103,9 @@ func (b *build) retain() {
 	b.holders++
 }
 
-// release drops one holder. lost is the cause of the connection's end, or nil if it is still open. A
-// job without holders is cancelled: at once if the client released it or died, and after orphanTimeout
-// if the client may reconnect.
+// release drops one holder. lost is the error that ended the holder's connection, or nil if the
+// connection is still open. A job without holders is cancelled: at once if the client released it
+// or died, and after orphanTimeout if the client may reconnect.
 func (b *build) release(lost error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,7 +115,8 @@ func (b *build) release(lost error) {
 	}
 	g := b.account.gateway
 	switch {
-	case isFinished(b.job) || g.ctx.Err() != nil: // once the gateway stops, the cluster waits for the client
+	case isFinished(b.job) || g.ctx.Err() != nil:
+		// if the gateway is stopping, the cluster itself waits for the client to return
 		b.unwatch()
 	case mayReconnect(lost):
 		adopted := make(chan struct{})
@@ -127,7 +128,8 @@ func (b *build) release(lost error) {
 	}
 }
 
-// awaitAdoption cancels an orphan unless its client reconnects in time.
+// awaitAdoption cancels a job whose client has disconnected, unless the client reconnects within
+// orphanTimeout.
 func (g *Gateway) awaitAdoption(b *build, adopted <-chan struct{}) {
 	select {
 	case <-time.After(orphanTimeout):
@@ -156,7 +158,7 @@ func (g *Gateway) addOrphan(b *build) {
 	g.orphans[b.digest] = append(g.orphans[b.digest], b)
 }
 
-// takeOrphan removes a job from the orphans and reports whether it was one.
+// takeOrphan removes a job from g.orphans and reports whether it was there.
 func (g *Gateway) takeOrphan(b *build) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -70,7 +70,8 @@ func (d *jobRequest) decodeDockerAction(s capnp.Struct) error {
 	default:
 		return errors.New("the job's Dockerfile is neither a text nor a path")
 	}
-	// OCluster takes an argument without a value from its worker's environment, where secrets may be.
+	// OCluster fills in a build argument that has no value from its worker's environment. That may
+	// hold secrets, so no value is looked up here.
 	job.BuildArgs = kinds.BuildArgs(s.Pointer(4).Texts(), func(string) (string, bool) { return "", false })
 	d.spec.Kind, d.spec.Pull = &pb.JobSpec_Docker{Docker: job}, true // OCluster's worker always pulls
 	if user := s.Pointer(2).Text(); job.Push != "" && user != "" {

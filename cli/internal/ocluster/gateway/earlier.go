@@ -14,8 +14,8 @@ import (
 // cannot be found by its key.
 var requestKeyRetention = 59 * time.Minute
 
-// earlierJobs holds a client's jobs that a previous gateway process submitted so long ago that their
-// request keys have expired. Without a client, the cluster keeps them only briefly.
+// earlierJobs holds a client's jobs that a previous gateway process submitted so long ago that
+// their request keys have expired. The cluster cancels these jobs soon unless their client returns.
 type earlierJobs struct {
 	lock  *semaphore.Weighted // guards pools; waiting for it can be cancelled
 	pools map[string]map[digest][]uint64

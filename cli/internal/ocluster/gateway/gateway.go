@@ -26,14 +26,16 @@ type Config struct {
 	Home        capability.Capability // supplies the cluster's addresses and pins; its token is not used
 	Key         identity.Key
 	Advertise   string                       // host:port in the capabilities that the gateway issues
-	TimeLimit   time.Duration                // of each job; 0: the pool's
-	ImportedIDs map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
+	TimeLimit   time.Duration                // time limit for each job; 0 means the pool's limit
+	ImportedIDs map[[sha256.Size]byte]string // the gateway's object ids, by the SHA-256 of OCluster's old ids
 	Agent       string
 	HTTPProxy   string // for connections to the cluster; see client.Options
-	// Instance distinguishes this gateway from the cluster's others, and is stable across restarts. A
-	// client's identical jobs are treated as one only within an instance.
+	// Instance distinguishes this gateway from other gateways of the cluster, and is stable across
+	// restarts. A resubmitted job is matched with its earlier submission only within the same
+	// instance.
 	Instance string
-	// FailLostBuilds fails a job whose lost attempt has sent output, instead of running it again.
+	// FailLostBuilds makes a job fail, instead of running again, if an attempt is lost after it has
+	// sent output.
 	FailLostBuilds bool
 	Show           func(io.Writer, *pb.PoolView) error // prints a pool as text
 	// Workers serves the capabilities of workers; nil: workers are refused.
@@ -174,7 +176,7 @@ func mayReconnect(cause error) bool {
 	return ok && late.Timeout()
 }
 
-// account is a weir client for one capability, which all connections share.
+// account is the weir client for one capability. All connections that use the capability share it.
 type account struct {
 	gateway    *Gateway
 	id         string

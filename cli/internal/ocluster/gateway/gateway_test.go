@@ -39,12 +39,12 @@ import (
 type fixture struct {
 	t       *testing.T
 	cluster *clustertest.Cluster
-	card    capability.Capability // of the client ci
+	card    capability.Capability // the capability of the client "ci"
 	key     identity.Key
 	address string
 	gateway *gateway.Gateway
-	tasks   chan executor.Task // what the worker was given
-	gates   sync.Map           // of builds that wait, by their name
+	tasks   chan executor.Task // the tasks that the worker has received
+	gates   sync.Map           // what the "wait NAME" builds wait on, by name
 	state   string             // the gateway's directory for workers
 	stop    func()             // ends the gateway
 
@@ -77,7 +77,7 @@ func startFixtureWithNodes(t *testing.T, nodes, slots int) *fixture {
 	return w
 }
 
-// listen takes a new port each time: another process may have taken the last one.
+// listen opens a new port each time, because another process may have taken the previous port.
 func (w *fixture) listen() net.Listener {
 	l, err := vat.Listen("127.0.0.1:0")
 	w.must(err)
@@ -121,7 +121,7 @@ func (w *fixture) restartGateway() {
 	w.startGateway(w.listen())
 }
 
-// startWorker starts a worker that does what a job's text says; see run.
+// startWorker starts a worker that does what a job's text says; see runner.Run.
 func (w *fixture) startWorker(with capability.Capability, slots int) {
 	cfg := workerd.Default()
 	cfg.Connect, cfg.Name, cfg.Pool, cfg.Slots, cfg.StateDir = with.Reveal(), "w1", "p", slots, filepath.Join(w.t.TempDir(), "w1")
@@ -191,7 +191,7 @@ func (w *fixture) dialClient(id string) *oclusterClient {
 	socket, err := dialPinned(w.t.Context(), w.address, w.key.Digest())
 	w.must(err)
 	c := &oclusterClient{t: w.t, conn: vat.New(socket, nil), tcp: socket.(*tls.Conn).NetConn()}
-	ctx, cancel := context.WithTimeout(context.Background(), 3*clustertest.Timeout) // no call waits for ever
+	ctx, cancel := context.WithTimeout(context.Background(), 3*clustertest.Timeout) // so that no call waits for ever
 	ended := make(chan struct{})
 	go func() { defer close(ended); _ = c.conn.Run(ctx) }()
 	c.hangUp = func() { socket.Close(); cancel(); <-ended }
@@ -395,7 +395,7 @@ func TestJobCancellationAndResume(t *testing.T) {
 	w.waitForJob("a new job", func(j *pb.Job) bool { return j.Id == 5 })
 }
 
-// A job that is too old for its request key is found too.
+// After a gateway restart, a resubmitted job is found even if its request key has expired.
 func TestResubmitFindsJobOfEarlierGateway(t *testing.T) {
 	t.Cleanup(gateway.ForgetKeys())
 	w := startFixture(t, 1)
@@ -405,7 +405,7 @@ func TestResubmitFindsJobOfEarlierGateway(t *testing.T) {
 	}})
 	w.must(err)
 	ended := make(chan error, 1)
-	go func() { // until it has ended
+	go func() { // watch the job until it ends
 		ended <- cl.Watch(w.cluster.Context(), &pb.WatchRequest{Id: job.Job, CancelOnDisconnect: true}, func(*pb.JobEvent) error { return nil })
 	}()
 	c := w.dialSubmitter()
@@ -422,7 +422,8 @@ func TestResubmitFindsJobOfEarlierGateway(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if j := w.waitForJob("jobs", func(*pb.Job) bool { return true }); j.Id != job.Job+1 { // the second one is a build of its own
+	if j := w.waitForJob("jobs", func(*pb.Job) bool { return true }); j.Id != job.Job+1 {
+		// the second submit creates a new job
 		t.Errorf("the newest job is %d, want %d", j.Id, job.Job+1)
 	}
 }

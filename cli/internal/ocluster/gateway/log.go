@@ -61,8 +61,8 @@ func (l *buildLog) read(ctx context.Context, start int64) (data []byte, next int
 	}
 }
 
-// segmentAt returns the segment that contains an offset. Past the last attempt it waits for the next
-// one, and returns nil if the job has finished.
+// segmentAt returns the segment that contains an offset. If the offset is past the last attempt, it
+// waits for the next attempt, or returns nil if the job has finished.
 func (l *buildLog) segmentAt(ctx context.Context, offset int64) (*logSegment, error) {
 	for {
 		l.mu.Lock()
@@ -103,7 +103,7 @@ func (l *buildLog) appendNextAttempt(j *pb.Job, last uint32) {
 	defer l.mu.Unlock()
 	at := int64(0)
 	if n := len(l.segments); n > 0 {
-		if l.segments[n-1].attempt != last { // another reader was faster
+		if l.segments[n-1].attempt != last { // another reader has already added the attempt
 			return
 		}
 		at = l.segments[n-1].end
@@ -210,7 +210,7 @@ func (l *buildLog) findEnd(ctx context.Context, p *logSegment, r *reader) error 
 	switch {
 	case err != nil && !client.Refused(err):
 		return err
-	case size > r.offset: // there is more
+	case size > r.offset: // the log has more data
 	case p.end >= 0:
 		return fmt.Errorf("the cluster no longer has the log of attempt %d of job %d", p.attempt, l.build.id)
 	case err != nil || r.offset > r.first:

@@ -19,8 +19,8 @@ type outputState uint8
 
 const (
 	outputUnsent   outputState = iota
-	outputSent                 // the client may have some of it
-	outputWithheld             // the attempt was lost; the client gets none of it, even if some arrives late
+	outputSent                 // the client may have received some of the output
+	outputWithheld             // the attempt was lost; the client gets none of its output, even if some arrives late
 )
 
 // errBuildLost ends the watch of a job that the gateway has failed.
@@ -65,8 +65,8 @@ func (b *build) withholdOutput(ctx context.Context, attempt uint32) (bool, error
 	return true, nil
 }
 
-// maySend reports whether the client may get an attempt's output. If the caller has some, the
-// output counts as sent from now on.
+// maySend reports whether the client may get an attempt's output. If hasOutput is true, the caller
+// is about to send some, and maySend marks the output as sent.
 func (b *build) maySend(attempt uint32, hasOutput bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

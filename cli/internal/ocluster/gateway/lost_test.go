@@ -80,7 +80,8 @@ func TestFailLostBuilds(t *testing.T) {
 	}
 }
 
-// OCluster's worker counts some jobs as three, and then asks for no more although it has slots.
+// An OCluster worker counts some jobs as three slots, and then requests no more jobs although it
+// seems to have free slots.
 func TestOClusterWorkerGetsOnlyRequestedJobs(t *testing.T) {
 	w := startFixture(t, 1)
 	w.oldSlots = 3

@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
 )
 
-// OCluster's plugin submits a waiting job again only if its call ended with the connection.
+// OCluster's plugin resubmits a waiting job only if its call failed because the connection closed.
+// Any other error fails the build.
 func TestStoppingFailsNoWaitingJob(t *testing.T) {
 	w := startFixture(t, 1)
 	w.cluster.NewPool("idle", nil)

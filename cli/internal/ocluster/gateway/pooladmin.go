@@ -31,7 +31,7 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 	if c.Interface != schema.PoolAdmin {
 		return vat.NoMethod(c)
 	}
-	name := c.Params.Pointer(0).Text() // of a worker, or of a client
+	name := c.Params.Pointer(0).Text() // the name of a worker or a client, depending on the method
 	api := o.account.client.Admin()
 	work := func(do func(ctx context.Context) error) vat.Work {
 		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) { return vat.Payload{}, do(ctx) })
@@ -136,10 +136,11 @@ func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) 
 	api, told, restarting := o.account.client.Admin(), time.Time{}, time.Time{}
 	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
 		same := w.Connected && w.BootId == old.BootId
-		if same && w.State != "draining" && time.Since(told) > 2*time.Second { // repeat the request, which a new leader does not know
+		if same && w.State != "draining" && time.Since(told) > 2*time.Second {
+			// repeat the request, because a new leader does not know about it
 			told = time.Now()
 			_, err := api.UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: o.pool, Name: name, BootId: old.BootId})
-			if err != nil && client.Reason(err) != reason.NotFound { // it may just have left
+			if err != nil && client.Reason(err) != reason.NotFound { // the worker may just have disconnected
 				return false, err
 			}
 		}

@@ -60,8 +60,9 @@ func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, er
 	return a.watchJob(id, d, of), nil
 }
 
-// omitUnsupportedOptions leaves the engine and the pull to the worker if the cluster is too old to pass
-// them on. Every Dockerfile asks for a pull and most for BuildKit, and those jobs must keep working.
+// omitUnsupportedOptions clears the Pull and BuildKit options if the cluster is too old to pass
+// them to a worker, which then uses its defaults. Every Dockerfile job from OCluster asks for a
+// pull and most ask for BuildKit, and those jobs must keep working.
 func (a *account) omitUnsupportedOptions(ctx context.Context, spec *pb.JobSpec) error {
 	job := spec.GetDocker()
 	if job == nil {
@@ -93,8 +94,9 @@ func (a *account) digestJob(pool string, spec *pb.JobSpec) (of digest, size int,
 // jobs there were in the last hour, so it tries successive numbers until it finds an unfinished job or
 // creates a new one.
 func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of digest) (uint64, error) {
-	// A job submitted after this time comes from this very call, whose first response was lost. The
-	// cluster's clock may be slightly behind.
+	// If the key finds a job that was submitted after this time, this very call created the job and
+	// its first response was lost. One second is subtracted because the cluster's clock may be
+	// slightly behind.
 	own := max(time.Now().Add(-time.Second).UnixMilli(), a.gateway.startedAt.UnixMilli())
 	for {
 		n := a.gateway.duplicates.next(of)

@@ -142,7 +142,7 @@ func TestOClusterWorkers(t *testing.T) {
 		}
 	}
 
-	// A worker that is lost in the middle of a job: another one runs it.
+	// If a worker is lost in the middle of a job, another worker runs the job.
 	s = c.submit("old", func(b capnp.Builder) { b.Struct(0, 1, 5).SetText(0, "FROM x") })
 	d = o1.pop(&hangingJob{})
 	if d.Uint16(0) != schema.ActionDocker || d.Pointer(0).Struct().Pointer(0).Text() != "FROM x" {
@@ -158,7 +158,7 @@ func TestOClusterWorkers(t *testing.T) {
 		t.Errorf("log %q", log)
 	}
 
-	// A worker that pauses itself is not ready; one that is updated comes back.
+	// A worker that pauses itself is not ready. A worker that is updated reconnects.
 	w.must(o2.queue.Call(t.Context(), schema.Queue, schema.QueueSetActive, vat.Payload{Data: 1}, nil))
 	cl := w.cluster.Client(w.cluster.Admin)
 	now := func(name string) *pb.Worker {
@@ -190,8 +190,8 @@ func TestOClusterWorkers(t *testing.T) {
 	}
 }
 
-// The gateway starts again in the middle of a job: its worker and its client come back, and the
-// job runs again.
+// If the gateway restarts in the middle of a job, the worker and the client reconnect and the job
+// runs again.
 func TestOClusterWorkersSurviveGatewayRestart(t *testing.T) {
 	w := startFixture(t, 1)
 	id := w.createOClusterPool()
@@ -202,7 +202,7 @@ func TestOClusterWorkersSurviveGatewayRestart(t *testing.T) {
 	}
 	w.restartGateway()
 	s = w.dialSubmitter().submit("old", obuilderJob("x"))
-	_, err := s.ticket.Wait(t.Context()) // only a job that has not ended is found again
+	_, err := s.ticket.Wait(t.Context()) // wait for the submit: it finds the old job only while that job is unfinished
 	w.must(err)
 	w.startOClusterWorker(id, "o1").pop(&oclusterJob{log: "again\n", output: "built"})
 	if log := s.wholeLog(); !strings.HasPrefix(log, "started\n") || !strings.Contains(log, "attempt 1 on o1 ended") || !strings.HasSuffix(log, "again\n") {

@@ -1,8 +1,8 @@
-// Package identity identifies Cap'n Proto programs to each other. It reads and writes a server's key,
-// and capability files, which name the key, an address and an object.
+// Package identity handles the identities of Cap'n Proto programs. It reads and writes a server's
+// key, and capability files, which name the key, an address and an object.
 //
-// It reads OCluster's own files, so these stay valid. Of a certificate it checks only the key, since
-// Cap'n Proto programs have no certificate authority.
+// It reads OCluster's own files, so existing files stay valid. It checks only the key in a
+// certificate, because Cap'n Proto programs have no certificate authority.
 package identity
 
 import (

@@ -14,7 +14,7 @@ var encoding = base64.RawURLEncoding
 type URI struct {
 	Digest  string
 	Address string // host:port
-	ID      string // of the object: a secret
+	ID      string // the object's id, which is a secret
 }
 
 const scheme = "capnp"

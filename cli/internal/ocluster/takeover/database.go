@@ -33,7 +33,7 @@ type Setup struct {
 // Client is a client of OCluster.
 type Client struct {
 	Name  string
-	Hash  [sha256.Size]byte  // of its capability's object id
+	Hash  [sha256.Size]byte  // SHA-256 of the object id in the client's capability
 	Rates map[string]float64 // by pool; only explicitly set rates
 }
 

@@ -33,7 +33,7 @@ func LoadIDs(file string) (*IDs, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return ids, nil
 	}
-	if err == nil && json.Unmarshal(text, ids) != nil { // its error could quote a secret
+	if err == nil && json.Unmarshal(text, ids) != nil { // do not pass on Unmarshal's error, which could quote a secret
 		err = errors.New("not a file written by weir ocluster import")
 	}
 	if err != nil {

@@ -21,9 +21,9 @@ import (
 // Import copies a setup to a cluster. It is safe to repeat: existing pools and clients are kept.
 type Import struct {
 	Setup   *Setup
-	Key     identity.Key // of OCluster's scheduler
+	Key     identity.Key // the key of OCluster's scheduler
 	Cluster *client.Client
-	Home    capability.Capability // an admin's
+	Home    capability.Capability // an admin capability; supplies the cluster's addresses and pins
 	IDs     *IDs
 	Logf    func(format string, args ...any)
 
@@ -104,7 +104,7 @@ func (m *Import) workerCapability(pool string, exists bool, recipient string) (c
 	what, file := "workers of pool "+pool, m.IDs.WorkerFile(pool)
 	params := map[string][]string{capability.ParamPool: {pool}}
 	switch {
-	case m.IDs.findEntry(what) != nil: // from an earlier run
+	case m.IDs.findEntry(what) != nil: // an earlier run has created the capability
 	case !exists:
 		if _, err := os.Stat(file); err == nil {
 			return card, fmt.Errorf("%s exists, but the pool does not: move the file away", file)
