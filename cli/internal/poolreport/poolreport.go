@@ -20,10 +20,10 @@ import (
 // ErrUnsupported says that a node is too old to make a report.
 var ErrUnsupported = errors.New("the cluster cannot make reports: upgrade its nodes to a release after 0.5.0 (weir status shows their versions)")
 
-// maxHoursListed is the length of the longest period whose hours are listed one by one.
+// maxHoursListed is the longest period, in hours, for which a report lists each hour separately.
 const maxHoursListed = 49
 
-// Report is a pool's report with the words for it.
+// Report wraps a pool's report with methods that describe it in words.
 type Report struct{ *pb.PoolReport }
 
 // Read asks the cluster for a report.
@@ -111,7 +111,7 @@ func (r Report) DescribeFullPool() string {
 // IsLong reports whether the period has too many hours to list them.
 func (r Report) IsLong() bool { return len(r.Hours) > maxHoursListed }
 
-// Hour is the load of an hour, or of the same hour of all days.
+// Hour is the load during one hour, or during the same hour of the day across all days.
 type Hour struct {
 	Label string
 	*pb.PoolLoad
@@ -133,7 +133,7 @@ func (r Report) ListHoursOfDay() (hours []Hour) {
 	return hours
 }
 
-// IsIdle reports whether no job ran or ended its wait in the hour.
+// IsIdle reports whether no job ran, and no job's wait ended, during the hour.
 func (h Hour) IsIdle() bool { return h.GetJobsRun() == 0 && h.GetWaits().GetJobs() == 0 }
 
 // Title is a job's name, or else its command.

@@ -19,7 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// crowdedReport has the longest of everything.
+// crowdedReport returns a report with the longest names and the largest numbers, to test the
+// layout.
 func crowdedReport(hours int) *pb.PoolReport {
 	const many, month = 1_000_000, 30 * 24 * 3_600_000
 	long, hostile := strings.Repeat("x", 63), "\x1b[2J\r\n"+strings.Repeat("漢", 60)

@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// How many rows a table has, and how many findings follow the workers. The report itself has more.
+// Limits on the rows shown in a table, and on the findings shown after the table of workers. The
+// report itself may have more.
 const (
 	namesShown    = 10
 	workersShown  = 20
@@ -25,7 +26,7 @@ const (
 type Table struct {
 	Title   string
 	Note    string // explains the columns
-	Empty   string // stands in for the table if it has no rows
+	Empty   string // text to show instead of the table if it has no rows
 	Columns []ui.Column
 	Rows    [][]string
 	Total   int64 // rows that there would be without a limit
@@ -39,7 +40,7 @@ func (t Table) DescribeOmitted() string {
 	return fmt.Sprintf("These are the first %d of %d.", len(t.Rows), t.Total)
 }
 
-// ClientTable says who used how much.
+// ClientTable returns the table of how much of the pool each client used.
 func (r Report) ClientTable() Table {
 	t := Table{
 		Title: "Clients", Total: r.ClientCount,
@@ -78,7 +79,7 @@ func (r Report) HourTable() Table {
 	return t
 }
 
-// TimeTable lists the names that took the most slot time.
+// TimeTable lists the job names that used the most slot time.
 func (r Report) TimeTable() Table {
 	t := nameTable(r.NamesByTime, []string{"JOBS", "SLOT TIME", "USUALLY", "FAILED"}, func(n *pb.NameReport) []string {
 		return []string{
@@ -90,7 +91,7 @@ func (r Report) TimeTable() Table {
 	return t
 }
 
-// MemoryTable lists the names that took the most memory.
+// MemoryTable lists the job names that used the most memory.
 func (r Report) MemoryTable() Table {
 	t := nameTable(r.NamesByMemory, []string{"MEASURED", "USUALLY", "AT MOST"}, func(n *pb.NameReport) []string {
 		return []string{formatPart(n.MeasuredJobs, n.Jobs), ui.Size(n.MedianMemoryBytes), ui.Size(n.PeakMemoryBytes)}
@@ -99,7 +100,8 @@ func (r Report) MemoryTable() Table {
 	return t
 }
 
-// FlakyTable lists the flaky names. Its last two columns are the ids of jobs.
+// FlakyTable lists the job names with flaky builds. Its last two columns are the ids of a failed
+// and a successful job.
 func (r Report) FlakyTable() Table {
 	t := nameTable(r.FlakyNames, []string{"FLAKY", "FAILED IN", "SUCCEEDED IN"}, func(n *pb.NameReport) []string {
 		example := n.GetFlakyExample()
@@ -125,7 +127,8 @@ func (r Report) RepeatTable() Table {
 	return t
 }
 
-// nameTable makes a table whose rows begin with a name and where it is from.
+// nameTable returns a table whose rows begin with a job name and its origin: the client, and the
+// repository or project.
 func nameTable(names []*pb.NameReport, titles []string, cells func(*pb.NameReport) []string) Table {
 	t := Table{Columns: []ui.Column{{Title: "NAME", Room: 20}, {Title: "FROM", Room: 18}}}
 	for _, title := range titles {
@@ -200,7 +203,7 @@ func (r Report) ListWorkerFindings() (findings []string) {
 	return findings
 }
 
-// DescribeEqualWorkers is what to say if no worker stands out.
+// DescribeEqualWorkers returns the text to show if no worker stands out.
 func (r Report) DescribeEqualWorkers() string {
 	if r.canCompareWorkers() {
 		return "These jobs do not show that any worker fails more often or is slower."
@@ -230,7 +233,7 @@ func formatNumber(n int64) string { return strconv.FormatInt(n, 10) }
 
 func formatPart(part, whole int64) string { return fmt.Sprintf("%d/%d", part, whole) }
 
-// formatPercent never rounds something to nothing.
+// formatPercent formats a fraction as a percentage. A tiny positive fraction is "<1%", never "0%".
 func formatPercent(fraction float64) string {
 	text := fmt.Sprintf("%.0f%%", 100*fraction)
 	if fraction > 0 && strings.HasPrefix(text, "0") {
@@ -239,7 +242,7 @@ func formatPercent(fraction float64) string {
 	return text
 }
 
-// formatSlotTime uses hours rather than days, since it is a sum over many slots.
+// formatSlotTime formats slot time in hours rather than days, because it is a sum over many slots.
 func formatSlotTime(ms int64) string {
 	if hours := float64(ms) / float64(time.Hour.Milliseconds()); hours >= 24 {
 		return fmt.Sprintf("%.0fh", hours)

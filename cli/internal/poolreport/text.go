@@ -41,14 +41,14 @@ func printTable(t *ui.Table, table Table) {
 		printParagraphs(t, table.Empty)
 		return
 	}
-	// People read a report even if it goes through a pipe, and scripts read its JSON.
+	// Fit the columns even if the output is a pipe. The text is for people; scripts read the JSON.
 	for _, line := range ui.FitColumns(table.Columns, table.Rows, cmp.Or(t.Width(), textWidth)) {
 		t.Line("%s", line)
 	}
 	printParagraphs(t, table.DescribeOmitted(), table.Note)
 }
 
-// printParagraphs skips those that are empty.
+// printParagraphs wraps and prints paragraphs, and skips empty ones.
 func printParagraphs(t *ui.Table, paragraphs ...string) {
 	for _, text := range paragraphs {
 		if text == "" {

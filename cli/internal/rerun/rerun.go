@@ -18,7 +18,8 @@ import (
 // ErrSecrets is returned for a job that had secrets.
 var ErrSecrets = errors.New("it had secrets; submit it with weir submit --secret")
 
-// ErrStreams is returned for a job that had its client's streams. Without that input, it might succeed at nothing.
+// ErrStreams is returned for a job that was attached to its client's standard streams. Its input is
+// not kept, so a rerun might succeed without doing any work.
 var ErrStreams = errors.New("it had its client's input, which is not kept; run it again with weir exec")
 
 // RunningError is returned for a job that is not finished.
@@ -39,8 +40,8 @@ func (e *SharedError) Error() string {
 	return fmt.Sprintf("job %d belongs to client %s, which shares it only for reading: %s", e.Job.Id, e.Job.Client, advice)
 }
 
-// Submit submits a job again, with the same spec, pool, client, name, ref and link. key returns
-// the new request's key. If that is nil, each call creates a new job.
+// Submit submits a job again, with the same spec, pool, client, name, ref and link. key returns the
+// new request's key. If it returns nil, each call creates a new job.
 func Submit(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job) *pb.RequestKey) (*pb.SubmitReply, error) {
 	return SubmitAs(ctx, cl, id, key, nil)
 }
@@ -62,15 +63,16 @@ func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Jo
 	case j.Spec.Streams:
 		return nil, ErrStreams
 	}
-	j.Spec.CancelOnDisconnect = false // nobody follows it now
-	j.Spec.Workspace = nil            // nor would its changes reach the working tree
-	j.Spec.KeptOn = ""                // it starts from its source
+	j.Spec.CancelOnDisconnect = false // no client follows the new job
+	j.Spec.Workspace = nil            // the new job's changes would not reach the user's working tree
+	j.Spec.KeptOn = ""                // start from the source, not from a kept directory
 	req := &pb.SubmitRequest{Pool: j.Pool, Spec: j.Spec, Client: j.Client, Key: key(j), UploadDetails: j.UploadDetails}
 	if req.About, err = describeRerun(ctx, cl, j, changes); err != nil {
 		return nil, fmt.Errorf("submit job %d again: %w", id, err)
 	}
 	r, err := cl.Submit(ctx, req)
-	if client.Reason(err) == reason.Denied && j.Spec.KeepFailedMs != 0 { // only the client itself gets a kept directory
+	if client.Reason(err) == reason.Denied && j.Spec.KeepFailedMs != 0 {
+		// only the job's own client may have its directory kept, so retry without that
 		j.Spec.KeepFailedMs = 0
 		r, err = cl.Submit(ctx, req)
 	}
@@ -80,8 +82,8 @@ func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Jo
 	return r, nil
 }
 
-// describeRerun returns what the new job says about itself. An older cluster cannot record which
-// job it repeats.
+// describeRerun returns the new job's name, ref and link, and the id of the job that it repeats.
+// The id is left out if the cluster is too old to record it.
 func describeRerun(ctx context.Context, cl *client.Client, j *pb.Job, changes *pb.JobAbout) (*pb.JobAbout, error) {
 	if j.About == nil {
 		if ok, err := cl.SupportsAbout(ctx); !ok {

@@ -49,7 +49,7 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 	p.FilledRect(0, 0, ChartWidth, ChartHeight, charts.ColorWhite, charts.ColorWhite, 0)
 	for i, part := range []struct {
 		title string
-		most  *float64 // of the axis; nil: of the values
+		most  *float64 // the axis maximum; nil means the largest value
 		value func(sim.Sample) float64
 	}{
 		{fmt.Sprintf("Waiting jobs (seed %d)", seed), nil, func(s sim.Sample) float64 { return float64(s.Queued) }},
@@ -75,8 +75,8 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 	return os.WriteFile(file, picture, 0o644)
 }
 
-// chartSeries are the values of each run. Each point is the mean of several samples. After its end, a
-// run has the value 0.
+// chartSeries returns the points to draw for each run. Each point is the mean of several samples. A
+// run that has ended has the value 0.
 func chartSeries(runs []*sim.Measured, longest, every int, value func(sim.Sample) float64) [][]float64 {
 	all := make([][]float64, len(runs))
 	for i, m := range runs {
@@ -91,7 +91,7 @@ func chartSeries(runs []*sim.Measured, longest, every int, value func(sim.Sample
 	return all
 }
 
-// chartTimeLabels are the virtual times of the points.
+// chartTimeLabels returns the simulated time of each point, as labels for the x axis.
 func chartTimeLabels(runs []*sim.Measured, longest, every int) (labels []string) {
 	for _, m := range runs {
 		if len(m.Samples) < longest {

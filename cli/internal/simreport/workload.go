@@ -27,7 +27,7 @@ type WorkloadOptions struct {
 	Chart    string
 }
 
-// parsePolicies reads the policies. The default is fixed job times and the default policy.
+// parsePolicies parses the --policy flags. Without any, it returns sim.Fixed and sim.Default.
 func (o WorkloadOptions) parsePolicies() ([]sim.Policy, error) {
 	switch len(o.Policies) {
 	case 0:
@@ -186,7 +186,8 @@ func medianOf(runs []*sim.Measured, value func(*sim.Measured) float64) float64 {
 	return median(values)
 }
 
-// medianChange is the median change, or "-" if there is nothing to compare.
+// medianChange formats the median, over all seeds, of a value's relative change from the first
+// policy to the second. It returns "-" if there is nothing to compare.
 func medianChange(runs [][]*sim.Measured, value func(*sim.Measured) float64) string {
 	var changes []float64
 	for n := range runs[0] {

@@ -19,9 +19,10 @@ import (
 // FileTimeLayout formats timestamps in file names.
 const FileTimeLayout = "20060102T150405.000Z"
 
-// ProtectFile refuses to overwrite a file with a snapshot if data would be lost. With force, it
-// renames the file instead. It always renames a snapshot from before a restore or recovery, since the
-// new one, which content reads, does not continue it.
+// ProtectFile checks whether file may be overwritten with a new snapshot, whose header is next and
+// whose data is read from content. If overwriting would lose data, it returns an error or, with
+// force, renames the old file. A snapshot from before a restore or recovery is always renamed,
+// because the new state does not continue it.
 func ProtectFile(e *cmdenv.Env, file string, next *pb.SnapshotFile, content io.Reader, force bool) error {
 	info, err := os.Stat(file)
 	switch {
@@ -50,8 +51,9 @@ func ProtectFile(e *cmdenv.Env, file string, next *pb.SnapshotFile, content io.R
 	return e.ReportSuccess(nil, "the old %s %s; it is kept as %s", file, why, kept)
 }
 
-// whyIrreplaceable describes a file, or returns "" if it is an older snapshot of the same cluster.
-// The index tells which is older: clocks can be wrong, and --stale saves an old state at a new time.
+// whyIrreplaceable returns why file must not be overwritten, or "" if it is an older snapshot of
+// the same cluster. It compares Raft indexes, not times: clocks can be wrong, and --stale saves an
+// old state at a new time.
 func whyIrreplaceable(file string, next *pb.SnapshotFile) string {
 	f, err := os.Open(file)
 	if err != nil {
@@ -72,8 +74,8 @@ func whyIrreplaceable(file string, next *pb.SnapshotFile) string {
 	return ""
 }
 
-// whyNotContinued describes an older snapshot of the same cluster, or returns "" if the state in next
-// continues it. Every restore and recovery starts a new epoch.
+// whyNotContinued returns why the snapshot in next does not continue the older snapshot in file, or
+// "" if it does. It compares their epochs: every restore and recovery starts a new epoch.
 func whyNotContinued(file string, next io.Reader) string {
 	f, err := os.Open(file)
 	if err != nil {

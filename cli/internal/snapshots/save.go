@@ -39,15 +39,17 @@ func Save(ctx context.Context, cl Source, stale bool, w io.Writer) (*pb.Snapshot
 	return f.Header, err
 }
 
-// findNodeWithLeader moves a client on from a node that is cut off from the leader, which a stream does not do by itself.
+// findNodeWithLeader makes the client switch nodes if its current node is cut off from the leader.
+// An ordinary call does that, but a stream does not.
 func findNodeWithLeader(ctx context.Context, cl Source) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	_, _ = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}) // the stream's error has better advice
+	// ignore the error: the stream's error will have better advice
+	_, _ = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 }
 
-// WriteFile writes a private file that gets its name only when it is complete and on disk. A name
-// that cannot be used is the user's mistake.
+// WriteFile writes a private file that gets its name only when it is complete and on disk. If the
+// file cannot be created under that name, it returns a usage error.
 func WriteFile(file string, write func(*os.File) error) (size int64, err error) {
 	isCreated := false
 	err = fsutil.WriteWith(file, 0o600, fsutil.Durable, func(f *os.File) (err error) {

@@ -53,7 +53,7 @@ func openSnapshot(ctx context.Context, e *cmdenv.Env, source string, access s3.O
 	if f, err = os.CreateTemp("", "weir-*.snap"); err != nil {
 		return nil, nil, cmdenv.UsageError("read snapshot %s: %w", source, err)
 	}
-	_ = os.Remove(f.Name()) // at once where an open file can be removed, so that a signal leaves nothing
+	_ = os.Remove(f.Name()) // unlink now, where the system allows it, so that a signal leaves no file behind
 	release = func() { _, _ = f.Close(), os.Remove(f.Name()) }
 	if err = readSnapshot(ctx, e, source, access, f); err == nil {
 		_, err = f.Seek(0, io.SeekStart)

@@ -15,15 +15,16 @@ import (
 type Destination struct {
 	Text     string // as ssh takes it: [USER@]HOST, or ssh://[USER@]HOST[:PORT]
 	Alias    string // the HOST in Text
-	HostName string // that ssh connects to
+	HostName string // the host that ssh really connects to
 
-	options []string // for what the configuration leaves unlimited
+	options []string // ssh options for timeouts that the configuration does not set
 }
 
-// destinationPattern leaves out what ssh could take for an option, or a ProxyCommand's shell for syntax.
+// destinationPattern matches valid destinations. It rejects text that ssh could read as an option,
+// or that the shell of a ProxyCommand could read as syntax.
 var destinationPattern = lazyregexp.New(`^(?:(?:\w[\w.@-]*@)?(\w[\w.-]*|[0-9a-fA-F]*:[0-9a-fA-F:.]*:[0-9a-fA-F.]*)|ssh://(?:\w[\w.-]*@)?(\w[\w.-]*)(?::\d+)?)$`)
 
-// LookUp asks ssh what a destination stands for. It connects to nothing.
+// LookUp resolves a destination with the user's ssh configuration (ssh -G). It makes no connection.
 func LookUp(ctx context.Context, text string) (Destination, error) {
 	found := destinationPattern.FindStringSubmatch(text)
 	if found == nil {
@@ -58,7 +59,7 @@ var userPattern = lazyregexp.New(`^\w[\w.@-]*$`)
 // IsUserName reports whether text can be the USER of a destination.
 func IsUserName(text string) bool { return userPattern.MatchString(text) }
 
-// WithUser returns a destination that has this user in the place of its own, if any.
+// WithUser returns the destination with its user set to user, replacing any user that it had.
 func WithUser(destination, user string) string {
 	rest, isURL := strings.CutPrefix(destination, "ssh://")
 	changed := user + "@" + rest[strings.LastIndex(rest, "@")+1:]

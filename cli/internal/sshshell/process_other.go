@@ -4,5 +4,5 @@ package sshshell
 
 import "os/exec"
 
-// endWithCaller does nothing here. Ctrl-C ends ssh too.
+// endWithCaller does nothing on this system. Ctrl-C still reaches ssh and ends it.
 func endWithCaller(*exec.Cmd) {}

@@ -1,9 +1,10 @@
 // Package sshshell runs scripts as root on another machine, through the user's own ssh and its
 // configuration.
 //
-// It keeps one connection with one sh at its end, so that the user is asked for each password once, and
-// the login shell has nothing to interpret. Scripts and files travel on standard input, never in
-// arguments. If the connection breaks, sh lets the running script end, and removes its directory.
+// It keeps a single connection to a single remote sh. So the user is asked for each password only
+// once, and the login shell has nothing to interpret. Scripts and files are sent on standard input,
+// never in arguments. If the connection breaks, sh lets the running script finish and then removes
+// its directory.
 package sshshell
 
 import (
@@ -23,7 +24,7 @@ import (
 const (
 	loginTimeout = 3 * time.Minute // the user may have to type a passphrase
 	closeTimeout = 2 * time.Second
-	maxOutput    = 32 << 10 // bytes that are kept of what a script or ssh says
+	maxOutput    = 32 << 10 // bytes kept of the output of a script or of ssh
 )
 
 // AskPassword returns the password for sudo. isRetry means that sudo has refused the last one.
@@ -38,8 +39,8 @@ type Shell struct {
 	ssh       *exec.Cmd
 	in        io.WriteCloser
 	out       *bufio.Reader
-	complaint tail   // of ssh; read it only after endSSH
-	marker    string // begins the lines that are ours, among what login scripts and programs print
+	complaint tail   // ssh's standard error; read it only after endSSH
+	marker    string // marks our replies among the output of login scripts and programs
 	kill      context.CancelCauseFunc
 	ctx       context.Context
 	hasEnded  bool
@@ -48,7 +49,7 @@ type Shell struct {
 // Open logs in, and becomes root with sudo if necessary. The caller must call Close.
 func Open(ctx context.Context, d Destination, ask AskPassword) (*Shell, error) {
 	s, err := openShell(ctx, d, ask, false)
-	if err != nil && strings.Contains(err.Error(), "must have a tty") { // sudo's requiretty
+	if err != nil && strings.Contains(err.Error(), "must have a tty") { // sudo is configured with requiretty
 		return openShell(ctx, d, ask, true)
 	}
 	return s, err
@@ -57,7 +58,7 @@ func Open(ctx context.Context, d Destination, ask AskPassword) (*Shell, error) {
 func openShell(ctx context.Context, d Destination, ask AskPassword, hasTerminal bool) (_ *Shell, err error) {
 	s := &Shell{marker: "weir-" + rand.Text()}
 	s.ctx, s.kill = context.WithCancelCause(ctx)
-	// Every login shell, also fish and csh, reads these commands alike.
+	// These commands mean the same in every login shell, including fish and csh.
 	terminal, command := "-T", "sh -c 'echo "+s.marker+" login; exec sh'"
 	if hasTerminal {
 		terminal, command = "-tt", "sh -c 'stty raw -echo; echo "+s.marker+" login; cat | sh 2>&1 | cat'"
@@ -80,7 +81,7 @@ func openShell(ctx context.Context, d Destination, ask AskPassword, hasTerminal 
 		return nil, fmt.Errorf("start ssh: %w", err)
 	}
 	s.out = bufio.NewReader(out)
-	context.AfterFunc(s.ctx, func() { _ = out.Close() }) // ends a read that ssh's children would hold up
+	context.AfterFunc(s.ctx, func() { _ = out.Close() }) // unblocks a read while ssh's children keep the pipe open
 	if err = s.awaitLogin(); err == nil {
 		err = s.becomeRoot(ask)
 	}
@@ -120,8 +121,10 @@ func (s *Shell) becomeRoot(ask AskPassword) error {
 	return nil
 }
 
-// makeDir prepares the shell. Many machines mount /tmp, or /var/tmp too, with noexec. It also removes
-// the directories of shells that were killed, as by a power cut, or by sudo when its terminal has gone.
+// makeDir sets up the shell's environment and creates s.Dir. It tries several parent directories,
+// because many machines mount /tmp, or /var/tmp too, with noexec. It also removes directories left
+// by earlier shells that were killed, for example by a power cut or by sudo when its terminal
+// closed.
 func (s *Shell) makeDir() error {
 	reply, said, err := s.sendLine(`{ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; umask 022; dir=
 trap '' HUP PIPE; trap 'rm -rf "$dir"' EXIT
@@ -139,10 +142,12 @@ done; echo "` + s.marker + ` $dir"; }`)
 	return err
 }
 
-// explainUnwritableDir follows each script, whose own words are lost if its output cannot be written.
+// explainUnwritableDir runs after each script. If the script failed and its directory is not
+// writable, it says so, because the script's own error message is then lost.
 const explainUnwritableDir = `[ $code = 0 ] || (echo >room && rm room) 2>/dev/null || echo "cannot write to $dir: its disk is full, or it was deleted"`
 
-// Run runs a script with sh -e, and returns all that it prints. If it fails, that is the error's text.
+// Run runs a script with sh -e and returns its output. If the script fails, the output becomes the
+// error's text.
 func (s *Shell) Run(script string) (string, error) {
 	code, said, err := s.sendLine(fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; %s; echo \"%s $code\"; }", script, explainUnwritableDir, s.marker))
 	switch {
@@ -156,10 +161,11 @@ func (s *Shell) Run(script string) (string, error) {
 	return said, nil
 }
 
-// TryLock locks a file on the machine until this shell ends. If another shell has the lock, it returns that one's pid.
-// A shell can hold one lock.
+// TryLock locks a file on the machine until this shell ends. It returns "" on success, or the pid
+// of the other shell that holds the lock. A shell can hold only one lock.
 func (s *Shell) TryLock(file string) (holder string, err error) {
-	// Unlike a script of Run, this opens the file in the shell itself. With "command", sh survives a failure of that.
+	// Open the file in the long-lived shell itself, not in a subshell as Run would. The "command"
+	// prefix keeps sh from exiting if the open fails.
 	reply, said, err := s.sendLine(fmt.Sprintf(`{ (umask 077; : >>%[1]s) && command exec 9>>%[1]s && flock -n -E 75 9 && echo $$ >%[1]s; echo "%[2]s $? $(cat %[1]s)"; }`,
 		Quote(file), s.marker))
 	code, holder, _ := strings.Cut(reply, " ")
@@ -176,8 +182,8 @@ func (s *Shell) TryLock(file string) (holder string, err error) {
 
 // Upload writes size bytes to an executable file in Dir.
 func (s *Shell) Upload(name string, data io.Reader, size int64) error {
-	// sh reads ahead, so the bytes must wait until it has begun the command. If the disk is full, the
-	// second cat takes the rest of them, which sh would otherwise run.
+	// sh reads ahead on its input, so wait for "ready" before sending the bytes. If the disk is
+	// full, the second cat discards the remaining bytes, which sh would otherwise run as commands.
 	_, _, err := s.sendLine(fmt.Sprintf(`{ echo %[1]s ready; head -c %[2]d | { cat >%[3]s; code=$?; cat >/dev/null; exit $code; } && chmod 755 %[3]s; echo "%[1]s $?"; }`,
 		s.marker, size, Quote(name)))
 	if err == nil {
@@ -202,7 +208,8 @@ func (s *Shell) Upload(name string, data io.Reader, size int64) error {
 // Close removes Dir, and ends the connection.
 func (s *Shell) Close() {
 	if !s.hasEnded {
-		_, _, _ = s.sendLine(`{ cd /; rm -rf "$dir"; echo ` + s.marker + " closed; exit; }") // otherwise the trap removes it
+		// if this fails, the shell's exit trap removes the directory
+		_, _, _ = s.sendLine(`{ cd /; rm -rf "$dir"; echo ` + s.marker + " closed; exit; }")
 	}
 	s.endSSH()
 }
@@ -213,20 +220,22 @@ func (s *Shell) endSSH() {
 		return
 	}
 	s.hasEnded = true
-	_ = s.in.Close() // it fails only if ssh has gone
+	_ = s.in.Close() // fails only if ssh has already exited
 	late := time.AfterFunc(closeTimeout, func() { s.kill(nil) })
 	defer late.Stop()
-	_ = s.ssh.Wait() // what it has said explains more than its exit code
+	_ = s.ssh.Wait() // ssh's messages explain more than its exit code
 	s.kill(nil)
 }
 
-// sendLine sends a line, and reads the reply. Commands are in braces, so that sh runs none that has arrived only in part.
+// sendLine sends a line to the shell and reads the reply. Callers put commands in braces, so that
+// sh does not run a command that has arrived only in part.
 func (s *Shell) sendLine(line string) (reply, said string, err error) {
-	_, _ = io.WriteString(s.in, line+"\n") // if ssh has gone, readReply says why
+	_, _ = io.WriteString(s.in, line+"\n") // if ssh has exited, readReply reports why
 	return s.readReply()
 }
 
-// readReply reads up to the next marker. It returns the rest of that line, and what came before.
+// readReply reads up to the next marker. It returns the rest of the marker's line (reply), and the
+// output before the marker (said).
 func (s *Shell) readReply() (reply, said string, err error) {
 	var read tail
 	for {
@@ -245,7 +254,8 @@ func (s *Shell) readReply() (reply, said string, err error) {
 	}
 }
 
-// explainEnd returns the last words of the other side and of ssh, which has ended.
+// explainEnd returns an error that says why ssh has ended. Its text is the last lines of output
+// from the remote side and from ssh.
 func (s *Shell) explainEnd(said string) error {
 	if cause := context.Cause(s.ctx); !errors.Is(cause, context.Canceled) {
 		return cause

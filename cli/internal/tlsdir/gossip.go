@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// spareGossipFile is in the CA's directory during a rotation, with the key that the nodes accept
-// but do not use.
+// spareGossipFile exists in the CA's directory during a rotation of the gossip key. It holds the
+// key that the nodes accept but do not use.
 const spareGossipFile = "spare-gossip.key"
 
 // GossipFiles keeps the gossip keys in the CA's directory in sync with the nodes' keys.
@@ -24,7 +24,8 @@ type GossipFiles struct {
 	Dir string
 }
 
-// isOfCluster reports whether the directory has a CA of the capability's cluster.
+// isOfCluster reports whether g.Dir is the CA directory of the cluster that the user's capability
+// is for.
 func (g *GossipFiles) isOfCluster() bool {
 	c, err := g.LoadCapability()
 	if _, missing := os.Stat(filepath.Join(g.Dir, CAKeyFile)); err != nil || missing != nil {
@@ -51,7 +52,7 @@ func readGossipKey(file string) (text, key []byte, err error) {
 	return text, key, err
 }
 
-// KeepSpareKey keeps a key that the nodes have accepted, until they use it.
+// KeepSpareKey saves a key that the nodes have accepted but do not use yet, as the spare key.
 func (g *GossipFiles) KeepSpareKey(text []byte, id string) error {
 	if _, present := g.readKey(GossipFile); present == id || !g.isOfCluster() {
 		return nil
@@ -86,7 +87,7 @@ func (g *GossipFiles) InstallKey(id string) error {
 		}
 	}
 	_, present = g.readKey(GossipFile)
-	if present != id { // it is a link, as syncFile has said
+	if present != id { // gossip.key is a link, so syncFile left it alone and warned
 		return mtls.WriteSecret(filepath.Join(g.Dir, spareGossipFile), text)
 	}
 	nodes, err := findNodeDirs(g.Dir)

@@ -96,8 +96,9 @@ func RetireCA(e *cmdenv.Env, dir string) error {
 	return errors.Join(synced, err)
 }
 
-// certificatesInUse returns the files of the certificates that nodes may still depend on. One in
-// another place does not count once its node has a certificate of the new CA.
+// certificatesInUse returns the files of the certificates that nodes may still depend on. A
+// certificate outside the CA's directory is left out once its node has a certificate from the new
+// CA.
 func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
 	for _, n := range nodes {
 		isRenewed := slices.ContainsFunc(nodes, func(o nodeDir) bool {
@@ -117,7 +118,7 @@ func RevokeCertificates(e *cmdenv.Env, dir, file string) error {
 		return err
 	}
 	for _, n := range nodes {
-		if n.isWritten { // release 0.1.0 kept no certificates
+		if n.isWritten { // release 0.1.0 did not record the certificates that it issued
 			recordIssuedCert(dir, filepath.Join(n.path, NodeFile))
 		}
 	}
@@ -173,10 +174,12 @@ func revokeFile(dir, file string) (*x509.Certificate, error) {
 	return cert, err
 }
 
-// issuedDir has a directory of certificates for each node: a renewal leaves the earlier ones valid.
+// issuedDir holds a copy of every issued certificate, in one subdirectory per node. Revoking a node
+// needs them all, because a renewal leaves the earlier certificates valid.
 const issuedDir = ".issued"
 
-// recordIssuedCert copies the certificate in a file, if there is one and the CA's directory can be written.
+// recordIssuedCert copies the certificate in file to issuedDir. It does nothing if the file has no
+// certificate or the CA's directory is not writable.
 func recordIssuedCert(caDir, file string) {
 	chain := readCertificates(file)
 	if len(chain) == 0 || !filepath.IsLocal(mtls.NodeName(chain[0])) {

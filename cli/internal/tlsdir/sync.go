@@ -21,16 +21,17 @@ import (
 // outFile lists the directories that weir tls cert create wrote with --out.
 const outFile = ".out.json"
 
-// outDir is an entry of outFile. It names the CA's directory too, so that a copy of that directory
-// does not change the original's files.
+// outDir is an entry of outFile: From is the CA's directory, and To the directory that was written.
+// From is recorded so that commands run in a copy of the CA's directory do not change the
+// original's nodes.
 type outDir struct{ From, To string }
 
 // nodeDir is a directory with one node's files, among them copies of ca.pem and gossip.key.
 type nodeDir struct {
 	path      string
 	cert      *x509.Certificate
-	isInside  bool // it is directly in the CA's directory
-	isWritten bool // by weir tls cert create, from the CA's directory
+	isInside  bool // the directory is a direct child of the CA's directory
+	isWritten bool // weir tls cert create wrote it from this CA's directory
 	hasOwnCAs bool // its ca.pem has only what weir has put there
 }
 
@@ -114,7 +115,7 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 		n := nodeDir{path: path, cert: chain[0], isInside: i < inside, hasOwnCAs: history.wroteCAFile(filepath.Join(path, CAFile))}
 		n.isWritten = history.hasIssued(n.cert) && ((n.isInside && filepath.Base(path) == mtls.NodeName(n.cert)) ||
 			slices.Contains(outs, outDir{realPath(caDir), realPath(path)}))
-		if n.isInside || history.hasIssued(n.cert) { // otherwise it has been given to another cluster
+		if n.isInside || history.hasIssued(n.cert) { // otherwise the directory now belongs to another cluster
 			nodes = append(nodes, n)
 		}
 	}
@@ -201,8 +202,9 @@ func syncGossipKeys(e *cmdenv.Env, caDir string, nodes []nodeDir) error {
 	return err
 }
 
-// syncFile updates one copy, or warns that it is out of date. It overwrites the file in place to
-// keep its owner and mode, because a node may be reading it.
+// syncFile writes text to the file to, which is a copy of from. If weir did not write that copy
+// (isOwn is false, or it is not a regular file), syncFile only warns that it is out of date. It
+// overwrites the file in place to keep its owner and mode, because a node may be reading it.
 func syncFile(e *cmdenv.Env, from, to string, text []byte, isOwn bool) error {
 	if old, err := smallfile.Read(to); err == nil && bytes.Equal(old, text) {
 		return nil

@@ -32,7 +32,7 @@ func Frame(s Sample, width, height int) []string {
 		share[i] = countLines(list)
 	}
 	if height > 0 {
-		share = divideLines(height-len(lines)-(len(lists)-1), lists) // with empty lines between
+		share = divideLines(height-len(lines)-(len(lists)-1), lists) // subtract the empty lines between the lists
 	}
 	for i, list := range lists {
 		if i > 0 {
@@ -50,13 +50,14 @@ func Frame(s Sample, width, height int) []string {
 
 func countLines(list []string) int { return strings.Count(strings.Join(list, "\n"), "\n") + 1 }
 
-// divideLines divides lines among lists. Each first gets enough to show one item, and none gets more than
-// it needs.
+// divideLines divides the available lines among the lists. Each list first gets enough lines to
+// show one item, and no list gets more than it needs.
 func divideLines(left int, lists [][]string) []int {
 	share, least, most := make([]int, len(lists)), make([]int, len(lists)), make([]int, len(lists))
 	for i, list := range lists {
 		most[i] = countLines(list)
-		least[i] = min(countLines(list[:min(len(list), 2)])+1, most[i]) // the titles, an item, and moreFormat
+		// the column titles, one item and the "and N more" line
+		least[i] = min(countLines(list[:min(len(list), 2)])+1, most[i])
 	}
 	for _, needs := range [][]int{least, most} {
 		for left > 0 && !slices.Equal(share, needs) {
@@ -155,8 +156,8 @@ func clientLines(s Sample) []string {
 	return lines
 }
 
-// usedSlots returns the slots in which jobs run. A paused worker's other slots are neither used nor free.
-// Jobs that are not in the sample count as one slot.
+// usedSlots returns the number of a pool's slots in which jobs run. A paused worker's idle slots
+// count as neither used nor free. A running job that is not in the sample counts as one slot.
 func usedSlots(s Sample, p *pb.Pool) int {
 	used := p.Running
 	for _, j := range s.Running {

@@ -17,7 +17,7 @@ import (
 
 const (
 	maxRunningJobs = 50
-	maxOwnQueued   = 10 // each needs a call to learn why it waits
+	maxOwnQueued   = 10 // small, because each job needs a call to learn why it waits
 )
 
 // sampleRunning reads the newest running jobs.
@@ -60,7 +60,8 @@ func (s *sampler) sampleQueues(ctx context.Context, next *Sample) error {
 	return nil
 }
 
-// sampleOwnQueue is sampleQueues for a capability that sees only its client's jobs and shared ones.
+// sampleOwnQueue replaces sampleQueues if the capability sees only its own client's jobs and shared
+// jobs.
 func (s *sampler) sampleOwnQueue(ctx context.Context, next *Sample) error {
 	r, err := s.cluster.Jobs().ListJobs(ctx, &pb.ListJobsRequest{
 		Pool: s.pool, States: []pb.JobState{pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF}, Limit: maxOwnQueued, WithShared: true,
@@ -143,7 +144,8 @@ func describeWait(q *pb.JobView) string {
 	return why
 }
 
-// listJobs completes a table of jobs, of which more are not listed. It replaces one without rows.
+// listJobs finishes a table of jobs. more is the number of jobs that are not listed, for which it
+// adds a last line. If the table has no rows, it returns a sentence instead.
 func (s Sample) listJobs(state string, more int64, table []string) []string {
 	switch isEmpty := len(table) == 1; {
 	case more <= 0 && isEmpty:

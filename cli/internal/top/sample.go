@@ -94,7 +94,7 @@ func (s *sampler) sampleWorkers(ctx context.Context, next *Sample) (err error) {
 	if !s.ownJobsOnly {
 		return err
 	}
-	if s.pool != "" { // the capability may be for other pools
+	if s.pool != "" { // check that the capability has access to this pool
 		_, err = s.cluster.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.pool})
 		return err
 	}
@@ -131,7 +131,7 @@ func (s *sampler) watchEvents(ctx context.Context) {
 			s.rates.countEvent(time.Now(), e)
 		}
 		return nil
-	}) // the columns of rates stay empty then
+	}) // on an error, the rate columns stay empty
 	s.setRates(nil)
 }
 

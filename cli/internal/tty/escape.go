@@ -4,7 +4,8 @@ import (
 	"io"
 )
 
-// WithEscape passes keys on, except for ssh's escape: at the beginning of a line, ~. calls leave, and ~~ is one ~.
+// WithEscape returns a reader that forwards keys and handles ssh's escape sequences. At the
+// beginning of a line, "~." calls leave and ends the input, and "~~" sends one "~".
 func WithEscape(keys io.Reader, leave func()) io.Reader {
 	return &escapeReader{keys: keys, leave: leave, atLineStart: true}
 }
@@ -14,7 +15,7 @@ type escapeReader struct {
 	leave       func()
 	atLineStart bool
 	hasTilde    bool   // the last key was a ~ at the beginning of a line
-	passed      []byte // not read yet
+	passed      []byte // filtered keys that Read has not returned yet
 	err         error
 }
 

@@ -8,14 +8,15 @@ import (
 	"sync"
 )
 
-// screenModes are the private modes that full-screen programs change, and that a shell does not expect:
-// the alternate screens first, then the cursor, its keys, mouse and focus reports, and bracketed paste.
+// screenModes are the terminal's private modes that full-screen programs change and that a shell
+// expects at their defaults. The alternate screens come first, then cursor visibility, cursor keys,
+// mouse and focus reports, and bracketed paste.
 var screenModes = []string{"1049", "1047", "47", cursorMode, "1", "1000", "1002", "1003", "1004", "1005", "1006", "1015", pasteMode}
 
 const (
-	alternateScreens = 3      // how many of screenModes
-	cursorMode       = "25"   // the only one that is normally set
-	pasteMode        = "2004" // most line editors set it while they read a line
+	alternateScreens = 3      // the first three screenModes are alternate screens
+	cursorMode       = "25"   // the only mode that is on by default
+	pasteMode        = "2004" // most line editors turn it on while they read a line
 	modePrefix       = "\x1b[?"
 	maxSequenceBytes = 64
 )
@@ -25,7 +26,7 @@ type Screen struct {
 	to io.Writer
 
 	mu       sync.Mutex
-	sequence []byte // the beginning of what may change a mode
+	sequence []byte // an incomplete escape sequence that may change a mode
 	changed  map[string]bool
 }
 
@@ -63,8 +64,8 @@ func (s *Screen) noteModes(p []byte) {
 	}
 }
 
-// IsEditing reports whether a program that counts columns is drawing: one that has taken over the screen, or
-// a line editor.
+// IsEditing reports whether a full-screen program or a line editor is active. Both count columns,
+// so their output must keep its width.
 func (s *Screen) IsEditing() bool {
 	return s.hasChanged(pasteMode) || s.IsTakenOver()
 }
@@ -80,7 +81,8 @@ func (s *Screen) hasChanged(mode string) bool {
 	return s.changed[mode]
 }
 
-// ResetModes undoes what a program that was cut off has left behind.
+// ResetModes resets the terminal modes that a remote program has left changed, for example because
+// it was cut off.
 func (s *Screen) ResetModes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +97,7 @@ func (s *Screen) ResetModes() {
 		}
 	}
 	if reset != "" {
-		reset += "\x1b>\x1b[>4;m" // the keypad and modified keys, which such programs change too
+		reset += "\x1b>\x1b[>4;m" // also reset the keypad and modified keys, which full-screen programs change too
 	}
 	_, _ = io.WriteString(s.to, reset+"\x1b[m") // fails only if the terminal is gone
 }

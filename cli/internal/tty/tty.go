@@ -1,4 +1,5 @@
-// Package tty lends the user's terminal to a remote process, and takes it back. It knows nothing of jobs.
+// Package tty connects the user's terminal to a remote process, and restores the terminal
+// afterwards. It knows nothing about jobs.
 package tty
 
 import (
@@ -13,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// File returns the terminal behind a stream; nil: it is none.
+// File returns the terminal behind a stream, or nil if the stream is not a terminal.
 func File(stream any) *os.File {
 	if f, ok := stream.(*os.File); ok && term.IsTerminal(f.Fd()) {
 		return f
@@ -23,16 +24,17 @@ func File(stream any) *os.File {
 
 // Terminal is the user's terminal.
 type Terminal struct {
-	in, out *os.File // nil: that stream is no terminal
+	in, out *os.File // nil if that stream is not a terminal
 
 	mu         sync.Mutex
 	restore    func() // nil: the terminal is not raw
-	isBorrowed bool   // another program has made it raw, and will restore it
-	wantsRaw   bool   // whenever this process is in the foreground
+	isBorrowed bool   // another program has made the terminal raw, and will restore it
+	wantsRaw   bool   // use raw mode whenever this process is in the foreground
 	isReleased bool
 }
 
-// New returns the terminal behind the streams. Either of them may be something else.
+// New returns the terminal behind the streams. Either stream may be something other than a
+// terminal.
 func New(in io.Reader, out io.Writer) *Terminal { return &Terminal{in: File(in), out: File(out)} }
 
 // Describe returns the terminal's type and size, with the usual values for what is unknown.
@@ -52,8 +54,8 @@ func (t *Terminal) readSize() *pb.WindowSize {
 	return &pb.WindowSize{Rows: 24, Columns: 80}
 }
 
-// MakeRaw passes every key on as it is, until Release. In the background, that begins when KeyReader finds this process
-// in the foreground.
+// MakeRaw puts the terminal in raw mode until Release. If this process is in the background, raw
+// mode begins when KeyReader finds that it has moved to the foreground.
 func (t *Terminal) MakeRaw() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,8 +72,9 @@ func (t *Terminal) applyRawMode() error {
 	if err != nil {
 		return err
 	}
-	// Settings that another command has made raw must not be saved: it may end first, and this one would
-	// bring them back. KeyReader takes over when the other has restored them.
+	// If another command has already made the terminal raw, do not save these settings. That
+	// command may end first, and this process would then restore raw mode on exit. KeyReader makes
+	// the terminal raw again once the other command has restored it.
 	t.isBorrowed = isRawState(before)
 	if t.isBorrowed && t.restore != nil {
 		return nil
@@ -81,7 +84,7 @@ func (t *Terminal) applyRawMode() error {
 			return err
 		}
 	}
-	announceResize() // a process in the background hears of none
+	announceResize() // a process in the background gets no resize signals, so it may have missed one
 	restoreOutput := enableSequences(t.out)
 	t.restore = func() {
 		restoreOutput()
@@ -92,7 +95,7 @@ func (t *Terminal) applyRawMode() error {
 	return nil
 }
 
-// IsRaw reports whether lines need a carriage return at their end.
+// IsRaw reports whether the terminal is in raw mode, in which output lines need a carriage return.
 func (t *Terminal) IsRaw() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -108,21 +111,22 @@ func (t *Terminal) Release() {
 }
 
 func (t *Terminal) restoreSettings() {
-	if t.restore != nil && !IsBackground(t.in) { // otherwise a shell has taken the terminal, with its own settings
+	if t.restore != nil && !IsBackground(t.in) {
+		// in the background, a shell has taken over the terminal with its own settings
 		t.restore()
 	}
 	t.restore = nil
 }
 
-// Suspend gives the terminal back, and stops this process's group as Ctrl-Z would. It returns when that goes on,
-// or if there is no shell that could continue it.
+// Suspend restores the terminal and stops this process's group, as Ctrl-Z would. It returns when
+// the group is continued, or without stopping if there is no shell that could continue it.
 func (t *Terminal) Suspend() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.in != nil && t.wantsRaw {
 		t.restoreSettings()
 		stopOwnGroup()
-		_ = t.applyRawMode() // it has worked before
+		_ = t.applyRawMode() // ignore the error: the same call has succeeded before
 	}
 }
 
@@ -131,7 +135,7 @@ func (t *Terminal) KeyReader() io.Reader {
 	return &gatedReader{file: t.in, isOpen: func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		_ = t.applyRawMode() // MakeRaw has reported why it cannot
+		_ = t.applyRawMode() // MakeRaw has already reported any error
 		return !t.isReleased && (t.restore != nil || !IsBackground(t.in))
 	}}
 }
@@ -163,11 +167,12 @@ func (t *Terminal) WatchSize(ctx context.Context, sizes chan<- *pb.WindowSize) {
 	}
 }
 
-// renewRawMode undoes what a shell has set while this process was stopped.
+// renewRawMode sets raw mode again, because a shell may have reset the terminal while this process
+// was stopped.
 func (t *Terminal) renewRawMode() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.restore != nil && !t.isBorrowed && !IsBackground(t.in) {
-		_, _ = term.MakeRaw(t.in.Fd()) // it has worked before
+		_, _ = term.MakeRaw(t.in.Fd()) // ignore the error: the same call has succeeded before
 	}
 }

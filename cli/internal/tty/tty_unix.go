@@ -18,8 +18,8 @@ const defaultType = "dumb"
 
 func enableSequences(*os.File) (restore func()) { return func() {} }
 
-// notifyChanges returns a function that waits until the size may have changed. It reports whether this process
-// was stopped meanwhile.
+// notifyChanges returns a function that waits until the terminal's size may have changed. That
+// function reports whether this process was stopped and continued meanwhile.
 func notifyChanges() (await func(context.Context) (wasStopped bool), stop func()) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGWINCH, syscall.SIGCONT)
@@ -45,28 +45,35 @@ func announceResize() { _ = syscall.Kill(os.Getpid(), syscall.SIGWINCH) } // can
 func IsBackground(f *os.File) bool {
 	foreground, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)
 	own, _ := unix.Getpgid(0) // cannot fail for this process
-	// The system fills in 32 bits, which are the upper ones on some processors.
+	// The ioctl writes only 32 bits, which are the upper half of the int on big-endian processors.
 	return err == nil && int32(foreground) != int32(own) && int32(int64(foreground)>>32) != int32(own)
 }
 
-// stopTimeout is how long a stop may take to begin. The system ignores it in a group that no shell could continue.
+// stopTimeout is how long to wait for SIGTSTP to take effect. The kernel ignores that signal in a
+// process group that no shell could continue.
 const stopTimeout = 500 * time.Millisecond
 
-// stopOwnGroup returns when the group has been continued.
+// stopOwnGroup stops this process's group with SIGTSTP, and returns when the group has been
+// continued.
 func stopOwnGroup() {
 	continued := make(chan os.Signal, 1)
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
-	_ = syscall.Kill(0, syscall.SIGTSTP) // it reaches at least this process, but maybe on another thread
+	// The signal always reaches this process, but possibly on another thread, so wait below.
+	_ = syscall.Kill(0, syscall.SIGTSTP)
 	select {
 	case <-continued:
 	case <-time.After(stopTimeout):
 	}
 }
 
-// NewSharedReader reads lines from a terminal that other programs may want: it leaves the keys alone while this
-// process is in the background, a program such as a pager has switched off line editing, or the next one of a
-// pipeline has switched off the echo to ask for a password. Outside a pipeline, such a password is for this process.
+// NewSharedReader reads lines from a terminal that other programs may also be reading. It does not
+// read while:
+//   - this process is in the background,
+//   - a program such as a pager has turned off line editing, or
+//   - another command of the pipeline has turned off the echo to ask for a password.
+//
+// Outside a pipeline, a password prompt is meant for this process, so it keeps reading.
 func NewSharedReader(f *os.File, isInPipeline bool) io.Reader {
 	return &gatedReader{file: f, isOpen: func() bool {
 		state, err := term.GetState(f.Fd())
@@ -78,7 +85,8 @@ func NewSharedReader(f *os.File, isInPipeline bool) io.Reader {
 	}}
 }
 
-// gatePollInterval is how often a gatedReader looks again. No signal tells a running process that it has come into the foreground.
+// gatePollInterval is how often a gatedReader checks whether it may read. It has to poll, because
+// no signal tells a running process that it has moved to the foreground.
 const gatePollInterval = 100 * time.Millisecond
 
 func (r *gatedReader) Read(p []byte) (int, error) {

@@ -10,20 +10,22 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// defaultType is what the console of Windows understands. It sets no TERM.
+// defaultType is the terminal type that the Windows console understands. Windows does not set TERM.
 const defaultType = "xterm-256color"
 
 // sizePollInterval is how often the size is read: Windows has no signal for it.
 const sizePollInterval = 200 * time.Millisecond
 
-// enableSequences makes the console interpret output as a terminal does. out may be nil.
+// enableSequences makes the console interpret escape sequences in the output, as a terminal does.
+// out may be nil.
 func enableSequences(out *os.File) (restore func()) {
 	var before uint32
 	if out == nil || windows.GetConsoleMode(windows.Handle(out.Fd()), &before) != nil {
 		return func() {}
 	}
 	const likeTerminal = windows.ENABLE_PROCESSED_OUTPUT | windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING | windows.DISABLE_NEWLINE_AUTO_RETURN
-	_ = windows.SetConsoleMode(windows.Handle(out.Fd()), before|likeTerminal) // an old console shows the sequences instead
+	// if this fails, as on an old console, the sequences are shown as text
+	_ = windows.SetConsoleMode(windows.Handle(out.Fd()), before|likeTerminal)
 	return func() { _ = windows.SetConsoleMode(windows.Handle(out.Fd()), before) }
 }
 

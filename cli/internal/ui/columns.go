@@ -10,13 +10,14 @@ import (
 // Column describes a column of a list that adapts to the terminal's width.
 type Column struct {
 	Title string
-	// Room is the width at which the column is useful; it is shortened below that only once no
-	// column can be left out. 0: it is never shortened.
+	// Room is the width at which the column is useful. The column is made narrower than that only
+	// when no more columns can be dropped. If Room is 0, the column is never shortened.
 	Room int
-	// DropOrder says when the column is left out for lack of room: 1 goes first. 0: never.
+	// DropOrder is the order in which columns are dropped when space is short: 1 is dropped first,
+	// and 0 never.
 	DropOrder int
-	KeepEnd   bool // shorten its cells at the start
-	// Spare is how much of its room goes to the next column if most of its cells are empty.
+	KeepEnd   bool // shorten cells by cutting off their start, not their end
+	// Spare is how much of Room goes to the next column if most of this column's cells are empty.
 	Spare int
 }
 
@@ -28,7 +29,7 @@ const (
 // FitColumns returns a heading and a line for each row, at most width columns wide. It leaves out
 // columns that are empty in all rows. With a width of 0, nothing is shortened or left out.
 func FitColumns(columns []Column, rows [][]string, width int) []string {
-	widths := make([]int, len(columns)) // 0: left out
+	widths := make([]int, len(columns)) // a width of 0 means that the column is dropped
 	titles := make([]string, len(columns))
 	for i, c := range columns {
 		titles[i] = c.Title
@@ -73,7 +74,8 @@ func passOnSpareRoom(columns []Column, rows [][]string) []Column {
 	return columns
 }
 
-// narrowColumns leaves out columns until the others have their room, and then shortens them to fit.
+// narrowColumns reduces widths until the table fits width. It first drops columns until the
+// remaining ones fit at their Room, and then shortens those.
 func narrowColumns(columns []Column, widths []int, width int) {
 	total := func(capAtRoom bool) int {
 		sum := -columnGap
@@ -93,7 +95,7 @@ func narrowColumns(columns []Column, widths []int, width int) {
 		}
 	}
 	for excess := total(false) - width; excess > 0; excess-- {
-		widest := -1 // in proportion to its room
+		widest := -1 // the column that is widest relative to its Room
 		for i, c := range columns {
 			if c.Room > 0 && widths[i] > minColumnWidth && (widest < 0 || widths[i]*columns[widest].Room > widths[widest]*c.Room) {
 				widest = i

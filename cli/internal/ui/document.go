@@ -101,7 +101,7 @@ func enumWord(values protoreflect.EnumValueDescriptors, n protoreflect.EnumNumbe
 	switch {
 	case n == 0:
 		return ""
-	case v == nil: // of a later version
+	case v == nil: // a value from a later release
 		return fmt.Sprint(n)
 	case v.Name() == "JOB_STATE_BACKOFF":
 		return "back-off"
@@ -124,7 +124,8 @@ func (w *documentWriter) writeMessage(m protoreflect.Message) {
 		if !m.Has(f) && !isAlwaysPresent(f) && (f.Name() != "exit_code" || !isSuccessOutcome(m)) {
 			continue
 		}
-		if f.Name() == "last_contact_ms" && m.Get(f).Int() < 0 { // never
+		if f.Name() == "last_contact_ms" && m.Get(f).Int() < 0 {
+			// a negative value means that there was never any contact
 			continue
 		}
 		w.WriteString(separator)

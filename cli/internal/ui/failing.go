@@ -8,8 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// BlameOf returns what the leader has found against a worker, or nil. Failures in a row are no evidence, but a
-// leader of release 0.6.0 holds workers back for them.
+// BlameOf returns the leader's evidence that a worker itself causes failures, or nil. Consecutive
+// failures alone are not evidence. But a leader of release 0.6.0 holds workers back for them, so
+// BlameOf reports that case too.
 func BlameOf(w *pb.Worker) *pb.WorkerBlame {
 	if w.Blame == nil && w.Failing.GetHeldBack() {
 		return &pb.WorkerBlame{Failures: w.Failing.Failures, HeldBack: true, NextTryMsFromNow: w.Failing.NextTryMsFromNow}
@@ -17,7 +18,8 @@ func BlameOf(w *pb.Worker) *pb.WorkerBlame {
 	return w.Blame
 }
 
-// WorkerState is a worker's state. One that is ready but blamed is "held back" or "failing".
+// WorkerState returns a worker's state for display. A ready worker that is blamed for failures is
+// "held back" or "failing".
 func WorkerState(w *pb.Worker) string {
 	blame := BlameOf(w)
 	switch {
@@ -29,8 +31,8 @@ func WorkerState(w *pb.Worker) string {
 	return "failing"
 }
 
-// DescribeBlame says what a blamed worker has done, and what follows. It continues the worker's name, and is ""
-// for any other worker.
+// DescribeBlame says what failures a worker is blamed for, and the consequence. The text is meant
+// to follow the worker's name in a sentence. It is "" if the worker is not blamed.
 func DescribeBlame(w *pb.Worker) string {
 	blame := BlameOf(w)
 	if blame == nil {
@@ -59,7 +61,8 @@ type FailingWorkers struct {
 // maxFailingNamed is how many failing workers of a pool are named.
 const maxFailingNamed = 5
 
-// FindFailingWorkers returns a finding for each pool with workers that take jobs and are blamed.
+// FindFailingWorkers returns one finding for each pool that has ready workers that are blamed for
+// failures.
 func FindFailingWorkers(workers []*pb.Worker) (found []FailingWorkers) {
 	var pools []string
 	ready, failing := map[string]int{}, map[string][]*pb.Worker{}

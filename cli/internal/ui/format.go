@@ -129,7 +129,7 @@ func DisplayName(name string) string {
 	return name
 }
 
-// DescribeBackups says where the copies of replaced files are.
+// DescribeBackups tells the user where their own versions of overwritten files are kept.
 func DescribeBackups(dir string) string {
 	return "your versions stay for a day in " + CommandLine([]string{dir})
 }

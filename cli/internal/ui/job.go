@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// JobTitle is a job's name, or else its command. A node of an older release sends neither in
-// lists: then it is the cache hint, which may be empty.
+// JobTitle returns a job's name, or else its command. Nodes of older releases send neither in
+// lists, so it falls back to the cache hint, which may be empty.
 func JobTitle(j *pb.Job) string {
 	return Clean(cmp.Or(j.GetAbout().GetName(), j.GetSummary().GetCommand(), j.GetCacheHint()))
 }

@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// WrapMessage breaks the lines of a message that are longer than width, and indents what it moves down. It splits
-// neither a word nor a command in backquotes, so that these can still be copied.
+// WrapMessage wraps the lines of a message that are longer than width, and indents the continuation
+// lines. It never splits a word or a command in backquotes, so that the user can still copy them.
 func WrapMessage(message string, width int) string {
 	var lines []string
 	for line := range strings.SplitSeq(message, "\n") {

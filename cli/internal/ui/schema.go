@@ -74,7 +74,7 @@ func enumSchema(values protoreflect.EnumValueDescriptors) *jsonschema.Schema {
 	return s
 }
 
-// jobStateSchema lists the words of State.
+// jobStateSchema returns the schema of a job's state, which lists the words that State can return.
 func jobStateSchema() *jsonschema.Schema {
 	s := enumSchema(pb.OutcomeKind(0).Descriptor().Values())
 	s.Enum = append([]any{"queued", "back-off", "running", "cancelling"}, s.Enum...)

@@ -8,7 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// UsedSlots returns the slots that a worker's jobs hold. A node of an older release reports only their number.
+// UsedSlots returns the slots that a worker's jobs hold. A node of an older release reports only
+// the number of jobs, which is used instead.
 func UsedSlots(w *pb.Worker) uint32 { return cmp.Or(w.UsedSlots, w.Running) }
 
 // WorkerLoad returns a worker's used slots and all its slots, as in "3/8", or "9/8+1" with an extra slot.
@@ -19,8 +20,9 @@ func WorkerLoad(w *pb.Worker) string {
 	return fmt.Sprintf("%d/%d+%d", UsedSlots(w), w.Slots, w.ExtraSlots)
 }
 
-// ShareCells returns a client's share, held slots and recent average, for a table. A client without
-// jobs has no share, and a leader of an older release reports none of the three.
+// ShareCells returns three table cells for a client: its share of the slots, the slots that it
+// holds, and its recent average. A client without jobs has no share, and a leader of an older
+// release reports none of the three.
 func ShareCells(v *pb.ShareView) []string {
 	if v.Running > 0 && v.HeldSlots == 0 {
 		return []string{"-", "-", "-"}

@@ -16,7 +16,7 @@ import (
 
 // Printer prints an answer.
 type Printer interface {
-	// Print prints m. Text output calls text instead.
+	// Print prints an answer. JSON printers print m; the text printer ignores m and calls text.
 	Print(m proto.Message, text func(*Table)) error
 }
 
@@ -25,7 +25,7 @@ type Text struct {
 	W     io.Writer
 	Now   time.Time
 	Whole bool // do not shorten columns, because the output is not a terminal
-	Width int  // of the terminal; 0: 80
+	Width int  // the terminal's width; 0 means 80
 }
 
 // Print implements Printer.
@@ -47,7 +47,7 @@ func (j JSON) Print(m proto.Message, _ func(*Table)) error {
 	if err != nil {
 		return fmt.Errorf("render answer: %w", err)
 	}
-	var tidy any // protojson varies its spaces on purpose
+	var tidy any // decode and re-encode, because protojson varies its spacing on purpose
 	if err := json.Unmarshal(raw, &tidy); err != nil {
 		return fmt.Errorf("render answer: %w", err)
 	}

@@ -48,7 +48,8 @@ func Outcome(o *pb.Outcome) string {
 	return OutcomeKind(o.Kind)
 }
 
-// Why is an outcome's message after a colon, or "" if it adds nothing to Outcome.
+// Why returns ": " followed by an outcome's message, or "" if the message adds nothing to what
+// Outcome returns.
 func Why(o *pb.Outcome) string {
 	m := Clean(o.GetMessage())
 	if p := exitMessagePattern.FindStringSubmatch(m); p != nil && strings.Contains(Outcome(o), p[2]) {

@@ -45,7 +45,8 @@ func (w *world) signIn(at string, with capability.Capability) *visitor {
 	return v
 }
 
-// expect checks that a page has all texts, except those that begin with "!", which it must not have.
+// expect checks that a page contains all the texts. A text that begins with "!" must be absent
+// instead.
 func (v *visitor) expect(path string, texts ...string) {
 	v.w.t.Helper()
 	_, _, page := v.request(path, nil)
@@ -72,7 +73,7 @@ func (v *visitor) crawl(who string, change ...func(*http.Request)) map[string]st
 		if code >= http.StatusBadRequest || strings.HasPrefix(to, "/sign-in") {
 			v.w.t.Errorf("%s is shown a link to %s, which gives %d %s", who, path, code, to)
 		}
-		for _, link := range links.FindAllStringSubmatch(text, -1) { // a redirect has one too
+		for _, link := range links.FindAllStringSubmatch(text, -1) { // the body of a redirect contains a link too
 			todo = append(todo, html.UnescapeString(link[1]))
 		}
 	}
@@ -91,8 +92,8 @@ func TestAccess(t *testing.T) {
 	}
 	stuck := unrunnableJob(strings.Repeat("h", 250))
 	stuck.Git = &pb.GitContext{Url: "https://git.example.org/acme/payments.git", Commits: []string{strings.Repeat("abcdef01", 5)}}
-	w.submitNamed(ci, "train the model", stuck)       // 3
-	w.submit(other, clustertest.Job("hold", "crawl")) // 4
+	w.submitNamed(ci, "train the model", stuck)       // job 3
+	w.submit(other, clustertest.Job("hold", "crawl")) // job 4
 	w.Wait("job 4 to start", func() bool {
 		j, _ := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: 4})
 		return len(j.GetAttempts()) > 0
@@ -107,7 +108,7 @@ func TestAccess(t *testing.T) {
 	testPublicJobs(w, at)
 }
 
-// testLinks: every link that a visitor is shown opens.
+// testLinks checks that every link that a visitor is shown can be opened.
 func testLinks(w *world, at string, ci, read capability.Capability) {
 	operator, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_OPERATOR})
 	onePool, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ, Pools: []string{"linux"}})
@@ -133,7 +134,7 @@ func testLinks(w *world, at string, ci, read capability.Capability) {
 	}
 }
 
-// testLists: lists say what a job is, and the search finds it.
+// testLists checks that lists describe each job, and that the search finds it.
 func testLists(v *visitor) {
 	for _, path := range []string{"/", "/jobs", "/pool/linux"} {
 		v.expect(path, ">train the model<", ">acme/payments<", ">fix/timeouts<", ">abcdef0<", "!>"+strings.Repeat("h", 50))
@@ -151,7 +152,8 @@ func testLists(v *visitor) {
 	v.expect("/", "1 thing needs attention", `<li><a href="/job/3">job 3 (train the model) cannot start: `, `<li class="pause"><a href="/pool/arm">`)
 }
 
-// testOwnJobs: a client sees its name and its own jobs, and the overview accounts for the others.
+// testOwnJobs checks that a client sees its name and its own jobs, and that the overview counts the
+// jobs of other clients.
 func testOwnJobs(w *world, at string, ci, other capability.Capability) {
 	v := w.signIn(at, ci)
 	v.expect("/", "<span>ci</span>", "None of your jobs are running", "Other clients have 1 running job", "job 3 (train the model) cannot start", `!href="/job/4"`)
@@ -161,8 +163,8 @@ func testOwnJobs(w *world, at string, ci, other capability.Capability) {
 
 var routes = regexp.MustCompile(`"(GET|POST) (/[^"]*)"`)
 
-// testPublicJobs: no route tells a visitor of the jobs about the nodes or the audit, even while the cluster is
-// down. It stops the cluster.
+// testPublicJobs checks that no route reveals the nodes or the audit log to a visitor who may see
+// only jobs, even while the cluster is down. It stops the cluster.
 func testPublicJobs(w *world, at string) {
 	source, err := os.ReadFile("web.go")
 	w.must(err)
@@ -202,7 +204,8 @@ func testPublicJobs(w *world, at string) {
 	w.Nodes[0].Start()
 }
 
-// testForms: mistakes in a form are explained, and cancelling asks first.
+// testForms checks that mistakes in a form are explained, and that cancelling asks for
+// confirmation.
 func testForms(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: site})
 	v, id := w.signIn(at, ci), fmt.Sprint(w.submitNamed(ci, "lint", unrunnableJob("")))

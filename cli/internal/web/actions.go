@@ -67,7 +67,8 @@ func pathTo(parts ...string) string {
 	return path.String()
 }
 
-// showJobsAgain answers a form in which no job was selected.
+// showJobsAgain answers a form in which no job was selected, by showing the job list again with a
+// notice.
 func (s *Server) showJobsAgain(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	p, err := s.jobsPage(r, v)
 	if err != nil {
@@ -94,8 +95,8 @@ func parseJobIDs(chosen []string) (ids []uint64, err error) {
 	return ids, nil
 }
 
-// cancelPage asks whether to cancel jobs, and why. Its other parameters are the filter of the list to return
-// to.
+// cancelPage asks the user to confirm cancelling the jobs in the "job" parameters, and for a
+// reason. The other query parameters are the filter of the job list to return to.
 func (s *Server) cancelPage(r *http.Request, v *viewer) (*page, error) {
 	filter := r.URL.Query()
 	ids, err := parseJobIDs(filter["job"])
@@ -118,7 +119,8 @@ func (s *Server) cancelPage(r *http.Request, v *viewer) (*page, error) {
 	}{jobs, strings.TrimSuffix(s.root+"/jobs?"+filter.Encode(), "?")}}, nil
 }
 
-// changeJobs cancels or reruns the selected jobs, or leads to the page that asks first.
+// changeJobs cancels or reruns the selected jobs, or redirects to the confirmation page for
+// cancelling.
 func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
 	ids, err := parseJobIDs(r.PostForm["job"])
 	if err != nil {
@@ -161,7 +163,8 @@ func cancelJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint
 	return id, err
 }
 
-// rerunJob creates at most one job per rendering of the form, however often the form is submitted.
+// rerunJob submits a job again. The form's "once" value becomes the request key, so submitting the
+// same form twice creates only one job.
 func rerunJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint64, error) {
 	made, err := rerun.Submit(ctx, v.client, id, func(*pb.Job) *pb.RequestKey {
 		if once := r.PostFormValue("once"); once != "" && len(once) < 64 {

@@ -19,12 +19,13 @@ import (
 
 const (
 	artifactsPerPage = 200
-	artifactsShown   = 5 // on the job's page
-	// maxPreviewEntries is the size of the largest index that a job's page loads.
+	artifactsShown   = 5 // how many artifacts the job's page lists
+	// maxPreviewEntries is the largest number of artifacts for which a job's page loads their
+	// index.
 	maxPreviewEntries = 10_000
 	previewTimeout    = 2 * time.Second
 
-	// Lists and downloads each have a budget of memory, so that slow downloads block no page.
+	// Lists and downloads have separate memory budgets, so that slow downloads cannot block pages.
 	listMemory     = 128 << 20
 	downloadMemory = 512 << 20
 	memoryTimeout  = 5 * time.Second
@@ -32,27 +33,28 @@ const (
 
 var errArtifactsBusy = errors.New("too many artifacts are being read at once: try again later, or use weir job download")
 
-// artifactList is a part of a job's artifacts.
+// artifactList is one page of the list of a job's artifacts.
 type artifactList struct {
 	Job   uint64
-	Bytes int64 // of all
+	Bytes int64 // total size of all artifacts
 	Total int   // rows of all pages
 	Rows  []artifactRow
 
-	First, Last    int // numbers of the rows, from 1
-	Previous, Next int // pages; 0: there is none
+	First, Last    int // numbers of this page's first and last row, from 1
+	Previous, Next int // page numbers; 0 if there is no such page
 }
 
 // artifactRow is a file, a link or an empty directory.
 type artifactRow struct {
 	Name  string // safe to show
-	Query string // names a file in the URL of its download
+	Query string // the query string of the file's download URL
 	Size  int64
-	Note  string // what it is, if not a file
+	Note  string // describes an entry that is not a regular file
 }
 
-// openArtifacts opens a job's artifacts with the viewer's capability, once the budget has room for reading
-// them. What is larger than the whole budget is read alone. The caller must call release.
+// openArtifacts opens a job's artifacts with the viewer's capability, and waits until the memory
+// budget has room for reading them. A reader that needs more than the whole budget takes all of it.
+// The caller must call release.
 func openArtifacts(ctx context.Context, cl *client.Client, job uint64, budget *memoryBudget) (_ *bundle.Reader, _ *pb.Manifest, release func(), err error) {
 	finding, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -64,7 +66,8 @@ func openArtifacts(ctx context.Context, cl *client.Client, job uint64, budget *m
 	return reader, record.Manifest, release, err
 }
 
-// estimateReaderMemory returns about what a reader needs for its index and for the pieces that it has at once.
+// estimateReaderMemory estimates the bytes that a bundle reader needs for its index and for the
+// pieces that it holds at one time.
 func estimateReaderMemory(m *pb.Manifest) int64 {
 	const fixed, perEntry, mostForPieces = 1 << 20, 160, 48 << 20
 	var pieces, index int64
@@ -97,7 +100,8 @@ func (b *memoryBudget) reserveMemory(ctx context.Context, bytes int64) (release 
 	return func() { b.free.Release(bytes) }, nil
 }
 
-// listArtifacts returns one page of rows, which keeps no more than these in memory.
+// listArtifacts returns one page of a job's artifacts. The result holds only that page's rows in
+// memory.
 func (s *Server) listArtifacts(ctx context.Context, cl *client.Client, job uint64, page, perPage int) (*artifactList, error) {
 	reader, manifest, release, err := openArtifacts(ctx, cl, job, s.listBudget)
 	if err != nil {
@@ -111,7 +115,7 @@ func (s *Server) listArtifacts(ctx context.Context, cl *client.Client, job uint6
 	list := &artifactList{Job: job, Bytes: manifest.Bytes, Previous: page - 1}
 	for i, e := range entries {
 		if e.Type == bundle.Dir && i+1 < len(entries) && strings.HasPrefix(entries[i+1].Name, e.Name+"/") {
-			continue // the names of its content show it
+			continue // a non-empty directory shows in its files' paths
 		}
 		if list.Total/perPage == page-1 {
 			list.Rows = append(list.Rows, newArtifactRow(e))
@@ -147,11 +151,13 @@ func quoteIfUnprintable(name string) string {
 	return name
 }
 
-// isUnprintable also reports true for what stands for invalid UTF-8.
+// isUnprintable reports whether r is not printable, or is the replacement character for invalid
+// UTF-8.
 func isUnprintable(r rune) bool { return r == '\ufffd' || !strconv.IsPrint(r) }
 
-// previewArtifacts returns the first artifacts of a job. It returns nil if that takes too much or fails:
-// the job's page is useful without them, and links to the list, which says what is wrong.
+// previewArtifacts returns the first artifacts of a job. It returns nil if there are too many, or
+// if reading them is slow or fails. The job's page is useful without them, and it links to the full
+// list, which shows the error.
 func (s *Server) previewArtifacts(ctx context.Context, a *connection, j *pb.Job) *artifactList {
 	if j.GetArtifacts().GetBundle() == "" || j.Artifacts.Files > maxPreviewEntries {
 		return nil

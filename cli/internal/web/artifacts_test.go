@@ -29,7 +29,7 @@ import (
 
 const oddFileName = "<b>\"a&b=%2f #\r\n\xff\u202e.html"
 
-// artifactSite is the pages, and a finished job whose artifacts are the files in dir.
+// artifactSite is a test web site with a finished job whose artifacts are the files in dir.
 type artifactSite struct {
 	*world
 	visitor *visitor
@@ -115,7 +115,7 @@ func (s *artifactSite) checkPage(path string, want int, words ...string) string 
 	return text
 }
 
-// download returns the error of reading the body.
+// download fetches a path, and returns the header, the body and any error from reading the body.
 func (s *artifactSite) download(path string) (http.Header, []byte, error) {
 	s.t.Helper()
 	r, err := http.NewRequestWithContext(s.Context(), http.MethodGet, s.visitor.at+path, nil)
@@ -135,7 +135,7 @@ func (s *artifactSite) download(path string) (http.Header, []byte, error) {
 }
 
 func (s *artifactSite) testList() {
-	s.Wait("the job's page to list artifacts", func() bool { // it does not wait for a slow index
+	s.Wait("the job's page to list artifacts", func() bool { // the page leaves out artifacts whose index loads slowly
 		return strings.Contains(s.checkPage("", http.StatusOK), "List all 305")
 	})
 	text := s.checkPage("/artifacts", http.StatusOK, "&lt;b&gt;", "link to /etc/passwd", "empty directory", "1 to 200 of 305", "page=2")
@@ -166,7 +166,7 @@ func (s *artifactSite) testArchive() {
 	s.runShell(`tar -x -f "$1/all.tar" -C "$1"; diff -r --no-dereference . "$1/job-$2"; cd "$1/job-$2"; [ -x large ]; [ large -ef large2 ]`, to, fmt.Sprint(s.job))
 }
 
-// testRights: the visitor's capability decides, not the site's.
+// testRights checks that access depends on the visitor's capability, not on the site's.
 func (s *artifactSite) testRights() {
 	other := signedAs(s.NewClient("other"))
 	refusal, _, _ := s.visitor.request(s.page+"/log", nil, other)
@@ -180,7 +180,8 @@ func (s *artifactSite) testRights() {
 	}
 }
 
-// testLostPieces: a download breaks off, or does not begin.
+// testLostPieces checks that a download breaks off, or does not begin, if pieces of the artifacts
+// are lost.
 func (s *artifactSite) testLostPieces() {
 	files := filepath.Join(s.Nodes[0].DataDir(), scheduler.FilesDir)
 	s.runShell(`rm "$1"/*/*.1`, files)
@@ -198,7 +199,7 @@ func (s *artifactSite) testLostPieces() {
 func (s *artifactSite) testExpiry() {
 	s.Wait("the page to say that the artifacts have expired", func() bool {
 		_, err := s.admin.Admin().UpdatePool(s.Context(), &pb.UpdatePoolRequest{Name: "files", Config: &pb.PoolConfig{KeepFilesForMs: 1000}})
-		s.must(err) // each command also moves the cluster's time on
+		s.must(err) // each command also advances the cluster's time
 		return strings.Contains(s.checkPage("", http.StatusOK), "expired: ")
 	})
 	s.checkPage("/artifacts", http.StatusGone)

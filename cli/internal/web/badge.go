@@ -127,11 +127,13 @@ func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewe
 
 // hintBadgePath returns the path of the badge for builds like j, or "" if there is none.
 func hintBadgePath(j *pb.Job) string {
-	if j.Spec.GetReopens() != 0 || slices.Contains([]string{"", ".", ".."}, j.CacheHint) { // a path cannot have these
+	if j.Spec.GetReopens() != 0 || slices.Contains([]string{"", ".", ".."}, j.CacheHint) {
+		// these hints cannot be a segment of a URL path
 		return ""
 	}
 	filter := url.Values{"client": {j.Client}, "pool": {j.Pool}}
-	// CI gives one hint to all jobs and branches of a repository.
+	// Filter by name and ref too, because CI uses one hint for all jobs and branches of a
+	// repository.
 	if name := j.GetAbout().GetName(); name != "" {
 		filter.Set("name", name)
 	}
@@ -141,14 +143,15 @@ func hintBadgePath(j *pb.Job) string {
 	return "/hint/" + url.PathEscape(j.CacheHint) + "/badge.svg?" + filter.Encode()
 }
 
-// parseBadgeQuery returns the jobs that an address under /hint is about.
+// parseBadgeQuery returns the job filter that a URL under /hint describes.
 func parseBadgeQuery(r *http.Request, hint string) jobsQuery {
 	return jobsQuery{Hint: hint, Pool: r.FormValue("pool"), Client: r.FormValue("client"), Name: r.FormValue("name"), Ref: r.FormValue("ref")}
 }
 
-// lastFinishedJob returns the newest finished job with the cache hint that was not cancelled, or nil.
-// It skips shells: they have the hint of the job that they look into, but their result says nothing about it.
-// Any client can use any hint, so only an address that names a client can be trusted.
+// lastFinishedJob returns the newest finished job with the cache hint that was not cancelled, or
+// nil. It skips the jobs of weir shell: they have the hint of the job that they inspect, but their
+// result says nothing about that build. Any client can use any hint, so only a URL that names a
+// client can be trusted.
 func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	q := parseBadgeQuery(r, hint)
 	if q.Client == "" && r.Form.Has("client") {
@@ -165,14 +168,16 @@ func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	return list.Jobs[0], nil
 }
 
-// findFirstBuild repeats a request for one job until that is not a look into another job.
+// findFirstBuild returns the first job that matches req, skipping jobs that only reopen another job
+// (weir shell).
 func findFirstBuild(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
 	for {
 		list, err := findJobs(ctx, cl, req)
 		if err != nil || len(list.Jobs) == 0 {
 			return list, err
 		}
-		j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: list.Jobs[0].Id, Stale: req.Stale}) // a list has no specs
+		// listings omit the spec
+		j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: list.Jobs[0].Id, Stale: req.Stale})
 		if err != nil {
 			return nil, err
 		}

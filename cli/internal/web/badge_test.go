@@ -24,7 +24,7 @@ func TestBadgeIgnoresOtherClients(t *testing.T) {
 	v := w.newVisitor(at)
 
 	v.expect(fmt.Sprint("/job/", id), `href="`+site+`/hint/team%2Fapp/badge.svg?client=ci&amp;pool=linux"`)
-	v.expect("/hint/team%2Fapp/badge.svg", "team/app: succeeded") // an address without a client is for all
+	v.expect("/hint/team%2Fapp/badge.svg", "team/app: succeeded") // a URL without a client covers all clients
 	v.expect("/hint/team%2Fapp/badge.svg?client=ci&pool=linux", "team/app: failed")
 	v.expect("/hint/team%2Fapp/badge.svg?client=nobody", "team/app: no build")
 	v.expect("/hint/team%2Fapp/badge.svg?client=", "the client in the address is empty")

@@ -26,7 +26,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// world is a cluster, the pages and a browser that shows them.
+// world is a test cluster, its web pages, and a browser that shows them.
 type world struct {
 	*clustertest.Cluster
 	t       testing.TB
@@ -100,7 +100,7 @@ func (w *world) startBrowser(program string) {
 	w.t.Cleanup(stop)
 	w.must(chromedp.Do(w.browser, chromedp.Navigate("about:blank"))) // the browser lives as long as this context
 	said := chromedp.Console(w.browser)
-	go func() { // ends with the browser
+	go func() { // this goroutine ends with the browser
 		for m, err := range said {
 			if err != nil {
 				return

@@ -56,7 +56,7 @@ func newConnection(cl *client.Client, token capability.Token) *connection {
 
 func (a *connection) close() {
 	a.cancel()
-	_ = a.client.Close() // nothing is being written
+	_ = a.client.Close() // nothing is being written, so the error does not matter
 	a.goroutines.Wait()
 }
 

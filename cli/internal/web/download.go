@@ -16,13 +16,15 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// maxDownloadsPerViewer is as many as a browser makes connections to one site.
+// maxDownloadsPerViewer equals the number of connections that a browser opens to one site.
 const maxDownloadsPerViewer = 6
 
-// downloadPolicy lets a build's file do nothing, even if a browser shows it after all.
+// downloadPolicy is the Content-Security-Policy for artifacts. It keeps a file from running scripts
+// or loading anything, even if a browser displays the file instead of saving it.
 const downloadPolicy = "default-src 'none'; frame-ancestors 'none'; sandbox"
 
-// serveArtifact sends one file. Its name is in the query, where no proxy rewrites it.
+// serveArtifact sends one artifact. The file's name is in the query, because proxies may rewrite a
+// path.
 func (s *Server) serveArtifact(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	return s.withArtifacts(r, v, func(job uint64, reader *bundle.Reader) error {
 		name := r.FormValue("name")
@@ -41,8 +43,8 @@ func (s *Server) serveArtifact(w http.ResponseWriter, r *http.Request, v *viewer
 	})
 }
 
-// serveArtifactArchive sends all artifacts. They lie in a directory, so that unpacking them replaces
-// nothing of the user's, such as a .git.
+// serveArtifactArchive sends all artifacts as a tar archive. They are inside a directory job-ID, so
+// that unpacking them overwrites none of the user's files, such as .git.
 func (s *Server) serveArtifactArchive(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	return s.withArtifacts(r, v, func(job uint64, reader *bundle.Reader) error {
 		dir := fmt.Sprint("job-", job)
@@ -73,8 +75,9 @@ func (s *Server) withArtifacts(r *http.Request, v *viewer, send func(job uint64,
 	return send(id, reader)
 }
 
-// sendAttachment sends the size bytes that write writes. An error before the first of them is returned. A
-// later one breaks the connection; the announced size shows that even through a proxy that speaks HTTP/1.0.
+// sendAttachment sends the output of write, which has size bytes, as a download. An error before
+// the first byte is sent is returned. A later error aborts the connection. The browser detects that
+// by the Content-Length, even through a proxy that speaks HTTP/1.0.
 func sendAttachment(w http.ResponseWriter, r *http.Request, name string, size int64, write func(io.Writer) error) error {
 	a := &attachment{response: w, name: name, size: size}
 	if r.Method == http.MethodHead || size == 0 {
@@ -92,7 +95,8 @@ func sendAttachment(w http.ResponseWriter, r *http.Request, name string, size in
 	return err
 }
 
-// attachment is a response that browsers only save. Its header is sent with its first bytes.
+// attachment is a response that browsers save instead of displaying it. Its header is sent with its
+// first bytes.
 type attachment struct {
 	response http.ResponseWriter
 	name     string
@@ -112,7 +116,7 @@ func (a *attachment) writeHeader() {
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Length", strconv.FormatInt(a.size, 10))
 	h.Set("Content-Security-Policy", downloadPolicy)
-	h.Set("X-Accel-Buffering", "no") // or a proxy would keep gigabytes on its disk
+	h.Set("X-Accel-Buffering", "no") // otherwise a proxy would buffer gigabytes on its disk
 	a.response.WriteHeader(http.StatusOK)
 	a.begun = true
 }

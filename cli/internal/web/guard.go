@@ -26,7 +26,7 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 func (s *Server) guardRequests(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	if s.origin != nil { // a proxy may change the Host
-		_ = cross.AddTrustedOrigin(originOf(s.origin)) // validated by New
+		_ = cross.AddTrustedOrigin(originOf(s.origin)) // cannot fail: New has validated the URL
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -45,7 +45,8 @@ func (s *Server) guardRequests(next http.Handler) http.Handler {
 			http.Redirect(w, r, s.root+"/", http.StatusFound)
 		default:
 			if r.Method == http.MethodPost { // a form; its body must arrive in time
-				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(formReadTimeout)) // a real connection supports deadlines
+				// cannot fail: a real connection supports deadlines
+				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(formReadTimeout))
 				r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 			}
 			next.ServeHTTP(w, r)

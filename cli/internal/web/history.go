@@ -20,11 +20,11 @@ const (
 // history is a chart of the last builds' results and durations. The template "history" draws it.
 type history struct {
 	Subject   string // whose builds these are
-	List      string // URL of their list; empty on that page
+	List      string // URL of the list of these builds; empty on that list's own page
 	Bars      []historyBar
-	Top, Half string // the scale
+	Top, Half string // labels for the top and the middle of the scale
 	Succeeded int
-	Median    string // of the successful builds; empty if there are none
+	Median    string // median duration of the successful builds; empty if there are none
 }
 
 type historyBar struct {
@@ -34,8 +34,9 @@ type historyBar struct {
 	Current   bool
 }
 
-// readJobHistory returns the history of builds like j: those of its client with its name, or else its cache hint,
-// or else its repository. It returns nil if there is none.
+// readJobHistory returns the history of builds like j. These are the builds of j's client with the
+// same name and repository. If j has no name, they are those with the same cache hint, or else the
+// same repository. It returns nil if there are none.
 func (s *Server) readJobHistory(ctx context.Context, v *viewer, j *pb.Job) *history {
 	q := jobsQuery{Name: j.GetAbout().GetName(), Repo: j.GetSummary().GetRepository()}
 	if q.Name == "" && j.CacheHint != "" {
@@ -114,7 +115,8 @@ func runTime(j *pb.Job) time.Duration {
 	return time.Duration(max(last.GetEndedMs()-last.GetStartedMs(), 0)) * time.Millisecond
 }
 
-// roundUpScale returns a duration of at least d that is round, and whose half is too.
+// roundUpScale rounds d up to a duration for the top of a chart's scale, such that both the result
+// and its half are round numbers.
 func roundUpScale(d time.Duration) time.Duration {
 	for _, unit := range []time.Duration{time.Second, time.Minute} {
 		for _, n := range []time.Duration{1, 2, 4, 6, 10, 20, 30, 40} {

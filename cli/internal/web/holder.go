@@ -17,10 +17,11 @@ const holderTimeout = time.Second
 
 var errCannotRead = errors.New("this capability cannot read jobs: use a submit, read, operator or admin capability")
 
-// holder says whose capability a connection uses. It decides what the pages offer, never what is allowed.
+// holder describes the owner of a connection's capability. It decides only what the pages offer;
+// the cluster decides what is allowed.
 type holder struct {
-	kind string // "" if unknown; it then reads everything
-	name string // for the header; "" for a client whose name is not known yet
+	kind string // "" if unknown; the pages then assume that it may read everything
+	name string // shown in the page header; "" for a client whose name is not known yet
 }
 
 // claimedHolder returns what a capability says about itself.
@@ -40,7 +41,7 @@ func (a *connection) holder() holder { return *cmp.Or(a.known.Load(), &holder{})
 // verifyHolder asks the cluster whether it accepts the capability, and how much it may read.
 func (a *connection) verifyHolder(ctx context.Context, claimed holder) error {
 	_, err := a.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: true})
-	if client.Reason(err) == reason.Unauthenticated { // only the leader knows every capability
+	if client.Reason(err) == reason.Unauthenticated { // retry at the leader, since only it knows every capability
 		_, err = a.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
 	}
 	if client.Reason(err) == reason.Denied {
@@ -55,8 +56,8 @@ func (a *connection) verifyHolder(ctx context.Context, claimed holder) error {
 	return err
 }
 
-// holderName returns the name for the header. Older submit capabilities do not name their client, but its
-// jobs do.
+// holderName returns the name to show in the page header. Older submit capabilities do not name
+// their client, so it takes the name from one of the client's jobs.
 func (a *connection) holderName(ctx context.Context) string {
 	h := a.holder()
 	if h.kind == "submit" && h.name == "" {

@@ -24,9 +24,9 @@ import (
 type jobData struct {
 	*pb.Job
 	Title   string      // what the job runs
-	Script  string      // the commands that it gives to a shell
+	Script  string      // the commands that the job passes to a shell with -c
 	Detail  string      // its Dockerfile or OBuilder spec
-	Rows    []kinds.Row // what it was submitted with
+	Rows    []kinds.Row // the settings that the job was submitted with
 	Source  source
 	Output  outputData
 	Preview *artifactList // may be nil although the job has artifacts
@@ -164,7 +164,8 @@ func selectedAttempt(r *http.Request, j *pb.Job) (*pb.Attempt, error) {
 	return nil, fmt.Errorf("%w: job %d has no attempt %q", errBadRequest, j.Id, text)
 }
 
-// chooseHeadline returns a one-line title for what a job runs, and the text that the job carries, if any.
+// chooseHeadline returns a one-line title for what a job runs, and the job's Dockerfile or OBuilder
+// spec, if it has one.
 func chooseHeadline(j *pb.Job) (title, text string) {
 	switch k := kinds.Of(j.Spec); {
 	case k == nil:

@@ -27,7 +27,7 @@ import (
 // TestJobPage tests the job page and its endpoints without a browser.
 func TestJobPage(t *testing.T) {
 	w := startCluster(t, 1)
-	w.NewPool("idle", &pb.PoolConfig{}) // without a worker, nothing is fetched
+	w.NewPool("idle", &pb.PoolConfig{}) // this pool has no worker, so its jobs' repositories are never fetched
 	w.startSolver()
 	ci := w.NewClient("ci")
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
@@ -123,14 +123,15 @@ func (w *world) startSolver() {
 	})
 }
 
-// testDownloads: the page shows an output or its beginning, and output and log come byte for byte.
+// testDownloads checks that the page shows a job's output or its beginning, and that the output and
+// the log download unchanged.
 func testDownloads(w *world, v *visitor, ci capability.Capability) {
 	for _, output := range []string{"<b>solved", "<b>solved" + strings.Repeat("x", 3000), "<b>solved" + strings.Repeat("é\n", 2000)} {
 		r, err := w.Client(ci).Submit(w.Context(), &pb.SubmitRequest{Pool: "solver", Spec: clustertest.Job("solve", output)})
 		w.must(err)
 		w.waitForCompleteLog(r.Job)
 		page, text := fmt.Sprint("/job/", r.Job), ""
-		w.Wait("the page to show the output", func() bool { // it does not wait for a slow log
+		w.Wait("the page to show the output", func() bool { // the page leaves out an output that loads slowly
 			_, _, text = v.request(page, nil)
 			return strings.Contains(text, `"cause"><code>&lt;b&gt;solved`)
 		})
@@ -151,7 +152,8 @@ func testDownloads(w *world, v *visitor, ci capability.Capability) {
 	}
 }
 
-// testStreams: a viewer with 20 open logs cannot open another until one is closed. Other viewers can.
+// testStreams checks that a viewer with 20 open logs cannot open another until one is closed, and
+// that other viewers can.
 func testStreams(w *world, v *visitor, ci capability.Capability) {
 	page := fmt.Sprint("/job/", w.submit(ci, clustertest.Job("hold", "streams")))
 	signed := func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+ci.Reveal()) }

@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// failureTimeout is how long a page waits for the search in a log. It refreshes itself if that takes longer.
+// failureTimeout is how long a page waits for the search for a log's first error. If the search
+// takes longer, the page refreshes itself.
 const failureTimeout = time.Second
 
 // failureData is why a build failed.
@@ -30,8 +31,8 @@ func (d *failureData) Rows() []failure.Line {
 	return rows
 }
 
-// findFailure returns the first error in the log of an attempt that failed, or nil. If the log cannot be
-// read, the page says so in its place.
+// findFailure returns the first error in the log of a failed attempt, or nil. It does not report an
+// unreadable log, because the page's log section does that.
 func (s *Server) findFailure(ctx context.Context, v *viewer, j *pb.Job, a *pb.Attempt) *failureData {
 	if !failure.IsBuildFailure(a.GetOutcome()) || a.Log.GetExpired() {
 		return nil

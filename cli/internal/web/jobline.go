@@ -44,7 +44,8 @@ type jobRow struct {
 	Details *pb.Job
 }
 
-// newJobRow makes a row without the facts that only the queues have.
+// newJobRow makes a row from a job alone. The row lacks what only a pool's queue reports, such as
+// why the job waits.
 func newJobRow(j *pb.Job) jobRow {
 	view := &pb.JobView{Job: j.Id, Client: j.Client, Urgent: j.Urgent, Slots: ui.SlotsOf(j), SubmittedMs: j.SubmittedMs}
 	if last := lastAttempt(j); j.State == pb.JobState_JOB_STATE_RUNNING {
@@ -62,7 +63,7 @@ func rowsOfViews(pool string, views []*pb.JobView) (rows []jobRow) {
 
 // describeRows adds names and sources to rows from the queues.
 func describeRows(ctx context.Context, cl *client.Client, lists ...[]jobRow) {
-	const most = 100 // each costs a call
+	const most = 100 // each job costs a call to the cluster
 	var ids []uint64
 	for _, row := range slices.Concat(lists...) {
 		ids = append(ids, row.Job)
@@ -77,8 +78,8 @@ func describeRows(ctx context.Context, cl *client.Client, lists ...[]jobRow) {
 	}
 }
 
-// listRows lists the newest jobs in a state, and reports whether there are more. Unless the answer may be
-// stale, it says why the longest-waiting of them wait.
+// listRows lists the newest jobs that match req, and reports whether there are more. Unless
+// req.Stale is set, it adds to the oldest few waiting jobs the reason why they wait.
 func listRows(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (rows []jobRow, more bool, err error) {
 	const maxExplained = 5
 	want := int(req.Limit)
@@ -92,7 +93,8 @@ func listRows(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 	}
 	for _, row := range rows[max(len(rows)-maxExplained, 0):] {
 		if row.StartedMs == 0 && !req.Stale {
-			r, _ := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: row.Job}) // the row is useful without it
+			// on an error, the row is shown without a reason
+			r, _ := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: row.Job})
 			row.Why = r.GetWhy()
 		}
 	}

@@ -16,8 +16,8 @@ import (
 
 const (
 	pageLines         = 400                    // lines rendered into the page itself
-	indexTimeout      = 200 * time.Millisecond // wait for a large log to be indexed
-	lastLinesTimeout  = 2 * time.Second        // wait for its last lines, if indexing takes longer
+	indexTimeout      = 200 * time.Millisecond // how long to wait for a large log to be indexed
+	lastLinesTimeout  = 2 * time.Second        // how long to wait for the last lines, if indexing takes longer
 	logSendInterval   = 100 * time.Millisecond // minimum time between two events to a viewer
 	keepaliveInterval = 15 * time.Second       // on an idle event stream
 	writeTimeout      = 20 * time.Second
@@ -77,8 +77,8 @@ func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
 	return s.logs.Open(v.client, j.Id, a, stepMatcher(j)), nil
 }
 
-// initialLines returns the lines to render into the page: the part that the URL asks for, or that around
-// errorLine unless it is 0, or the end of the log.
+// initialLines returns the log lines to render into the page. These are the lines that the URL asks
+// for, or else those around errorLine if it is not 0, or else the end of the log.
 func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt, errorLine int) (*logData, error) {
 	if r.Header.Get(liveHeader) != "" { // a refresh: the browser already has the lines
 		return &logData{}, nil
@@ -129,7 +129,8 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 	return d, err
 }
 
-// redactState keeps the cluster's notes about a log, which may name addresses, from viewers of jobs alone.
+// redactState hides the cluster's note about an incomplete log from viewers who may see only jobs,
+// because the note may contain addresses.
 func (v *viewer) redactState(state logview.State) logview.State {
 	if v.JobsOnly && state.Why != "" {
 		state.Why = "the rest of the log has not arrived"
@@ -217,8 +218,9 @@ func (s *Server) serveLogLines(w http.ResponseWriter, r *http.Request, v *viewer
 	return err
 }
 
-// renderLines encodes up to count lines as JSON, and returns the next line to send: the last line again if it
-// is still partial. It omits the steps before line known, which the viewer already has.
+// renderLines encodes up to count lines as JSON, and returns the number of the next line to send.
+// If the last line is still incomplete, next is that line again. It omits the steps before line
+// number known, which the viewer already has.
 func renderLines(ctx context.Context, log *logview.Log, state logview.State, known, from, count int) (data []byte, next int, err error) {
 	lines, err := log.Lines(ctx, from, count)
 	if err != nil {

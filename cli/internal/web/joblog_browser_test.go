@@ -12,7 +12,8 @@ import (
 // visibleLines is an expression for the lines of the log that can be seen.
 const visibleLines = `[...document.querySelectorAll("#log .l")].filter(e => e.offsetParent).map(e => e.querySelector(".t").textContent).join("|")`
 
-// testGroups: groups fold, and a line that the viewer already has is overwritten.
+// testGroups checks that log groups fold, and that a line that the viewer already has can be
+// overwritten.
 func testGroups(w *world, ci capability.Capability) {
 	id := w.submit(ci, scriptedJob("::group::\nquiet\n::endgroup::\nlayer 10%\nhold groups\n\x1b[2A\x1b[2Kat https://example.org/a.\n\n--- Test\nfine\n"))
 	w.open(fmt.Sprint("/job/", id))
@@ -27,7 +28,8 @@ func testGroups(w *world, ci capability.Capability) {
 	w.waitUntilTrue(`/^1 line, [\d.]+s$/.test(document.getElementById("L2").dataset.more)`)
 }
 
-// testFailure: the page of a failed job opens at the first error, in a section that would be folded.
+// testFailure checks that the page of a failed job opens at the first error, even inside a section
+// that would otherwise be folded.
 func testFailure(w *world, ci capability.Capability) {
 	log := "--- Test\n=== RUN   TestA\n    a_test.go:7: got <b>1</b>, want 2\n--- FAIL: TestA (0.00s)\n" +
 		strings.Repeat("--- PASS: TestB (0.00s)\n", 800) + "--- Clean up\nfail\n"

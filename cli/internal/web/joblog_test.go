@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// oneLog is a cluster with one log.
+// oneLog is a fake cluster that serves a single log.
 type oneLog string
 
 func (l oneLog) Tail(_ context.Context, _ *pb.ReadLogRequest, each func(*pb.LogData) error) error {

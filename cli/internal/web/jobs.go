@@ -59,7 +59,7 @@ var failedOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 }
 
-// resultOutcomes are the ends of a job that say something about the build: all but a cancellation.
+// resultOutcomes are the outcomes that say something about the build: all except cancelled.
 var resultOutcomes = append([]pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, failedOutcomes...)
 
 func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
@@ -102,8 +102,8 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	return p, nil
 }
 
-// jobToOpen returns the job whose id was typed into the search box, or 0. Seven digits or more may be a commit,
-// and are searched for.
+// jobToOpen returns the job whose id was typed into the search box, or 0. A bare number of seven or
+// more digits may be a commit hash, so it is searched for instead.
 func jobToOpen(ctx context.Context, v *viewer, in url.Values) uint64 {
 	text, marked := strings.CutPrefix(strings.TrimSpace(cmp.Or(in.Get("id"), in.Get("q"))), "#")
 	id, err := strconv.ParseUint(text, 10, 64)
@@ -144,7 +144,8 @@ func (q jobsQuery) Details() (set []string) {
 	return set
 }
 
-// withCommonName adds the name of the jobs that a search has found, if there are several and all have the same.
+// withCommonName returns the query with Name set, if a search has found several jobs and they all
+// have the same name.
 func (q jobsQuery) withCommonName(found []*pb.Job) jobsQuery {
 	if q.Search != "" && len(found) > 1 {
 		name := found[0].GetAbout().GetName()
@@ -169,7 +170,7 @@ func (q jobsQuery) findJobs(ctx context.Context, cl *client.Client, req *pb.List
 	}
 	req.Search, req.Repository = req.Search+" "+q.Repo, ""
 	list, err := findJobs(ctx, cl, req)
-	if err == nil { // a search also looks at names and commands
+	if err == nil { // the search also matches names and commands, so keep only matching repositories
 		list.Jobs = slices.DeleteFunc(list.Jobs, func(j *pb.Job) bool {
 			return !strings.Contains(strings.ToLower(j.GetSummary().GetRepository()), strings.ToLower(q.Repo))
 		})
@@ -269,8 +270,9 @@ type redirectError struct{ path string }
 
 func (e *redirectError) Error() string { return "see " + e.path }
 
-// sharingClient returns the client of a job that the viewer sees only because it is shared, or else "". Lists
-// have such jobs only if they name their client.
+// sharingClient returns the client that owns a job, if the viewer sees the job only because it is
+// shared. Otherwise it returns "". A list includes shared jobs only if its filter names their
+// client.
 func sharingClient(j *pb.Job) string {
 	if jobspec.IsShared(j) {
 		return j.Client

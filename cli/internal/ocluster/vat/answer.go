@@ -156,7 +156,7 @@ func (c *Conn) deliverCall(h *exportEntry, a *answer, call *Call) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	a.cancel = cancel
 	c.activeCalls++
-	go func() { // shutDown waits for it
+	go func() { // shutDown waits for this goroutine
 		p, err := work(ctx)
 		cancelled := ctx.Err() != nil
 		cancel()
@@ -244,8 +244,8 @@ func (c *Conn) handleFinish(s capnp.Struct) error {
 	return nil
 }
 
-// cancelUnwanted cancels a finished answer once no pipelined call needs it, and then the answers that
-// it depends on.
+// cancelUnwanted cancels an answer for which the peer has sent Finish, once no pipelined call needs
+// its results. It then does the same for the answers that this answer depends on.
 func (c *Conn) cancelUnwanted(a *answer) {
 	for a != nil && a.finished && !a.returned {
 		for _, p := range a.waiting {

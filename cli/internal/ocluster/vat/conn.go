@@ -25,7 +25,7 @@ const (
 	writeTimeout     = 2 * time.Minute // for each write
 )
 
-// Conn is a connection. Its tables belong to the goroutine in Run.
+// Conn is a Cap'n Proto RPC connection. Only the goroutine in Run may touch its tables.
 type Conn struct {
 	socket  net.Conn
 	restore func(id string) (Object, error)

@@ -7,7 +7,7 @@ type exportEntry struct {
 	object Object
 	id     uint32 // export id; valid while count > 0
 	count  uint32 // references held by the peer
-	pins   int    // answers and calls that use it
+	pins   int    // number of answers and calls that use the object
 }
 
 func (c *Conn) pinObject(o Object) *exportEntry {

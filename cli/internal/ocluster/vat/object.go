@@ -23,7 +23,7 @@ type Work func(ctx context.Context) (Payload, error)
 // Payload holds the parameters or results of a call: a struct and its capabilities.
 type Payload struct {
 	Data, Pointers int                 // the struct's size in words
-	Fill           func(capnp.Builder) // nil: it stays empty
+	Fill           func(capnp.Builder) // writes the struct's fields; if nil, the struct stays empty
 	Objects        []Object            // Fill refers to these by index
 }
 

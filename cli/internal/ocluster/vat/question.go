@@ -9,7 +9,7 @@ import (
 
 // importEntry counts the references to one of the peer's objects.
 type importEntry struct {
-	received uint32 // how often the peer has sent it
+	received uint32 // how many times the peer has sent this object
 	refs     int    // Refs not yet released
 }
 
@@ -44,7 +44,7 @@ func (c *Conn) importCapability(d capnp.Struct) *Ref {
 	return &Ref{conn: c, id: id}
 }
 
-// releaseRefs releases the references that were not taken out of refs.
+// releaseRefs releases the references that remain in refs. Entries that takeRef has taken are nil.
 func (c *Conn) releaseRefs(refs []*Ref) {
 	for i, r := range refs {
 		if r != nil {

@@ -37,19 +37,19 @@ func Serve(ctx context.Context, l net.Listener, config *tls.Config, handle func(
 		switch {
 		case ctx.Err() != nil:
 			if err == nil {
-				_ = raw.Close() // nothing was sent
+				_ = raw.Close() // nothing was sent, so the error does not matter
 			}
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
 		case err != nil: // out of file descriptors, or the peer has already left
-			_ = retry.Sleep(ctx, 100*time.Millisecond) // the next round sees that ctx has ended
+			_ = retry.Sleep(ctx, 100*time.Millisecond) // if ctx has ended, the next iteration notices
 			continue
 		}
 		select {
 		case room <- struct{}{}:
 		default:
-			_ = raw.Close() // the peer tries again
+			_ = raw.Close() // too many connections; the peer will try again
 			continue
 		}
 		serving.Go(func() {

@@ -104,7 +104,7 @@ func textOf(s string) Payload {
 	return Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, s) }}
 }
 
-// connectPair connects two sides; the second serves the object under its name.
+// connectPair connects a client and a server. The server serves o, with o's name as its id.
 func connectPair(t *testing.T, o *node) (client, server *Conn) {
 	t.Helper()
 	a, b := net.Pipe()
@@ -218,7 +218,8 @@ func TestObjectsInParameters(t *testing.T) {
 		t.Error(text)
 	}
 	own.wait(t, "released mine")
-	if text := callForText(t, root, 1, mine); text != "root" { // it does not take it
+	if text := callForText(t, root, 1, mine); text != "root" {
+		// method 1 ignores the object, so the connection must release it
 		t.Error(text)
 	}
 }
@@ -304,7 +305,8 @@ func sentBytes(t testing.TB, i int) []byte {
 	return b
 }
 
-// This side begins with the same bytes.
+// The Bootstrap message that this package sends is identical to the recorded one from an OCluster
+// client.
 func TestBootstrapIsAsRecorded(t *testing.T) {
 	a, b := net.Pipe()
 	client := New(a, nil)
@@ -351,7 +353,7 @@ func TestRecordedClient(t *testing.T) {
 	if job.Interface != 0x9497c03b7ca5b27b || job.Method != 0 {
 		t.Errorf("job: %+v", job)
 	}
-	for range 3 { // each question has its answer
+	for range 3 { // expect one answer for each of the three questions
 		m, err := capnp.Read(a)
 		if err != nil || m.Root().Struct().Uint16(0) != tagReturn {
 			t.Fatalf("answer: %v", err)
@@ -363,7 +365,7 @@ func TestRecordedClient(t *testing.T) {
 	}
 }
 
-// feedConn lets a connection read bytes, and returns when it has ended.
+// feedConn feeds bytes to a server connection, and returns when the connection has ended.
 func feedConn(b []byte) {
 	a, s := net.Pipe()
 	n := newEventLog()

@@ -74,7 +74,7 @@ func (c *cache) get(at blockKey) []byte {
 	}
 	data, err := logpack.Unpack(nil, b.data)
 	if err != nil {
-		return nil // the caller fetches it again
+		return nil // the caller fetches the block again
 	}
 	return data
 }

@@ -13,8 +13,8 @@ type failureSearch struct {
 	err     error
 }
 
-// Failure returns the first error in the log of an attempt that has ended. If ctx ends first, the search
-// goes on for the next call.
+// Failure returns the first error in the log of an attempt that has ended. If ctx ends first, the
+// search continues in the background, and a later call gets its result.
 func (g *Log) Failure(ctx context.Context) (failure.Excerpt, error) {
 	l := g.owner
 	l.mu.Lock()

@@ -11,7 +11,7 @@ import (
 
 const (
 	checkpointBytes = 64 << 10 // distance between checkpoints
-	maxHead         = 240      // bytes of a step's title
+	maxHead         = 240      // bytes kept from the start of a line, for a step's title
 )
 
 // checkpoint is the start of a line from which reading can begin.
@@ -21,8 +21,8 @@ type checkpoint struct {
 	style  term.Style
 }
 
-// index holds the metadata of a log, but not its bytes. The elements of its slices never change, so a copy
-// stays valid, except for its screen.
+// index holds the metadata of a log, but not its bytes. Existing elements of its slices never
+// change, so a copy of an index stays valid. The exception is screen, which copies share.
 type index struct {
 	checkpoints []checkpoint
 	sections    sections
@@ -30,11 +30,11 @@ type index struct {
 	marks       logtime.Marks
 	size        int64
 	lines       int  // number of complete lines
-	open        bool // a partial line follows them
-	opening     int  // number of lines that the worker wrote before the build's first
+	open        bool // a partial line follows the complete lines
+	opening     int  // number of lines that the worker wrote before the build's output
 
-	start int64  // of the last line
-	head  []byte // start of the last line, which may announce a step
+	start int64  // offset of the last line
+	head  []byte // first bytes of the last line, which may announce a step
 	style term.Style
 	esc   []byte // an escape sequence cut off by the end of the last chunk
 }

@@ -31,7 +31,7 @@ type Line struct {
 	Spans  []term.Span
 	Cut    bool  // the line was truncated
 	At     int64 // when it was written, in seconds since the epoch; 0 if unknown
-	Hidden bool  // it was overwritten, or only ends a step
+	Hidden bool  // the line was overwritten, or only marks the end of a step
 	Own    bool  // the worker wrote it, not the build
 }
 
@@ -65,7 +65,7 @@ func (g *Log) renderLine(known *index, number int, text []byte, style term.Style
 	if (hidden && step.Kind == "") || step.Kind == End {
 		return Line{Number: number, Hidden: true}
 	}
-	if hidden || step.untitled { // the step needs its heading
+	if hidden || step.untitled { // show the step's title, since a step needs a heading
 		return Line{Number: number, Spans: []term.Span{{Text: step.Title}}}
 	}
 	spans, cut := term.Line(text, style)
