@@ -172,7 +172,7 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 		a.removeOldFiles(ctx, snapshots.listUnfinished(files, name))
 		err = a.storeSnapshot(ctx, name, older)
 	} else if a.sent.GetTo() != a.Store.Location(name) {
-		// If the locations match, this agent's last upload arrived and only the answer was lost.
+		// Another agent stored the file. If this agent had sent it, only the answer was lost.
 		err = ErrExists
 	}
 	surplus := older[:max(0, len(older)+1-a.Keep)]
@@ -225,9 +225,9 @@ func (a *Agent) storeSnapshot(ctx context.Context, name string, older []string) 
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
+	// Unlink the file now, so that a crash leaves nothing behind. Windows cannot remove an open
+	// file, so remove it afterwards there.
 	if os.Remove(f.Name()) != nil {
-		// Unlink the file now, so that a crash leaves nothing behind. Windows cannot remove an open
-		// file.
 		defer func() { _ = os.Remove(f.Name()) }()
 	}
 	defer f.Close()

@@ -69,8 +69,8 @@ func testStore(t *testing.T, store Store) {
 	if c.saves != 5 || !first.active || second.active {
 		t.Errorf("%d snapshots were saved for 5 intervals; the agents work: %v, %v", c.saves, first.active, second.active)
 	}
+	// The first agent has stopped, so the second must take over.
 	if err := second.ensureSnapshot(ctx, slot.Add(5*time.Hour)); err != nil || !second.active {
-		// the first agent has stopped
 		t.Errorf("the second agent did not step in: %v", err)
 	}
 	want := []string{"other.txt", "weir-01234567-20260301T030000Z.snap", "weir-01234567-20260301T040000Z.snap", "weir-01234567-20260301T050000Z.snap", "weir-01234567-yesterday.snap"}

@@ -56,8 +56,8 @@ func (d Dir) Put(_ context.Context, name string, file io.ReadSeeker, _ int64) er
 
 // Remove implements Store.
 func (d Dir) Remove(_ context.Context, name string) error {
+	// A missing file is not an error: another agent has removed it.
 	if err := os.Remove(d.Location(name)); !errors.Is(err, fs.ErrNotExist) {
-		// a missing file is fine: another agent has removed it
 		return err
 	}
 	return nil

@@ -72,8 +72,8 @@ func (s *S3) Put(ctx context.Context, name string, file io.ReadSeeker, size int6
 		err := s.putIfAbsent(ctx, name, file, size, o)
 		answer := minio.ToErrorResponse(err)
 		s.unconditional = answer.StatusCode == http.StatusNotImplemented || answer.Code == "NotImplemented"
+		// Fall back to a plain write after status 400 too: some servers send that instead of 501.
 		if !s.unconditional && answer.StatusCode != http.StatusBadRequest {
-			// some servers reject conditional writes with 400, not 501
 			return err
 		}
 	}

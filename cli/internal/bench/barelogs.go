@@ -84,8 +84,8 @@ func (b *bareLogs) copyTo(ctx context.Context, address string, creds credentials
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return out.sendBatches(ctx, func(logs []*pb.LogReplica) error {
+			// Ignore io.EOF: Recv then returns the real error.
 			if err := stream.Send(&pb.LogReplicas{Logs: logs}); err != nil && !errors.Is(err, io.EOF) {
-				// after io.EOF, Recv returns the real error
 				return err
 			}
 			return nil

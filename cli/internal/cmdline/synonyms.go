@@ -50,8 +50,8 @@ func ResolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
 	root.InitDefaultVersionFlag()
 	for {
 		c, rest, err := root.Find(args)
+		// Check this first, so that a flag's value is not mistaken for a command.
 		if err := checkMissingValues(c, rest); err != nil {
-			// check first, so that a flag's value is not mistaken for a command
 			return nil, err
 		}
 		at := findFirstArgument(c, rest)

@@ -60,8 +60,8 @@ func (c *candidate) addLine(l Line) {
 	if len(c.lines) > 0 && c.rule.skip != nil && c.rule.skip.MatchString(l.Text) {
 		return
 	}
+	// Always keep the first line, which is the title.
 	if len(c.lines) == 0 || (len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text)) {
-		// always keep the first line, which is the title
 		c.lines = append(c.lines, l)
 	}
 	if c.file == "" && c.rule.place != nil {

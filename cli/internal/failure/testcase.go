@@ -48,8 +48,8 @@ func (c *testCase) addElement(e xml.StartElement, suites []string) {
 		*c = testCase{name: name, status: attribute(e, "status")}
 	case "failure", "error":
 		c.failed = true
+		// Skip the message "Failed", which is all that Go's tools and CTest write there.
 		if c.message == "" && attribute(e, "message") != "Failed" {
-			// Go's tools and CTest write only "Failed", which explains nothing
 			c.message = strings.TrimSpace(attribute(e, "message"))
 		}
 		if kind := attribute(e, "type"); c.message == "" && kind == "test timeout" { // cargo-nextest

@@ -111,8 +111,9 @@ func (t *Terminal) Release() {
 }
 
 func (t *Terminal) restoreSettings() {
+	// Do not restore in the background: a shell has then taken over the terminal with its own
+	// settings.
 	if t.restore != nil && !IsBackground(t.in) {
-		// in the background, a shell has taken over the terminal with its own settings
 		t.restore()
 	}
 	t.restore = nil

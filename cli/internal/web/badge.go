@@ -127,8 +127,8 @@ func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewe
 
 // hintBadgePath returns the path of the badge for builds like j, or "" if there is none.
 func hintBadgePath(j *pb.Job) string {
+	// Shells get no badge, and neither do hints that cannot be a segment of a URL path.
 	if j.Spec.GetReopens() != 0 || slices.Contains([]string{"", ".", ".."}, j.CacheHint) {
-		// these hints cannot be a segment of a URL path
 		return ""
 	}
 	filter := url.Values{"client": {j.Client}, "pool": {j.Pool}}

@@ -30,7 +30,7 @@ type outputData struct {
 // page is still useful without the output.
 func outputOf(ctx context.Context, a *connection, j *pb.Job) outputData {
 	short := j.GetOutcome().GetOutput()
-	if utf8.RuneCountInString(short) > outputShown { // it would leave no room for the log
+	if utf8.RuneCountInString(short) > outputShown { // a longer output would leave no room on the page for the log
 		return outputData{Text: ui.Clip(short, outputShown), Long: int64(len(short))}
 	}
 	ref, long := longoutput.Parse(short)

@@ -30,7 +30,7 @@ type overviewData struct {
 	Problems, Pauses []finding
 	Leader           string
 	Nodes            int
-	OwnOnly          bool     // the lists have only one client's jobs, and those of Sharing; the counts are those of all
+	OwnOnly          bool     // the lists have only the jobs of the viewer's client and of Sharing; the counts cover all clients
 	Sharing          []string // the clients whose shared jobs are in the lists
 	stale            bool     // the data comes from a node that is not the leader
 }
@@ -38,8 +38,8 @@ type overviewData struct {
 // jobList is some of the jobs in one state.
 type jobList struct {
 	Rows  []jobRow
-	Total int64 // of all clients
-	More  bool  // the viewer may list more than Rows
+	Total int64 // number of jobs in this state, across all clients
+	More  bool  // there are more jobs visible to the viewer than those in Rows
 }
 
 // Others is the number of jobs that the viewer cannot see, or 0 if it is not known.
@@ -100,7 +100,7 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 		if r.GetWithShared() {
 			d.Sharing = r.SharedClients
 		}
-		// Older nodes list by id.
+		// Sort by finish time here, because older nodes list by id.
 		slices.SortStableFunc(d.Recent, func(a, b *pb.Job) int { return cmp.Compare(b.SettledMs, a.SettledMs) })
 		return err
 	})
@@ -113,14 +113,16 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 		return nil, err
 	}
 	for _, p := range pools {
-		d.Pools = append(d.Pools, poolRow{Pool: p, Used: p.Running}) // slots of paused workers are neither free nor in use
+		// not Slots - FreeSlots: a paused worker's slots are neither free nor in use
+		d.Pools = append(d.Pools, poolRow{Pool: p, Used: p.Running})
 		d.Waiting.Total += p.Queued
 		d.Running.Total += p.Running
 	}
 	if err := d.readJobs(ctx, cl, pools); err != nil {
 		return nil, err
 	}
-	for _, l := range []*jobList{&d.Running, &d.Waiting} { // the counts were read a moment earlier
+	for _, l := range []*jobList{&d.Running, &d.Waiting} {
+		// the counts were read a moment before the rows, and may disagree
 		l.Total = max(l.Total, int64(len(l.Rows)))
 		l.More = l.More || (!d.OwnOnly && l.Total > int64(len(l.Rows)))
 	}
@@ -129,8 +131,9 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	return d, err
 }
 
-// readJobs finds the jobs that started last and those that have waited longest. Without the queues, which only
-// the leader has and not every capability may read, it lists the newest.
+// readJobs finds the jobs that started last and those that have waited longest. That needs the
+// pools' queues, which only the leader has and not every capability may read. Without them, it
+// lists the newest jobs instead.
 func (d *overviewData) readJobs(ctx context.Context, cl *client.Client, pools []*pb.Pool) (err error) {
 	if d.stale || d.OwnOnly {
 		for state, l := range map[string]*jobList{"running": &d.Running, "queued": &d.Waiting} {

@@ -83,8 +83,8 @@ func scriptedJob(text string) *pb.JobSpec {
 	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}}
 }
 
-// testLateLog: a link to lines works even if the page loads before the log, and the first request to follow
-// the log gets an error page.
+// testLateLog checks that a link to log lines works even if the page loads before the log exists,
+// and the first request to follow the log gets an error page.
 func testLateLog(w *world, ci capability.Capability) {
 	pause := func(resume bool) {
 		_, err := w.admin.Admin().PausePool(w.Context(), &pb.PausePoolRequest{Name: "linux", Resume: resume})
@@ -103,7 +103,8 @@ func testLateLog(w *world, ci capability.Capability) {
 	w.waitForValue(`[...document.querySelectorAll(".chosen")].map(e => e.id)`, "L120,L121,L122")
 }
 
-// testLiveList: new jobs disturb neither the focus nor ticked boxes, and times are in the reader's zone.
+// testLiveList checks that new jobs disturb neither the focus nor ticked boxes, and that times are
+// in the reader's time zone.
 func testLiveList(w *world, ci capability.Capability) {
 	_, err := chromedp.Call(w.browser, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kathmandu"})
 	w.must(err)
@@ -121,7 +122,7 @@ func testLiveList(w *world, ci capability.Capability) {
 	w.waitForText("(UTC+05:45)")
 }
 
-// testSteps: the steps of a build can be folded, including steps that arrive later.
+// testSteps checks that the steps of a build can be folded, including steps that arrive later.
 func testSteps(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
 	w.waitForValue(logText, "hold steps")
@@ -154,7 +155,7 @@ const (
 		"10%\r50%\r100%\n\u202eesrever\n&lt;b&gt; {{.}} ${x} `\n"
 )
 
-// testEscaping: user input is shown as text, even if it looks like markup.
+// testEscaping checks that user input is shown as text, even if it looks like markup.
 func testEscaping(w *world, id uint64) {
 	w.waitForCompleteLog(id)
 	for _, page := range []string{fmt.Sprint("/job/", id), "/jobs", "/"} {
@@ -179,7 +180,7 @@ func testEscaping(w *world, id uint64) {
 	}
 }
 
-// testChanges: each button takes effect once, and the next page reports the result.
+// testChanges checks that each button takes effect once, and that the next page reports the result.
 func testChanges(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
 	w.click("#cancel")
@@ -244,8 +245,9 @@ func testAccessibility(w *world, id uint64) {
 	}
 	w.emulateDisplay("light", 1280)
 	w.open(job)
-	w.runInBrowser(chromedp.Focus("#log"), chromedp.KeyEvent("/"))                                              // to the search
-	if at := eval[string](w, `document.getElementById("q").value = "", document.activeElement.id`); at != "q" { // the protocol may add the key's character
+	w.runInBrowser(chromedp.Focus("#log"), chromedp.KeyEvent("/")) // "/" moves the focus to the search box
+	// The script clears the search box, because the browser protocol may also type the "/".
+	if at := eval[string](w, `document.getElementById("q").value = "", document.activeElement.id`); at != "q" {
 		w.t.Errorf("after / the focus is at %q", at)
 	}
 	w.runInBrowser(chromedp.KeyEvent("red\r"))

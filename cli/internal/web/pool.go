@@ -19,7 +19,8 @@ type poolData struct {
 	More             bool // more jobs wait than are listed
 }
 
-// poolPath returns the path of what a viewer may see of a pool.
+// poolPath returns the path to link to for a pool: its page, or the list of its jobs if the viewer
+// may see only jobs.
 func poolPath(v *viewer, pool string) string {
 	if v.JobsOnly {
 		return jobsQuery{Pool: pool}.path()
@@ -54,7 +55,8 @@ func (s *Server) poolPage(r *http.Request, v *viewer) (*page, error) {
 	return &page{view: "pool", Title: "Pool " + name, Command: ui.CommandLine([]string{"weir", "pool", "show", name}), RefreshMs: 2000, Data: data}, err
 }
 
-// readPoolJobs reads a pool without its queue, which needs a leader and the right to read it.
+// readPoolJobs reads a pool and its jobs without using the pool's queue. Reading the queue needs a
+// leader and a capability that allows it.
 func readPoolJobs(ctx context.Context, cl *client.Client, name string, stale bool) (*poolData, error) {
 	pool, err := cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: name, Stale: stale})
 	if err != nil {

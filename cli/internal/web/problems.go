@@ -83,7 +83,8 @@ func (d *overviewData) addPoolProblems(ctx context.Context, cl *client.Client, p
 	return nil
 }
 
-// addStuckJobs reports the jobs of a pool that no worker can run, of which rows are some.
+// addStuckJobs reports the jobs of a pool that no worker can run. It names those in rows, and
+// counts the rest.
 func (d *overviewData) addStuckJobs(p *pb.Pool, rows []jobRow) {
 	for _, row := range rows {
 		d.addProblem(fmt.Sprint("/job/", row.Job), "job %d (%s) cannot start%s", row.Job, ui.Clip(ui.JobTitle(row.Details), 40), reasonSuffix(row.Why))
@@ -123,7 +124,7 @@ func (d *overviewData) addWorkerProblems(workers []*pb.Worker) {
 	if len(paused) > 0 {
 		d.Pauses = append(d.Pauses, describeWorkers(paused, "paused"))
 	}
-	if len(gone) > 0 && !d.stale { // only a leader knows
+	if len(gone) > 0 && !d.stale { // only the leader knows which workers are connected
 		d.Problems = append(d.Problems, describeWorkers(gone, "not connected"))
 	}
 }

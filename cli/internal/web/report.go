@@ -43,7 +43,7 @@ type reportTable struct {
 
 type reportCell struct {
 	Text, URL string
-	IsText    bool // not a figure
+	IsText    bool // the cell holds text, not a number
 }
 
 func (s *Server) reportPage(r *http.Request, v *viewer) (*page, error) {
@@ -69,8 +69,8 @@ func (s *Server) reportPage(r *http.Request, v *viewer) (*page, error) {
 	return &page{view: "report", Title: "Report on pool " + pool, Command: command, Data: d}, nil
 }
 
-// parseReportQuery reads the period and the time zone. live.js adds the reader's zone to the link that leads
-// here. Without it, the zone is this machine's.
+// parseReportQuery parses a report's period and time zone. live.js adds the reader's time zone to
+// links to the report. Without it, this machine's zone is used.
 func parseReportQuery(since, utcOffset string) (age time.Duration, offsetMinutes int32, _ error) {
 	age, err := duration.Parse(since)
 	if err != nil || age < time.Millisecond {
@@ -103,12 +103,13 @@ func (d *reportData) addTables(root string) {
 		last := &row[len(row)-1]
 		last.URL = root + pathTo("job", last.Text)
 	}
-	for _, row := range d.ByWorker.Cells { // a worker may be gone, but its jobs are not
+	for _, row := range d.ByWorker.Cells { // link to the worker's jobs, since the worker itself may be gone
 		row[0].URL = root + jobsQuery{Pool: d.Pool, Worker: row[0].Text}.path()
 	}
 }
 
-// newReportTable leaves out the columns that are empty in all rows.
+// newReportTable converts a table for the web page, and leaves out the columns that are empty in
+// all rows.
 func newReportTable(from poolreport.Table) reportTable {
 	t := reportTable{Table: from, Cells: make([][]reportCell, len(from.Rows))}
 	for column, c := range from.Columns {
@@ -124,7 +125,8 @@ func newReportTable(from poolreport.Table) reportTable {
 	return t
 }
 
-// linkNames links each row to the list of its jobs. A list cannot select jobs by their command.
+// linkNames links each row to the list of its jobs. Rows of unnamed jobs get no link, because the
+// list cannot filter by command.
 func (t reportTable) linkNames(root, pool string, names []*pb.NameReport) {
 	for i, row := range t.Cells {
 		if n := names[i]; n.Name != "" {

@@ -13,16 +13,16 @@ import (
 const (
 	maxHoursCharted = 31 * 24
 	maxShareBars    = 10
-	barFill         = 0.8 // of the width that an hour has
+	barFill         = 0.8 // the fraction of an hour's width that its bar fills
 )
 
 // barChart has two bars for each hour, one in front of the other. The template "bar-chart" draws it.
 // Positions and sizes are percentages, so that it fits any width without distorting its text.
 type barChart struct {
 	Title       string
-	Front, Back string // what the bars show
-	Top, Half   string // the scale
-	Line        string // what the horizontal line shows; empty: there is none
+	Front, Back string // labels for the front and the back bars
+	Top, Half   string // labels for the top and the middle of the scale
+	Line        string // label for the horizontal line; empty if there is no line
 	LineY       string
 	Width       string // of a bar
 	Bars        []barPair
@@ -116,13 +116,15 @@ func chooseTicks(hours []poolreport.Hour, columns int) (ticks []axisTick) {
 
 func newBar(height float64) bar { return bar{percent(1 - height), percent(height)} }
 
-// shareBar shows a client's part of the slot time, and a mark at its share.
+// shareBar shows the fraction of the slot time that a client used, with a mark at the share that it
+// is entitled to.
 type shareBar struct {
 	Client, Used string
 	Share        string // empty: unknown
 }
 
-// drawShareBars returns nothing for a single client, which has used everything.
+// drawShareBars returns a bar for each of the first clients. It returns nil if there is only one
+// client, whose bar would always be full.
 func drawShareBars(r poolreport.Report) (bars []shareBar) {
 	if len(r.Clients) < 2 {
 		return nil

@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// testRestart: a sign-in outlasts the process, but not a sign-out, a revocation or the key.
+// testRestart checks that a sign-in survives a restart of weir web, but not a sign-out, a revoked
+// capability or a change of the session key.
 func testRestart(w *world, read capability.Capability) {
 	file := filepath.Join(w.t.TempDir(), "key")
 	start := func() string {

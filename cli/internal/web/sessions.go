@@ -23,7 +23,8 @@ const (
 	maxFlashes          = 1000
 )
 
-// sessionStore identifies viewers, and holds their connections to the cluster. Sessions are in the cookies.
+// sessionStore identifies viewers, and holds their connections to the cluster. The sessions
+// themselves are stored in the cookies.
 type sessionStore struct {
 	options Options
 	logs    *logview.Logs
@@ -33,7 +34,7 @@ type sessionStore struct {
 
 	mu         sync.Mutex
 	startToken string                 // the token in the link from StartURL; empty once used
-	flashes    map[string]string      // by sign-in: the result of its last action, to be shown once
+	flashes    map[string]string      // by sign-in id: the result of its last action, to be shown once
 	conns      map[string]*connection // by token hash
 }
 
@@ -74,7 +75,7 @@ func (p *sessionStore) dialCluster(c capability.Capability) (*connection, error)
 
 // sessionViewer returns the viewer whom the request's cookie has signed in, or nil.
 func (p *sessionStore) sessionViewer(r *http.Request) *viewer {
-	for _, c := range r.CookiesNamed(cookieName) { // a site at a shorter path may have one too
+	for _, c := range r.CookiesNamed(cookieName) { // a site at a shorter path may have a cookie of the same name
 		s, ok := p.options.SignIns.Open(c.Value, time.Now())
 		if !ok {
 			continue
@@ -102,7 +103,7 @@ func (p *sessionStore) sessionViewer(r *http.Request) *viewer {
 func (p *sessionStore) setFlash(v *viewer, notice string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.flashes) >= maxFlashes { // scripts never fetch the next page
+	if len(p.flashes) >= maxFlashes { // scripts never fetch the next page, so their notices pile up
 		clear(p.flashes)
 	}
 	p.flashes[v.signIn.ID] = notice
@@ -119,8 +120,9 @@ func (p *sessionStore) popFlash(v *viewer) string {
 	return p.flashes[v.signIn.ID]
 }
 
-// acquireVerifiedConn is acquireConn for a capability that a visitor sent. It fails unless the cluster has
-// accepted it, since even the error pages of a connection tell about the nodes.
+// acquireVerifiedConn is like acquireConn, for a capability that a visitor sent. It fails unless
+// the cluster has accepted the capability, because even a connection's error pages reveal details
+// of the nodes.
 func (p *sessionStore) acquireVerifiedConn(ctx context.Context, text string) (*connection, error) {
 	given, err := capability.Parse(strings.TrimSpace(text))
 	if err != nil {
@@ -179,7 +181,8 @@ func (p *sessionStore) startSession(w http.ResponseWriter, a *connection) {
 	p.setCookie(w, p.options.SignIns.Seal(s, time.Now()), int(signins.IdleTimeout.Seconds()))
 }
 
-// renewCookie extends a sign-in that is in use. It leaves out responses that a shared cache might keep.
+// renewCookie extends a sign-in that is in use. It does not set the cookie on responses that a
+// shared cache might keep, such as badges.
 func (p *sessionStore) renewCookie(w http.ResponseWriter, r *http.Request, v *viewer) {
 	if v.HasSession && wantsPage(r) && !strings.HasSuffix(r.URL.Path, ".svg") && time.Since(time.UnixMilli(v.signIn.SealedMs)) > cookieRenewInterval {
 		p.setCookie(w, p.options.SignIns.Seal(v.signIn, time.Now()), int(signins.IdleTimeout.Seconds()))
@@ -199,7 +202,7 @@ func (p *sessionStore) reportTrouble(err error) {
 }
 
 func (p *sessionStore) setCookie(w http.ResponseWriter, value string, age int) {
-	w.Header().Del("Set-Cookie") // a renewal
+	w.Header().Del("Set-Cookie") // replace a cookie that renewCookie has already set
 	http.SetCookie(w, &http.Cookie{
 		Name: cookieName, Value: value, Path: p.cookiePath, MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: strings.HasPrefix(p.options.BaseURL, "https:"),

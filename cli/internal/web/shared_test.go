@@ -77,7 +77,7 @@ func TestVisitors(t *testing.T) {
 	testRestart(w, read)
 }
 
-// testShared: each visitor can see and change what their own capability allows.
+// testShared checks that each visitor can see and change what their own capability allows.
 func testShared(w *world, ci, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org/weir"})
 	v, page := w.newVisitor(at), fmt.Sprint("/weir/job/", job)
@@ -119,7 +119,8 @@ func testShared(w *world, ci, read capability.Capability, job uint64) {
 	}
 }
 
-// testProxy: users named by a trusted proxy may read. The header is ignored from anyone else.
+// testProxy checks that users named by a trusted proxy may read, and that the header is ignored
+// from anyone else.
 func testProxy(w *world, read capability.Capability, job uint64) {
 	o := web.Options{Capability: read, BaseURL: "http://ci.example.org", UserHeader: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
 	named := func(r *http.Request) { r.Header.Set("X-Forwarded-User", "anna <b>") }
@@ -181,8 +182,8 @@ func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) 
 	}
 }
 
-// testBulkActions: one form changes several jobs, each only once however often it is submitted, and the next
-// page reports the result.
+// testBulkActions checks that one form changes several jobs, each only once however often the form
+// is submitted, and that the next page reports the result.
 func testBulkActions(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org"})
 	v := w.newVisitor(at)
@@ -213,7 +214,7 @@ func testBulkActions(w *world, ci capability.Capability) {
 	form.Add("job", "999999")
 	send("3 jobs were cancelled. Not done: 999999: ")
 	form["job"] = form["job"][:3]
-	w.Wait("the cancelled jobs to end", func() bool { // only then can they run again
+	w.Wait("the cancelled jobs to end", func() bool { // only finished jobs can be run again
 		list, err := w.admin.Jobs().ListJobs(w.Context(), &pb.ListJobsRequest{States: []pb.JobState{pb.JobState_JOB_STATE_RUNNING}})
 		return err == nil && len(list.Jobs) == 0
 	})
@@ -233,7 +234,7 @@ func testBulkActions(w *world, ci capability.Capability) {
 	}
 }
 
-// testHint: a cache hint has a summary once a job with that hint has finished.
+// testHint checks that a cache hint has a summary once a job with that hint has finished.
 func testHint(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
 	v := w.newVisitor(at)
@@ -283,7 +284,8 @@ func TestPagesWithoutQuorum(t *testing.T) {
 		n.Crash()
 	}
 	for _, want := range []string{"The cluster has no leader: ", "2 of its 3 nodes must run", "n1", ": no answer: ", `href="/pool/linux"`, "may be out of date"} {
-		w.Wait("the overview to say "+want, func() bool { // it does not wait for slow nodes
+		w.Wait("the overview to say "+want, func() bool {
+			// the overview does not wait for slow nodes, so ask until it is complete
 			code, _, text := v.request("/", nil)
 			return code == http.StatusOK && strings.Contains(text, want)
 		})
@@ -303,7 +305,7 @@ func TestPagesWithoutQuorum(t *testing.T) {
 	})
 }
 
-// testPublic: visitors without a capability can read, but not change anything.
+// testPublic checks that visitors without a capability can read, but not change anything.
 func testPublic(w *world, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
 	v := w.newVisitor(at)

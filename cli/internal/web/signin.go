@@ -81,7 +81,7 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil {
 		defer s.sessions.releaseConn(a)
-		_, err = listPools(r.Context(), a) // it may have been revoked since it was verified
+		_, err = listPools(r.Context(), a) // the capability may have been revoked since it was verified
 	}
 	if err != nil {
 		d.Error = (*viewer)(nil).describeError(err)

@@ -107,8 +107,9 @@ func BenchmarkViewers(b *testing.B) {
 	for range 500 {
 		g.Go(func() error { return followLogEvents(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 4000) })
 	}
-	w.must(followLogEvents(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 2000))                   // half time
-	own := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // the node is this process
+	w.must(followLogEvents(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 2000)) // wait for half of the lines
+	// no need to verify: the node runs in this process
+	own := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	reply, err := own.Get("https://" + w.Leader().Server.HTTPAddress() + "/metrics")
 	w.must(err)
 	defer reply.Body.Close()
@@ -136,7 +137,7 @@ func followLogEvents(ctx context.Context, address string, lines int) error {
 		if err != nil {
 			return fmt.Errorf("follow the log: %s: %w", reply.Status, err)
 		}
-		n, _ := strconv.Atoi(strings.TrimSpace(strings.TrimPrefix(line, "id: "))) // 0: another field
+		n, _ := strconv.Atoi(strings.TrimSpace(strings.TrimPrefix(line, "id: "))) // 0 if the line is not an id field
 		if first == 0 {
 			first = n
 		} else if n >= first+lines {

@@ -16,7 +16,8 @@ var (
 	dockerStep   = lazyregexp.New(`^(\[([^\]]* )?[0-9]+/[0-9]+\] |Step [0-9]+/[0-9]+ : |exporting to image\s*$|Pushing \S+\s*$)`)
 )
 
-// stepMatcher returns a function that recognizes those lines, or nil for jobs that have no steps.
+// stepMatcher returns a function that recognizes the log lines that announce a build step, or nil
+// for jobs that have no steps.
 func stepMatcher(j *pb.Job) func(line []byte) bool {
 	switch j.Spec.GetKind().(type) {
 	case *pb.JobSpec_Obuilder:

@@ -23,7 +23,7 @@ type viewer struct {
 	CSRF          string
 	HasSession    bool // is signed in, and so can sign out
 	JobsOnly      bool // admitted by Options.PublicJobs
-	ownCapability bool // the header names its holder
+	ownCapability bool // the viewer has its own capability, so the page header names its holder
 	signIn        signins.SignIn
 	streams       streamQuota
 	release       func()
@@ -43,8 +43,9 @@ func (v *viewer) CanSubmit() bool {
 	return v != nil && v.CanChange && (v.CanOperate() || v.OwnJobsOnly())
 }
 
-// describeError returns the text of an error for this viewer. Errors from the cluster or the network may name
-// nodes and their addresses, so strangers (v is nil) and viewers of jobs alone get only the kind of error.
+// describeError returns the text of an error for this viewer. Errors from the cluster or the
+// network may name nodes and their addresses. So visitors who are not signed in (v is nil) or who
+// may see only jobs get just the kind of error.
 func (v *viewer) describeError(err error) string {
 	code, title := classifyError(err)
 	why := client.Reason(err)
@@ -78,8 +79,8 @@ func (p *sessionStore) identifyViewer(r *http.Request) (*viewer, error) {
 	return v, nil
 }
 
-// learnHolder finds out what the viewer's capability does not say about itself. If it cannot, the page reports
-// what is wrong.
+// learnHolder asks the cluster for the kind of the viewer's capability and its holder's name, if
+// they are not known yet. It ignores errors, because the page itself then reports what is wrong.
 func (v *viewer) learnHolder(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, holderTimeout)
 	defer cancel()
@@ -129,6 +130,6 @@ func (p *sessionStore) clientIP(r *http.Request) string {
 
 func remoteAddr(r *http.Request) netip.Addr {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	a, _ := netip.ParseAddr(host) // the zero address is in no network
+	a, _ := netip.ParseAddr(host) // on an error, the zero address matches no trusted proxy
 	return a.Unmap()
 }

@@ -24,7 +24,7 @@ var errBadRequest = errors.New("invalid request")
 // page is the data passed to a template.
 type page struct {
 	view       string // the template's name
-	status     int    // of the response; 0 means 200
+	status     int    // HTTP status of the response; 0 means 200
 	Title      string
 	Command    string // the equivalent weir command
 	RefreshMs  int    // refresh interval; 0 disables refreshing
@@ -38,16 +38,19 @@ type page struct {
 	Viewer             *viewer // nil if nobody is signed in
 }
 
-// Nonce returns a token for a form that must not take effect twice. live.js keeps its first value.
+// Nonce returns a token for a form that must not take effect twice. When live.js refreshes the
+// page, it keeps the form's original token.
 func (p *page) Nonce() string { return rand.Text() }
 
-// PoolURL returns the address of what the viewer may see of a pool.
+// PoolURL returns the URL to link to for a pool: its page, or its jobs if the viewer may not see
+// that page.
 func (p *page) PoolURL(pool string) string { return p.Root + poolPath(p.Viewer, pool) }
 
-// WorkerURL returns the address of what the viewer may see of a worker.
+// WorkerURL returns the URL to link to for a worker: its page, or its jobs if the viewer may not
+// see that page.
 func (p *page) WorkerURL(pool, name string) string { return p.Root + workerPath(p.Viewer, pool, name) }
 
-// ListsJobs reports whether the page has its own search box.
+// ListsJobs reports whether this is the job list, which has its own search box.
 func (p *page) ListsJobs() bool { return p.view == "jobs" }
 
 // InSection reports whether the page belongs to a section of the navigation bar.

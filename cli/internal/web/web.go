@@ -30,7 +30,7 @@ import (
 //go:embed pages static
 var files embed.FS
 
-// liveHeader is sent by live.js.
+// liveHeader is the request header with which live.js marks a background refresh of a page.
 const liveHeader = "X-Weir-Live"
 
 // logMemory is the size of the log cache, in compressed bytes.
@@ -59,7 +59,7 @@ type Options struct {
 	SignIns *signins.Keeper
 	// ReusableLink makes the link from StartURL work more than once.
 	ReusableLink bool
-	// Warn reports trouble that no page shows. It may be nil.
+	// Warn is called with errors that no page shows. It may be nil.
 	Warn func(error)
 }
 
@@ -74,7 +74,7 @@ type Server struct {
 	views      views
 	assetsHash string // hash of the files in static, for cache busting
 
-	downloads                  streamLimiter // of artifacts
+	downloads                  streamLimiter // limits concurrent downloads of artifacts
 	listBudget, downloadBudget *memoryBudget
 }
 
@@ -184,8 +184,9 @@ func (s *Server) pageHandler(show pageFunc) http.Handler {
 	})
 }
 
-// isJobRoute reports whether Options.PublicJobs publishes a route. For its viewers, the overview and the
-// pages of pools and workers are lists of jobs.
+// isJobRoute reports whether a route is open to viewers admitted by Options.PublicJobs. The
+// overview and the pages of pools and workers are included, because such viewers get lists of jobs
+// there.
 func isJobRoute(pattern string) bool {
 	return strings.HasPrefix(pattern, "GET /job/{id}") ||
 		slices.Contains([]string{"/", "GET /{$}", "GET /jobs", "GET /hint/{hint...}", "GET /pool/{pool}", "GET /worker/{pool}/{name}"}, pattern)
@@ -214,7 +215,8 @@ func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 // renderError shows an error and what to do about it.
 func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, err error) {
 	code, title := classifyError(err)
-	if code == http.StatusUnauthorized && v != nil && v.HasSession && v.connection != s.sessions.base && !v.leaderless.Load() { // it was revoked
+	if code == http.StatusUnauthorized && v != nil && v.HasSession && v.connection != s.sessions.base && !v.leaderless.Load() {
+		// the viewer's capability was revoked
 		s.sessions.endSession(w, v)
 		if wantsPage(r) {
 			s.showSignIn(w, r, code, signInData{Next: returnPath(r), Error: "You were signed out, because the cluster no longer accepts your capability."})

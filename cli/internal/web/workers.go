@@ -27,7 +27,7 @@ func workerLabel(w *pb.Worker) stateLabel {
 		word += ", paused"
 	}
 	switch {
-	case word == "": // only a leader knows
+	case word == "": // only the leader knows a worker's state
 		return stateLabel{"off", "unknown"}
 	case w.Pause != nil:
 		return stateLabel{"off", strings.TrimPrefix(word, ", ")}
@@ -68,13 +68,14 @@ func (s *Server) workersPage(r *http.Request, v *viewer) (*page, error) {
 // workerData is a worker and its jobs.
 type workerData struct {
 	*pb.WorkerView
-	Used             uint32 // slots
+	Used             uint32 // slots in use
 	Jobs, Waiting    []jobRow
 	Past             []*pb.Job
-	PastErr, AllJobs string // AllJobs is the path of their list
+	PastErr, AllJobs string // AllJobs is the path of the list of all the worker's jobs
 }
 
-// workerPath returns the path of what a viewer may see of a worker: its page, or else its jobs.
+// workerPath returns the path to link to for a worker: its page, or the list of its jobs if the
+// viewer may not see workers.
 func workerPath(v *viewer, pool, name string) string {
 	if v.JobsOnly || v.OwnJobsOnly() {
 		return jobsQuery{Pool: pool, Worker: name}.path()
@@ -93,12 +94,13 @@ func (s *Server) workerPage(r *http.Request, v *viewer) (*page, error) {
 	return &page{view: "worker", Title: "Worker " + name, Command: ui.CommandLine([]string{"weir", "worker", "show", pool, name}), RefreshMs: 2000, Data: d}, err
 }
 
-// readWorker reads a worker. Of one that has left the cluster, only the past jobs remain.
+// readWorker reads a worker and its jobs. For a worker that has left the cluster, it returns only
+// the past jobs.
 func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*workerData, error) {
 	d := &workerData{AllJobs: jobsQuery{Pool: pool, Worker: name}.path()}
 	past, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, Worker: name, States: stateFilters["settled"], Limit: pastJobsShown})
 	d.Past = past.GetJobs()
-	if client.Refused(err) { // as a node of an older release does
+	if client.Refused(err) { // nodes of older releases refuse this request
 		d.PastErr = client.Message(err)
 	} else if err != nil {
 		return nil, err
@@ -118,7 +120,8 @@ func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*wor
 	return d, nil
 }
 
-// changeWorker does what `weir worker` does.
+// changeWorker pauses or unpauses a worker, or evicts its jobs, like the subcommands of `weir
+// worker`.
 func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
 	pool, name, why := r.PathValue("pool"), r.PathValue("name"), r.PostFormValue("reason")
 	to = pathTo("worker", pool, name)

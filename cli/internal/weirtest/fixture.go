@@ -21,7 +21,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// hangTimeout ends what would otherwise wait for ever. It is long enough for a job that builds weir.
+// hangTimeout limits commands and waits that would otherwise hang for ever. It is long enough for a
+// job that builds weir.
 const hangTimeout = 14 * time.Minute
 
 // Fixture is a test and its cluster. A subtest uses a copy with its own TB.
@@ -29,10 +30,11 @@ type Fixture struct {
 	testing.TB
 	*local.Cluster
 	AdminClient *client.Client
-	AdminFile   string // the admin capability
+	AdminFile   string // path of the admin capability
 }
 
-// Start starts a cluster, by default of Program in a PublicDir. The test's end stops it.
+// Start starts a cluster, which stops when the test ends. By default it runs the binary from
+// Program in a directory from PublicDir.
 func Start(t testing.TB, c local.Config) Fixture {
 	t.Helper()
 	if c.Binary == "" {
@@ -61,7 +63,7 @@ func (f *Fixture) stop() {
 func (f *Fixture) ResumeNodes() {
 	for _, n := range f.Nodes {
 		if n.Process != nil {
-			_ = n.Process.Signal(syscall.SIGCONT) // it may have ended
+			_ = n.Process.Signal(syscall.SIGCONT) // fails if the process has already ended
 		}
 	}
 }
@@ -70,7 +72,7 @@ func (f *Fixture) ResumeNodes() {
 func (f *Fixture) printLogs() {
 	files, _ := filepath.Glob(f.Path("*", "log"))
 	for _, file := range files {
-		text, _ := os.ReadFile(file) // the other logs still help
+		text, _ := os.ReadFile(file) // if one log is unreadable, still print the others
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 		fmt.Fprintf(f.Output(), "the end of %s:\n%s\n", file, strings.Join(lines[max(0, len(lines)-60):], "\n"))
 	}
@@ -148,7 +150,7 @@ func (f *Fixture) FindLeader() (leader *local.Node, others []*local.Node) {
 	return leader, slices.DeleteFunc(slices.Clone(f.Nodes), func(n *local.Node) bool { return n == leader })
 }
 
-// NodeStatus returns nil if the node does not answer.
+// NodeStatus returns a node's status, or nil if the node does not answer.
 func (f *Fixture) NodeStatus(n *local.Node) *pb.NodeStatus {
 	for _, r := range f.AdminClient.Survey(f.Context()) {
 		if r.Address == n.Address {
@@ -165,8 +167,8 @@ func (f *Fixture) RestartNode(n *local.Node) {
 	f.WaitUntil("node "+n.Name+" to be ready", func() bool { return f.NodeStatus(n).GetReady() })
 }
 
-// StartHostWorker starts a worker that runs commands on its host, as nobody if the test is root.
-// It waits for nothing. For by, see StartWorkerBy.
+// StartHostWorker starts a worker that runs commands on its host, as the user nobody if the test
+// runs as root. It does not wait for the worker to connect. For by, see StartWorkerBy.
 func (f *Fixture) StartHostWorker(by []string, name, capFile string, flags ...string) *local.Process {
 	f.Helper()
 	all := []string{"--allow-command"}
@@ -178,7 +180,7 @@ func (f *Fixture) StartHostWorker(by []string, name, capFile string, flags ...st
 	return p
 }
 
-// FindWorker returns nil for a worker that the cluster does not know.
+// FindWorker returns the named worker, or nil if the cluster does not know it.
 func (f *Fixture) FindWorker(pool, name string) (*pb.Worker, error) {
 	list, err := f.AdminClient.Admin().ListWorkers(f.Context(), &pb.ListWorkersRequest{Pool: pool})
 	for _, w := range list.GetWorkers() {

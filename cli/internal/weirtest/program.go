@@ -25,15 +25,16 @@ var Arch = flag.String("arch", "", "build weir for this `processor`, which the k
 
 // BuildOptions say how a program differs from this checkout's weir.
 type BuildOptions struct {
-	Package string // instead of weir
+	Package string // the package to build; "" means weir
 	Flags   []string
 	Env     []string
 }
 
 // Build builds a program without debugging information, and puts it in a file.
 func Build(file string, o BuildOptions) error {
-	// Unlike go build, go run keeps what it links in the build cache, where the next package's tests find it.
-	// With -exec it does not start the program, but passes its path to install.
+	// Use go run, because unlike go build it keeps the linked program in the build cache, where the
+	// next package's tests find it. With -exec it does not start the program, but passes its path
+	// to install(1).
 	pkg := cmp.Or(o.Package, "github.com/weirbuild/weir/cli/weir")
 	cmd := exec.Command("go", slices.Concat([]string{"run", "-exec", "install -D"}, o.Flags, []string{pkg, file})...)
 	cmd.Env = append(os.Environ(), o.Env...)
@@ -46,7 +47,7 @@ func Build(file string, o BuildOptions) error {
 	return nil
 }
 
-// programDir exists while Main runs.
+// programDir holds the program under test. It exists while Main runs.
 var programDir string
 
 // Main runs the tests of a package that uses Program, and returns the exit code. Call it from TestMain.
@@ -56,7 +57,7 @@ func Main(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer func() { _ = remove() }() // or the next run removes it
+	defer func() { _ = remove() }() // if this fails, the next run removes the directory
 	programDir = dir
 	return m.Run()
 }
@@ -91,8 +92,9 @@ func ReleasedProgram(t testing.TB, version string) string {
 	return file
 }
 
-// CopyProgram lets another process write the copy. A file that this process writes stays open in the
-// children that other tests fork meanwhile, and cannot run until they have closed it (ETXTBSY).
+// CopyProgram copies an executable by running install(1). If this process wrote the copy itself,
+// children that other tests fork meanwhile would inherit the open file, and the copy could not run
+// until they closed it (ETXTBSY).
 func CopyProgram(from, to string) error {
 	if out, err := exec.Command("install", from, to).CombinedOutput(); err != nil {
 		return fmt.Errorf("copy %s: %w: %s", from, err, out)
@@ -100,7 +102,8 @@ func CopyProgram(from, to string) error {
 	return nil
 }
 
-// PublicDir returns a temporary directory that other users may enter, such as the one who runs jobs.
+// PublicDir returns a temporary directory that other users may enter, such as the user who runs
+// jobs.
 func PublicDir(t testing.TB) string {
 	t.Helper()
 	dir, remove, err := local.MakeDir("weir-test-")

@@ -18,7 +18,8 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// ObeySignals obeys the signals that only a worker knows, until ctx ends.
+// ObeySignals handles the signals that are specific to a worker, until ctx ends: SIGUSR2 drains the
+// worker, and SIGHUP reloads its capability.
 func ObeySignals(ctx context.Context, w *workerd.Worker, log hclog.Logger) {
 	var draining sync.WaitGroup
 	defer draining.Wait()

@@ -18,24 +18,27 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// Windows has neither signals nor exec. A process therefore stays as the parent of a worker that is
-// updated or is a service. It starts the worker again, and gives it orders through its input.
+// Windows has neither signals nor exec. So a worker that has been updated, or that runs as a
+// service, is the child of another weir process. That parent restarts the worker, and sends it
+// orders on its standard input.
 const (
-	// childVariable is set for a worker that has such a parent.
+	// childVariable is set in the environment of a worker that has a weir process as its parent.
 	childVariable = "_WEIR_HAS_PARENT"
 	// exitRestart asks the parent to start the worker again.
 	exitRestart = 75
-	// Orders, one byte each. The end of the input means that the parent is dead, and counts as orderStop.
+	// The orders that the parent sends, one byte each. The end of the input means that the parent
+	// has died, and counts as orderStop.
 	orderDrain, orderStop = 'd', 's'
 )
 
-// ObeySignals obeys the worker's parent, if it has one, until ctx ends. On Windows, its requests stand in for signals.
+// ObeySignals carries out the orders from the worker's parent process, if it has one, until ctx
+// ends. On Windows, these orders take the place of signals.
 func ObeySignals(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
 	if os.Getenv(childVariable) == "" {
 		return
 	}
 	orders := make(chan byte, 1)
-	go func() { // a read of the input cannot be interrupted: it ends with this process
+	go func() { // This goroutine ends only with the process, because a read of standard input cannot be interrupted.
 		defer close(orders)
 		for in := bufio.NewReader(os.Stdin); ; {
 			order, err := in.ReadByte()
@@ -59,11 +62,12 @@ func ObeySignals(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
 	}
 }
 
-// ExecSelf runs the program that is on disk now, and ends as it does.
+// ExecSelf runs the program that is now on disk as a child, and returns the child's exit code as an
+// error. If this worker already has a weir parent, it asks that parent for the restart instead.
 func (p program) ExecSelf() error {
 	code := exitRestart
 	if os.Getenv(childVariable) == "" {
-		defer cmdenv.NotifyInterrupts().Stop() // Ctrl-C reaches the child too, which knows what to do
+		defer cmdenv.NotifyInterrupts().Stop() // ignore Ctrl-C here: the child receives it too, and handles it
 		for code == exitRestart {
 			var err error
 			if code, err = p.runChild(nil, os.Stderr); err != nil {
@@ -93,7 +97,7 @@ func (p program) runChild(orders <-chan byte, log io.Writer) (int, error) {
 	for {
 		select {
 		case order := <-orders:
-			_, _ = input.Write([]byte{order}) // it may have just ended
+			_, _ = input.Write([]byte{order}) // fails if the child has just exited
 		case err := <-ended:
 			if child.ProcessState == nil {
 				return 0, err

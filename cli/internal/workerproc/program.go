@@ -14,11 +14,11 @@ type program struct {
 	args, env []string
 }
 
-// ThisProgram must be called before secrets are removed from the environment, and before an
-// update replaces the program's file.
+// ThisProgram records this process's path, arguments and environment, for a restart. Call it before
+// secrets are removed from the environment, and before an update replaces the program's file.
 func ThisProgram() (program, error) {
-	path, err := exec.LookPath(os.Args[0]) // keeps links: the update may change their targets
-	if runtime.GOOS == "windows" {         // where the name need not be a path, nor be in PATH
+	path, err := exec.LookPath(os.Args[0]) // do not resolve symbolic links: an update may change their targets
+	if runtime.GOOS == "windows" {         // on Windows, os.Args[0] need not be a path or be in PATH
 		path, err = os.Executable()
 	}
 	if err == nil {
@@ -34,5 +34,5 @@ func ThisProgram() (program, error) {
 type Service struct {
 	Name   string
 	Config string // the worker's configuration file
-	Log    string // a file
+	Log    string // path of the log file
 }

@@ -32,10 +32,11 @@ import (
 
 var serviceName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,79}$`)
 
-// startupTime is how long a worker usually takes to find that it cannot run on this machine.
+// startupTime is how long Install waits before it checks that the worker still runs. A worker that
+// cannot run on this machine usually exits within this time.
 const startupTime = 3 * time.Second
 
-// Install creates the service, gives it its files, and starts it.
+// Install creates the service, gives its account access to the worker's files, and starts it.
 func (s Service) Install(out io.Writer) error {
 	if !serviceName.MatchString(s.Name) {
 		return cmdenv.UsageError("--name %q: use up to 80 letters, digits and any of ._-", s.Name)
@@ -130,7 +131,7 @@ func (s Service) readConfig() (dirs, files []string, err error) {
 	}
 	dirs = []string{cfg.StateDir, cfg.WorkDir}
 	for _, dir := range dirs {
-		entries, _ := os.ReadDir(dir) // it may not exist
+		entries, _ := os.ReadDir(dir) // the directory may not exist yet
 		if _, err := os.Stat(filepath.Join(dir, owndir.Mark)); err != nil && len(entries) > 0 {
 			return nil, nil, fmt.Errorf("%s contains files that weir did not make, and the service needs it for itself: choose a new or empty directory", dir)
 		}
@@ -154,7 +155,7 @@ func (s Service) grantFiles(dirs, files []string) error {
 		}
 	}
 	for _, path := range slices.Concat(dirs, files) {
-		// An owner can always change the list.
+		// Make the administrators the owner, because an owner can always change the access list.
 		if err := windows.SetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION, administrators, nil, nil, nil); err != nil {
 			return fmt.Errorf("give %s to the administrators: %w", path, err)
 		}
@@ -207,11 +208,12 @@ func (s Service) Remove(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// readCommandLine asks for less than service.Config, which fails under Wine.
+// readCommandLine returns a service's command line. It does not use service.Config, which asks for
+// more and fails under Wine.
 func readCommandLine(service *mgr.Service) (string, error) {
 	var buffer struct {
 		windows.QUERY_SERVICE_CONFIG
-		_ [8 << 10]byte // for its strings: the documented maximum
+		_ [8 << 10]byte // room for the strings that the struct points to; the documented maximum
 	}
 	var needed uint32
 	if err := windows.QueryServiceConfig(service.Handle, &buffer.QUERY_SERVICE_CONFIG, uint32(unsafe.Sizeof(buffer)), &needed); err != nil {

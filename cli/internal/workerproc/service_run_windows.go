@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// Run is the service's process. The worker is its child, so that an update can replace it.
+// Run is the main function of the service's process. It runs the worker as a child, so that an
+// update can replace the worker.
 func (s Service) Run() error {
 	if err := svc.Run(s.Name, s); err != nil {
 		return fmt.Errorf("run as a service: %w; use weir worker service install", err)
@@ -46,7 +47,7 @@ func (s Service) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses
 				status.State, status.Accepts, status.WaitHint = svc.StopPending, svc.AcceptShutdown, uint32(4*progressInterval.Milliseconds())
 				select {
 				case orders <- order:
-				default: // it has been told twice
+				default: // two orders are already queued
 				}
 			}
 		}
@@ -57,8 +58,8 @@ func (s Service) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses
 	}
 }
 
-// keepRunning starts the worker again after updates and crashes, until ctx ends or that would not help.
-// It returns the last exit code.
+// keepRunning runs the worker, and restarts it after updates and crashes. It stops when ctx ends,
+// or when the exit code shows that a restart would not help. It returns the last exit code.
 func (p program) keepRunning(ctx context.Context, orders <-chan byte, log io.Writer) int {
 	backoff := retry.Backoff{Min: time.Second, Max: time.Minute}
 	for {
@@ -73,7 +74,9 @@ func (p program) keepRunning(ctx context.Context, orders <-chan byte, log io.Wri
 			return cmdenv.ExitOK
 		case code == exitRestart:
 			continue
-		case code == cmdenv.ExitOK, code == cmdenv.ExitRefused, code == cmdenv.ExitUsage && !hasRun: // a panic exits with 2 as well
+		case code == cmdenv.ExitOK, code == cmdenv.ExitRefused, code == cmdenv.ExitUsage && !hasRun:
+			// A panic also exits with 2 (ExitUsage), so that code is final only soon after the
+			// start.
 			return code
 		default:
 			fmt.Fprintf(log, "the worker exited with code %d\n", code)
@@ -95,7 +98,7 @@ const maxServiceLog = 32 << 20 // bytes
 
 func (l *serviceLog) Write(p []byte) (int, error) {
 	if info, err := os.Stat(l.path); err == nil && info.Size() > maxServiceLog {
-		_ = os.Rename(l.path, l.path+".1") // this fails while somebody reads it
+		_ = os.Rename(l.path, l.path+".1") // fails while another process has the file open
 	}
 	if f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
 		_, _ = f.Write(p)

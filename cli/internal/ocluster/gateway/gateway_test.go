@@ -422,8 +422,8 @@ func TestResubmitFindsJobOfEarlierGateway(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
+	// The second submit must have created a new job.
 	if j := w.waitForJob("jobs", func(*pb.Job) bool { return true }); j.Id != job.Job+1 {
-		// the second submit creates a new job
 		t.Errorf("the newest job is %d, want %d", j.Id, job.Job+1)
 	}
 }

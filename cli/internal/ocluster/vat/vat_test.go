@@ -218,8 +218,8 @@ func TestObjectsInParameters(t *testing.T) {
 		t.Error(text)
 	}
 	own.wait(t, "released mine")
+	// Method 1 ignores the object, so the connection must release it.
 	if text := callForText(t, root, 1, mine); text != "root" {
-		// method 1 ignores the object, so the connection must release it
 		t.Error(text)
 	}
 }

@@ -75,7 +75,8 @@ func (g *Log) renderLine(known *index, number int, text []byte, style term.Style
 	return Line{Number: number, Spans: term.WithLinks(spans), Cut: cut, Own: number <= known.opening || failure.IsWorkersLine(text)}
 }
 
-// shownText returns what later lines have left of a line.
+// shownText returns the text that a line shows after later output has overwritten it. hidden is
+// true if the line is no longer visible.
 func (g *Log) shownText(number int, text []byte) (_ []byte, hidden bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -115,7 +116,7 @@ func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error
 // forEachLine calls f for each line from offset, which must be the start of a line, until f returns false. An
 // overlong line is shortened as by appendToLine, and cut tells f whether visible text was lost.
 func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(line []byte, offset int64, cut bool) bool) error {
-	start := offset // of the line
+	start := offset // offset of the current line
 	var begun []byte
 	cut := false
 	for {

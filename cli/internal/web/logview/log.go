@@ -71,8 +71,8 @@ func (g *Log) Steps(from int) (steps []Step) {
 	return steps
 }
 
-// FirstRedrawn returns a line before which the build has overwritten nothing since the log had a size. ok is
-// false if it has overwritten no line.
+// FirstRedrawn returns a line number such that no earlier line has been overwritten since the log
+// had the given size. ok is false if no line has been overwritten since then.
 func (g *Log) FirstRedrawn(size int64) (line int, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 const (
 	idleTimeout  = 30 * time.Second // how long a log is followed after its last viewer has left
 	maxIdleLogs  = 200              // logs without viewers whose index is kept
-	maxSearches  = 2                // running at once
+	maxSearches  = 2                // most searches that run at once
 	fetchTimeout = 30 * time.Second
 )
 
@@ -27,7 +27,7 @@ type key struct {
 	source  Source
 	job     uint64
 	attempt uint32
-	lease   uint64 // after a restore, another attempt may have the same number
+	lease   uint64 // distinguishes attempts that have the same number after a restore
 }
 
 // Logs holds the logs that are being viewed, or were recently.
@@ -65,7 +65,7 @@ func (l *Logs) Open(source Source, job uint64, attempt *pb.Attempt, isStep func(
 	defer l.mu.Unlock()
 	k := key{source, job, attempt.Number, attempt.Lease}
 	log := l.logs[k]
-	if log != nil && log.State().Err != nil { // retry
+	if log != nil && log.State().Err != nil { // reading failed earlier, so start again
 		l.dropLog(log)
 		log = nil
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// cluster has one log, which grows while it is followed until more is closed.
+// cluster is a fake cluster with one log. While the log is followed, it grows by what is sent on
+// more, until more is closed.
 type cluster struct {
 	text  string
 	more  chan string

@@ -11,14 +11,14 @@ import (
 
 const maxSteps = 2000
 
-// StepKind says how a step is shown at first.
+// StepKind says whether a step is initially shown open or folded.
 type StepKind string
 
 // The kinds of steps.
 const (
 	Open   StepKind = "open"
 	Folded StepKind = "folded"
-	End    StepKind = "end" // no step: the one before ends here, and the next lines belong to none
+	End    StepKind = "end" // not a step: it ends the previous step, and the following lines belong to no step
 )
 
 // Step is a section of a log. It begins with a line in which the build or its engine announces it, and
@@ -30,11 +30,11 @@ type Step struct {
 	At    int64 `json:",omitempty"` // when it began, in milliseconds since the epoch; 0 if unknown
 
 	offset   int64
-	marker   string // what the line has before the title
+	marker   string // the marker that precedes the title in the line
 	untitled bool   // the line has no title of its own
 }
 
-// markers are those of GitHub Actions and Buildkite.
+// markers are the line prefixes that begin or end a section in GitHub Actions and Buildkite.
 var markers = []struct {
 	text string
 	kind StepKind
@@ -44,8 +44,8 @@ var markers = []struct {
 }
 
 var (
-	// notTitle matches what follows "--- " and its like in other output: Go's results, the names in a
-	// diff, rules with a text in the middle, and YAML's documents.
+	// notTitle matches text after "--- ", "+++ " or "~~~ " that is not a section title: Go's test
+	// results, file names in a diff, separator lines with text in the middle, and YAML documents.
 	notTitle     = lazyregexp.New(`^((FAIL|PASS|SKIP|BENCH): |[ab]/|/dev/null|[!#{|>]|[-+~^ ]*$)|\t|(--|\+\+\+|~~)$`)
 	gitLabMarker = lazyregexp.New(`section_(start|end):\d+:([\w.-]+)(\[[^]]*\])?\r`)
 	hunkHeader   = lazyregexp.New(`^@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@`)
@@ -53,14 +53,16 @@ var (
 
 // sections finds the steps of a log.
 type sections struct {
-	steps    []Step                 // its elements never change
+	steps    []Step                 // existing elements never change, so copies of the slice stay valid
 	isStep   func(line []byte) bool // nil if the engine announces no steps
-	oldLines int                    // still to come in the hunk of a diff
+	oldLines int                    // old and new lines that remain in the current diff hunk
 	newLines int
-	traced   int // the last line that a shell traced at a depth near three, where it writes "+++ "
+	// Number of the last line of a shell trace (set -x) at a depth near three. At depth three,
+	// trace lines begin with "+++ ", like a marker.
+	traced int
 }
 
-// addLine looks at the start of a complete line.
+// addLine checks whether a complete line begins or ends a step. head is the beginning of the line.
 func (s *sections) addLine(head []byte, number int, offset int64) {
 	if (head[0] == 0x1b || head[0] == 's') && len(s.steps) < maxSteps && s.addGitLabStep(head, Step{Line: number, offset: offset}) {
 		return
@@ -91,7 +93,8 @@ func (s *sections) addLine(head []byte, number int, offset int64) {
 	s.steps = append(s.steps, step)
 }
 
-// addGitLabStep reports whether a line has a marker of GitLab, which the line's own carriage return hides.
+// addGitLabStep adds a step if the line has a GitLab section marker, and reports whether it did. It
+// needs the raw line, because a carriage return after the marker hides it in the rendered text.
 func (s *sections) addGitLabStep(head []byte, step Step) bool {
 	if !bytes.Contains(head, []byte("section_")) {
 		return false
@@ -105,7 +108,7 @@ func (s *sections) addGitLabStep(head []byte, step Step) bool {
 	step.Title, step.Kind = strings.TrimSpace(string(term.Text(title))), Open
 	switch {
 	case string(m[1]) == "end" && step.Title != "":
-		return false // the line of an end is hidden, and this one has output
+		return false // an end marker's line is hidden, but this line also has output to show
 	case string(m[1]) == "end":
 		step.Kind = End
 	case bytes.Contains(m[3], []byte("collapsed=true")):
@@ -135,7 +138,8 @@ func (s *sections) parseMarker(head []byte, step *Step) bool {
 			s.traced++
 			return false
 		}
-		if m.text == "+++ " && s.retractStep(step.Line-1, "--- ") { // the names in a diff
+		if m.text == "+++ " && s.retractStep(step.Line-1, "--- ") {
+			// "---" followed by "+++" gives the file names of a diff
 			return false
 		}
 		return !strings.HasSuffix(m.text, " ") || !notTitle.Match(bytes.TrimRight(title, " \r\n"))
@@ -143,7 +147,8 @@ func (s *sections) parseMarker(head []byte, step *Step) bool {
 	return false
 }
 
-// retractStep removes the last step if it began at a line with a marker, and reports whether it did.
+// retractStep removes the last step if it began at the given line with the given marker, and
+// reports whether it did.
 func (s *sections) retractStep(line int, marker string) bool {
 	n := len(s.steps) - 1
 	if n < 0 || s.steps[n].Line != line || s.steps[n].marker != marker {

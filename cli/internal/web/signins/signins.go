@@ -38,15 +38,15 @@ func InMemory(site string) *Keeper { return newKeeper([]byte(rand.Text()), site)
 
 func newKeeper(secret []byte, site string) *Keeper {
 	key := sha256.Sum256(append([]byte("weir web sign-ins 1\x00"), secret...))
-	block, _ := aes.NewCipher(key[:])              // the key has a valid size
-	aead, _ := cipher.NewGCMWithRandomNonce(block) // it accepts any AES cipher
+	block, _ := aes.NewCipher(key[:])              // cannot fail: the key has a valid size
+	aead, _ := cipher.NewGCMWithRandomNonce(block) // cannot fail for an AES cipher
 	return &Keeper{aead: aead, site: []byte(site), signOuts: signOutList{signOutRecord: signOutRecord{Format: signOutFormat, At: map[string]int64{}}}}
 }
 
 // Seal returns the value of a cookie that is valid for IdleTimeout from now.
 func (k *Keeper) Seal(s SignIn, now time.Time) string {
 	s.SealedMs = now.UnixMilli()
-	plain, _ := json.Marshal(s) // strings and numbers
+	plain, _ := json.Marshal(s) // cannot fail: only strings and numbers
 	return base64.RawStdEncoding.EncodeToString(k.aead.Seal(nil, nil, plain, k.site))
 }
 
@@ -64,8 +64,9 @@ func (k *Keeper) Open(cookie string, now time.Time) (s SignIn, ok bool) {
 	return s, true
 }
 
-// SignOut makes all cookies of a sign-in invalid. After an error, this holds only until the process ends.
+// SignOut makes all cookies of a sign-in invalid. If it returns an error, the sign-out may not have
+// been saved, and then lasts only until the process ends.
 func (k *Keeper) SignOut(id string, now time.Time) error { return k.signOuts.recordSignOut(id, now) }
 
-// Reload learns of the sign-outs at other processes that use the same key file.
+// Reload reads the sign-outs recorded by other processes that use the same key file.
 func (k *Keeper) Reload() error { return k.signOuts.reloadFiles() }

@@ -24,13 +24,13 @@ const (
 // signOutRecord is the content of the file of sign-outs.
 type signOutRecord struct {
 	Format   int              `json:"format"`
-	At       map[string]int64 `json:"at_ms"`     // by the id of the sign-in
+	At       map[string]int64 `json:"at_ms"`     // time of each sign-out, by sign-in id
 	BeforeMs int64            `json:"before_ms"` // cookies that were sealed earlier count as signed out
 }
 
 // signOutList remembers sign-outs for as long as their cookies could be valid.
 type signOutList struct {
-	files []string // all are read; the first that can be written is used
+	files []string // all files are read; saving uses the first writable one
 
 	mu sync.Mutex
 	signOutRecord
@@ -48,7 +48,8 @@ func (l *signOutList) recordSignOut(id string, now time.Time) error {
 	defer l.mu.Unlock()
 	err := l.mergeFiles()
 	l.At[id] = now.UnixMilli()
-	// Another process may renew a cookie until it reloads the list.
+	// Keep a sign-out an hour longer than IdleTimeout, because another process may renew the cookie
+	// until it reloads the list.
 	maps.DeleteFunc(l.At, func(_ string, at int64) bool { return now.Sub(time.UnixMilli(at)) > IdleTimeout+time.Hour })
 	if extra := len(l.At) - maxSignOuts; extra > 0 {
 		for _, old := range slices.SortedFunc(maps.Keys(l.At), func(a, b string) int { return cmp.Compare(l.At[a], l.At[b]) })[:extra] {
@@ -89,7 +90,7 @@ func (l *signOutList) mergeFiles() error {
 }
 
 func (l *signOutList) saveFiles() (first error) {
-	data, _ := json.Marshal(l.signOutRecord) // strings and numbers
+	data, _ := json.Marshal(l.signOutRecord) // cannot fail: only strings and numbers
 	for _, file := range l.files {
 		err := writePrivateFile(file, data, 0)
 		if err == nil {

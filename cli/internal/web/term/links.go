@@ -13,7 +13,8 @@ const (
 	maxURLSpans = 8
 )
 
-// urlPattern takes only ASCII, so that a link leads where its text seems to.
+// urlPattern matches only ASCII URLs, so that look-alike characters cannot disguise where a link
+// leads.
 var urlPattern = lazyregexp.New(`\bhttps?://[-\w.~:/?#\[\]@!$&()*+,;=%]+`)
 
 // WithLinks splits spans where an http or https URL begins or ends, and sets their Link.
@@ -44,7 +45,8 @@ func WithLinks(spans []Span) []Span {
 	return spans
 }
 
-// trimPunctuation removes what belongs to the sentence around a URL.
+// trimPunctuation removes trailing punctuation that belongs to the surrounding sentence, not to the
+// URL.
 func trimPunctuation(link string) string {
 	for {
 		link = strings.TrimRight(link, ".,:;!?*")
@@ -56,7 +58,8 @@ func trimPunctuation(link string) string {
 	}
 }
 
-// splitSpans makes a span begin at a byte of the line, and returns its index.
+// splitSpans splits a span if necessary, so that a span begins at byte offset at of the line. It
+// returns the spans and the index of that span.
 func splitSpans(spans []Span, at int) ([]Span, int) {
 	for i, s := range spans {
 		if at == 0 {

@@ -7,36 +7,36 @@ import (
 
 const (
 	screenRows     = 200      // how far the cursor can move up
-	maxPiece       = 16 << 10 // bytes of a line that are kept until it ends
-	maxReplacement = 2 << 20  // bytes of replaced lines; after that, lines stay as they are
+	maxPiece       = 16 << 10 // bytes buffered of a line that has not ended yet
+	maxReplacement = 2 << 20  // total bytes of replacement text; beyond this, lines keep their original text
 )
 
 // Screen follows the cursor through a log, to tell which lines a terminal would no longer show. Lines keep
 // their numbers: one that was overwritten is hidden, or shown with other text. Text that is written on an
 // earlier row replaces all of that row. The zero value is ready.
 type Screen struct {
-	rows   []int // the numbers of the lines that the last rows show
-	above  int   // rows between the cursor and the new row below them
-	number int   // of the complete lines
+	rows   []int // for each of the last rows, the number of the line that it shows
+	above  int   // how far the cursor is above the next new row; 0 if it is on that row
+	number int   // number of complete lines so far
 	piece  []byte
-	parsed int  // bytes of piece without a vertical move
+	parsed int  // bytes of piece already checked for vertical cursor moves
 	placed bool // the current line has a row
 	split  bool // the current line has written text on another row
 
-	hidden       []uint64 // a bit for each line
+	hidden       []uint64 // bit set, indexed by line number
 	replacements map[int][]byte
-	replaced     int      // bytes
-	redraws      []redraw // both fields rise
+	replaced     int      // total bytes in replacements
+	redraws      []redraw // in ascending order of both size and line
 	written      int64
 }
 
-// redraw says that a line changed when the log had grown to a size.
+// redraw records that a line was overwritten when the log had reached a given size.
 type redraw struct {
 	size int64
 	line int
 }
 
-// Add takes a line, or the next part of one.
+// Add processes the next line of the log, or the next part of a line. part must not be empty.
 func (s *Screen) Add(part []byte) {
 	s.written += int64(len(part))
 	ended := part[len(part)-1] == '\n'
@@ -49,12 +49,13 @@ func (s *Screen) Add(part []byte) {
 	s.applyMoves()
 	if ended {
 		s.endLine()
-	} else if len(s.piece) > maxPiece { // a progress bar
+	} else if len(s.piece) > maxPiece { // probably a progress bar; keep only its end
 		s.piece, s.parsed = slices.Delete(s.piece, 0, len(s.piece)-maxPiece/2), 0
 	}
 }
 
-// mayMoveVertically reports whether a line has an escape sequence that is not a colour.
+// mayMoveVertically reports whether a line has an escape sequence other than a colour or an erase
+// within the line.
 func mayMoveVertically(line []byte) bool {
 	for {
 		_, rest, found := bytes.Cut(line, []byte{escape})
@@ -98,7 +99,7 @@ func (s *Screen) applyMoves() {
 	s.piece, s.parsed = slices.Delete(s.piece, 0, from), s.parsed-from
 }
 
-// eraseBelow removes the rows below the cursor, and its own unless that is to be kept.
+// eraseBelow removes the rows below the cursor, and also the cursor's row unless keepOwn is set.
 func (s *Screen) eraseBelow(keepOwn bool) {
 	first := len(s.rows) - s.above
 	s.above = 0
@@ -137,7 +138,7 @@ func (s *Screen) drawPiece(piece []byte) {
 	}
 }
 
-// endLine gives the line that has ended the cursor's row, and moves the cursor down.
+// endLine assigns the line that has just ended to the cursor's row, and moves the cursor down.
 func (s *Screen) endLine() {
 	line := s.number + 1
 	switch {
@@ -161,8 +162,10 @@ func (s *Screen) endLine() {
 	s.piece, s.parsed, s.placed, s.split = s.piece[:0], 0, false, false
 }
 
-// canTakeRow reports whether the current line can stand for the cursor's row under its own number. That
-// would change the order of the rows if one below is visible, and is then only the last resort.
+// canTakeRow reports whether the current line may replace the line on the cursor's row while
+// keeping its own, higher number. Lines are shown in numerical order, so that reorders the rows if
+// a row below is visible. In that case it is allowed only when the budget for replacement text is
+// used up.
 func (s *Screen) canTakeRow() bool {
 	isVisible := func(line int) bool { return !s.isHidden(line) }
 	return !slices.ContainsFunc(s.rows[len(s.rows)-s.above+1:], isVisible) || s.replaced+len(s.piece) > maxReplacement
@@ -192,7 +195,7 @@ func (s *Screen) setHidden(line int, hidden bool) {
 		delete(s.replacements, line)
 	}
 	s.redraws = slices.DeleteFunc(s.redraws, func(r redraw) bool { return r.line >= line })
-	if len(s.redraws) == 16 { // the first one stands for both
+	if len(s.redraws) == 16 { // bound the list by merging the two oldest entries
 		s.redraws[1].line = s.redraws[0].line
 		s.redraws = slices.Delete(s.redraws, 0, 1)
 	}
@@ -211,7 +214,8 @@ func (s *Screen) replaceLine(line int, text []byte) {
 	s.replaced += len(text) + 64
 }
 
-// Shown returns what is left of a line with the given text.
+// Shown returns what a line shows now: its original text, the text that replaced it, or nothing if
+// it is hidden.
 func (s *Screen) Shown(line int, text []byte) (_ []byte, hidden bool) {
 	if s.isHidden(line) {
 		return nil, true
@@ -222,8 +226,8 @@ func (s *Screen) Shown(line int, text []byte) (_ []byte, hidden bool) {
 	return text, false
 }
 
-// FirstRedrawn returns a line before which nothing has changed since the log had the given size. ok is
-// false if no line has.
+// FirstRedrawn returns a line number such that no earlier line has changed since the log had the
+// given size. ok is false if no line has changed since then.
 func (s *Screen) FirstRedrawn(size int64) (line int, ok bool) {
 	if i := slices.IndexFunc(s.redraws, func(r redraw) bool { return r.size > size }); i >= 0 {
 		return s.redraws[i].line, true
