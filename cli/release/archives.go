@@ -41,7 +41,7 @@ func writeArchives(_ context.Context, r *release) error {
 
 // packedFile is a file in an archive.
 type packedFile struct {
-	name string // in the archive's directory
+	name string // path below the archive's top directory
 	from string
 	mode os.FileMode
 }
@@ -101,7 +101,7 @@ const sumsFile = "SHA256SUMS"
 
 // writeChecksums writes the checksums of all artifacts in the format of sha256sum.
 func writeChecksums(_ context.Context, r *release) error {
-	entries, err := os.ReadDir(r.out) // sorted
+	entries, err := os.ReadDir(r.out) // sorted by name
 	if err != nil {
 		return err
 	}

@@ -14,17 +14,17 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// user is somebody who has Go and the URL of a repository, but no checkout.
+// user simulates somebody who has Go and the repository's URL, but no checkout.
 type user struct {
 	t   *testing.T
 	dir string
 	env []string
 
-	commit string // what was tagged
+	commit string // the commit that was tagged
 }
 
-// newUser tags the commit that is checked out as v0.1.0, in a clone to which
-// git goes for the module's URL. Modules of others come from the cache of this machine.
+// newUser clones the checkout and tags its commit as v0.1.0. Git is redirected to that clone for
+// the module's URL. Other modules come from this machine's module cache.
 func newUser(t *testing.T) *user {
 	t.Helper()
 	root, err := runGit(t.Context(), ".", "rev-parse", "--show-toplevel")
@@ -50,7 +50,8 @@ func newUser(t *testing.T) *user {
 	cache := u.run(u.dir, "go", "env", "GOMODCACHE")
 	u.env = append(u.env, "GOPROXY=file://"+cache+"/cache/download,"+u.run(u.dir, "go", "env", "GOPROXY"),
 		"GONOPROXY="+modulePath, "GONOSUMDB="+modulePath, "GOMODCACHE="+filepath.Join(u.dir, "modules"), "GOBIN="+filepath.Join(u.dir, "bin"),
-		"GOFLAGS=-modcacherw -trimpath -mod=mod", "GOWORK=off") // with -trimpath the next run finds what this one compiled
+		// with -trimpath, the next run can reuse what this run compiled
+		"GOFLAGS=-modcacherw -trimpath -mod=mod", "GOWORK=off")
 	return u
 }
 
@@ -67,7 +68,8 @@ func (u *user) run(dir string, argv ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// planGoCommand is what go would do for a command, once it has found every package that it needs.
+// planGoCommand runs a go command with -n and returns what it would do. That still makes go resolve
+// every package that it needs.
 func (u *user) planGoCommand(dir, command, what string) string {
 	u.t.Helper()
 	cmd := exec.CommandContext(u.t.Context(), "go", command, "-n", what)

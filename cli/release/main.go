@@ -31,18 +31,18 @@ import (
 	"github.com/weirbuild/weir/internal/owndir"
 )
 
-// release is a version that is being made.
+// release describes the release that is being built.
 type release struct {
 	version   string    // as in 1.2.0
-	commit    string    // its whole hash
-	date      time.Time // of the commit: the source date epoch, in UTC
+	commit    string    // the commit's full hash
+	date      time.Time // the commit's date in UTC, used as the source date epoch
 	source    string    // the root of the checkout
-	documents []string  // paths in it of the pages and examples to pack
+	documents []string  // paths in the checkout of the pages and examples to pack
 	out       string    // where the artifacts go
-	bin       string    // where the programs are while artifacts are made; see program
-	targets   []target  // the systems that it is for
-	trial     bool      // it is not to be published
-	push      string    // where the container image goes besides r.out; empty: nowhere
+	bin       string    // temporary directory for the built programs; see programPath
+	targets   []target  // the systems to build for
+	trial     bool      // a trial build, not to be published
+	push      string    // registry reference to push the container image to; empty: do not push
 }
 
 // artifacts are made in this order, after the programs and before the checksums.
@@ -74,7 +74,8 @@ func main() {
 	}
 }
 
-// makeArtifacts makes the artifacts in a new directory, which takes the place of the old one when all are there.
+// makeArtifacts builds the artifacts in a new directory, which replaces the output directory once
+// they are all complete.
 func (r *release) makeArtifacts(ctx context.Context) (err error) {
 	if err := r.checkReproducible(ctx); err != nil {
 		return err
@@ -106,7 +107,7 @@ func (r *release) makeArtifacts(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := checkReplaceable(final); err != nil { // again: the steps take minutes
+	if err := checkReplaceable(final); err != nil { // check again, since the steps take minutes
 		return err
 	}
 	if err := errors.Join(owndir.RemoveAll(final), os.Rename(r.out, final)); err != nil {
@@ -116,10 +117,10 @@ func (r *release) makeArtifacts(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkReplaceable refuses a directory that holds anything but an earlier release: its checksums, and
-// the files of weir that they list.
+// checkReplaceable returns an error unless dir is missing, is empty, or holds only an earlier
+// release: SHA256SUMS and the files that it lists.
 func checkReplaceable(dir string) error {
-	sums, _ := os.ReadFile(filepath.Join(dir, sumsFile)) // without it, every file is foreign
+	sums, _ := os.ReadFile(filepath.Join(dir, sumsFile)) // without this file, no file counts as part of a release
 	isRelease := strings.Contains(string(sums), "  weir")
 	foreign, err := owndir.Layout{Holds: func(path string) bool {
 		name := filepath.Base(path)

@@ -29,7 +29,7 @@ var targets = []target{
 	{"windows", "amd64"},
 }
 
-// selectTarget keeps one target.
+// selectTarget limits the release to one system, such as linux/amd64.
 func (r *release) selectTarget(system string) error {
 	goos, arch, _ := strings.Cut(system, "/")
 	r.targets = []target{{goos, arch}}

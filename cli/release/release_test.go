@@ -87,7 +87,7 @@ func TestRefusals(t *testing.T) {
 // The same programs produce the same bytes, whatever their directory and the time.
 func TestArtifactsAreReproducible(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	self, err := os.ReadFile("/proc/self/exe") // a Go program, which tells its modules
+	self, err := os.ReadFile("/proc/self/exe") // any Go program will do, since it lists its modules
 	testenv.Must(t, err)
 	var made [2]string
 	for i := range made {

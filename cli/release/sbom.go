@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// A bill of materials in CycloneDX format, with only the fields used here.
+// bom is a bill of materials in CycloneDX format, with only the fields used here.
 type bom struct {
 	Format   string `json:"bomFormat"`
 	Spec     string `json:"specVersion"`

@@ -11,16 +11,18 @@ import (
 	"time"
 )
 
-// tagFile is embedded in the program. Go records no commit when it installs a tag, and a commit
-// cannot contain its own hash. So the tagged commit adds only this file, which names the one before.
+// tagFile is embedded in the program, to tell it which commit it was built from. Go records no
+// commit when it installs a tag, and a commit cannot contain its own hash. So the tagged commit
+// changes only this file, which names the previous commit.
 const tagFile = "cli/tag.txt"
 
-// readTag gives the release of a tagged version the commit that tagFile names, as go install does.
+// readTag sets the release's commit and date from tagFile, if this version is tagged. The release
+// then reports the same commit as a program from go install.
 func (r *release) readTag(ctx context.Context) error {
 	text, err := os.ReadFile(filepath.Join(r.source, tagFile))
 	fields := strings.Fields(string(text))
 	if err != nil || r.trial || len(fields) != 3 || fields[0] != "v"+r.version {
-		return nil // it is not tagged
+		return nil // this version is not tagged
 	}
 	changed, err := runGit(ctx, r.source, "diff", "--name-only", fields[1], "HEAD", "--", ".", ":!"+tagFile)
 	if err != nil {

@@ -14,13 +14,13 @@ func abortOnCrash() {
 	debug.SetTraceback("crash")
 }
 
-// forbidCoreDumps keeps keys out of core dumps. It leaves PR_SET_DUMPABLE alone, without which a
-// worker that is not root could not set up user namespaces.
+// forbidCoreDumps keeps keys out of core dumps. It does not clear PR_SET_DUMPABLE, because a worker
+// that is not root needs that flag to set up user namespaces.
 func forbidCoreDumps() {
 	// With a limit of 0, the kernel would still pipe dumps to a collector; 1 prevents that too.
 	// The call fails if the hard limit is 0 and this process may not raise it.
 	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 1, Max: 1})
-	// If a collector gets a dump all the same, it has none of the memory. The file is missing
-	// where the kernel makes no dumps.
+	// If a collector gets a dump anyway, this filter leaves all memory out of it. The file does not
+	// exist on kernels without core dumps.
 	_ = os.WriteFile("/proc/self/coredump_filter", []byte("0"), 0)
 }

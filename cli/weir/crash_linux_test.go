@@ -35,7 +35,8 @@ func TestCrashAbortsWithoutACoreDump(t *testing.T) {
 			t.Parallel()
 			program, err := os.Executable()
 			testenv.Must(t, err)
-			// The shell undoes what the child would inherit from this process.
+			// The shell resets the core dump settings that the child would inherit from this
+			// process.
 			child := exec.Command("sh", "-c", `ulimit -S -c 0; ulimit -c unlimited; echo 0x33 >/proc/self/coredump_filter; exec "$0" -test.run=^TestCrashAborts`, program)
 			child.Dir, child.Env = t.TempDir(), append(os.Environ(), crashEnv+"="+name)
 			out, err := child.CombinedOutput()

@@ -1,4 +1,4 @@
 package main
 
-// abortOnCrash changes nothing: a crash dump would hold keys.
+// abortOnCrash does nothing on Windows, because aborting could write a crash dump that holds keys.
 func abortOnCrash() {}

@@ -5,7 +5,8 @@ import (
 	"github.com/weirbuild/weir/workerd/watchdog"
 )
 
-// A worker starts this program again to supervise a job, or to watch the worker.
+// A worker runs this same program as a job's supervisor and as its own watchdog. In those
+// processes, supervise.Main or watchdog.Main takes over.
 func init() {
 	supervise.Main()
 	watchdog.Main()

@@ -30,14 +30,15 @@ type Release struct {
 	Created  time.Time // the commit's date
 }
 
-// What is in the image.
+// Paths and the user id in the image.
 const (
 	Program = "/usr/local/bin/weir"
-	DataDir = "/var/lib/weir" // the user's own
+	DataDir = "/var/lib/weir" // owned by UserID
 	UserID  = 65532
 )
 
-// Index makes an image for each processor, such as amd64, of its static Linux program.
+// Index returns an index with one image for each architecture. programs maps an architecture, such
+// as amd64, to the path of its static Linux program.
 func Index(r Release, programs map[string]string) (v1.ImageIndex, error) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	for _, arch := range slices.Sorted(maps.Keys(programs)) {

@@ -26,8 +26,8 @@ import (
 
 var released = Release{Version: "1.2.0", Revision: "0123456789abcdef", Source: "https://git.example.org/weir", Created: time.Unix(1_700_000_000, 0)}
 
-// Two releases of the same commit have the same image, byte for byte, which Docker and
-// registries take.
+// Two releases of the same commit produce the same image, byte for byte, in a format that Docker
+// and registries accept.
 func TestTheImageIsReproducible(t *testing.T) {
 	programs := map[string]string{}
 	for _, arch := range []string{"arm64", "amd64"} {
@@ -79,7 +79,7 @@ func TestTheImageHasPublicAuthorities(t *testing.T) {
 	files, err := released.rootFilesystem(nil)
 	testenv.Must(t, err)
 	r := tar.NewReader(bytes.NewReader(files))
-	for name := ""; name != "etc/ssl/certs/ca-certificates.crt"; { // where Go looks first
+	for name := ""; name != "etc/ssl/certs/ca-certificates.crt"; { // the path where Go looks for CA certificates first
 		header, err := r.Next()
 		if err != nil {
 			t.Fatalf("look for the certificates: %v", err)

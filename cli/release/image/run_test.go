@@ -98,8 +98,8 @@ type container struct {
 
 type object map[string]any
 
-// startContainer runs a node in a container until the test's end. Its data directory is a new
-// volume, as container engines make it: with the owner that it has in the image.
+// startContainer runs a node in a container until the test ends. Its data directory is a new volume
+// with the same owner as in the image, which is how container engines create volumes.
 func (b *bench) startContainer(name string, flags ...string) container {
 	b.Helper()
 	c, dir := container{b, name}, filepath.Join(b.dir, name)

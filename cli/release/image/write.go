@@ -91,7 +91,7 @@ func dockerManifest(tag string, index v1.ImageIndex) (all tarball.Manifest, err 
 
 func blobPath(h v1.Hash) string { return "blobs/" + h.Algorithm + "/" + h.Hex }
 
-// tarDirectory makes a tar file of a directory: the same bytes for the same files.
+// tarDirectory writes a tar file of a directory. The same files always give the same bytes.
 func tarDirectory(file, dir string) (err error) {
 	out, err := os.Create(file)
 	if err != nil {

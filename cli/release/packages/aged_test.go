@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// asTeam is for the client whose jobs age. Client ci has the load and the shell.
+// asTeam makes a command run as the client team, whose jobs from before the upgrade the test
+// checks. The client ci runs the load and the shell.
 const asTeam = " --connect " + homeDir + "/team.cap"
 
 var (
@@ -21,17 +22,19 @@ var (
 	agedWorkers = []string{"n2", "n3", "w1", "w2"}
 )
 
-// agedCluster is a cluster of release 0.5.0, with what a team has left in it.
+// agedCluster is a cluster of release 0.5.0 with the jobs, caches and workspaces that a team has
+// accumulated in it.
 type agedCluster struct {
 	*oldCluster
 	jobs               []string
-	builtJob, keptJob  string            // with an upload and artifacts; failed, with its directory kept
-	records, contents  string            // of the jobs, as release 0.5.0 gave them
-	cacheSum           string            // of the files in the team's caches
+	builtJob, keptJob  string            // builtJob has an upload and artifacts; keptJob failed and its directory is kept
+	records, contents  string            // the jobs' records and contents, as release 0.5.0 returned them
+	cacheSum           string            // checksum of the files in the team's caches
 	outputsByWorkspace map[string]string // the checksum of a file that only the worker has
 }
 
-// Release 0.5.0 sets up a cluster, which ages. It is upgraded under load with an open shell, gets backups, and goes back by the manual.
+// Release 0.5.0 sets up a cluster, which accumulates jobs and files. The cluster is then upgraded
+// under load with an open shell, gets backups, and is downgraded by following the manual.
 func TestSetupUpgradeOfAgedCluster(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := &agedCluster{oldCluster: bootPlainMachines(t, buildReleasesFrom(t, "0.5.0", true), "n1", "n2", "n3", "w1", "w2")}
@@ -58,13 +61,17 @@ func TestSetupUpgradeOfAgedCluster(t *testing.T) {
 	c.checkRuns("0.5.0", agedNodes...)
 }
 
-// growAndAge begins with one node, so that the way back needs all steps of the manual. Node n3 has another address than for ssh.
+// growAndAge sets up the cluster and fills it with history. It starts with one node and adds the
+// others, so that the downgrade needs all steps of the manual. Node n3 has a cluster address that
+// differs from its ssh address.
 func (c *agedCluster) growAndAge() {
 	c.own.expect(oldProgram+" setup ssh --profile local admin@n1 --worker admin@w1 --worker admin@w2 --package "+oldPackage, 0, "The cluster works")
 	c.own.run(oldProgram + " client add team --file team.cap" + asAdmin)
 	c.runTeamJobs()
 	c.own.expect(oldProgram+" setup ssh admin@n2 admin@n3=203.0.113.4 --worker admin@n2 --worker admin@n3", 0, "The cluster works")
-	for _, name := range agedWorkers { // they use this machine's disk, and would prune their workspaces if that is nearly full
+	for _, name := range agedWorkers {
+		// The workers use this machine's disk, and would prune their workspaces if it is nearly
+		// full.
 		c.named[name].run("echo 'obuilder-min-free: 0' >>/etc/weir/worker.yaml; systemctl restart weir-worker")
 		c.named[name].await("weir health")
 	}
@@ -75,11 +82,14 @@ func (c *agedCluster) growAndAge() {
 		done; wait`)
 	c.own.expect(oldProgram+" worker list linux"+asAdmin+" | grep -c gone || cat gone.log", 0, "20\n")
 	c.giveCertificate("n2", "2000h")
-	for _, name := range agedNodes { // a leader that has never heard from a worker takes it for long gone
+	for _, name := range agedNodes {
+		// Restart the nodes, because a leader that has never heard from a worker treats it as long
+		// gone.
 		c.own.run(oldProgram + " raft may-stop " + name + " --wait 2m" + asAdmin)
 		c.named[name].run("echo 'snapshot-entries: 64' >>/etc/weir/node.yaml; systemctl restart weir-server")
 	}
-	c.own.await("[ $(" + oldProgram + " worker list linux" + asAdmin + " | grep -c 'gone.* disconnected') = 20 ]") // and no longer awaited
+	// wait until the leader no longer expects these workers
+	c.own.await("[ $(" + oldProgram + " worker list linux" + asAdmin + " | grep -c 'gone.* disconnected') = 20 ]")
 	c.named["n1"].await("ls /var/lib/weir/snapshots/*/")
 	c.own.run(oldProgram + " snapshot save aged.snap" + asAdmin)
 	c.records, c.contents = c.readRecords(), c.readContents(oldProgram)
@@ -106,7 +116,8 @@ func (c *agedCluster) runTeamJobs() {
 	}
 }
 
-// withCaches runs a script with one cache in the checkout, and one outside.
+// withCaches is the start of a submit command that runs a script with one cache in the checkout and
+// one outside it.
 const withCaches = " submit --pool linux --upload source --cache build --cache '~/.cache' 2>/dev/null" + asTeam + " -- sh -ec "
 
 const sumCaches = "cat build/object ~/.cache/module | sha256sum"
@@ -149,7 +160,8 @@ func (c *agedCluster) useOnlyWorker(name string, start func()) {
 	c.own.run(oldProgram + " worker unpause linux " + others + asAdmin)
 }
 
-// readRecords asks the old client, which leaves out the fields that are new. Logs may move between nodes.
+// readRecords returns the jobs' records as the old client prints them, which leaves out new fields.
+// It removes the logs' holders, because logs may move between nodes.
 func (c *agedCluster) readRecords() string {
 	said := c.own.run("for job in " + strings.Join(c.jobs, " ") + "; do " + oldProgram + " job show $job -o json=v2" + asTeam + "; done")
 	return regexp.MustCompile(`"holders": \[[^\]]*\],`).ReplaceAllString(said, "")
@@ -223,7 +235,8 @@ func (c *agedCluster) checkOldJobs() {
 	c.own.expect("weir submit --pool linux --input "+c.builtJob+asTeam+" -- sha256sum out/link", 0, sum)
 }
 
-// checkOldCaches includes the workers that have to fetch the caches from the nodes.
+// checkOldCaches checks the caches from before the upgrade on every worker, including workers that
+// must fetch them from the nodes.
 func (c *agedCluster) checkOldCaches() {
 	c.t.Helper()
 	for _, worker := range agedWorkers {
@@ -231,7 +244,8 @@ func (c *agedCluster) checkOldCaches() {
 	}
 }
 
-// checkOldWorkspaces pauses no worker, so the cluster must also know where each one is.
+// checkOldWorkspaces checks that the workspaces from before the upgrade still have their files. It
+// pauses no worker, so the cluster must also remember which worker has each workspace.
 func (c *agedCluster) checkOldWorkspaces() {
 	c.t.Helper()
 	for dir, sum := range c.outputsByWorkspace {
@@ -250,16 +264,18 @@ func (c *agedCluster) checkAgentsStoreSnapshots() {
 	}
 }
 
-// checkIsBack checks what the manual promises after the way back.
+// checkIsBack checks what the manual promises after a downgrade.
 func (c *agedCluster) checkIsBack(lostJob string) {
 	c.own.await("[ $(weir worker list linux" + asAdmin + " | grep -c ' ready') = 4 ]")
 	c.checkRuns("0.5.0", agedNodes...)
 	c.checkRuns("1.3.0", "w1", "w2")
 	c.own.expect("weir job show "+lostJob+asTeam, 4, lostJob)
-	c.own.await("! weir jobs --client ci" + asAdmin + " | grep -e running -e queued") // the snapshot has the long build and the shell
+	// the restored snapshot still lists the long build and the shell
+	c.own.await("! weir jobs --client ci" + asAdmin + " | grep -e running -e queued")
 
 	for _, name := range agedNodes {
-		c.own.run("weir raft may-stop " + name + " --wait 2m" + asAdmin) // so the others have all logs and files
+		// waits until the other nodes have all logs and files
+		c.own.run("weir raft may-stop " + name + " --wait 2m" + asAdmin)
 	}
 	c.checkOldJobs()
 	c.checkOldCaches()

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// Documents lists the pages and examples of a checkout, which the help and the README name.
+// Documents lists the manual's pages and the examples in a checkout. Releases include them because
+// the help and the README refer to them.
 func Documents(ctx context.Context, checkout string) ([]string, error) {
 	c := exec.CommandContext(ctx, "git", "ls-files", "-z", "--", "*.md", "docs/*.png", "examples")
 	c.Dir = checkout
@@ -22,7 +23,7 @@ func Documents(ctx context.Context, checkout string) ([]string, error) {
 	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"), nil
 }
 
-// copyDocuments puts them into a directory, at the same paths.
+// copyDocuments copies the files that Documents lists into dir, under the same relative paths.
 func (r Release) copyDocuments(ctx context.Context, dir string) error {
 	names, err := Documents(ctx, r.Checkout)
 	errs := []error{err}
@@ -37,7 +38,8 @@ func (r Release) copyDocuments(ctx context.Context, dir string) error {
 	return errors.Join(errs...)
 }
 
-// normalizeTimesAndModes undoes the clock and the umask in a directory: nfpm takes times and modes from the disk.
+// normalizeTimesAndModes gives all files in dir the release's date and standard modes. nfpm takes
+// times and modes from the disk, so the clock and the umask would otherwise change the packages.
 func (r Release) normalizeTimesAndModes(dir string) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, os.Chmod(path, Mode(path)), os.Chtimes(path, r.Date, r.Date))

@@ -26,20 +26,23 @@ import (
 // exampleServer is where a worker finds the examples' images and repository.
 const exampleServer = "127.0.0.1:5000"
 
-// exampleProject is what the examples build. Its make also serves as the image's.
+// exampleProject is a script that creates the git repository that the examples build. The stand-in
+// for make in the test's golang image runs the same build.sh.
 const exampleProject = `git init -q app; cd app
 printf 'test:\n\tsh build.sh\n' >Makefile; touch requirements.txt
 echo 'mkdir -p bin; printf "#!/bin/sh\necho self-test passed\n" >bin/app; chmod +x bin/app; echo "<testsuite/>" >junit.xml' >build.sh
 git add .; git -c user.name=a -c user.email=a@example.org commit -qm first; git rev-parse HEAD`
 
-// toolchains stands in for the compilers and package managers of the examples, which need the internet.
+// toolchains is a script that installs stubs for the examples' compilers and package managers,
+// because the real ones need the internet.
 const toolchains = `for tool in go npm cargo cmake mvn python3; do
 	rm -f /usr/local/bin/$tool; printf '#!/bin/sh\nmkdir -p .venv/bin; ln -sf /bin/true .venv/bin/pip; ln -sf /bin/true .venv/bin/pytest\n' >/usr/local/bin/$tool
 	chmod 755 /usr/local/bin/$tool
 done`
 
-// checkJobExamples runs the examples of the README and of docs/files.md on an installed worker. Their
-// images need root's login on the worker, which it lends to the client ci.
+// checkJobExamples runs the examples of the README and of docs/files.md on an installed worker.
+// Pulling their images needs root's registry login on the worker, which the worker lets the client
+// ci use.
 func checkJobExamples(own, worker *machine) {
 	t := own.t
 	commit := strings.TrimSpace(own.run(exampleProject))
@@ -99,7 +102,8 @@ func serveExamples(m *machine, repositories string) {
 	m.t.Cleanup(server.Close)
 }
 
-// copyRepositories copies the project out of its machine, where git would not find it.
+// copyRepositories copies the project from the test machine's file system to a temporary directory,
+// because the git server would not find it inside the machine.
 func copyRepositories(m *machine, from string) string {
 	dir := m.t.TempDir()
 	run(m.t, exec.Command("cp", "-a", filepath.Join(from, "app"), dir))

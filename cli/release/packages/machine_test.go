@@ -16,12 +16,13 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// machine is a Debian with systemd in namespaces of its own. It reads the packages in /srv/packages.
+// machine is a test machine: Debian with systemd, in its own namespaces. The files that it was
+// booted with are in /srv/packages.
 type machine struct {
 	t    *testing.T
 	name string
 	dir  string
-	pid  string // of its systemd
+	pid  string // process id of the machine's systemd
 }
 
 // homeDir is where a machine's commands run.
@@ -43,7 +44,9 @@ func bootMachine(t *testing.T, name string, files ...string) *machine {
 	m.must(c.Start())
 	t.Cleanup(func() {
 		if pid, err := strconv.Atoi(m.pid); err == nil {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // unshare then outlives all processes of the machine
+			// Kill systemd, not unshare, so that unshare exits only after all the machine's
+			// processes.
+			_ = syscall.Kill(pid, syscall.SIGKILL)
 		} else {
 			_ = c.Process.Kill()
 		}
@@ -63,7 +66,7 @@ func ownVersion1Groups(t *testing.T) (controllers, groups []string) {
 	testenv.Must(t, err)
 	for line := range strings.Lines(string(own)) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if fields[1] == "" || fields[1] == "cpuset" { // a new group of cpuset has no processors
+		if fields[1] == "" || fields[1] == "cpuset" { // a new cpuset group would have no processors
 			continue
 		}
 		group, err := os.MkdirTemp(filepath.Join("/sys/fs/cgroup", strings.TrimPrefix(fields[1], "name="), fields[2]), "weir-packages-")
@@ -112,7 +115,7 @@ func (m *machine) run(script string) string {
 	return m.expect(script, 0, "")
 }
 
-// expect runs a script that must end with this code and say this.
+// expect runs a script that must exit with code, and whose output must contain says.
 func (m *machine) expect(script string, code int, says string) string {
 	m.t.Helper()
 	said, got := m.try(script)
@@ -128,7 +131,7 @@ func (m *machine) await(script string) {
 	m.t.Helper()
 	over := time.Now().Add(time.Minute)
 	testenv.WaitUntil(m.t, script, func() bool { _, code := m.try(script); return code == 0 || time.Now().After(over) })
-	m.run(script) // explains a failure
+	m.run(script) // run once more, to report the output if it still fails
 }
 
 // copyTo copies a file into another machine's home directory, as scp does.

@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A colleague with another user upgrades a cluster whose units have drop-ins, and on which somebody has forgotten a shell.
+// A colleague with a different ssh user upgrades a cluster whose systemd units have drop-ins, while
+// a forgotten shell job is still open.
 func TestSetupUpgradeByAColleague(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := setUpOldCluster(t, buildReleases(t, false), threeNodes+" --worker admin@w1 --worker admin@w2")
@@ -49,7 +50,8 @@ func (c *oldCluster) openShell(program string) {
 	c.own.await("grep -x open shell.log")
 }
 
-// checkOtherDrainsNameAShell has set-up restart the only worker for a new setting.
+// checkOtherDrainsNameAShell makes weir setup restart the only worker for a new setting, and checks
+// that the drain names the open shell that it waits for.
 func (c *oldCluster) checkOtherDrainsNameAShell() {
 	c.openShell("weir")
 	c.own.run("(" + sshCommand + "--worker w1 --teams --ssh-user ada; echo exit $?) >log 2>&1 &")
@@ -64,7 +66,8 @@ func writeDropIn(m *machine, unit, settings string) {
 	m.run("mkdir -p " + dir + "; cat >" + dir + "/test.conf <<'END'\n[Service]\n" + settings + "\nEND\nsystemctl daemon-reload")
 }
 
-// checkConfigsAsServices leaves n1 and w1 with configurations that work only with their units.
+// checkConfigsAsServices tests that the upgrade checks each configuration with the environment of
+// its systemd unit. It leaves n1 and w1 with configurations that work only with their units.
 func (c *oldCluster) checkConfigsAsServices() {
 	const dryRun = upgradeProgram + " --dry-run"
 	n1, n2, w1, w2 := c.named["n1"], c.named["n2"], c.named["w1"], c.named["w2"]
@@ -80,7 +83,8 @@ ExecStopPost=touch /run/stopped`)
 	}
 	w1.run("[ ! -e /run/stopped ]; ! ls -d /var/tmp/weir-setup.*; cp worker.yaml /etc/weir")
 
-	// The check lacks the unit's mounts, so both releases refuse this worker, which runs.
+	// The configuration check runs without the unit's mounts, so both releases reject this worker
+	// although it runs.
 	writeDropIn(w2, "weir-worker", "BindReadOnlyPaths=/etc/weir:/mnt\nExecStart=\n"+
 		"ExecStart=/usr/local/bin/weir worker --config /etc/weir/worker.yaml --connect /mnt/worker.cap")
 	w2.run("touch -d yesterday /etc/weir/worker.yaml /etc/systemd/system/weir-worker.service.d/*; systemctl daemon-reload; systemctl restart weir-worker")
@@ -89,7 +93,7 @@ ExecStopPost=touch /run/stopped`)
 
 	pids := c.listPIDs("n1", "n2", "n3", "w1", "w2")
 	n1.run("mv /etc/weir/node.env .")
-	n2.run("chmod 600 /etc/weir/node.yaml; touch /etc/weir/node.yaml") // only root could read it
+	n2.run("chmod 600 /etc/weir/node.yaml; touch /etc/weir/node.yaml") // now only root can read the file
 	w1.run("echo 'grace: soon' >>/etc/weir/worker.yaml")
 	writeDropIn(w2, "weir-worker", "Environment=WEIR_SLOTS=0")
 	checkSays(c.t, c.own.expect(upgradeProgram, 2, ""), "admin@n1: weir-server would not start", "admin@n2: weir-server would not start", "permission denied",
@@ -125,15 +129,16 @@ func TestSetupReplacesLostNodes(t *testing.T) {
 	for command, code := range map[string]int{"upgrade": 2, "renew": 7, "remove n3": 3} {
 		own.expectAt80Columns("weir setup "+command+" --wait 2s", code, "recover")
 	}
-	own.expectAt80Columns(replaceNode+" --wait 15s", 3, "`weir server recover`") // this leaves n3 waiting
+	own.expectAt80Columns(replaceNode+" --wait 15s", 3, "`weir server recover`") // n3 is left waiting to join
 
 	c.named["n1"].run("systemctl stop weir-server")
 	t.Log(c.named["n1"].run("/usr/local/bin/weir server recover --config /etc/weir/node.yaml --member n1 --yes; systemctl start weir-server"))
 	own.expect(replaceNode+" n2", 0, "The cluster works")
-	own.run("weir raft may-stop n1 --wait 1m" + asAdmin) // so both have their votes
+	own.run("weir raft may-stop n1 --wait 1m" + asAdmin) // waits until both new nodes are voters
 }
 
-// expectAt80Columns runs a command in a terminal, on which it must say something and wrap no line.
+// expectAt80Columns is like expect, but runs the command in a terminal of 80 columns, and checks
+// that no line is longer.
 func (m *machine) expectAt80Columns(command string, code int, says string) {
 	m.t.Helper()
 	said := m.expect("script --quiet --return --command 'stty cols 80; "+command+"' typescript", code, says)

@@ -28,13 +28,13 @@ var files embed.FS
 
 // Release is the common part of a release's packages.
 type Release struct {
-	Checkout string // of this repository: units, configurations, nfpm's version
+	Checkout string // this repository's checkout, with the units, configurations and nfpm's version
 	Version  string // such as 1.2.3
 	Date     time.Time
 }
 
-// Make writes the packages of a program into a directory. Arch is Go's name for what the
-// program runs on, such as arm64.
+// Make writes the .deb and .rpm packages of a program into dir. arch is the program's GOARCH, such
+// as arm64.
 func (r Release) Make(ctx context.Context, program, arch, dir string) error {
 	return r.buildPackages(ctx, program, arch, dir, "deb", "rpm")
 }

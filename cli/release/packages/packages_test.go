@@ -116,7 +116,8 @@ func run(t *testing.T, c *exec.Cmd) string {
 	return string(out)
 }
 
-// The packages of all processors install one node.yaml, and riscv64 has no bolt log store.
+// The packages for all architectures install the same node.yaml. It must not name a log store,
+// because riscv64 has no bolt store.
 func TestNodeConfigLeavesTheLogStoreToTheProgram(t *testing.T) {
 	config, err := os.ReadFile("../../../examples/cluster3/node.yaml")
 	if err != nil || strings.Contains(string(config), "\nlog-store:") {

@@ -34,7 +34,8 @@ type oldCluster struct {
 	named map[string]*machine
 }
 
-// buildReleases returns today's program as release 1.3.0, release 0.4.0, and if wanted their packages.
+// buildReleases returns the files of two releases: this checkout built as release 1.3.0, and
+// release 0.4.0. With withPackages, it includes their packages.
 func buildReleases(t *testing.T, withPackages bool) (files []string) {
 	return buildReleasesFrom(t, "0.4.0", withPackages)
 }
@@ -67,7 +68,8 @@ func buildReleasesFrom(t *testing.T, oldVersion string, withPackages bool) (file
 	return []string{program, old, filepath.Join(dir, oldPackage), filepath.Join(dir, newPackage)}
 }
 
-// bootPlainMachines starts the operator's machine with these files, and others that it reaches as admin, who may use sudo.
+// bootPlainMachines starts the operator's machine with these files, and one machine for each name.
+// The operator can log in to them over ssh as the user admin, who may use sudo.
 func bootPlainMachines(t *testing.T, files []string, names ...string) *oldCluster {
 	c := &oldCluster{t: t, own: bootMachine(t, "own", files...), named: map[string]*machine{}}
 	all := []*machine{c.own}
@@ -143,8 +145,9 @@ func (c *oldCluster) checkLoad() {
 	}
 }
 
-// interruptAtEachStep kills a command whenever it prints a step for the first time, and runs it again, until it
-// ends by itself. It must then have succeeded. atStep runs after each kill. The result is all that it has printed.
+// interruptAtEachStep runs a command, kills it whenever it prints a step for the first time, and
+// runs it again. When the command finally ends by itself, it must have succeeded. atStep runs after
+// each kill. The result is the output of all runs.
 func (c *oldCluster) interruptAtEachStep(command, stepPattern string, atStep func(step string)) (all string) {
 	c.t.Helper()
 	c.own.run("echo none >seen")
@@ -183,7 +186,8 @@ func (c *oldCluster) checkRuns(release string, names ...string) {
 	}
 }
 
-// giveCertificate gives a node a certificate that lasts so long, and also names a load balancer.
+// giveCertificate gives a node a new certificate that is valid for the given duration, and that
+// also names a load balancer.
 func (c *oldCluster) giveCertificate(name, valid string) {
 	c.own.run(fmt.Sprintf(`weir tls cert create --dir weir-cluster/tls --name %s --host %[1]s.example.org --host lb.example.org --valid %s
 		tar -C weir-cluster/tls/%[1]s -c node-key.pem node.pem | ssh admin@%[1]s sudo -u weir tar -C /etc/weir/tls -x`, name, valid))

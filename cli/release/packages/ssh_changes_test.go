@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// checkPortsAndDisks runs while n1 is bare, and leaves it so.
+// checkPortsAndDisks tests the checks of ports and disks in weir setup. It needs n1 without weir
+// installed, and leaves it that way.
 func checkPortsAndDisks(own, n1 *machine) {
 	n1.run(`for port in 7001 7946; do systemd-run --quiet --unit taken-$port --property Type=notify /usr/sbin/sshd -D -p $port; done`)
 	own.expect(sshCommand+"n1 2>&1 | tee log; grep -q 'Nothing has been changed' log", 0, "cannot use 127.0.0.1:7001")
@@ -34,7 +35,8 @@ func checkSaid(m *machine, said string, wanted ...string) {
 	}
 }
 
-// checkAddingToPausedPool adds w3 from inside the directory. It gets the package, w1's settings, and its own proxy.
+// checkAddingToPausedPool adds the worker w3 to a paused pool, from inside the cluster's directory.
+// w3 must get the package, w1's settings, and its own proxy.
 func checkAddingToPausedPool(own *machine, named map[string]*machine) {
 	named["w1"].run(`printf 'git-credentials-for: [ci]\nlabel: [disk=ssd]\n' >>/etc/weir/worker.yaml`)
 	named["w3"].run(`echo 'https_proxy="http://proxy.example.org:3128"' >>/etc/environment`)
@@ -53,7 +55,8 @@ func checkAddingToPausedPool(own *machine, named map[string]*machine) {
 
 const isDisabled = `[ "$(systemctl is-active %[1]s) $(systemctl is-enabled %[1]s)" = "inactive disabled" ]`
 
-// checkRemovals runs while n1 to n4 are voters, and w1 is the only worker of pool linux that takes jobs.
+// checkRemovals tests weir setup remove. It expects that n1 to n4 are voters, and that w1 is the
+// only worker of pool linux that takes jobs.
 func checkRemovals(own *machine, named map[string]*machine) {
 	w1, n4 := named["w1"], named["n4"]
 	own.run("weir client add late --file late.cap" + asAdmin)
@@ -95,7 +98,7 @@ func checkRemovals(own *machine, named map[string]*machine) {
 	own.expect("weir setup remove w9", 2, "no machine called w9")
 }
 
-// bootForChanges returns bare machines, of which none asks for a password.
+// bootForChanges starts machines without weir installed. None of them asks for a password.
 func bootForChanges(t *testing.T) (own *machine, named map[string]*machine) {
 	testenv.NeedRoot(t)
 	dir := t.TempDir()
@@ -150,7 +153,8 @@ func TestSetupRemovesDeadAndLastMachines(t *testing.T) {
 	job := strings.TrimSpace(own.run("weir submit --connect weir-cluster/ci.cap --pool linux --detach --artifact file 2>/dev/null -- sh -c 'echo kept >file'"))
 	own.run("weir job wait " + job + asAdmin)
 
-	// Without ssh, a machine that works stays. So does one at whose destination there is another.
+	// A working machine is not removed if ssh cannot reach it, or if its ssh destination leads to a
+	// different machine.
 	own.run(`cp /root/.ssh/config config; sed -i '1i Host w3\n  HostName n1.example.org' /root/.ssh/config`)
 	own.expect(removeWorker+" --wait 1s", 2, "it is node n1 and worker n1")
 	own.run(`cp config /root/.ssh/config`)
@@ -170,7 +174,7 @@ func TestSetupRemovesDeadAndLastMachines(t *testing.T) {
 	named["n3"].run("ip link set eth0 up")
 	own.await("ssh n3 true")
 	own.expect("weir setup remove n3", 0, "stopped and disabled weir-worker on n3")
-	for _, name := range []string{"n2", "n4"} { // they lose their files, and cannot copy them
+	for _, name := range []string{"n2", "n4"} { // these nodes lose their stored files, and cannot fetch new copies
 		named[name].run("cd /var/lib/weir/files; find . -type f -name '*.[0-9]*' -delete; chown -R root .; chmod -R 555 .")
 	}
 	own.expect("weir setup remove n1 --yes --delete-data --wait 1s", 4, "artifacts and uploaded directories")

@@ -22,8 +22,9 @@ const (
 	renewSteps   = `^weir: (logging in to .*|node .. uses)`
 )
 
-// The manual's commands upgrade the packages of release 0.4.0 and renew the certificates, under load and although
-// they are interrupted. The tests that run before a release interrupt them at every step, and add machines and faults.
+// The manual's commands upgrade the packages of release 0.4.0 and renew the certificates, under
+// load and despite interruptions. The release-only tests interrupt the commands at every step, and
+// add more machines and faults.
 func TestSetupUpgrade(t *testing.T) {
 	t.Parallel()
 	c := setUpOldCluster(t, buildReleases(t, true), threeNodes+" --worker admin@n3 --package "+oldPackage)
@@ -52,7 +53,8 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 	said := c.interruptAtEachStep(command, steps, func(step string) {
 		if strings.HasSuffix(step, "restarts after") {
 			c.checkRuns("1.3.0", "n1", "n2")
-			c.named["n3"].run("journalctl --output cat -u weir-server -u weir-worker | grep -F -e 1.3.0 -e draining: | head -n 1 | grep -v draining:") // not before its node
+			// the worker must not drain before its machine's node is upgraded
+			c.named["n3"].run("journalctl --output cat -u weir-server -u weir-worker | grep -F -e 1.3.0 -e draining: | head -n 1 | grep -v draining:")
 			c.endLongBuild()
 		}
 	})
@@ -66,7 +68,8 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 	c.own.run("for file in weir-cluster/snapshots/*; do " + oldProgram + " snapshot inspect $file; done")
 }
 
-// checkRenewal interrupts a renewal at some steps, and looks at what the nodes then present.
+// checkRenewal interrupts a certificate renewal at some steps, and checks which certificates the
+// nodes then serve.
 func (c *oldCluster) checkRenewal(command, steps string) {
 	const serial = " | openssl x509 -noout -serial -ext subjectAltName"
 	served := func(name string) string {
@@ -90,7 +93,8 @@ func (c *oldCluster) checkRenewal(command, steps string) {
 	}
 }
 
-// More workers are upgraded under load, with and without packages. One that the operator has paused stays so.
+// Several workers are upgraded under load, with and without packages. A worker that the operator
+// has paused stays paused.
 func TestSetupUpgradeOfWorkers(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	files := buildReleases(t, true)
@@ -115,7 +119,8 @@ func TestSetupUpgradeOfWorkers(t *testing.T) {
 	}
 }
 
-// A directory of release 0.4.0 has neither its workers' logins nor the package.
+// A cluster directory from release 0.4.0 records neither the workers' ssh logins nor a copy of the
+// package. weir setup must still be able to change that cluster.
 func TestSetupChangesToOldCluster(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := bootPlainMachines(t, buildReleases(t, true), "n1", "w1", "w2")
@@ -156,7 +161,8 @@ systemctl daemon-reload`)
 
 func healNewWeir(m *machine) { m.run("rm /etc/systemd/system/*.d/crash.conf; systemctl daemon-reload") }
 
-// An upgrade refuses what would fail, stops at a machine that crashes, goes back, and names what it leaves out.
+// An upgrade refuses what would fail, stops at a machine whose new weir crashes, goes back to the
+// old release, and names the machines that it skips.
 func TestSetupUpgradeWithFaults(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := setUpOldCluster(t, buildReleases(t, true), threeNodes+" --worker admin@w1 --worker admin@w2 --package "+oldPackage)
@@ -165,7 +171,7 @@ func TestSetupUpgradeWithFaults(t *testing.T) {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		crashNewWeir(c.named[name], "weir-server")
 	}
-	for range 2 { // a repeat does not take the node for done
+	for range 2 { // a second run must not treat the crashed node as upgraded
 		said := c.own.expect(upgradePackage, 7, "has stopped soon after its start")
 		checkSays(t, said, "MACHINE", "runs 0.4.0\n", "To go on", "To go back, run it with the old package")
 		if strings.Count(said, "runs 0.4.0\n") != 4 {
@@ -179,7 +185,8 @@ func TestSetupUpgradeWithFaults(t *testing.T) {
 		healNewWeir(c.named[name])
 	}
 
-	// dpkg was interrupted on n1. n2 has the package, but has not restarted. n3 holds it. w2 runs a program that hides it.
+	// dpkg was interrupted on n1. n2 has the new package, but has not restarted. n3 has the package
+	// on hold. w2 runs a copy in /usr/local/bin instead of the package's program.
 	for _, name := range []string{"n1", "n2"} {
 		c.own.copyTo(c.named[name], "../packages/"+newPackage)
 	}
@@ -200,7 +207,7 @@ func TestSetupUpgradeWithFaults(t *testing.T) {
 	c.own.expect(upgradePackage+" --login admin@w2.example.org", 0, "The cluster runs 1.3.0: 3 nodes and 2 workers")
 	c.checkRuns("1.3.0", "n1", "n2", "n3", "w1", "w2")
 	c.named["w2"].run("systemctl stop weir-worker")
-	c.own.expect(upgradePackage, 7, "worker linux/w2 is stopped") // the login is remembered
+	c.own.expect(upgradePackage, 7, "worker linux/w2 is stopped") // weir setup has remembered the worker's ssh login
 	c.named["w2"].expect("systemctl is-active weir-worker", 3, "inactive")
 }
 
@@ -234,8 +241,9 @@ func (c *oldCluster) checkUpgradeRefusals() {
 	}
 }
 
-// checkCopyOfNodeIsRefused has ssh lead to a machine that has the files of n2, as if the node had moved away from it.
-// Then that copy runs, as in a cloned machine.
+// checkCopyOfNodeIsRefused checks that weir setup refuses a machine that has only a copy of n2's
+// files, as if the node had moved away from it. It points n2's ssh destination at that machine. It
+// then repeats the check with the copy running, as on a cloned machine.
 func (c *oldCluster) checkCopyOfNodeIsRefused() {
 	c.own.run(`ssh admin@n2 sudo tar -C / -c etc/weir/tls etc/weir/node.yaml var/lib/weir/node-id | ssh admin@w2 sudo tar -C / -x
 		cp /root/.ssh/config config; sed -i '1i Host n2\n HostName w2.example.org' /root/.ssh/config`)
@@ -263,7 +271,8 @@ func (c *oldCluster) checkRevokedNodeGetsNoKey() {
 	c.own.run("cp tls/ca.pem weir-cluster/tls")
 }
 
-// A cluster with one voter has an outage, and no leader at all if the new weir crashes.
+// Upgrading a cluster with one voter causes an outage, and leaves no leader at all if the new weir
+// crashes.
 func TestSetupUpgradeOfOneNode(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := setUpOldCluster(t, buildReleases(t, true), "admin@n1 --worker admin@n1")
@@ -282,7 +291,8 @@ func TestSetupUpgradeOfOneNode(t *testing.T) {
 	c.checkRuns("1.3.0", "n1")
 	n1.expect("/usr/local/bin/weir.previous --version", 0, "weir 0.4.0 ")
 
-	// Another build of the same version is no reason to skip the machine, and it repairs a node that is down.
+	// A machine is not skipped if it runs a different build of the same version. That upgrade also
+	// repairs a node that is down.
 	c.own.run("cp /srv/packages/weir rebuilt; echo >>rebuilt")
 	n1.run("systemctl stop weir-server")
 	checkSays(t, c.own.expect("echo yes | ./rebuilt setup upgrade --wait 10s", 7, ""), "has no leader", "node n1 runs 1.3.0, and is healthy", "all workers")
@@ -297,7 +307,7 @@ func TestSetupUpgradeOfOneNode(t *testing.T) {
 	c.own.expect(oldSubmit+"-- echo back", 0, "back")
 }
 
-// Renewal brings back nodes whose certificates have expired, also one that can no longer start.
+// Renewal brings back nodes whose certificates have expired, even a node that can no longer start.
 func TestSetupRenewAfterExpiry(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := setUpOldCluster(t, buildReleases(t, false), threeNodes+" --worker admin@n3")

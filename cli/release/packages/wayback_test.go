@@ -18,7 +18,7 @@ import (
 // manualStep is an item of a numbered list in the manual.
 type manualStep struct {
 	text     string
-	commands string // its block, if it has one
+	commands string // the step's code block, if it has one
 }
 
 func readWayBack(t *testing.T) (steps []manualStep) {
@@ -32,7 +32,8 @@ func readWayBack(t *testing.T) (steps []manualStep) {
 	return steps
 }
 
-// The data directory, logs and files may each be a mount point, which cannot be moved.
+// The manual's downgrade steps must leave the data directory, logs and files directories in place,
+// because each may be a mount point, which cannot be moved.
 func TestWayBackMovesOnlyTheState(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "weir")
@@ -60,7 +61,7 @@ func TestWayBackMovesOnlyTheState(t *testing.T) {
 	}
 }
 
-// goBackByManual takes the manual's steps from upgraded nodes back to the old release, in their order.
+// goBackByManual downgrades the nodes to the old release by following the manual's steps in order.
 // It leaves the backups to the caller.
 func (c *oldCluster) goBackByManual(nodes []string, installOld func(node *machine)) {
 	onAllNodes := func(script string) {
