@@ -50,7 +50,7 @@ func newBench(e *cmdenv.Env) *cobra.Command {
 	c.Flags().IntSliceVar(&o.Workers, "workers", []int{2000, 10000}, "`numbers` of workers for the sizing section")
 	c.Flags().BoolVar(&o.Quick, "quick", false, "measure less, for a first impression; targets that need the full size are left out")
 	c.Flags().BoolVar(&o.Smoke, "smoke", false, "only check that the sections work")
-	_ = c.Flags().MarkHidden("smoke") // the flag exists
+	_ = c.Flags().MarkHidden("smoke") // fails only for an unknown flag
 	c.Flags().StringVar(&o.Dir, "dir", "", "`directory` for all data, which is then kept (default: a temporary one)")
 	e.AddOutputFlag(c)
 	_ = c.RegisterFlagCompletionFunc("only", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
@@ -61,7 +61,7 @@ func newBench(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// figuresSchema describes the figures of weir bench.
+// figuresSchema returns the JSON schema of the results that weir bench prints.
 func figuresSchema() (*jsonschema.Schema, error) { return jsonschema.For[[]bench.Figure](nil) }
 
 // runUntilSignal returns a RunE whose context is cancelled by SIGINT or SIGTERM.

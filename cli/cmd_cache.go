@@ -40,7 +40,7 @@ func newCacheList(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// listCaches joins all pages.
+// listCaches fetches every page of saved caches and returns them as one reply.
 func listCaches(ctx context.Context, cl *client.Client, req *pb.ListCachesRequest) (*pb.ListCachesReply, error) {
 	if err := checkSupported(ctx, cl, jobkind.Caches, "saved caches"); err != nil {
 		return nil, err
@@ -88,7 +88,9 @@ func newCacheClear(e *cmdenv.Env) *cobra.Command {
 				if req.Name == "" {
 					return cmdenv.UsageError("the PATH is empty: leave it out to clear all caches")
 				}
-				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+ui.DisplayName(req.Name) // both came with one level
+				// Clearing one cache has no feature of its own. It needs the same feature level as
+				// CacheKey.
+				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+ui.DisplayName(req.Name)
 			}
 			return e.WithClient(func(cl *client.Client) error {
 				if err := checkSupported(c.Context(), cl, feature, what); err != nil {
@@ -109,7 +111,8 @@ func newCacheClear(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// checkSupported refuses a call that older nodes do not have. They would only say that it is unknown.
+// checkSupported returns an error that names the required feature level if the cluster lacks
+// feature. Without this check, older nodes would only answer that the call is unknown.
 func checkSupported(ctx context.Context, cl *client.Client, feature jobkind.Features, what string) error {
 	lacking, err := cl.Unsupported(ctx, feature)
 	if err != nil || lacking == 0 {

@@ -95,13 +95,16 @@ func probeBalancers(ctx context.Context, e *cmdenv.Env, c capability.Capability,
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	for _, r := range cl.Survey(ctx) {
-		if r.Err != nil && client.Reason(r.Err) == "" { // only a node gives a reason
+		// An error with a reason came from a node, so the address works.
+		if r.Err != nil && client.Reason(r.Err) == "" {
 			e.PrintStatus("warning: the capability was created, but from here it reaches no node at --balancer %s: %s", r.Address, ui.Clean(client.Brief(r.Err)))
 		}
 	}
 }
 
-// finishCap adds the keys and key ids that the cluster must not choose.
+// finishCap returns the steps that complete a new capability on this machine: they add a pool's
+// keys to a worker capability, or the ids of the pools' keys to a submit capability. The cluster
+// must not choose these values.
 func finishCap(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]capfile.Finisher, error) {
 	switch {
 	case keysFrom != "" && req.Kind != pb.CapabilityKind_CAPABILITY_WORKER:
@@ -193,7 +196,7 @@ func newCapRefresh(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// addBalancerFlag adds the flag to a command and validates its value before the command runs.
+// addBalancerFlag adds --balancer to a command and validates its value before the command runs.
 func addBalancerFlag(b *capfile.Balancers, c *cobra.Command) {
 	c.Flags().StringSliceVar((*[]string)(b), "balancer", nil, "name the load balancer at this `host:port` in the capability, instead of the nodes; every node's certificate needs its host; may be repeated")
 	run := c.RunE

@@ -215,7 +215,8 @@ func newClientCacheReader(e *cmdenv.Env) *cobra.Command {
 	}
 }
 
-// formatJobLimit formats a limit as a number of jobs. It returns none if there is no limit.
+// formatJobLimit formats a limit as a number of jobs. For 0, which means no limit, it returns the
+// text in the argument none.
 func formatJobLimit(n int64, none string) string {
 	if n == 0 {
 		return none

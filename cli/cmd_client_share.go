@@ -69,7 +69,8 @@ func shareJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Sh
 	})
 }
 
-// describeSharing says what the viewers can read from now on.
+// describeSharing returns sentences that tell the user what the clients in req.Viewers can now
+// read.
 func describeSharing(req *pb.ShareJobsRequest) []string {
 	viewers := strings.Join(req.Viewers, ", ")
 	if req.Access == pb.JobAccess_JOB_ACCESS_UNSPECIFIED {

@@ -91,7 +91,7 @@ type debugArchive struct {
 	missing []string
 }
 
-// appendFile appends to a file, up to its limit.
+// appendFile appends data to a file of the archive. Data beyond maxDebugFileBytes is dropped.
 func (a *debugArchive) appendFile(file string, data []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -121,7 +121,8 @@ func (a *debugArchive) collectAll(ctx context.Context, e *cmdenv.Env, cl *client
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }) {
 		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
 	}
-	_ = health.AddStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
+	// Ignore the error: the remarks in the status already say why there is no leader.
+	_ = health.AddStopChecks(ctx, cl, all, false)
 	a.addMessage("status", all, func(t *ui.Table) { health.PrintNodes(t, all, math.MaxInt) })
 	var asking sync.WaitGroup
 	for _, n := range all.Nodes {
@@ -203,12 +204,13 @@ func (a *debugArchive) addMessage(name string, m proto.Message, text func(*ui.Ta
 		return
 	}
 	b.Reset()
-	if err := (ui.Text{W: &b, Now: a.now, Whole: true}).Print(m, text); err == nil { // a buffer takes everything
+	// Writing to a buffer cannot fail.
+	if err := (ui.Text{W: &b, Now: a.now, Whole: true}).Print(m, text); err == nil {
 		a.appendFile(name+".txt", b.Bytes())
 	}
 }
 
-// writeTarball packs all files, without secrets.
+// writeTarball writes all files to w as a gzipped tar archive, with secrets redacted.
 func (a *debugArchive) writeTarball(w io.Writer) error {
 	summary := fmt.Sprintf("Made by weir %s at %s.\n", ui.FormatVersion(Version, buildRevision()), a.now.UTC().Format(time.RFC3339))
 	slices.Sort(a.missing)

@@ -28,7 +28,7 @@ type eventsOptions struct {
 	limit  uint32
 }
 
-// eventKinds are for help and completion; nodes may know more.
+// eventKinds lists the kinds of events for help and shell completion. Nodes may know more kinds.
 var eventKinds = []string{
 	"attempt-ended", "capability-created", "capability-revoked", "client-changed", "job-backoff", "job-cancelling",
 	"job-ended", "job-queued", "job-started", "leader-changed", "pool-changed", "pool-deleted", "worker-connected",
@@ -63,7 +63,7 @@ func newEvents(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// errEndOfEvents ends a stream of events that is not followed.
+// errEndOfEvents is returned by a callback to stop reading events. It does not mean failure.
 var errEndOfEvents = errors.New("that was all")
 
 func (o *eventsOptions) run(ctx context.Context, e *cmdenv.Env) error {
@@ -73,7 +73,9 @@ func (o *eventsOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	case o.skip > 0 && o.from == 0:
 		return cmdenv.UsageError("--skip needs --from")
 	}
-	var jobs map[uint64]*pb.Job // a stream has no time to look them up
+	// jobs holds the jobs that the events mention, by id. It stays empty when events are streamed,
+	// because looking up the jobs would take too long.
+	var jobs map[uint64]*pb.Job
 	print, err := cmdenv.LinePrinter(e, func(ev *pb.Event) string {
 		if what := ui.DescribeJob(jobs[ev.Job], 40); what != "" {
 			return eventLine(ev) + ": " + what
@@ -83,7 +85,9 @@ func (o *eventsOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	if err != nil {
 		return err
 	}
-	e.Stale = len(e.NodeAddresses) > 0 // any node can answer; the user chose this one and should know if it lags
+	// With --node, read from that node even if it is not the leader. Any node can serve events, and
+	// the user should learn if the chosen node lags.
+	e.Stale = len(e.NodeAddresses) > 0
 	return e.WithNotifyingClient(func(cl *client.Client) error {
 		if o.follow {
 			return o.readEvents(ctx, cl, o.from, math.MaxUint64, print)
@@ -106,7 +110,7 @@ func (o *eventsOptions) run(ctx context.Context, e *cmdenv.Env) error {
 	})
 }
 
-// readEvents calls each with the events from one index of the log up to another.
+// readEvents calls each for every event whose Raft log index is at least from and less than end.
 func (o *eventsOptions) readEvents(ctx context.Context, cl *client.Client, from, end uint64, each func(*pb.Event) error) error {
 	req := &pb.WatchEventsRequest{From: from, Skip: o.skip, Pool: o.pool, Kinds: o.kinds}
 	err := cl.RetryFor(cmdenv.OutageTimeout).Events(ctx, req, func(batch *pb.Events) error {
@@ -129,8 +133,9 @@ func (o *eventsOptions) readEvents(ctx context.Context, cl *client.Client, from,
 	return err
 }
 
-// findLatest returns the last events before an index. Nodes do not tell how far back they keep
-// events, so it moves forward until one has them.
+// findLatest returns the last o.limit events before the log index end. Nodes do not report how far
+// back they keep events, so it starts early and moves the start forward until the node no longer
+// answers that the events have expired.
 func (o *eventsOptions) findLatest(ctx context.Context, cl *client.Client, end uint64) (latest []*pb.Event, err error) {
 	const maxEntries = 65_536
 	for from := end - min(end-1, maxEntries); from < end; from += max((end-from)/8, 1) {
@@ -156,8 +161,8 @@ func jobsOfEvents(events []*pb.Event) (ids []uint64) {
 	return slices.Compact(ids)
 }
 
-// endOfLog is the index after the newest event. A node reports it to a client that asks for
-// new events.
+// endOfLog returns the log index after the newest event. It subscribes to new events, and takes the
+// index at which the node says that they start.
 func endOfLog(ctx context.Context, cl *client.Client) (end uint64, err error) {
 	err = cl.Events(ctx, &pb.WatchEventsRequest{}, func(batch *pb.Events) error {
 		end = batch.From

@@ -20,7 +20,7 @@ import (
 
 type execOptions struct {
 	submitOptions
-	onlyForwards bool // into a running job, without a command
+	onlyForwards bool // forward ports to a running job, and run no command
 }
 
 func newExec(e *cmdenv.Env) *cobra.Command {
@@ -46,7 +46,7 @@ func newExec(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// addExecFlags adds what weir exec and weir shell share.
+// addExecFlags adds the flags that weir exec and weir shell share.
 func (o *execOptions) addExecFlags(c *cobra.Command, e *cmdenv.Env, command flagUses, everyday string) {
 	o.addFlags(c, e, command, everydayTitle, everyday)
 	c.Flag("git-credentials").Usage = "`file` with the git credentials for a finished job's repository, as for weir submit"
@@ -87,13 +87,15 @@ func runExec(c *cobra.Command, e *cmdenv.Env, o *execOptions, argv []string) err
 	o.live.ReportUnseenEdits(c.Context(), e, run, job, &o.files)
 	jobview.AdviseShell(e, run.Request.Spec, job)
 	err = o.workspace.CollectResults(c.Context(), e, cl, &o.files, run, job, err)
-	if o.live.IsShell { // its exit code is only that of its last line
+	// A shell exits with the code of the last command typed into it, so give no advice about a
+	// failure.
+	if o.live.IsShell {
 		return err
 	}
 	return o.prepare.AdviseAfterFailure(e, run, err)
 }
 
-// describeJob turns the command line into a job, which still lacks its source.
+// describeJob builds a job from the command line. The job's source is added later.
 func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string) (*attach.Job, error) {
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
@@ -123,8 +125,9 @@ func (o *execOptions) describeJob(c *cobra.Command, e *cmdenv.Env, argv []string
 	return run, o.live.CheckSecrets(run)
 }
 
-// translatePaths lets the command find the arguments that are absolute paths into the working tree, if the user gets such
-// paths in the output too. Otherwise it says that they will not work.
+// translatePaths rewrites arguments that are absolute paths into the local working tree, so that
+// they work on the worker. It does so only if paths in the command's output are translated too.
+// Otherwise it warns that the paths are local.
 func (o *execOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 	command, top := jobspec.CommandOf(spec), o.files.Tree.Top
 	var firstPath string
@@ -136,7 +139,9 @@ func (o *execOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 		hasOtherMention = hasOtherMention || localpaths.LeavesMention(argument, top)
 	}
 	isOnTerminal := spec.Terminal != nil || tty.File(e.Stdout) != nil
-	mayLackShell := runtime.GOOS == "windows" && spec.GetSandbox() == nil // the worker may well run Windows too
+	// A Windows client's worker may well run Windows too, and so lack the Unix shell that
+	// translates paths.
+	mayLackShell := runtime.GOOS == "windows" && spec.GetSandbox() == nil
 	translates := o.console.LocalPaths || (isOnTerminal && !mayLackShell)
 	switch {
 	case firstPath == "":
@@ -161,7 +166,8 @@ const attachedExitHelp = `Exit codes:
 
 const passesExitCodeKey = "passes-exit-code"
 
-// passExitCode gives a command the exit codes of attachedExitHelp.
+// passExitCode marks c as exiting with the remote command's exit code, as attachedExitHelp
+// describes.
 func passExitCode(c *cobra.Command) {
 	if c.Annotations == nil {
 		c.Annotations = map[string]string{}
@@ -169,7 +175,7 @@ func passExitCode(c *cobra.Command) {
 	c.Annotations[passesExitCodeKey] = "yes"
 }
 
-// exitCodeOf returns the exit code of a command of the command line.
+// exitCodeOf returns the exit code of weir when the subcommand c has returned err.
 func exitCodeOf(c *cobra.Command, err error) int {
 	if own, ok := errors.AsType[*cmdenv.CommandExit](err); ok {
 		return own.Code

@@ -24,7 +24,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// runInJob runs a command beside a running job's, or in a new job like a finished one. An empty argv is a shell.
+// runInJob runs argv as a second process in a running job. If the job has finished or belongs to
+// another client, it runs argv in a new job with the same settings. An empty argv starts a shell.
 func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, argv []string) error {
 	id, err := jobview.ParseID(idText)
 	if err != nil {
@@ -64,7 +65,8 @@ func (o *execOptions) runInJob(c *cobra.Command, e *cmdenv.Env, idText string, a
 	return attach.JoinAsGuest(c.Context(), e, cl, job, argv, o.console, findLocalTop(&o.console))
 }
 
-// findGivenFlagExcept returns a flag on the command line that lacks the use, or "".
+// findGivenFlagExcept returns the name of a flag that the user gave but that is not allowed for
+// use. It returns "" if all given flags are allowed.
 func findGivenFlagExcept(flags *pflag.FlagSet, use flagUses) (found string) {
 	allowed := new(submitOptions).selectFlags(use)
 	flags.Visit(func(f *pflag.Flag) {
@@ -75,7 +77,8 @@ func findGivenFlagExcept(flags *pflag.FlagSet, use flagUses) (found string) {
 	return found
 }
 
-// findLocalTop returns the directory that --local-paths shows in place of another job's checkout; empty: there is none.
+// findLocalTop returns the root of the local working tree, which --local-paths shows in place of
+// the job's checkout. It returns "" without --local-paths or outside a working tree.
 func findLocalTop(o *attach.Options) string {
 	if !o.LocalPaths {
 		return ""
@@ -87,7 +90,8 @@ func findLocalTop(o *attach.Options) string {
 	return tree.Top
 }
 
-// reopenJob runs a command in a new job that is like a finished one, or like one of another client.
+// reopenJob runs a command in a new job with the settings of old, which has finished or belongs to
+// another client.
 func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Client, old *pb.Job, argv []string) error {
 	isShell := len(argv) == 0
 	if isShell {
@@ -103,7 +107,9 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 	if err != nil {
 		return err
 	}
-	if len(secrets) > 0 && !o.allowShell { // a node could have changed the old job's spec, or its kept directory
+	// Secrets need --allow-shell here, because a node could have changed the old job's spec or its
+	// kept directory.
+	if len(secrets) > 0 && !o.allowShell {
 		return cmdenv.UsageError("secrets for a job that the cluster describes need --allow-shell, which trusts the nodes with them")
 	}
 	req := &pb.SubmitRequest{Pool: old.Pool, Spec: spec, Key: client.NewRequestKey(e.Now()), UploadDetails: old.UploadDetails,
@@ -131,21 +137,23 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *cmdenv.Env, cl *client.Clie
 	return err
 }
 
-// describeReopening returns the spec of a job that runs argv where a finished job ran. It has no secrets,
-// and leaves nothing for other jobs.
+// describeReopening returns the spec of a new job that runs argv in the environment of the job old.
+// The new job has no secrets and produces nothing for other jobs.
 func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	spec := proto.CloneOf(old.Spec)
 	command := jobspec.CommandOf(spec)
 	command.Argv = argv
 	if !spec.Streams && !slices.ContainsFunc(command.Env, func(v *pb.EnvVar) bool { return v.Name == "CI" }) {
-		command.Env = append(command.Env, &pb.EnvVar{Name: "CI", Value: "true"}) // which a job with streams does not get by itself
+		// The old job got CI=true by default. The new job has attached streams, so it does not.
+		command.Env = append(command.Env, &pb.EnvVar{Name: "CI", Value: "true"})
 	}
 	spec.Reopens, spec.KeptOn, spec.KeepFailedMs = old.Id, "", 0
 	if jobspec.KeptUntil(old).After(now) {
 		spec.KeptOn = jobview.LastAttempt(old).GetWorker()
 	}
 	if jobkind.HasPrepareFailed(old.Outcome) || old.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT {
-		spec.Prepare = "" // it could keep the user out again
+		// Skip the prepare step: if it failed or hung again, the user's command would never start.
+		spec.Prepare = ""
 	}
 	spec.Sealed = nil
 	if spec.Git != nil {
@@ -153,13 +161,15 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	}
 	spec.Artifacts, spec.RequireArtifacts, spec.RetryExitCodes = nil, false, nil
 	spec.Workspace, spec.Urgent, spec.CancelOnDisconnect = nil, false, false
-	if jobspec.IsShared(old) { // a look must not hold up the other client's jobs, nor have their rank
+	// Inspecting another client's job must not hold up that client's jobs or use their priority.
+	if jobspec.IsShared(old) {
 		spec.Concurrency, spec.Priority = nil, 0
 	}
 	return spec
 }
 
-// introduceShell says what the finished job ran, and what its shell lacks.
+// introduceShell prints the command that the old job ran, and how the new shell differs from that
+// job.
 func introduceShell(e *cmdenv.Env, old *pb.Job, spec *pb.JobSpec, secrets map[string][]byte) {
 	command := ui.Clean(ui.CommandLine(jobspec.CommandOf(old.Spec).Argv))
 	if old.Outcome == nil {
@@ -205,7 +215,7 @@ func explainFreshStart(old *pb.Job) string {
 	return fmt.Sprintf("starting from the source of job %d; --keep-failed keeps a failed job's files", old.Id)
 }
 
-// showShellOffer names the command that gets into a job, if that would work.
+// showShellOffer prints the weir command that opens a shell in the job, if a shell is possible.
 func showShellOffer(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
 	offer := jobspec.OfferShell(j, e.Now(), func() (*pb.Pool, error) {
 		return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: true})

@@ -57,7 +57,7 @@ func newGossip(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// gossipNode is a node with its keys.
+// gossipNode holds a node's address and the ids of its gossip keys.
 type gossipNode struct {
 	*pb.GossipKeys
 	address string

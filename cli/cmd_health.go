@@ -42,7 +42,8 @@ func newHealth(e *cmdenv.Env) *cobra.Command {
 				}
 				targets = []health.Page{{Address: own}}
 			} else if container {
-				main, _ := os.ReadFile("/proc/1/cmdline") // without it, the default addresses are tried
+				// If the file cannot be read, the default addresses are tried.
+				main, _ := os.ReadFile("/proc/1/cmdline")
 				targets = containerTargets(c.Root(), strings.Split(strings.TrimSuffix(string(main), "\x00"), "\x00"))
 			}
 			says, err := health.CheckPage(c.Context(), targets, live)
@@ -58,7 +59,8 @@ func newHealth(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// healthServers are the commands that serve their health, and their flags for the address.
+// healthServers lists the commands that serve a health endpoint, each with the flag that sets the
+// endpoint's address.
 var healthServers = []struct {
 	command, flag string
 	liveOnly      bool
@@ -75,7 +77,8 @@ func containerTargets(root *cobra.Command, argv []string) (targets []health.Page
 	running := root
 	// An init program may precede weir in the arguments.
 	if at := slices.IndexFunc(argv, func(arg string) bool { return path.Base(arg) == "weir" }); at >= 0 {
-		running, argv, _ = root.Find(argv[at+1:]) // it is root if there is no such command
+		// Find returns root if the arguments name no subcommand.
+		running, argv, _ = root.Find(argv[at+1:])
 	}
 	for _, s := range healthServers {
 		c, _, err := root.Find(strings.Fields(s.command))
@@ -102,7 +105,8 @@ func containerTargets(root *cobra.Command, argv []string) (targets []health.Page
 	return targets
 }
 
-// flagValue returns the last value of a long flag in arguments, or value if there is none.
+// flagValue returns the last value of the flag --name in argv. If the flag is absent, it returns
+// the default in value.
 func flagValue(argv []string, name, value string) string {
 	for i, arg := range argv {
 		if given, ok := strings.CutPrefix(arg, "--"+name+"="); ok {

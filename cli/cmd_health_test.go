@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/health"
 )
 
-// A node answers over TLS and a worker without it: weir health finds out.
+// A node serves its health page over TLS and a worker over plain HTTP. weir health detects which.
 func TestHealth(t *testing.T) {
 	ready := true
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +58,7 @@ func TestHealthAsksThisMachineAlone(t *testing.T) {
 	}
 }
 
-// The image's health check asks the command that the container runs, where that listens.
+// The image's health check queries the container's main process, at the address in its arguments.
 func TestHealthOfContainer(t *testing.T) {
 	for line, want := range map[string]string{
 		"/usr/local/bin/weir server --name n1":                     "[{127.0.0.1:7001 false}]",

@@ -43,7 +43,8 @@ func newJobArtifacts(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// listArtifacts leaves out the directories that have content, because its names show them.
+// listArtifacts returns the entries of a job's artifacts. It omits directories that are not empty,
+// because the paths of their contents already show them.
 func listArtifacts(ctx context.Context, cl *client.Client, job uint64) (listed []bundle.Entry, err error) {
 	reader, err := cl.OpenArtifacts(ctx, job)
 	if err != nil {
@@ -75,8 +76,9 @@ func showArtifacts(t *ui.Table, entries []bundle.Entry) {
 	}
 }
 
-// artifactListType describes the JSON of the command. The list comes from a bundle's index, so no
-// call has a message for it, but the printers and weir schema need one.
+// artifactListType is the protobuf message type for the JSON output of weir job artifacts. The list
+// comes from a bundle's index, so the API has no message for it, but the printers and weir schema
+// need a message.
 var artifactListType = sync.OnceValue(func() protoreflect.MessageDescriptor {
 	const text = `name: "artifacts.proto" syntax: "proto3"
 	message_type { name: "ArtifactList"
@@ -135,7 +137,9 @@ func newJobDeleteArtifacts(e *cmdenv.Env) *cobra.Command {
 				return err
 			}
 			return e.WithClient(func(cl *client.Client) error {
-				if err := checkSupported(c.Context(), cl, jobkind.RequireArtifacts, "deleting artifacts"); err != nil { // of the same level
+				// Deleting artifacts has no feature of its own. It needs the same feature level as
+				// RequireArtifacts.
+				if err := checkSupported(c.Context(), cl, jobkind.RequireArtifacts, "deleting artifacts"); err != nil {
 					return err
 				}
 				r, err := cl.Files().DeleteArtifacts(c.Context(), &pb.DeleteArtifactsRequest{Job: id})

@@ -45,7 +45,8 @@ func newJobDownload(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// parsePatterns accepts the patterns of --artifact, including the absolute ones.
+// parsePatterns validates artifact patterns and makes absolute ones relative. It accepts the same
+// syntax as --artifact.
 func parsePatterns(args []string) (patterns []string, err error) {
 	for _, text := range args {
 		text = kinds.RelativePattern(text)

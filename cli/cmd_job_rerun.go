@@ -18,16 +18,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// rerunOptions choose the jobs to submit again.
+// rerunOptions holds the flags of weir job rerun.
 type rerunOptions struct {
 	failed         bool
 	infrastructure bool
 	exitCodes      []int
 	since          time.Duration
-	name           string // of this run
+	name           string // --run; part of each request key
 	filter         jobsOptions
 	about          aboutOptions
-	changes        *pb.JobAbout // from about
+	changes        *pb.JobAbout // the name, ref and link to set on the new jobs
 }
 
 func newJobRerun(e *cmdenv.Env) *cobra.Command {
@@ -41,7 +41,8 @@ func newJobRerun(e *cmdenv.Env) *cobra.Command {
 			"them once more, add --run with a new name. With --run, you can also repeat a run of named jobs.",
 		Example: "  weir job rerun 4711\n  weir job rerun --failed --since 1h --pool linux\n  weir job rerun --failed --since 1h --infrastructure --exit-code 137",
 		ValidArgsFunction: func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
-			return completeJobs(e)(c, nil, word) // it takes any number
+			// Pass no arguments, so that job ids are completed at every position.
+			return completeJobs(e)(c, nil, word)
 		},
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args) },
 	}
@@ -120,7 +121,8 @@ func (o *rerunOptions) matchesOutcome(out *pb.Outcome) bool {
 	return out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && out.Signal == "" && slices.Contains(o.exitCodes, int(out.ExitCode))
 }
 
-// requestKey is the request key for submitting a job in this run; nil if each run makes a new job.
+// requestKey returns the idempotency key for resubmitting j, so that repeating the command creates
+// no duplicate. It returns nil without --failed and --run: each command then creates a new job.
 func (o *rerunOptions) requestKey(e *cmdenv.Env, j *pb.Job) *pb.RequestKey {
 	if !o.failed && o.name == "" {
 		return nil
@@ -129,8 +131,8 @@ func (o *rerunOptions) requestKey(e *cmdenv.Env, j *pb.Job) *pb.RequestKey {
 	return &pb.RequestKey{Id: fmt.Sprintf("rerun-%d-%x", j.Id, sum[:8]), CreatedMs: e.Now().UnixMilli()}
 }
 
-// rerunJobs submits each job again and reports the result. If the cluster refuses one job, the
-// others still follow.
+// rerunJobs submits each job again and reports the result. If the cluster refuses a job, it
+// continues with the remaining jobs.
 func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, ids []uint64) error {
 	again, before, skipped, refused := 0, 0, 0, 0
 	for _, id := range ids {
@@ -163,7 +165,8 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.
 	return nil
 }
 
-// resubmitJob submits a job again, unless it had secrets or input.
+// resubmitJob submits a job again. It skips a job that had secrets or attached streams, and returns
+// the reason in whySkipped.
 func (o *rerunOptions) resubmitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
 	r, err = rerun.SubmitAs(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) }, o.changes)
 	if errors.Is(err, rerun.ErrSecrets) || errors.Is(err, rerun.ErrStreams) {

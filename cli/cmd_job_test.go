@@ -29,7 +29,7 @@ func TestEmptyListSaysWhetherAFilterIsTheCause(t *testing.T) {
 	}
 }
 
-// Whatever a job was submitted with is told by weir job show.
+// weir job show prints every setting that the job was submitted with.
 func TestJobShowPrintsWholeSpec(t *testing.T) {
 	spec := &pb.JobSpec{
 		Kind:      &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "all"}, Env: []*pb.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "a-token"}}, Dir: "sub"}},
@@ -54,8 +54,8 @@ func TestJobShowPrintsWholeSpec(t *testing.T) {
 		"dockerfile FROM x build args V W built target app, platform linux/arm64, squashed, with .git, cache from r/a r/b, cache to r/c push r/app:1")
 }
 
-// showsSpec checks that a job is shown with all of some texts, and without the values of
-// its variables.
+// showsSpec checks that the printed spec contains all of parts, and no values of environment
+// variables.
 func showsSpec(t *testing.T, spec *pb.JobSpec, parts ...string) {
 	t.Helper()
 	var out strings.Builder

@@ -94,7 +94,8 @@ func runJobs(c *cobra.Command, e *cmdenv.Env, o jobsOptions) error {
 			defer e.PrintStatus("for the jobs that are shared with you, add --client %s", strings.Join(list.SharedClients, " or "))
 		}
 		if len(list.Jobs) == 0 && cmdenv.TerminalWidth(e.Stderr) > 0 {
-			defer e.PrintStatus("%s", o.describeEmptyList()) // below the heading
+			// Deferred, so that the note appears below the table's heading.
+			defer e.PrintStatus("%s", o.describeEmptyList())
 		}
 		return out.Print(list, func(t *ui.Table) {
 			listJobs(t, list.Jobs)

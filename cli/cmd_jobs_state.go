@@ -27,15 +27,16 @@ var failureOutcomes = []pb.OutcomeKind{
 // normalizeState returns the words of a state in lower case, separated by spaces.
 func normalizeState(text string) string {
 	words := strings.ToLower(strings.NewReplacer("-", " ", "_", " ").Replace(strings.TrimSpace(text)))
-	words = strings.TrimPrefix(strings.TrimPrefix(words, "job state "), "outcome ") // as in -o json
+	// Also accept the enum names that -o json prints, such as JOB_STATE_RUNNING.
+	words = strings.TrimPrefix(strings.TrimPrefix(words, "job state "), "outcome ")
 	if meant, ok := stateSynonyms[words]; ok {
 		return meant
 	}
 	return words
 }
 
-// selectState makes a request select the jobs in a state. It accepts every state that weir prints.
-// For "cancelling" it selects all running jobs.
+// selectState sets the filter of req to the state that text names. It accepts every state that weir
+// prints. For "cancelling" it selects all running jobs, which the caller must filter further.
 func selectState(req *pb.ListJobsRequest, text string) error {
 	switch state := normalizeState(text); state {
 	case "", "all":

@@ -76,7 +76,7 @@ func runLogs(c *cobra.Command, e *cmdenv.Env, o logsOptions, arg string) error {
 	defer cl.Close()
 	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow, Stale: e.Stale, Times: o.times}
 	if hasTail {
-		// With --follow, the log may be that of an attempt to come.
+		// With --follow, a missing log is not an error: the attempt may not have started yet.
 		err := jobview.SeekLastLines(ctx, cl.Tail, req, o.tail)
 		if err != nil && ctx.Err() == nil && (!o.follow || client.Reason(err) != reason.NotFound) {
 			return err
@@ -93,7 +93,8 @@ func runLogs(c *cobra.Command, e *cmdenv.Env, o logsOptions, arg string) error {
 			return cmdenv.WithExitCode(cmdenv.ExitInterrupted, cmdenv.MarkReported(ctx.Err()))
 		case err != nil:
 			return err
-		case req.Attempt > attempt: // the attempt ended without finishing the job
+		// The job has a new attempt. Print its log from the start.
+		case req.Attempt > attempt:
 			req.Offset = 0
 		case why != "" && attempt == 0:
 			return cmdenv.WithExitCode(cmdenv.ExitIncomplete, errors.New(why))

@@ -90,14 +90,15 @@ func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfN
 	return chosen, nil
 }
 
-// nodeLogEvent is a message from one node's reader. The zero value marks the end of the recent lines.
+// nodeLogEvent is a message from the goroutine that reads one node's log. The zero value means that
+// the node has sent all of its earlier lines.
 type nodeLogEvent struct {
 	line *pb.NodeLogLine
-	note string // for the user
-	err  error  // why there is nothing more from the node
+	note string // a status message for the user
+	err  error  // the error that ended reading from the node
 }
 
-// printLogs prints the recent lines of all nodes by time, then new ones as they come.
+// printLogs prints the recent lines of all nodes sorted by time, and then new lines as they arrive.
 func (o *monitorOptions) printLogs(ctx context.Context, e *cmdenv.Env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	all, reading := make(chan nodeLogEvent), sync.WaitGroup{}
@@ -107,7 +108,7 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *cmdenv.Env, nodes []*
 	go func() { reading.Wait(); close(all) }()
 	defer func() {
 		stop()
-		for range all { // until every reader has ended
+		for range all { // drain the channel until every reader has ended
 		}
 	}()
 	var recent []*pb.NodeLogLine

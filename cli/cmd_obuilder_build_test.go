@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// The example of the language, as its author would build it.
+// weir obuilder build builds the example spec of the OBuilder language on this machine.
 func TestOBuilderBuild(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")

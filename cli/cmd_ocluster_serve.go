@@ -124,7 +124,8 @@ func (o *oclusterOptions) gatewayConfig(e *cmdenv.Env) (c gateway.Config, err er
 	return c, nil
 }
 
-// loadIdentity reads the key and the imported ids, which work only with the scheduler's key.
+// loadIdentity reads the gateway's private key and, with --ids, the imported capability ids. Those
+// ids work only with the key of the OCluster scheduler that they came from.
 func (o *oclusterOptions) loadIdentity(c *gateway.Config) (err error) {
 	if o.ids == "" {
 		c.Key, err = identity.Load(o.key)
@@ -143,7 +144,8 @@ func (o *oclusterOptions) loadIdentity(c *gateway.Config) (err error) {
 	if c.Key, err = identity.Read(o.key); err != nil {
 		return err
 	}
-	if _, ok := c.ImportedIDs[sha256.Sum256([]byte(c.Key.ServiceID("admin")))]; !ok { // an import writes it last
+	// An import writes the admin's id last, so its presence also shows that the import finished.
+	if _, ok := c.ImportedIDs[sha256.Sum256([]byte(c.Key.ServiceID("admin")))]; !ok {
 		return fmt.Errorf("--ids %s does not belong to --key %s: use the scheduler's key, and let weir ocluster import finish", o.ids, o.key)
 	}
 	return nil

@@ -145,13 +145,14 @@ func newPoolSet(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// isShareRuleIgnored reports whether a leader of an older release has dropped the rule that was asked for.
+// isShareRuleIgnored reports whether the user asked for --shares load, but the leader ignored it
+// because it runs an older release.
 func isShareRuleIgnored(asked *pb.PoolConfig, got *pb.Pool) bool {
 	return asked.Shares == pb.ShareRule_SHARE_RULE_LOAD && got.GetEffective().GetShares() == pb.ShareRule_SHARE_RULE_UNSPECIFIED
 }
 
-// findIgnoredSwitch returns the flag of a setting that was switched on, but that a leader of an older
-// release has dropped; "" if there is none.
+// findIgnoredSwitch returns the flag name of a setting that the user switched on, but that the
+// leader ignored because it runs an older release. It returns "" if there is no such setting.
 func findIgnoredSwitch(asked *pb.PoolConfig, got *pb.Pool) string {
 	for _, s := range poolSettings() {
 		if s.Level > fsm.ShareRuleLevel && s.IsSwitch() && s.Of(asked) == int64(pb.Switch_SWITCH_ON) && s.Of(got.GetEffective()) == 0 {

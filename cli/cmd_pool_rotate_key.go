@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// maxKeys is how many of its pool's keys a worker's capability holds. Older keys serve
+// maxKeys is the most pool keys that a worker's capability holds. Older keys decrypt the secrets of
 // jobs that were submitted before a rotation.
 const maxKeys = 8
 
@@ -86,8 +86,8 @@ func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file st
 	return nil
 }
 
-// pendingOrNewKey returns a new key, or the key that an earlier attempt wrote to the file but not to
-// the cluster.
+// pendingOrNewKey returns a new key, unless an interrupted rotation saved a key in the file without
+// telling the cluster. In that case it returns the saved key. now is the pool's current public key.
 func pendingOrNewKey(keys []seal.Key, now string) (seal.Key, error) {
 	used := func(k seal.Key) bool { return k.Recipient() == now }
 	if at := slices.IndexFunc(keys, used); at > 0 || (at < 0 && len(keys) == 1 && now == "") {

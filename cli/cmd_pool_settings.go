@@ -44,13 +44,15 @@ func (s setting) flagName() string {
 	return strings.ReplaceAll(name, "_", "-")
 }
 
-// defaultsToUnlimited reports whether the default is no limit, in which case 0 means the same.
+// defaultsToUnlimited reports whether the setting has no limit by default. For such a setting, 0
+// also means no limit.
 func (s setting) defaultsToUnlimited() bool { return s.Default == 0 && s.DefaultIs == "" }
 
-// isCacheSharing reports whether the setting is the switch that has a third value, all.
+// isCacheSharing reports whether the setting is --share-caches, which accepts "all" besides "on"
+// and "off".
 func (s setting) isCacheSharing() bool { return s.Field == "share_caches" }
 
-// isShareRule reports whether the setting's values are those of shareRuleNames.
+// isShareRule reports whether the setting is --shares, whose values are in shareRuleNames.
 func (s setting) isShareRule() bool { return s.Field == "shares" }
 
 // shareRuleNames are the words for the values of pb.ShareRule.
@@ -93,7 +95,7 @@ func (s setting) defaultText() string {
 	return s.formatValue(s.Default)
 }
 
-// settingFlag is a setting's flag. It writes into a configuration.
+// settingFlag implements pflag.Value for a pool setting. It stores the parsed value in config.
 type settingFlag struct {
 	setting
 	config *pb.PoolConfig
@@ -101,7 +103,8 @@ type settingFlag struct {
 
 func (f settingFlag) String() string {
 	if f.Setting == nil || f.Of(f.config) == 0 {
-		return "" // the help names the default
+		// Return no text, so that pflag adds no default: the flag's help already states it.
+		return ""
 	}
 	return f.formatValue(f.Of(f.config))
 }
@@ -164,7 +167,8 @@ func addPoolFlags(fs *pflag.FlagSet, p *pb.PoolConfig) {
 	}
 }
 
-// poolSections group the settings in the help.
+// poolSections returns the arguments for setFlagSections: the title of each help section, followed
+// by the names of its flags.
 func poolSections() (titlesAndFlags []string) {
 	for _, s := range poolSettings() {
 		if n := len(titlesAndFlags); n == 0 || titlesAndFlags[n-2] != s.Section {
@@ -176,8 +180,9 @@ func poolSections() (titlesAndFlags []string) {
 	return titlesAndFlags
 }
 
-// settingsGivenAsZero lists the settings that were given as 0, and refuses 0 for those that need a
-// value. The protocol uses 0 for "not given", so these settings must be reset instead.
+// settingsGivenAsZero returns the flags of the limits that the user removed by setting them to 0.
+// The protocol reads 0 as "not given", so the caller must reset these settings instead. It returns
+// an error for 0 in a setting that needs a value.
 func settingsGivenAsZero(fs *pflag.FlagSet) (lifted []string, err error) {
 	for _, s := range poolSettings() {
 		switch f := fs.Lookup(s.flagName()); {
@@ -191,7 +196,7 @@ func settingsGivenAsZero(fs *pflag.FlagSet) (lifted []string, err error) {
 	return lifted, nil
 }
 
-// poolFlagNames lists the flags of addPoolFlags.
+// poolFlagNames returns the names of the flags that addPoolFlags adds.
 func poolFlagNames() (names []string) {
 	for _, s := range poolSettings() {
 		names = append(names, s.flagName())
@@ -212,14 +217,15 @@ func poolFields(flags []string) (fields []string, err error) {
 	return fields, nil
 }
 
-// settingsText lists a pool's effective values: the explicitly set ones and the defaults.
+// settingsText formats a pool's effective settings as two lists of NAME=VALUE: the values that were
+// set explicitly, and the defaults.
 func settingsText(p *pb.Pool) (set, defaults string) {
-	inherited := "" // former defaults that the pool has kept
+	inherited := "" // defaults of older releases that the pool still uses
 	for _, s := range poolSettings() {
 		value := s.formatValue(s.Of(p.Effective))
 		if s.Of(p.Effective) == 0 {
 			if !s.defaultsToUnlimited() {
-				continue // the node does not know it yet
+				continue // the node is too old to know this setting
 			}
 			value = "none"
 		}
@@ -235,10 +241,11 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 	return strings.TrimSpace(set + inherited), strings.TrimSpace(defaults)
 }
 
-// switchWords has no word for an unset switch, whose default the help states.
+// switchWords holds the text for each value of a switch. An unset switch has no text, because the
+// help states its default.
 var switchWords = map[pb.Switch]string{pb.Switch_SWITCH_ON: "on", pb.Switch_SWITCH_OFF: "off"}
 
-// parseSwitchSetting returns the number of a pb.Switch.
+// parseSwitchSetting parses on or off, and returns the numeric value of the pb.Switch.
 func parseSwitchSetting(text string) (int64, error) {
 	isOn, err := cmdline.ParseSwitch(text)
 	if isOn {
@@ -247,7 +254,7 @@ func parseSwitchSetting(text string) (int64, error) {
 	return int64(pb.Switch_SWITCH_OFF), err
 }
 
-// parseMillis returns the milliseconds of a duration in Go's syntax.
+// parseMillis parses a duration in Go's syntax and returns it in milliseconds.
 func parseMillis(text string) (int64, error) {
 	d, err := time.ParseDuration(text)
 	if err == nil && d < 0 {

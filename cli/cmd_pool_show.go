@@ -71,12 +71,13 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	ui.ShowWrapped(t, "defaults", defaults)
 }
 
-// showPoolView shows a whole pool within 80 columns. name returns a job's name.
+// showPoolView prints a pool's settings, queue, workers and clients within 80 columns. name formats
+// a job id.
 func showPoolView(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	showPoolWithJobs(t, v, name, nil)
 }
 
-// showPoolWithJobs is showPoolView that also says what the jobs are, as far as it is given them.
+// showPoolWithJobs is like showPoolView, but also describes each job that it finds in jobs.
 func showPoolWithJobs(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[uint64]*pb.Job) {
 	showPool(t, v.Pool)
 	if len(v.Queue) > 0 {
@@ -95,7 +96,8 @@ func showPoolWithJobs(t *ui.Table, v *pb.PoolView, name func(uint64) string, job
 	showShares(t, v.Shares)
 }
 
-// showShares lists the clients. The last column is only for pools with OCluster's rule.
+// showShares lists each client's share of the pool. The column AHEAD appears only for pools with
+// --shares ocluster.
 func showShares(t *ui.Table, shares []*pb.ShareView) {
 	clientWidth := 24
 	titles := []any{"CLIENT", "RATE", "WAITING", "RUNNING", "SHARE", "HOLDS", "RECENTLY"}
@@ -190,7 +192,7 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 	}
 }
 
-// jobNames lists jobs and says how many more there are.
+// jobNames joins the names of jobs. If all, the total number, is larger, it appends "and N more".
 func jobNames(jobs []*pb.JobView, all int, name func(uint64) string) string {
 	var words []string
 	for _, j := range jobs {

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// crowdedPool is a pool with the longest of everything.
+// crowdedPool returns a pool whose names, numbers and lists are as long as possible.
 func crowdedPool() *pb.PoolView {
 	long := strings.Repeat("x", 63)
 	v := &pb.PoolView{Pool: &pb.Pool{
@@ -87,7 +87,8 @@ func TestPoolShowPrintsWholeReason(t *testing.T) {
 	}
 }
 
-// A job in back-off says until when, and not when its share would have it start.
+// For a job in back-off, weir pool show prints when the back-off ends, not the job's fair-share
+// start time.
 func TestPoolShowPrintsBackoff(t *testing.T) {
 	var out strings.Builder
 	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{
@@ -102,7 +103,8 @@ func TestPoolShowPrintsBackoff(t *testing.T) {
 	}
 }
 
-// What the pool has set is told from the defaults, which jobs may exceed.
+// weir pool show lists the limits that were set on the pool apart from the defaults, which jobs may
+// exceed.
 func TestPoolShowPrintsLimits(t *testing.T) {
 	var out strings.Builder
 	p := &pb.Pool{Config: &pb.PoolConfig{TimeLimitMs: 7_200_000}, Effective: &pb.PoolConfig{TimeLimitMs: 7_200_000, LogLimitBytes: 256 << 20}}

@@ -14,14 +14,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Every choice of a pool has a flag, and each can be reset by its flag's name.
+// Every pool setting has a flag, and --reset accepts the name of that flag.
 func TestPoolSettingsCanAllBeReset(t *testing.T) {
 	fields, err := poolFields(poolFlagNames())
 	testenv.Must(t, err)
 	known := (&pb.PoolConfig{}).ProtoReflect().Descriptor().Fields()
 	for i := range known.Len() {
 		name := string(known.Get(i).Name())
-		if has, choice := slices.Contains(fields, name), name != "recipient"; has != choice { // pool rotate-key changes that
+		// The field recipient has no flag, because weir pool rotate-key changes it.
+		if has, choice := slices.Contains(fields, name), name != "recipient"; has != choice {
 			t.Errorf("a flag is for %s: %v, want %v", name, has, choice)
 		}
 	}
@@ -40,7 +41,8 @@ func TestPoolSettingsCanAllBeReset(t *testing.T) {
 	}
 }
 
-// 0 is the protocol's word for a default. Who writes it means no limit, or none at all.
+// In the protocol, 0 means "use the default". A user who types 0 means "no limit" or "none", so
+// weir must not silently apply the default.
 func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 	for _, args := range [][]string{{"set", "p", "--attempts", "4"}, {"create", "p"}} {
 		args = append(append([]string{"pool"}, args...), "--keep-jobs", "0", "--connect", "x")
@@ -54,7 +56,8 @@ func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 	if lifted, err := settingsGivenAsZero(fs); err != nil || !slices.Equal(lifted, []string{"max-running", "wait-limit"}) {
 		t.Errorf("limits that 0 lifts: %v, %v", lifted, err)
 	}
-	for _, name := range poolFlagNames() { // each tells 0 from what was not given
+	// Each flag must distinguish a value of 0 from not being given.
+	for _, name := range poolFlagNames() {
 		if f := fs.Lookup(name); !slices.Contains([]string{"learn", "steal", "share-caches", "terminals", "hold-back", "reserve-memory"}, name) && f.Value.Set("0") == nil && f.Value.String() != f.DefValue {
 			t.Errorf("--%s 0 reads as %q", name, f.Value)
 		}

@@ -32,7 +32,9 @@ func newRaftList(e *cmdenv.Env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if !e.Stale && len(list.StopChecks) == 0 { // an older leader
+				// A leader of an older release does not say which nodes may stop, so work that out
+				// here.
+				if !e.Stale && len(list.StopChecks) == 0 {
 					all, err := health.StatusOfNodes(c.Context(), e, cl)
 					if err != nil {
 						return err
@@ -42,7 +44,9 @@ func newRaftList(e *cmdenv.Env) *cobra.Command {
 					list.StopChecks = facts.CheckStops()
 				}
 				for _, check := range list.StopChecks {
-					check.Name = "" // scripts count the members by their names
+					// Scripts count members by counting the names in the output, so do not print
+					// each name twice.
+					check.Name = ""
 				}
 				return out.Print(list, func(t *ui.Table) { listMembers(t, list) })
 			})
@@ -73,7 +77,8 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 			vote = "no"
 		}
 		health := m.Health
-		if !led && health == "ok" { // gossip takes a while to declare a node dead
+		// Without a leader, "ok" may be out of date: gossip takes a while to declare a node dead.
+		if !led && health == "ok" {
 			health = ""
 		}
 		row := []any{m.Name, m.Address, role, ui.OrDash(health), heard, t.Clip(m.NodeId, 13), vote}
@@ -107,7 +112,7 @@ func newRaftAdd(e *cmdenv.Env) *cobra.Command {
 	}
 	c.Flags().StringVar(&req.Name, "name", "", "the node's `name`, as in its own configuration (required)")
 	if err := c.MarkFlagRequired("name"); err != nil {
-		panic(err) // there is no such flag
+		panic(err) // only if the flag "name" is not defined
 	}
 	c.Flags().BoolVar(&req.Voter, "voter", true, "give the node a vote once it has caught up")
 	return c
@@ -134,7 +139,8 @@ func newRaftRemove(e *cmdenv.Env) *cobra.Command {
 func warnOfLastThirdZone(ctx context.Context, e *cmdenv.Env, cl *client.Client, member string) {
 	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 	defer cancel()
-	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // the removal says why no leader answers
+	// Ignore the error: if no leader answers, the removal that follows reports why.
+	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 	if text := health.WarnOfLastThirdZone(report, member); text != "" {
 		e.PrintWrapped("warning: %s", text)
 	}

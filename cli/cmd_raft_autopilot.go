@@ -37,7 +37,7 @@ func newAutopilot(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// autopilotCommand makes one call and prints its answer.
+// autopilotCommand returns a subcommand that makes one API call and prints the reply.
 func autopilotCommand[M proto.Message](e *cmdenv.Env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error)) *cobra.Command {
 	c := &cobra.Command{
 		Use: name, Short: short, Args: cobra.NoArgs,
@@ -96,7 +96,8 @@ func newAutopilotSet(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// leaderZonesOf also reads settings with a single zone, which need not have the list.
+// leaderZonesOf returns the zones in which a leader is preferred. If the list LeaderZones is empty,
+// it uses the single LeaderZone.
 func leaderZonesOf(s *pb.AutopilotSettings) []string {
 	if len(s.GetLeaderZones()) > 0 {
 		return s.LeaderZones
@@ -104,7 +105,8 @@ func leaderZonesOf(s *pb.AutopilotSettings) []string {
 	return []string{s.GetLeaderZone()}
 }
 
-// warnOfEmptyZones only warns, because a zone's nodes may be added later.
+// warnOfEmptyZones warns about each of the zones that has no node. That is not an error, because
+// nodes may be added later.
 func warnOfEmptyZones(ctx context.Context, e *cmdenv.Env, m pb.MembershipClient, zones []string) {
 	report, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 	if err != nil {

@@ -40,7 +40,8 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// useWorkingTree turns the options into those of a submit that uploads the working tree.
+// useWorkingTree sets the options to upload the current working tree, and applies the defaults from
+// its project file.
 func (o *submitOptions) useWorkingTree(e *cmdenv.Env, f *pflag.FlagSet) error {
 	tree, err := treesync.FindWorkingTree()
 	if err != nil {

@@ -23,15 +23,19 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// project is the content of a ProjectFile. Its author may be anybody, so it has no setting that
-// names a cluster or reads something of the user's, and nothing in its values is expanded.
+// project holds the settings from a repository's project file (treesync.ProjectFile). The file is
+// untrusted, so it cannot name a cluster or read the user's files or variables, and nothing in its
+// values is expanded.
 type project struct {
-	dir     string // of the file, relative to the top of the tree
-	keys    *pflag.FlagSet
-	options submitOptions // as the keys set them; the directory for downloads is relative to the top of the tree
+	dir  string // the file's directory, relative to the root of the working tree
+	keys *pflag.FlagSet
+	// options holds the values that the file's keys set. The download directory is relative to the
+	// root of the working tree.
+	options submitOptions
 }
 
-// readProject reads the nearest ProjectFile between the current directory and the top, if there is one.
+// readProject reads the nearest project file, searching from the current directory up to the root
+// of the working tree. Without a file it returns an empty project.
 func readProject(t *treesync.WorkingTree, e *cmdenv.Env) (*project, error) {
 	for dir := t.Current; ; dir = path.Dir(dir) {
 		file := filepath.Join(t.Top, dir, treesync.ProjectFile)
@@ -59,7 +63,8 @@ func readProject(t *treesync.WorkingTree, e *cmdenv.Env) (*project, error) {
 	}
 }
 
-// parseProject reads the file in the tree's directory dir.
+// parseProject parses a project file. dir is the file's directory, relative to the root of the
+// working tree.
 func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 	data, err := smallfile.Read(file)
 	if err != nil {
@@ -96,7 +101,8 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 	return p, nil
 }
 
-// findTag returns a value that YAML has taken for a tag, and so has left empty.
+// findTag returns the first node in n that has a custom YAML tag, or nil. YAML reads an unquoted
+// value that starts with ! as a tag, and leaves the value empty.
 func findTag(n *yaml.Node) *yaml.Node {
 	if n.Style&yaml.TaggedStyle != 0 && !strings.HasPrefix(n.Tag, "!!") {
 		return n
@@ -109,7 +115,8 @@ func findTag(n *yaml.Node) *yaml.Node {
 	return nil
 }
 
-// flattenVariables rewrites "NAME: VALUE" lines as a list of NAME=VALUE. Its error begins with the line.
+// flattenVariables rewrites a YAML mapping of "NAME: VALUE" lines as a list of NAME=VALUE. Its
+// error begins with the line number.
 func flattenVariables(n *yaml.Node) error {
 	if n.Kind != yaml.MappingNode {
 		return nil
@@ -165,7 +172,8 @@ func listValues(f *pflag.FlagSet, name string) []string {
 	return []string{value.String()}
 }
 
-// applyKeys sets the flags that the user has not set. Variables are merged by name.
+// applyKeys copies the project file's values to the flags that the user did not give. Environment
+// variables from both are merged by name.
 func (p *project) applyKeys(f *pflag.FlagSet, kind *kinds.Options) (err error) {
 	keys, isIgnored := p.keys, p.findIgnoredKeys(f, kind)
 	if kind.RunsCommand() {
@@ -189,7 +197,7 @@ func (p *project) applyKeys(f *pflag.FlagSet, kind *kinds.Options) (err error) {
 	return err
 }
 
-// findIgnoredKeys returns the keys that do not fit the job which the command line asks for.
+// findIgnoredKeys returns the project file's keys that do not apply to the job on the command line.
 func (p *project) findIgnoredKeys(f *pflag.FlagSet, kind *kinds.Options) map[string]bool {
 	inFile := func(name string) string { return strings.Join(listValues(p.keys, name), "") }
 	inEffect := func(name string) string {
@@ -201,16 +209,17 @@ func (p *project) findIgnoredKeys(f *pflag.FlagSet, kind *kinds.Options) map[str
 	isOnHost, hasOwnServices := inEffect("image") == "", f.Changed("service")
 	hasOtherImage := inFile("image") != "" && inEffect("image") != inFile("image")
 	isIgnored := map[string]bool{
-		"pool":      true, // useWorkingTree sets it
-		"download":  true, // likewise
+		"pool":      true, // useWorkingTree sets the pool
+		"download":  true, // useWorkingTree sets the download directory
 		"memory":    !kind.TakesLimits(),
 		"cpu":       !kind.TakesLimits(),
-		"user":      isOnHost || hasOtherImage, // another image has other users
+		"user":      isOnHost || hasOtherImage, // the file's user may not exist in another image
 		"network":   inFile("network") != "private" && (isOnHost || hasOwnServices),
 		"cache-key": inEffect("cache") == "",
 	}
 	for name := range strings.FieldsSeq(serviceFlags) {
-		isIgnored[name] = hasOwnServices || (isOnHost && hasOtherImage) // --image= leaves out the file's containers
+		// An empty --image= switches off the project file's services as well as its image.
+		isIgnored[name] = hasOwnServices || (isOnHost && hasOtherImage)
 	}
 	return isIgnored
 }

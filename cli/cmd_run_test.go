@@ -24,7 +24,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// enterTree makes a working tree with a directory sub, and a link to its .git and one to its parent.
+// enterTree creates a working tree and changes into it. The tree has a directory sub, a symlink to
+// .git and a symlink to the tree's parent.
 func enterTree(t *testing.T) (top string) {
 	t.Helper()
 	t.Setenv(cmdenv.CapabilityEnv, "")
@@ -41,7 +42,8 @@ func enterTree(t *testing.T) (top string) {
 	return top
 }
 
-// isValid is what a command says here once it has accepted its input.
+// isValid is the error that shows that a command accepted its input: it then fails only because the
+// test gives it no capability.
 const isValid = "no capability"
 
 func TestWrongFileFlags(t *testing.T) {

@@ -45,7 +45,8 @@ func newSchema(e *cmdenv.Env) *cobra.Command {
 	}
 }
 
-// buildSchema describes the JSON of a command, or of all commands if name is "".
+// buildSchema returns the JSON Schema for the output of the named command, or of all commands if
+// name is "".
 func buildSchema(e *cmdenv.Env, name string) (*jsonschema.Schema, error) {
 	s := &jsonschema.Schema{Schema: "https://json-schema.org/draft/2020-12/schema", Defs: map[string]*jsonschema.Schema{}}
 	var names []string

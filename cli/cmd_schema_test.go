@@ -22,7 +22,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// fillSampleMessage fills every field of a message; of those that exclude each other, the one numbered pick.
+// fillSampleMessage fills every field of a message. In each oneof it fills only the field at index
+// pick.
 func fillSampleMessage(m protoreflect.Message, pick int) {
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
@@ -67,7 +68,8 @@ func sampleValue(m protoreflect.Message, f protoreflect.FieldDescriptor, pick in
 	return protoreflect.ValueOfInt64(7)
 }
 
-// sampleMessages are a message with nothing in it, and filled ones with each kind of job.
+// sampleMessages returns an empty message of the type of the argument, and filled messages that
+// cover each kind of job.
 func sampleMessages(of proto.Message) []proto.Message {
 	all := []proto.Message{of.ProtoReflect().New().Interface()}
 	for pick := range 5 {
@@ -78,8 +80,8 @@ func sampleMessages(of proto.Message) []proto.Message {
 	return all
 }
 
-// Scripts that were written for the first release read -o json: its fields keep their
-// names and forms. testdata/json-v1.json is what that release printed of the samples.
+// Scripts written for the first release read -o json, so its fields must keep their names and
+// formats. testdata/json-v1.json holds that release's output for the sample messages.
 func TestJSONStaysAsReleased(t *testing.T) {
 	text, err := os.ReadFile("testdata/json-v1.json")
 	testenv.Must(t, err)
@@ -87,7 +89,7 @@ func TestJSONStaysAsReleased(t *testing.T) {
 	if want := `{"section":"s","name":"n","value":1,"unit":"u","limit":2,"ratio":3,"want":"w","met":false,"detail":"d"}`; err != nil || string(figure) != want {
 		t.Errorf("weir bench: %s, %v, was released as %s", figure, err, want)
 	}
-	var released map[string][][]any // of each command: its messages, and the samples of each
+	var released map[string][][]any // indexed by command, message type and sample
 	testenv.Must(t, json.Unmarshal(text, &released))
 	e := &cmdenv.Env{}
 	newRoot(e)
@@ -112,7 +114,8 @@ func TestJSONStaysAsReleased(t *testing.T) {
 	}
 }
 
-// checkJSONSubset reports what a released answer has and today's has not.
+// checkJSONSubset fails the test for anything in the released output (want) that the current output
+// (got) lacks.
 func checkJSONSubset(t *testing.T, at string, want, got any) {
 	t.Helper()
 	switch want := want.(type) {
@@ -137,7 +140,8 @@ func checkJSONSubset(t *testing.T, at string, want, got any) {
 	}
 }
 
-// What weir schema prints is true of what commands print, and names every field.
+// The output of every command validates against the schema that weir schema prints, and the schema
+// names every field.
 func TestSchemaIsTrue(t *testing.T) {
 	e := &cmdenv.Env{}
 	newRoot(e)

@@ -51,7 +51,9 @@ func newServer(e *cmdenv.Env) *cobra.Command {
 			defer cmdenv.IgnoreSIGHUP(func() {
 				log.Info("ignored SIGHUP: the node reads renewed certificates without it, and other settings need a restart")
 			})()
-			cfg.Unreadable = func(err error) { // at once: the state would differ from the other nodes'
+			// Exit at once. If the node continued, its state would differ from that of the other
+			// nodes.
+			cfg.Unreadable = func(err error) {
 				cmdenv.PrintError(e.Stderr, err)
 				os.Exit(cmdenv.ExitUsage)
 			}

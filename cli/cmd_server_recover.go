@@ -98,7 +98,9 @@ func runRecover(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler
 	if err := e.AskConfirmation(o.yes, fmt.Sprintf("Continue with the state of %s?", s.Name)); err != nil {
 		return err
 	}
-	logLoss := describeLogLoss(s, o.members) // also for those who gave --yes
+	// The warning about lost logs is printed after the recovery too, because --yes skips the report
+	// above.
+	logLoss := describeLogLoss(s, o.members)
 	if err := s.Recover(ctx, o.members[1:]); err != nil {
 		return err
 	}
@@ -113,7 +115,8 @@ func runRecover(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler
 	})
 }
 
-// followSurvivor prepares a survivor to join the first one.
+// followSurvivor prepares this surviving node to join the first node in --member, which is the node
+// that the cluster is recovered from.
 func followSurvivor(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	first := s.Member(o.members[0])
 	refusal := s.MayFollow(first)
@@ -142,7 +145,7 @@ func followSurvivor(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *sched
 	})
 }
 
-// recoverAdvice returns the next step to take after inspecting a survivor.
+// recoverAdvice returns the text that tells the operator what to do next with a surviving node.
 func recoverAdvice(s *scheduler.Survivor, members []string, better error) string {
 	if better != nil {
 		return "A recovery is not the best way now: " + better.Error() + "."
@@ -176,7 +179,8 @@ func describeRecoveryLoss(s *scheduler.Survivor, members []string) string {
 	return loss
 }
 
-// describeLogLoss returns a sentence that begins with a space, or "" if no build log is at risk.
+// describeLogLoss says how many build logs a recovery may lose, in a sentence that begins with a
+// space. It returns "" if no log is at risk.
 func describeLogLoss(s *scheduler.Survivor, members []string) string {
 	survivors, format := members, " Up to %d of the %d build logs will be lost: the nodes in --member are not known to have them."
 	if len(members) == 0 {

@@ -100,12 +100,12 @@ func newServerReset(e *cmdenv.Env) *cobra.Command {
 }
 
 func hasEntries(dir string) bool {
-	entries, _ := os.ReadDir(dir) // it may not exist
+	entries, _ := os.ReadDir(dir) // a missing directory counts as empty
 	return len(entries) > 0
 }
 
-// checkNodeStopped fails if a process holds the lock of the data directory. It leaves other
-// trouble with the lock to the reset, which takes it again.
+// checkNodeStopped fails if a process holds the lock of the data directory. It ignores other
+// errors, because the reset takes the lock again and reports them.
 func checkNodeStopped(dataDir string) error {
 	if lock, err := os.Open(filepath.Join(dataDir, "lock")); err == nil {
 		defer lock.Close()
@@ -124,7 +124,8 @@ func describeOwnState(jobs int, last raftnode.LogEnd, err error) string {
 	return fmt.Sprintf("this node has %s, and the cluster's pools, clients and capabilities, up to %v", ui.Count(jobs, "job", "jobs"), last)
 }
 
-// describeOnlyCopies says which build logs would be lost with a node's data, or returns "".
+// describeOnlyCopies returns a warning about the build logs that only this node has, or "" if there
+// are none.
 func describeOnlyCopies(only scheduler.OnlyCopies, err error) string {
 	switch {
 	case err != nil:
@@ -135,15 +136,16 @@ func describeOnlyCopies(only scheduler.OnlyCopies, err error) string {
 	return ""
 }
 
-// restoreAdvice says how a cluster without other nodes gets its data back.
+// restoreAdvice tells the operator of a single-node cluster how to get the data back.
 const restoreAdvice = "restore a backup with 'weir snapshot restore FILE --other-cluster', as docs/operate/backup.md describes"
 
-// isOnlyNode reports whether a stopped node knows of no other.
+// isOnlyNode reports whether the configuration and data of a stopped node mention no other node.
 func isOnlyNode(cfg scheduler.Config) bool {
 	return len(cfg.Join) == 0 && len(raftnode.StoredAddresses(cfg.DataDir)) == 0 && cfg.BootstrapExpect <= 1
 }
 
-// adviseOnlyNode replaces the advice to copy from other nodes, if there are none.
+// adviseOnlyNode rewrites an error for a single-node cluster: it replaces the advice to copy data
+// from other nodes with the advice to restore a backup.
 func adviseOnlyNode(cfg scheduler.Config, err error) error {
 	if err == nil || !isOnlyNode(cfg) {
 		return err

@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// Service managers send SIGHUP for a reload.
+// A node keeps running after SIGHUP, which service managers send for a reload.
 func TestServerSurvivesSIGHUP(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range []string{"ca create", "cert create --host 127.0.0.1 --name n1"} {

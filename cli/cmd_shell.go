@@ -22,7 +22,8 @@ func newShell(e *cmdenv.Env) *cobra.Command {
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeJobs(e),
 		RunE: func(c *cobra.Command, args []string) error {
-			// A shell that got pipes in place of the user's terminal would show no prompt.
+			// Insist on a terminal if the user has one: a shell that fell back to pipes would show
+			// no prompt.
 			o.console.ForceTerminal = o.console.ChooseTerminal(e) != nil
 			if len(o.secrets.Files) > 0 && !o.allowShell {
 				return cmdenv.UsageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")

@@ -131,7 +131,8 @@ func TestSimComparesPolicies(t *testing.T) {
 	}
 }
 
-// checkPNG looks whether a chart has its size, and lines in more than one colour on white.
+// checkPNG checks that a chart has the expected size, and lines in several colours on a white
+// background.
 func checkPNG(t *testing.T, file string) {
 	t.Helper()
 	f, err := os.Open(file)

@@ -138,7 +138,7 @@ func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.R
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = server.Serve(port) // ends with Close
+		_ = server.Serve(port) // returns when the server is closed
 	}()
 	return func() { _ = server.Close(); <-ended }, nil
 }

@@ -27,7 +27,8 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 				}
 				width := health.RemarkWidth(e.Stdout)
 				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
-				_ = health.AddStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
+				// Ignore the error: the remarks below the table already say why there is no leader.
+				_ = health.AddStopChecks(c.Context(), cl, all, false)
 				all.ZoneTolerance = health.FetchZoneTolerance(c.Context(), cl, all)
 				all.Workers = health.VisibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {

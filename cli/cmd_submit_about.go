@@ -18,10 +18,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// aboutOptions are the flags that tell people what a job is.
+// aboutOptions holds --name, --ref and --link, which describe a job to people.
 type aboutOptions struct {
 	name, ref, link string
-	automatic       *pb.JobAbout // for the flags that were not given; nil: nothing is known
+	// automatic holds detected values for the flags that were not given. It is nil if nothing was
+	// detected.
+	automatic *pb.JobAbout
 }
 
 func (o *aboutOptions) addFlags(f *pflag.FlagSet, defaults string) {
@@ -30,7 +32,7 @@ func (o *aboutOptions) addFlags(f *pflag.FlagSet, defaults string) {
 	f.StringVar(&o.link, "link", "", "`URL` of the CI run or pull request behind the build (default: "+defaults+")")
 }
 
-// explicitAbout returns the values of the flags, or nil if there are none.
+// explicitAbout returns the values of --name, --ref and --link, or nil if all are empty.
 func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 	about := fsm.KnownAbout(&pb.JobAbout{Name: o.name, Ref: o.ref, Link: o.link})
 	if err := fsm.ValidateAbout(about); err != nil {
@@ -39,8 +41,9 @@ func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 	return about, nil
 }
 
-// findAutomatic asks the CI system, and the working tree if there is one, for the values of the flags
-// that were not given. It makes them fit: they must never keep a build from running.
+// findAutomatic detects values for --name, --ref and --link, where not given, from the CI system's
+// variables and the working tree. It shortens or drops invalid values, because they must never keep
+// a build from running.
 func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *treesync.WorkingTree) {
 	found := aboutFromCI(ci, os.Getenv)
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
@@ -49,7 +52,8 @@ func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci s
 	found.Name, found.Ref = fitAboutText(found.Name, fsm.MaxJobNameLen), fitAboutText(found.Ref, fsm.MaxRefLen)
 	found.Link = strings.ReplaceAll(found.Link, " ", "%20")
 	if fsm.ValidateAbout(&pb.JobAbout{Link: found.Link}) != nil {
-		found.Link = "" // part of a link leads nowhere
+		// Drop an invalid link. A shortened link would not work.
+		found.Link = ""
 	}
 	for flag, value := range map[string]*string{"name": &found.Name, "ref": &found.Ref, "link": &found.Link} {
 		if f.Changed(flag) {
@@ -59,12 +63,15 @@ func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci s
 	o.automatic = fsm.KnownAbout(found)
 }
 
-// addAutomatic adds the automatic values to a request, unless the cluster is too old for them.
+// addAutomatic adds the detected name, ref and link to a request, unless the cluster is too old to
+// support them.
 func (o *aboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) error {
 	if o.automatic == nil {
 		return nil
 	}
-	if req.About == nil { // otherwise the submit needs a cluster that supports them anyway
+	// If the user gave explicit values, the submit needs this feature anyway, so the check is
+	// skipped.
+	if req.About == nil {
 		if ok, err := cl.SupportsAbout(ctx); !ok {
 			return err
 		}
@@ -73,7 +80,7 @@ func (o *aboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req 
 	return nil
 }
 
-// fitAboutText makes one line of at most limit bytes.
+// fitAboutText turns text into a single line and truncates it to at most limit bytes.
 func fitAboutText(text string, limit int) string {
 	text = strings.Join(strings.Fields(ui.Clean(text)), " ")
 	if len(text) > limit {
@@ -85,7 +92,8 @@ func fitAboutText(text string, limit int) string {
 // buildkiteEmoji matches the words of a label that Buildkite shows as pictures, such as :docker:.
 var buildkiteEmoji = lazyregexp.New(`(^|\s)(:[a-z0-9_+-]+:)+`)
 
-// aboutFromCI reads the variables of the system that --ci names.
+// aboutFromCI returns a job's name, ref and link from the environment variables of the CI system
+// that --ci selects.
 func aboutFromCI(ci string, get func(string) string) *pb.JobAbout {
 	runsIn := func(system string) bool {
 		return ci == system || (ci == "auto" && get(cmdenv.CISystems[system].Variable) == "true")
@@ -120,7 +128,8 @@ func aboutFromCI(ci string, get func(string) string) *pb.JobAbout {
 func aboutFromGitHub(get func(string) string) *pb.JobAbout {
 	about := &pb.JobAbout{
 		Name: strings.Trim(get("GITHUB_WORKFLOW")+" / "+get("GITHUB_JOB"), " /"),
-		// For a pull request, GITHUB_REF_NAME is 17/merge.
+		// Prefer GITHUB_HEAD_REF: for a pull request, GITHUB_REF_NAME is not the branch but, for
+		// example, 17/merge.
 		Ref: cmp.Or(get("GITHUB_HEAD_REF"), get("GITHUB_REF_NAME"), strings.TrimPrefix(get("GITHUB_REF"), "refs/heads/")),
 	}
 	if repository := get("GITHUB_REPOSITORY"); repository != "" && get("GITHUB_RUN_ID") != "" {
@@ -129,11 +138,13 @@ func aboutFromGitHub(get func(string) string) *pb.JobAbout {
 	return about
 }
 
-// chooseRunPage returns the path, within the repository's pages, that leads to the run. The address of a run
-// on Gitea has its number in some releases and its id in others, and a step is not told the release.
+// chooseRunPage returns the URL path of the CI run, relative to the repository's URL. On Gitea it
+// returns the commit's page instead. A run's URL there contains the run's number in some releases
+// and its id in others, and a step cannot learn the release.
 func chooseRunPage(get func(string) string) string {
 	if get("GITEA_ACTIONS") == "true" {
-		if get("GITHUB_EVENT_NAME") == "pull_request_target" { // GITHUB_SHA is the target's commit
+		// For this event GITHUB_SHA is the target branch's commit, so link to the list of runs.
+		if get("GITHUB_EVENT_NAME") == "pull_request_target" {
 			return "/actions"
 		}
 		return "/commit/" + get("GITHUB_SHA")

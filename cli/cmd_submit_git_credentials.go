@@ -18,8 +18,8 @@ import (
 // gitCredentialsID is the id of the secret that holds a job's git credentials.
 const gitCredentialsID = "weir-git-credentials"
 
-// gitCredentialOptions say where a job's git credentials are. Errors do not quote them: a user may have
-// given the credentials themselves.
+// gitCredentialOptions names the file or environment variable with a job's git credentials. Errors
+// never quote these fields, because a user may have passed the credentials themselves by mistake.
 type gitCredentialOptions struct {
 	file, variable string
 }

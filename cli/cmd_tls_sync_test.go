@@ -60,7 +60,8 @@ func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
 	tls(0, "cert create --host localhost --name n3")
 	checkCopies(tlsdir.CAFile, tls(0, "ca retire"))
 
-	for _, dir := range []string{"tls/n1", "tls/n2", "elsewhere"} { // as release 0.2.0 left them
+	// Write the CA files as release 0.2.0 left them.
+	for _, dir := range []string{"tls/n1", "tls/n2", "elsewhere"} {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, tlsdir.CAFile), []byte(read("tls/ca.pem")+oldest), 0o600))
 	}
 	testenv.Must(t, os.Rename("other/gossip.key", "tls/gossip.key"))

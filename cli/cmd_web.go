@@ -118,7 +118,8 @@ func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	defer s.Close()
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if c.Flags().Changed(cmdline.ConfigFlag) { // otherwise it ends with its terminal
+	// Ignore SIGHUP only with --config. Without it, weir web should end when its terminal closes.
+	if c.Flags().Changed(cmdline.ConfigFlag) {
 		defer cmdenv.IgnoreSIGHUP(func() { e.PrintStatus("ignored SIGHUP: restart weir web to apply changed settings") })()
 	}
 	l, err := net.Listen("tcp", o.listen)
@@ -140,7 +141,8 @@ func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	return s.Serve(ctx, l, o.cert, o.key)
 }
 
-// openBrowser ignores failures, because the link has also been printed.
+// openBrowser opens link in the user's browser. It ignores failures, because the link has also been
+// printed.
 func openBrowser(link string) {
 	program := map[string][]string{"darwin": {"open"}, "windows": {"rundll32", "url.dll,FileProtocolHandler"}}[runtime.GOOS]
 	if program == nil {
@@ -148,6 +150,7 @@ func openBrowser(link string) {
 	}
 	cmd := exec.Command(program[0], append(program[1:], link)...)
 	if cmd.Start() == nil {
-		go func() { _ = cmd.Wait() }() // ends with the program, which hands the link on
+		// Reap the opener, which exits after it has passed the link to the browser.
+		go func() { _ = cmd.Wait() }()
 	}
 }

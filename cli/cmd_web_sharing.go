@@ -17,8 +17,9 @@ import (
 
 const sessionKeyName = "web-session.key"
 
-// webEnvironment removes the variables that may be meant for a node or a worker on the same machine, and
-// that weir web has always ignored.
+// webEnvironment returns environ without WEIR_CONFIG and, unless hasConfig, without WEIR_LISTEN and
+// WEIR_CONNECT. These may be meant for a node or a worker on the same machine, and weir web has
+// always ignored them.
 func webEnvironment(environ []string, hasConfig bool) []string {
 	return slices.DeleteFunc(environ, func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
@@ -44,8 +45,9 @@ func webStateDir() string {
 	return filepath.Join(dir, "weir")
 }
 
-// openSignIns makes sign-ins outlast the process. If there is no place for the key, the pages are served
-// all the same. Pages for oneself need no key, because each start prints a new link.
+// openSignIns loads or creates the session key, so that visitors stay signed in across restarts. If
+// the key cannot be stored, it only returns a warning. Without --base-url no key is needed, because
+// each start prints a new sign-in link.
 func (o *webOptions) openSignIns() (warnings []error, err error) {
 	if o.BaseURL == "" && o.keyFile == "" {
 		return nil, nil
@@ -66,7 +68,8 @@ func (o *webOptions) openSignIns() (warnings []error, err error) {
 	return warnings, nil
 }
 
-// listPublicWarnings says what visitors without a capability get.
+// listPublicWarnings returns warnings about what --public exposes, and about serving visitors with
+// a capability that has more rights than needed.
 func (o *webOptions) listPublicWarnings() (warnings []error) {
 	kind := o.Capability.Param(capability.ParamKind)
 	if o.Public {

@@ -45,7 +45,8 @@ func TestWebServesTLS(t *testing.T) {
 		}
 	}
 
-	known := httptest.NewTLSServer(http.NotFoundHandler()) // for its certificate, which its client trusts
+	// This server only supplies a certificate, and a client that trusts the certificate.
+	known := httptest.NewTLSServer(http.NotFoundHandler())
 	defer known.Close()
 	made := known.TLS.Certificates[0]
 	secret, err := x509.MarshalPKCS8PrivateKey(made.PrivateKey)
@@ -89,7 +90,7 @@ func TestWebReadsConfigurationAndWarns(t *testing.T) {
 	t.Setenv("WEIR_BASE_URL", "https://ci.example.org")
 	t.Setenv("WEIR_CONFIG", "node.yaml")
 	ctx, stop := context.WithCancel(t.Context())
-	stop() // it ends as soon as it has started
+	stop() // makes weir web stop as soon as it has started
 	var said strings.Builder
 	code := Main(ctx, []string{"web", "--config", config}, strings.NewReader(""), io.Discard, &said)
 	for _, want := range []string{"serving https://ci.example.org", "warning: a restart will sign everybody out", "warning: --public shows", "the audit"} {

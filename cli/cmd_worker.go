@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// newWorker is the worker itself, with the commands that manage workers below it.
+// newWorker returns the command that runs a worker. Its subcommands manage workers.
 func newWorker(e *cmdenv.Env) *cobra.Command {
 	cfg := workerd.Default()
 	cfg.Version, cfg.Revision = Version, buildRevision()
@@ -90,7 +90,8 @@ func newWorker(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// checkClientNames refuses names that no client can have. The worker's packages do not know the cluster's grammar.
+// checkClientNames returns an error for an invalid client name. The check is here because the
+// worker's packages cannot import the naming rules in fsm.
 func checkClientNames(flag string, names []string) error {
 	for _, name := range names {
 		if err := fsm.ValidateName("client", name); err != nil {
@@ -113,7 +114,8 @@ func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.E
 		return false, err
 	}
 	interrupts := cmdenv.NotifyInterrupts()
-	defer interrupts.Stop() // last, so that no signal ends the worker before everything is closed
+	// This deferred call runs last, so that no signal kills the worker before everything is closed.
+	defer interrupts.Stop()
 	defer x.Close()
 	upkeep, endUpkeep := context.WithCancel(c.Context())
 	var background sync.WaitGroup
@@ -122,7 +124,9 @@ func runWorker(c *cobra.Command, e *cmdenv.Env, cfg workerd.Config, x *engines.E
 	defer func() { endUpkeep(); background.Wait() }()
 	ended := make(chan struct{})
 	listened := make(chan struct{})
-	go func() { // ends with the worker
+	// The first interrupt drains the worker, and the second stops it. The goroutine ends when the
+	// worker does.
+	go func() {
 		defer close(listened)
 		for _, act := range []func(){w.Terminate, w.Stop} {
 			if !interrupts.AwaitNext(ended) {

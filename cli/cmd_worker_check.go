@@ -54,7 +54,8 @@ func newWorkerCheck(e *cmdenv.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err := supervise.LookupUser(c.JobUser); err != nil && c.JobUser != setup.BuildAccount { // set-up makes that one
+			// The default build account may be missing, because weir setup creates it.
+			if _, err := supervise.LookupUser(c.JobUser); err != nil && c.JobUser != setup.BuildAccount {
 				report.Teams.All = append(report.Teams.All, err.Error())
 			}
 			return printMachineReport(e.Stdout, report)
@@ -131,7 +132,8 @@ func printProtections(w io.Writer, protections []machine.Part) {
 	}
 }
 
-// describeTeamsGaps says whether a worker would start with --teams.
+// describeTeamsGaps returns a sentence that says whether --teams would work on this machine, and if
+// not, why.
 func describeTeamsGaps(gaps machine.TeamsGaps) string {
 	switch {
 	case len(gaps.All) > 0:

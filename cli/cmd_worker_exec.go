@@ -40,7 +40,7 @@ func newWorkerExec(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// execEach runs a command for each name.
+// execEach runs argv once for each worker name, with {} replaced by the name.
 func execEach(ctx context.Context, e *cmdenv.Env, names, argv []string) error {
 	var failed []string
 	for _, name := range names {

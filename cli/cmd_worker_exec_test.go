@@ -8,7 +8,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
-// The command runs for every worker even if it fails for one, and the error names that one.
+// The command runs for every worker even after a failure, and the error names the worker for which
+// it failed.
 func TestExecRunsForEachWorker(t *testing.T) {
 	var out, said bytes.Buffer
 	e := &cmdenv.Env{Stdout: &out, Stderr: &said}

@@ -122,7 +122,8 @@ func newWorkerForget(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// forgetWorkers forgets the workers that the cluster allows, and lists the others at the end.
+// forgetWorkers removes the named workers from the cluster's list. If the cluster refuses to remove
+// a worker, it continues, and returns an error that names all refused workers.
 func forgetWorkers(ctx context.Context, e *cmdenv.Env, cl *client.Client, pool string, names []string) error {
 	var kept []string
 	for _, name := range names {
@@ -143,8 +144,8 @@ func forgetWorkers(ctx context.Context, e *cmdenv.Env, cl *client.Client, pool s
 	return nil
 }
 
-// forgettableWorkers lists the workers that can be forgotten. It leaves out paused workers, because
-// their operator expects them back.
+// forgettableWorkers returns the pool's workers that are disconnected and run no job. It leaves out
+// paused workers, because their operator expects them back.
 func forgettableWorkers(ctx context.Context, e *cmdenv.Env, cl *client.Client, pool string) (names []string, err error) {
 	list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 	if err != nil {

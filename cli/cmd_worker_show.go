@@ -164,7 +164,7 @@ func newWorkerEvict(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// describeStepLimits lists a worker's limits on one command or step, as its flags.
+// describeStepLimits formats a worker's limits for one command or build step as FLAG=VALUE pairs.
 func describeStepLimits(l *pb.Limits) string {
 	var flags []string
 	if n := l.GetMemoryBytes(); n > 0 {

@@ -15,9 +15,9 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-// What only the operator can mend ends a worker with the exit code of a wrong
-// configuration, so that its service manager does not start it again and again. What may
-// come back by itself does not.
+// A worker exits with the code for an invalid configuration if only the operator can fix the
+// problem, so that its service manager does not restart it in a loop. A problem that may go away by
+// itself gives another exit code.
 func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
 	testenv.NeedRoot(t)
 	base := t.TempDir()

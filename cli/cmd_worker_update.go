@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// updateResendInterval is how long to wait before repeating the order to update to a worker that
-// does not react. The order is lost if the leader fails.
+// updateResendInterval is how long to wait before resending the update request to a worker that has
+// not reacted. A request is lost if the leader fails.
 const updateResendInterval = 2 * time.Second
 
 // updateOptions holds the flags of weir worker update.
@@ -74,7 +74,7 @@ func (o *updateOptions) run(ctx context.Context, e *cmdenv.Env, pool string, nam
 	})
 }
 
-// rollout is one rolling update.
+// rollout holds the state of a rolling update of a pool's workers.
 type rollout struct {
 	*updateOptions
 	env  *cmdenv.Env
@@ -136,7 +136,8 @@ func (u *rollout) requestAllUpdates(ctx context.Context, workers []*pb.Worker) e
 	return nil
 }
 
-// updateInStages updates the first worker, then the others.
+// updateInStages updates the first worker alone. If that succeeds, it updates the rest, --parallel
+// at a time, and starts no more updates after a failure.
 func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) error {
 	if len(workers) == 0 {
 		return nil
@@ -170,7 +171,7 @@ func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 			return nil
 		})
 	}
-	_ = g.Wait() // errs has all that failed
+	_ = g.Wait() // the errors are collected in errs
 	u.env.PrintStatus("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), u.pool)
 	return errors.Join(errs...)
 }
@@ -190,7 +191,8 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 		}
 		if now.Connected && now.BootId == w.BootId && now.State != "draining" && time.Since(told) > updateResendInterval {
 			told = time.Now()
-			if err := u.requestUpdate(ctx, w); err != nil && client.Reason(err) != "not_found" { // it may just have left
+			// Ignore not_found: the worker may just have disconnected.
+			if err := u.requestUpdate(ctx, w); err != nil && client.Reason(err) != "not_found" {
 				return false, err
 			}
 		}
@@ -219,12 +221,14 @@ func (u *rollout) findWorker(ctx context.Context, name string) (*pb.Worker, erro
 	return list[i], nil
 }
 
-// isDrainingJobs reports whether the worker's old process still waits for jobs.
+// isDrainingJobs reports whether the worker has not restarted yet and is waiting for its running
+// jobs to finish.
 func isDrainingJobs(was, now *pb.Worker) bool {
 	return now.BootId == was.BootId && now.State == "draining" && now.Running > 0
 }
 
-// describeProgress describes how far a worker's update is.
+// describeProgress compares a worker before its update (was) with its current state (now). It
+// returns a status text, and whether the update has ended.
 func (u *rollout) describeProgress(was, now *pb.Worker) (text string, done bool) {
 	switch {
 	case !now.Connected:

@@ -56,7 +56,8 @@ func completeWorkers(e *cmdenv.Env) cobra.CompletionFunc {
 	}
 }
 
-// completeFromCluster asks the cluster with a short timeout, because a shell waits for the answer.
+// completeFromCluster returns shell completions that list fetches from the cluster. It retries only
+// briefly, because the user's shell waits for the answer.
 func completeFromCluster(e *cmdenv.Env, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	var words []string
 	err := e.WithClient(func(cl *client.Client) error {

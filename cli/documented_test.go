@@ -19,8 +19,8 @@ var (
 	longFlag     = regexp.MustCompile(`(?:^|\s)--([a-z][a-z0-9-]*)`)
 )
 
-// Every command that the documents and the examples name is one that the program
-// has, with those flags and so many arguments.
+// Every weir command in the documents and examples exists, and accepts the flags and the number of
+// arguments that are shown.
 func TestDocumentedCommands(t *testing.T) {
 	found := 0
 	err := filepath.WalkDir("..", func(path string, entry fs.DirEntry, err error) error {
@@ -34,7 +34,8 @@ func TestDocumentedCommands(t *testing.T) {
 		}
 		for i, part := range strings.Split(strings.ReplaceAll(string(text), "\\\n", " "), "```") {
 			commands := inQuotes.FindAllStringSubmatch(part, -1)
-			if !document || i%2 == 1 { // no prose
+			// In an example file or a code block, a whole line can be a command too.
+			if !document || i%2 == 1 {
 				commands = append(commands, lineOfItsOwn.FindAllStringSubmatch(part, -1)...)
 			}
 			for _, m := range commands {
@@ -58,7 +59,8 @@ var (
 	shellRest = regexp.MustCompile(` +(#|&&|>|\|) .*| *\.\.\.`)
 )
 
-// expandAlternatives is a command for each of a|b|c in it, without what is the shell's.
+// expandAlternatives returns one command line for each alternative in words such as a|b|c. It
+// removes shell syntax first.
 func expandAlternatives(line string) []string {
 	lines := []string{""}
 	for _, word := range strings.Fields(shellRest.ReplaceAllString(template.ReplaceAllString(line, "X"), "")) {
@@ -73,8 +75,8 @@ func expandAlternatives(line string) []string {
 	return lines
 }
 
-// checkCommandExists says what is wrong with a command line. One that only names a command or a
-// flag may lack the arguments.
+// checkCommandExists returns an error if weir would not accept a command line. A line that only
+// mentions a command or a flag may omit the arguments.
 func checkCommandExists(line string) error {
 	root := newRoot(&cmdenv.Env{Stdout: io.Discard, Stderr: io.Discard})
 	root.InitDefaultCompletionCmd()

@@ -32,8 +32,8 @@ func TestManualHasTheExitCodes(t *testing.T) {
 	}
 }
 
-// A service manager starts a node again whatever ends it, except for a configuration that
-// somebody has to change first.
+// A node exits with 2 if its configuration is invalid. Service managers restart a node after any
+// other exit, but this one needs an operator.
 func TestMisconfiguredServerExitsWithTwo(t *testing.T) {
 	for name, test := range map[string]struct {
 		spoil func(dir string) error

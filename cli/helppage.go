@@ -26,8 +26,9 @@ const sectionsKey = "flag sections"
 // everydayTitle is the first heading of a command with many flags.
 const everydayTitle = "Everyday flags"
 
-// setFlagSections groups a command's flags in its help. It takes pairs: a title, and the names
-// of the flags below it. A flag that is named twice stands under the first of its titles.
+// setFlagSections groups a command's flags in its help. It takes pairs: a title, and the
+// space-separated names of the flags below it. A flag that is named twice appears under its first
+// title.
 func setFlagSections(c *cobra.Command, titlesAndFlags ...string) {
 	if c.Annotations == nil {
 		c.Annotations = map[string]string{}
@@ -90,8 +91,8 @@ func helpWidth(e *cmdenv.Env) int {
 	return 80
 }
 
-// Description splits a command's help text where the exit codes begin. They belong after the examples
-// and flags.
+// Description splits a command's help text at the section "Exit codes:", which is printed
+// separately, after the examples and flags.
 func Description(c *cobra.Command) (text, exitCodes string) {
 	text = cmp.Or(c.Long, c.Short+".")
 	if at := strings.Index(text, "\n\nExit codes:"); at >= 0 {
@@ -102,7 +103,8 @@ func Description(c *cobra.Command) (text, exitCodes string) {
 
 const positionKey = "help position"
 
-// setHelpPosition places a command in its group. Commands without a position follow, sorted by name.
+// setHelpPosition sets a command's position within its group in the help. Commands without a
+// position come last, sorted by name.
 func setHelpPosition(c *cobra.Command, position int) {
 	if c.Annotations == nil {
 		c.Annotations = map[string]string{}
@@ -160,8 +162,8 @@ func printCommands(w io.Writer, c *cobra.Command, title, group string, width int
 	}
 }
 
-// wrapParagraphs wraps paragraphs at a width. It leaves a paragraph with indented lines as it is: that
-// is a table or a list.
+// wrapParagraphs wraps each paragraph of text at width. It leaves paragraphs with indented lines
+// unchanged, because they are tables or lists.
 func wrapParagraphs(text string, width int) string {
 	paragraphs := strings.Split(text, "\n\n")
 	for i, p := range paragraphs {

@@ -18,11 +18,11 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// setting is what stays the same throughout a history.
+// setting holds the parameters of one history, which is a random sequence of builds.
 type setting struct {
 	tool        tool
 	jobs        int
-	registry    string // "": all jobs run on the host
+	registry    string // address of the image registry; if empty, all jobs run on the host
 	sharesPaths bool   // workers can have the same --work-dir, as on separate machines; needs root
 }
 
@@ -32,7 +32,7 @@ type cluster struct {
 	setting
 	t       *testing.T
 	workers [2]*worker
-	started int // workers, with those that were replaced
+	started int // number of workers started so far, including replaced ones
 
 	repository workingTree
 	gitURL     string
@@ -41,7 +41,7 @@ type cluster struct {
 
 type worker struct {
 	*local.Process
-	ownDir string // its work directory, as this process sees it
+	ownDir string // the worker's work directory, at the path that the test sees
 }
 
 func startCluster(t *testing.T, s setting) *cluster {
@@ -56,7 +56,7 @@ func startCluster(t *testing.T, s setting) *cluster {
 	return c
 }
 
-// clientCommand returns a weir command of the client ci.
+// clientCommand returns a weir command that runs with the capability of the client "ci".
 func (c *cluster) clientCommand(args ...string) *exec.Cmd {
 	cmd := c.WeirCommand(c.Path("ci.cap"), args...)
 	cmd.Env = append(cmd.Env, "WEIR_POOL=p")
@@ -73,8 +73,8 @@ func (c *cluster) mustRun(cmd *exec.Cmd) string {
 	return strings.TrimSpace(weirtest.MustRun(c.t, cmd))
 }
 
-// startWorker starts a worker that has never seen the project. With atCommonPath, it mounts its work
-// directory at a path that the other worker may have too.
+// startWorker starts a worker with empty caches. With atCommonPath, the worker's work directory is
+// mounted at a fixed path, so that jobs on both workers can see the same path.
 func (c *cluster) startWorker(i int, atCommonPath bool) {
 	c.t.Helper()
 	c.started++
@@ -124,7 +124,8 @@ func (c *cluster) runGit(args ...string) string {
 	return weirtest.RunGit(c.t, c.repository.dir, args...)
 }
 
-// commitRevision returns the commit of a revision, which it makes the first time.
+// commitRevision returns the git commit for a revision of the project. It creates the commit on
+// first use.
 func (c *cluster) commitRevision(r revision) string {
 	c.t.Helper()
 	if c.commits[r] == "" {

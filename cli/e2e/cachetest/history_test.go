@@ -15,23 +15,30 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// history plays random steps on a cluster. What it plays depends only on the seed.
+// history runs a random sequence of builds on a cluster. The sequence depends only on the seed.
 type history struct {
 	*cluster
-	random    *rand.Rand
-	next      plan       // an ordinary job; steps change it, and vary copies of it
-	revisions []revision // that were built, oldest first
+	random *rand.Rand
+	// next is the plan for the next ordinary job. Steps update it, and modify copies of it for
+	// unusual jobs.
+	next      plan
+	revisions []revision // the revisions built so far, oldest first
 	played    []*job
 	commands  sync.WaitGroup
-	inputs    [3]string               // ids of jobs, by the digit in their artifact
-	uploads   map[string]*workingTree // by image
+	// inputs holds the ids of the jobs whose artifacts serve as inputs, indexed by the digit in the
+	// artifact.
+	inputs  [3]string
+	uploads map[string]*workingTree // the directory to upload, by image name
 
 	cleanResults map[build]string
 	kept         map[cacheID]*keptDirectory
-	comparisons  map[string]int // of compiled units, by onSameWorker and onNewWorker
+	// comparisons counts how often the compiled units were compared. Its keys are onSameWorker and
+	// onNewWorker.
+	comparisons map[string]int
 }
 
-// steps are played in rounds, each in another order, so a short history has all kinds too.
+// steps lists the kinds of step in a history. Each round runs all of them in a new order, so that
+// even a short history covers every kind.
 var steps = []func(*history){
 	(*history).playEdits,
 	(*history).playNewWorker,
@@ -54,7 +61,7 @@ func playHistory(t *testing.T, s setting) {
 		uploads: map[string]*workingTree{}, cleanResults: map[build]string{}, kept: map[cacheID]*keptDirectory{}, comparisons: map[string]int{},
 	}
 	t.Cleanup(func() {
-		h.commands.Wait() // the test's context has killed them
+		h.commands.Wait() // the commands were killed when the test's context ended
 		if t.Failed() {
 			h.printHistory()
 		}
@@ -88,7 +95,8 @@ func (h *history) runJob(p plan) {
 	h.checkJob(h.startJob(p))
 }
 
-// moveRevision stays at the revision, goes back to a recent one, or edits it. It returns the next job.
+// moveRevision picks the next revision at random: the current one, a recent one, or a new edit. It
+// returns the plan for the next job.
 func (h *history) moveRevision() plan {
 	switch h.random.IntN(5) {
 	case 0:
@@ -112,7 +120,8 @@ func (h *history) playNewWorker() {
 	h.runJob(h.moveRevision())
 }
 
-// playOtherWorker does not wait for the first worker to save its cache.
+// playOtherWorker runs the next job on the other worker, without waiting for the previous worker to
+// save its cache.
 func (h *history) playOtherWorker() {
 	h.next.worker = 1 - h.next.worker
 	h.runJob(h.moveRevision())
@@ -131,7 +140,8 @@ func (h *history) playOtherSource() {
 	h.runJob(h.moveRevision())
 }
 
-// playOtherImage builds in both images and on the host, and stays at the last of these.
+// playOtherImage builds in both images and on the host, in random order. Later jobs use whichever
+// came last.
 func (h *history) playOtherImage() {
 	if h.registry == "" {
 		return
@@ -143,7 +153,8 @@ func (h *history) playOtherImage() {
 	}
 }
 
-// runVariant runs a job that is not ordinary, and then an ordinary one that finds what it has left.
+// runVariant runs a job whose plan is modified by vary, and then an ordinary job that starts from
+// the resulting cache.
 func (h *history) runVariant(vary func(*plan)) {
 	h.t.Helper()
 	p := h.moveRevision()
@@ -160,7 +171,8 @@ func (h *history) playPatch() {
 	h.runVariant(func(p *plan) { p.patch = pickOtherDigit(h.random, p.revision.common) })
 }
 
-// playWrongClock dates the outputs ahead, or less often behind. Sometimes the next job writes a source by itself.
+// playWrongClock runs a job that dates its outputs in the future or, less often, in the past.
+// Sometimes the next job then edits a source file before it builds.
 func (h *history) playWrongClock() {
 	p := h.moveRevision()
 	p.clock = []time.Duration{5 * time.Second, time.Hour, 48 * time.Hour, -time.Hour}[h.random.IntN(4)]
@@ -187,7 +199,8 @@ func (h *history) playStaleGeneratedFile() {
 
 var halfWrittenLine = regexp.MustCompile(`(?m)^outputs: half written`)
 
-// playCancellation cancels a job. Sometimes another one runs while it holds its cache.
+// playCancellation cancels a job. Sometimes a second job runs first, while the job to be cancelled
+// still holds the cache.
 func (h *history) playCancellation() {
 	p := h.moveRevision()
 	p.ending = endCancelled

@@ -15,16 +15,18 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// build is all that decides a job's result. Digits are 0 for "none".
+// build holds everything that determines a job's result. In the integer fields, 0 means "none".
 type build struct {
 	revision revision
-	image    string // "": on the host
-	input    int    // src/input.txt, from another job's artifacts
+	image    string // the image to build in; empty for the host
+	input    int    // content of src/input.txt, which comes from another job's artifacts
 	patch    int    // the job writes this to src/common.txt before it builds
-	template int    // src/common.def, from which make generates src/common.txt anew; only in uploads
+	// template is the content of src/common.def, from which make regenerates src/common.txt. Only
+	// uploads have it.
+	template int
 }
 
-// The endings of a job that has half written its outputs.
+// The ways in which a job can end after writing only half of its outputs.
 const (
 	endFailed    = "fail"
 	endCancelled = "wait"
@@ -33,15 +35,16 @@ const (
 // plan describes a job.
 type plan struct {
 	build
-	worker   int // 0 or 1
+	worker   int // index of the worker, 0 or 1
 	isUpload bool
-	ending   string        // "": that of its build
-	clock    time.Duration // how far ahead it dates the outputs that it writes
-	pause    time.Duration // before it builds
+	ending   string        // endFailed or endCancelled; empty to let the build finish
+	clock    time.Duration // how far in the future the job dates its outputs
+	pause    time.Duration // how long the job sleeps before it builds
 	overlaps bool          // other jobs run at the same time
 }
 
-// isOrdinary reports whether a job leaves its cache as a build by hand leaves a kept directory.
+// isOrdinary reports whether the job leaves its cache in the same state as an incremental local
+// build would.
 func (p plan) isOrdinary() bool {
 	return !p.revision.broken && p.patch == 0 && p.template == 0 && p.ending == "" && p.clock == 0 && !p.overlaps
 }
@@ -65,7 +68,7 @@ func (p plan) String() string {
 	return strings.Join(words, ", ")
 }
 
-// writeSources puts a build's sources into a working tree, without its input.
+// writeSources writes a build's source files, except src/input.txt, into a working tree.
 func (c *cluster) writeSources(tree *workingTree, b build) {
 	c.t.Helper()
 	all := b.revision.listFiles(c.tool)
@@ -78,7 +81,7 @@ func (c *cluster) writeSources(tree *workingTree, b build) {
 	}
 }
 
-// job is a weir submit that follows its job.
+// job is a running weir submit process, which follows its job to the end.
 type job struct {
 	plan
 	id      string
@@ -94,7 +97,7 @@ var (
 	resultLine    = regexp.MustCompile(`(?m)^result: (.+)`)
 )
 
-// findValue returns what the group of a pattern matches first, or "".
+// findValue returns the first capture group of the first match of pattern in log, or "".
 func findValue(pattern *regexp.Regexp, log string) string {
 	if match := pattern.FindStringSubmatch(log); match != nil {
 		return match[1]
@@ -103,11 +106,11 @@ func findValue(pattern *regexp.Regexp, log string) string {
 }
 
 func (j *job) readLog() string {
-	text, _ := os.ReadFile(j.logFile) // startJob has made it
+	text, _ := os.ReadFile(j.logFile) // startJob has created the file
 	return string(text)
 }
 
-// startJob returns once the cluster has the job and its files.
+// startJob starts weir submit, and returns once the cluster has the job and its files.
 func (h *history) startJob(p plan) *job {
 	h.t.Helper()
 	j := &job{plan: p, ranOn: h.workers[p.worker], logFile: h.Path(fmt.Sprint("job-log-", len(h.played))), done: make(chan struct{})}
@@ -119,7 +122,7 @@ func (h *history) startJob(p plan) *job {
 	testenv.Must(h.t, j.cmd.Start())
 	h.commands.Go(func() {
 		defer close(j.done)
-		_ = j.cmd.Wait() // the exit code tells
+		_ = j.cmd.Wait() // checkJob checks the exit code
 	})
 	h.played = append(h.played, j)
 	j.id = findValue(jobLine, h.waitForOutput(j, jobLine))
@@ -165,7 +168,8 @@ func (h *history) prepareSubmit(p plan) []string {
 	return append(args, "--", "sh", "build.sh")
 }
 
-// makeInputs runs the jobs whose artifacts are inputs. These are therefore older than all caches.
+// makeInputs runs the jobs whose artifacts later jobs use as inputs. It runs first, so the inputs
+// are older than all caches.
 func (h *history) makeInputs() {
 	h.t.Helper()
 	for digit := 1; digit < len(h.inputs); digit++ {

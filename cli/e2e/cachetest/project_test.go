@@ -16,7 +16,7 @@ import (
 
 // revision is a state of the project that the jobs build. Its values are digits, so an edit keeps a file's size.
 type revision struct {
-	units  [len(unitFiles)]int // 0: the unit is deleted
+	units  [len(unitFiles)]int // each unit's value; 0 means that the unit is deleted
 	common int                 // src/common.txt
 	table  int                 // src/table.txt, from which the build generates build/table.inc
 	notes  int                 // build/notes.txt, a tracked file in the cached directory; 0: deleted
@@ -36,7 +36,8 @@ func (r revision) String() string {
 	return text
 }
 
-// pickOtherDigit has few digits to pick from, so files often get an earlier content back.
+// pickOtherDigit returns a digit from 1 to 3 that differs from old. With so few digits, a file
+// often returns to an earlier content.
 func pickOtherDigit(random *rand.Rand, old int) int { return 1 + (old+random.IntN(2))%3 }
 
 // withEdit returns the revision with one file changed, deleted or brought back.
@@ -63,7 +64,7 @@ func (r revision) withEdit(random *rand.Rand) revision {
 	return r
 }
 
-// unit is a source file that is compiled by itself.
+// unit is a source file that is compiled separately.
 type unit struct {
 	name, includes string
 	value          int
@@ -79,7 +80,8 @@ func (r revision) listUnits() (all []unit) {
 	return all
 }
 
-// buildScript is the command of every job. Variables make it misbehave.
+// buildScript is the command of every job. Environment variables make it pause, edit a source,
+// misdate its outputs or stop halfway.
 const buildScript = `set -ef
 echo "directory: $(pwd -P)"
 [ -z "$PAUSE" ] || sleep $PAUSE
@@ -113,7 +115,7 @@ func (r revision) listFiles(tool tool) files {
 	return all
 }
 
-// workingTree is a directory in which only the files that change are written, as by git checkout.
+// workingTree is a directory that is updated as git checkout would: only changed files are written.
 type workingTree struct {
 	dir   string
 	files files
@@ -135,7 +137,8 @@ func (w *workingTree) updateFiles(t *testing.T, to files) {
 	w.files = maps.Clone(to)
 }
 
-// formatEach joins a text for each unit. In the format, %[1]s is its name and %[2]s the file that it includes.
+// formatEach applies format to each unit and concatenates the results. In the format, %[1]s is the
+// unit's name and %[2]s is the file that the unit includes.
 func formatEach(units []unit, format string) string {
 	var all strings.Builder
 	for _, u := range units {

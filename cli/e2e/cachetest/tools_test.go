@@ -17,13 +17,14 @@ import (
 // systemPath is the PATH of all builds. Jobs may run as a user who cannot use what is in the tester's home.
 const systemPath = "/usr/local/bin:/usr/bin:/bin"
 
-// tool is a build tool, with a project that tells it all dependencies.
+// tool describes a build tool, such as make, and a test project for it that declares all its
+// dependencies.
 type tool struct {
 	programs  []string
 	listFiles func([]unit) files
-	build     string         // the command
-	app       string         // the program that it makes
-	compiling *regexp.Regexp // finds a unit's name in its output
+	build     string         // the shell command that builds the project
+	app       string         // the program that the build produces
+	compiling *regexp.Regexp // finds the name of a compiled unit in the build's output
 	isMake    bool           // the project also builds in the images, and generates a tracked file
 }
 
@@ -47,7 +48,7 @@ func (tool tool) needPrograms(t *testing.T) {
 	}
 }
 
-// findSystemProgram returns "" for a program that is missing.
+// findSystemProgram returns the path of a program in systemPath, or "" if it is missing.
 func findSystemProgram(name string) string {
 	for _, dir := range filepath.SplitList(systemPath) {
 		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
@@ -57,7 +58,7 @@ func findSystemProgram(name string) string {
 	return ""
 }
 
-// findCompiledUnits returns their sorted names.
+// findCompiledUnits returns the sorted names of the units that the log shows as compiled.
 func (tool tool) findCompiledUnits(log string) (names []string) {
 	for _, match := range tool.compiling.FindAllStringSubmatch(log, -1) {
 		names = append(names, match[1])
@@ -79,7 +80,8 @@ func listCFiles(units []unit) files {
 	return all
 }
 
-// makeRules only collect the digits of the sources in the images, which have no compiler and set IMAGE to their name.
+// makeRules defines the commands to compile and link. The images have no compiler, so there the
+// commands only collect the digits in the sources. Each image sets IMAGE to its name.
 const makeRules = `
 ifdef IMAGE
 COMPILE = ! grep -q error $< && echo $(IMAGE):$*=$$(cat $^ | tr -cd 0-9) >$@
@@ -139,7 +141,8 @@ func listCMakeFiles(units []unit) files {
 	return all
 }
 
-// listCargoFiles makes a crate of each unit. None is generated, since a build script would double the time.
+// listCargoFiles returns a Cargo project with one crate for each unit. It has no generated source,
+// because a build script would double the build time.
 func listCargoFiles(units []unit) files {
 	const manifest = "[package]\nname = %q\nversion = \"0.1.0\"\nedition = \"2021\"\n"
 	all := files{

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// checkJob waits for a job, and compares it with builds by hand.
+// checkJob waits for a job, and compares it with local builds of the same sources.
 func (h *history) checkJob(j *job) {
 	h.t.Helper()
 	testenv.WaitUntil(h.t, "the end of job "+j.id, func() bool { return chans.IsClosed(j.done) })
@@ -30,7 +30,8 @@ func (h *history) checkJob(j *job) {
 		h.failJob(j, "has exit code %d and the result %q\na clean build has exit code %d and the result %q", code, got, wantCode, want)
 	}
 	if j.revision.broken {
-		list, _ := h.clientCommand("job", "artifacts", j.id).CombinedOutput() // it fails if there are none
+		// the command fails if there are no artifacts
+		list, _ := h.clientCommand("job", "artifacts", j.id).CombinedOutput()
 		if !strings.Contains(string(list), "has no artifacts") {
 			h.failJob(j, "has built no result, but weir job artifacts says:\n%s", list)
 		}
@@ -74,22 +75,25 @@ func (h *history) buildClean(b build) string {
 	return h.cleanResults[b]
 }
 
-// cacheID is what separates the caches of a history.
+// cacheID identifies a cache. Jobs that differ in any field use separate caches.
 type cacheID struct {
 	isUpload         bool
 	image, directory string
 }
 
-// keptDirectory is where the ordinary jobs of one cache are repeated by hand.
+// keptDirectory is a local directory in which the test repeats the ordinary jobs of one cache as
+// incremental builds.
 type keptDirectory struct {
 	workingTree
-	last    *job             // that used the cache
-	isSaved bool             // the cache is as an ordinary job has changed it, so its worker saves it
-	seenBy  map[*worker]bool // those that may have a copy
+	last *job // the last job that used the cache
+	// isSaved means that the last change to the cache came from an ordinary job, so the worker
+	// saves the cache.
+	isSaved bool
+	seenBy  map[*worker]bool // the workers that may have a copy of the cache
 }
 
-// checkUnits compares what a job has compiled with a build in a kept directory, if it is certain
-// that both have started from the same state.
+// checkUnits checks that a job compiled the same units as an incremental local build. It compares
+// them only if both certainly started from the same state.
 func (h *history) checkUnits(j *job, log string) {
 	h.t.Helper()
 	id := cacheID{j.isUpload, j.image, findValue(directoryLine, log)}
@@ -124,14 +128,17 @@ const (
 	onNewWorker  = "a new worker"
 )
 
-// findCertainStart says why a job must have started from what the cache's last job has left, or returns "".
+// findCertainStart returns the reason why j must have started from the cache as the previous job
+// left it. It returns "" if that is not certain.
 func (h *history) findCertainStart(kept *keptDirectory, j *job) string {
 	last := kept.last
 	switch {
 	case last == nil || !last.isOrdinary() || !j.isOrdinary():
 		return ""
 	case j.isUpload && (h.findUploadBefore(j) != last || (last.input != 0 && j.input == 0)):
-		return "" // an unchanged file may be newer than a changed one, and an upload keeps that order
+		// An upload keeps the order of its files' modification times, and here an unchanged file
+		// may be newer than a changed one.
+		return ""
 	case j.ranOn == last.ranOn:
 		return onSameWorker
 	case kept.isSaved && last.ranOn.hasExited() && !kept.seenBy[j.ranOn]:
@@ -140,7 +147,7 @@ func (h *history) findCertainStart(kept *keptDirectory, j *job) string {
 	return ""
 }
 
-// findUploadBefore returns the previous job from a job's uploaded directory, or nil.
+// findUploadBefore returns the latest job before j that uploaded the same directory, or nil.
 func (h *history) findUploadBefore(j *job) *job {
 	for _, other := range slices.Backward(h.played[:slices.Index(h.played, j)]) {
 		if other.isUpload && other.image == j.image {

@@ -44,14 +44,15 @@ func TestWorkspaceHistory(t *testing.T) {
 	}
 }
 
-// desk is a working tree whose commands run through weir exec, and its twin, whose commands run here.
+// desk holds two copies of a working tree. Commands run through weir exec in remote, and locally in
+// twin.
 type desk struct {
 	*cluster
 	random       *rand.Rand
 	remote, twin workingTree
 	revision     revision
-	branches     []revision // each is named after its position
-	// isInStep means that the workspace has built what the twin has.
+	branches     []revision // each git branch is named after its index here
+	// isInStep means that the workspace on the worker has the same build outputs as the local twin.
 	isInStep            bool
 	steps               []string
 	results, unitCounts int
@@ -140,7 +141,7 @@ func (d *desk) playStep() {
 		d.switchBranch(d.random.IntN(len(d.branches)))
 	case n < 14 && d.tool.isMake: // make then writes a tracked file
 		d.runInBoth(fmt.Sprintf("echo %d >src/common.def", digit))
-	case n < 16: // a formatter, or a generator
+	case n < 16: // change source files, as a formatter or a code generator would
 		d.compareCommand(fmt.Sprintf("echo %d >src/input.txt; rm -rf made; mkdir -p made/%[1]d; echo >made/%[1]d/file", digit))
 	case n < 17:
 		d.interruptCommand(fmt.Sprintf("[ %d = 1 ] || { echo %d >src/input.txt; echo >lost; }; %s", digit, 6+digit, build), func() {})
@@ -156,7 +157,9 @@ func (d *desk) playStep() {
 		d.runInBoth(d.pickTreeStep())
 	case n < 25:
 		d.compareCommand(d.pickTreeStep())
-	case n < 27: // the user's tree refuses the link, and its twin must not list it
+	// weir does not copy this absolute symlink back to the user's tree, so the comparison with the
+	// twin must ignore it.
+	case n < 27:
 		d.compareCommand(fmt.Sprintf("ln -sfn $PWD/build/%d absolute", digit))
 	}
 	d.compareCommand(build)
@@ -196,11 +199,13 @@ func (d *desk) interruptCommand(script string, meanwhile func()) {
 
 var (
 	printedResult = regexp.MustCompile(`(?m)^result: .*`)
-	// coldLine is how weir says that a command does more than it would locally.
+	// coldLine matches the messages in which weir warns that a command will rebuild more than it
+	// would locally.
 	coldLine = regexp.MustCompile(`empty workspace|has missed a command|count as changed`)
 )
 
-// compareCommand runs a script in both trees. It must have the same result, and leave the same files.
+// compareCommand runs a script through weir exec and locally. Both runs must have the same result
+// and leave the same files.
 func (d *desk) compareCommand(script string) {
 	d.t.Helper()
 	d.noteStep("run: %s", script)

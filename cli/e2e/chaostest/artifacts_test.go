@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	severalPieces = 9 << 20 // bytes
+	severalPieces = 9 << 20 // a size in bytes that makes a bundle span several pieces
 	numbersInLine = 15_000
 )
 
-// filesScript comes before script in a build with artifacts. They tell the job, the attempt, and the first
-// line of the upload or input.
+// filesScript runs before script in a build with artifacts. The artifacts that it writes record the
+// job, the attempt, and the first line of the job's upload or input.
 const filesScript = `given=$(cat source out/origin 2>/dev/null | head -n 1)
 rm -rf out; mkdir out
 printf '%s\n' "$WEIR_JOB_ID $WEIR_ATTEMPT" "$given" >out/origin
@@ -31,7 +31,8 @@ yes "$WEIR_JOB_ID $WEIR_ATTEMPT $(seq -s ' ' "$6")" | head -c "$5" >out/data
 chmod 750 out/data; chmod 640 out/origin; ln -s data out/link
 `
 
-// linesAboutFiles are what a worker adds to the log of such a build. An outage adds a line for each node, and advice.
+// linesAboutFiles matches the lines that a worker adds to the log of a build with artifacts or
+// caches. During an outage they include a line for each node, and advice.
 var linesAboutFiles = regexp.MustCompile(`(?m)^(Unpacked |Stored the artifacts: |Waiting for the cluster to |the cluster's file store is unavailable: |Time: |\n?Cache |Caches: ).*\n((  .*\n)+.*\n)?`)
 
 var numberLine = func() string {
@@ -42,14 +43,16 @@ var numberLine = func() string {
 	return line.String() + "\n"
 }()
 
-// jobFiles is what decides a job's artifacts, apart from the job and the attempt.
+// jobFiles holds the values that determine a job's artifacts, besides the job's id and attempt
+// number.
 type jobFiles struct {
 	given string
 	bytes int
 }
 
-// addFiles makes two jobs in three keep artifacts. A quarter of these get an upload, and a quarter
-// an earlier job's artifacts. It returns nil for a job without files.
+// addFiles adds artifacts to two thirds of the jobs. A quarter of those jobs also get an upload,
+// and another quarter get an earlier job's artifacts as input. It returns nil for a job without
+// files.
 func (l *load) addFiles(cl *client.Client, req *pb.SubmitRequest, r *rand.Rand) (*jobFiles, error) {
 	if !l.storesFiles.Load() || r.IntN(3) == 0 {
 		return nil, nil
@@ -64,7 +67,8 @@ func (l *load) addFiles(cl *client.Client, req *pb.SubmitRequest, r *rand.Rand) 
 	req.Spec.Artifacts = []string{"out"}
 	switch choice, earlier := r.IntN(4), l.lastWithArtifacts.Load(); {
 	case choice == 0:
-		f.given = fmt.Sprint("upload ", r.IntN(50)) // so that some are uploaded again
+		// Use only 50 different contents, so that some uploads are duplicates.
+		f.given = fmt.Sprint("upload ", r.IntN(50))
 		return f, l.uploadSource(cl, req, f.given)
 	case choice == 1 && earlier != nil:
 		f.given, req.Spec.Inputs = originOf(earlier), []uint64{earlier.Id}
@@ -86,8 +90,8 @@ func (l *load) uploadSource(cl *client.Client, req *pb.SubmitRequest, text strin
 
 func originOf(j *pb.Job) string { return fmt.Sprint(j.Id, " ", lastAttempt(j).GetNumber()) }
 
-// checkArtifacts downloads a job's artifacts and compares them with what its last attempt has made. No
-// fault excuses a loss. Only a job that has not succeeded may have none.
+// checkArtifacts downloads a job's artifacts and compares them with what its last attempt wrote.
+// Artifacts must survive every fault. Only a job that did not succeed may have none.
 func (v *verdict) checkArtifacts(j *pb.Job) {
 	v.load.mu.Lock()
 	f := v.load.files[j.Id]

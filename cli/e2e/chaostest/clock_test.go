@@ -11,13 +11,16 @@ import (
 	"unsafe"
 )
 
-// maxClockError is how far a time must be off to count as wrong. All jumps are larger.
+// maxClockError is the largest error that still counts as the correct time. Every value in
+// clockJumps is larger.
 const maxClockError = time.Minute
 
-// The larger jumps go beyond the certificates' validity period.
+// clockJumps lists the amounts by which a fault shifts a node's clock. The larger ones go beyond
+// the certificates' validity period.
 var clockJumps = []time.Duration{3 * time.Minute, 2 * time.Hour, 48 * time.Hour, 365 * 24 * time.Hour}
 
-// makeClock creates a file for clockEnv, and returns the offset in it, mapped into memory.
+// makeClock creates the file that clockEnv names for a process, and maps it into memory. The result
+// is the offset of that process's clock, in seconds.
 func (w *world) makeClock(file string) *atomic.Int64 {
 	f, err := os.Create(file)
 	w.Must(err)

@@ -21,13 +21,15 @@ import (
 )
 
 const (
-	// crowdSize is enough idle workers to make all workers keep spare connections.
+	// crowdSize is the number of idle workers. It is large enough to make all workers keep spare
+	// connections to the nodes.
 	crowdSize = 120
 	// hiddenWorker reaches the nodes only through the balancer.
 	hiddenWorker    = "w2"
 	balancerHost    = "192.0.2.4"
 	balancerAddress = balancerHost + ":7000"
-	// longSilence is longer than a lease, so a worker that only waited for the end of a fault would lose its builds.
+	// longSilence is longer than a lease's TTL, so a worker that simply waited for the fault to end
+	// would lose its builds.
 	longSilence = 17 * time.Second
 )
 
@@ -40,7 +42,7 @@ func placeCrowdedHosts() {
 	allHosts = slices.Concat(nodes, workers, []string{"clients"})
 }
 
-// crowdFaults replace all other faults in the layout crowd.
+// crowdFaults returns the only faults that are injected in the layout "crowd".
 func crowdFaults() []fault {
 	usual := []string{"kill the leader", "kill a follower", "restart a node", "freeze the leader", "kill a worker", "transfer leadership",
 		"cut the leader from its peers", "cut the leader from the workers"}
@@ -64,7 +66,9 @@ func (w *world) startCrowd() {
 	balanced, err := direct.AtBalancer([]string{balancerAddress})
 	w.Must(err)
 	w.Must(balanced.Save(w.Path("balanced.cap")))
-	for _, n := range nodes { // no host has this hardware address, so the packets vanish
+	// Give each node a MAC address that no host has, so that the worker's packets to the nodes are
+	// lost.
+	for _, n := range nodes {
 		w.runShell("ip -n %s neighbour replace %s lladdr 02:00:00:00:00:01 dev eth0 nud permanent", hiddenWorker, address[n])
 	}
 
@@ -73,12 +77,13 @@ func (w *world) startCrowd() {
 	crowd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	w.Must(crowd.Start())
 	w.t.Cleanup(func() {
-		_ = crowd.Process.Kill() // checkCrowd has noticed if it ended earlier
+		_ = crowd.Process.Kill() // checkCrowd reports if the process ended early
 		_ = crowd.Wait()
 	})
 }
 
-// checkCrowd checks that the idle workers are back, and that the worker that can reach the nodes has a connection to each.
+// checkCrowd checks that all idle workers are connected again, and that the worker with direct
+// access to the nodes has a connection to each node.
 func (w *world) checkCrowd() error {
 	pool, err := w.AdminClient.Admin().GetPool(w.t.Context(), &pb.GetPoolRequest{Name: "crowd"})
 	if connected := pool.GetWorkersConnected(); connected != crowdSize {
@@ -102,13 +107,15 @@ func (w *world) listConns(host string) (all []tcpConn) {
 	listing, err := exec.Command(argv[0], argv[1:]...).Output()
 	w.Must(err)
 	for line := range strings.Lines(string(listing)) {
-		fields := strings.Fields(line) // the two queues come first
+		fields := strings.Fields(line) // fields 0 and 1 are the receive and send queues
 		all = append(all, tcpConn{local: fields[2], remote: fields[3]})
 	}
 	return all
 }
 
-// forgetConns drops the packets of the real workers' open connections, except those to kept. New connections pass.
+// forgetConns acts as a firewall that has lost its state: while meanwhile runs, it drops the
+// packets of the real workers' open connections, except connections to the node kept. New
+// connections work.
 func (s injection) forgetConns(kept *local.Node, meanwhile func()) {
 	for _, worker := range workers {
 		rules := "*filter\n"
@@ -173,7 +180,7 @@ func (b *balancer) forward(ctx context.Context, caller net.Conn, to []*local.Nod
 		}
 		defer context.AfterFunc(ctx, func() { node.Close(); caller.Close() })()
 		b.running.Go(func() {
-			_, _ = io.Copy(node, caller) // either end may break
+			_, _ = io.Copy(node, caller) // either side may close the connection
 			node.Close()
 		})
 		_, _ = io.Copy(caller, node)

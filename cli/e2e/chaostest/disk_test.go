@@ -31,8 +31,8 @@ func (w *world) mountTmpfs(dir string) {
 // disk is an ext4 file system on a loop device, whose image is in memory.
 type disk struct {
 	dir, image string
-	// root is the open dir. Disks are frozen and shut down only through it, because a path could end up on one
-	// of the machine's real disks.
+	// root is an open handle of dir. The disk is frozen and shut down only through this handle,
+	// because a path could end up on one of the machine's real disks.
 	root    *os.File
 	unmount func()
 }
@@ -58,7 +58,8 @@ func (w *world) mountDisk(d *disk) {
 		w.t.Fatalf("%s is not a file system of its own", d.dir)
 	}
 
-	// No signal can kill a process that waits for a frozen disk. This helper thaws it if the suite is killed.
+	// No signal can kill a process that waits for a frozen disk. This helper process thaws the disk
+	// if the test process is killed.
 	thaw := exec.Command("sh", "-c", "read end; fsfreeze --unfreeze /proc/self/fd/3 || true")
 	thaw.ExtraFiles, thaw.SysProcAttr = []*os.File{root}, &syscall.SysProcAttr{Setsid: true}
 	alive, err := thaw.StdinPipe()
@@ -109,7 +110,7 @@ func (s injection) fillDisk() {
 // shrinkTmpfs shrinks a tmpfs to its current usage.
 func (s injection) shrinkTmpfs() {
 	disk := s.node.DataDir()
-	s.waitFor(func() error { // the node writes meanwhile
+	s.waitFor(func() error { // retry, because the node keeps writing
 		var fs syscall.Statfs_t
 		s.Must(syscall.Statfs(disk, &fs))
 		return syscall.Mount("", disk, "", syscall.MS_REMOUNT, fmt.Sprint("nr_blocks=", fs.Blocks-fs.Bfree))

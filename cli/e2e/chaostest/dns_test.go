@@ -18,7 +18,8 @@ func hostName(node string) string { return node + ".weir.test" }
 
 func goodAnswer() dialtest.Answer { return dialtest.Answer{Hosts: address} }
 
-// startNameServers starts them and mounts a new resolv.conf, in the test's own mount namespace.
+// startNameServers starts the test's DNS servers, and mounts a resolv.conf that lists them in the
+// test's own mount namespace.
 func (w *world) startNameServers(dir string) {
 	config := ""
 	for _, ip := range nameServers {
@@ -44,7 +45,8 @@ func advertiseByName(listen string) (string, error) {
 	return net.JoinHostPort(host, port), err
 }
 
-// silenceFirstNameServer also starts new processes, which have no cached addresses.
+// silenceFirstNameServer makes the first DNS server stop answering. Meanwhile it restarts the
+// leader and runs a client, because new processes have no cached addresses.
 func (s injection) silenceFirstNameServer() {
 	s.nameServers[0].Set(dialtest.Answer{Silent: true})
 	defer s.nameServers[0].Set(goodAnswer())
@@ -53,7 +55,8 @@ func (s injection) silenceFirstNameServer() {
 	s.runWeirUntilDone("pool list")
 }
 
-// failNameServers forces an election, so nodes and workers must find the new leader with cached addresses.
+// failNameServers makes all DNS servers fail and then kills the leader, so nodes and workers must
+// find the new leader with cached addresses.
 func (s injection) failNameServers() {
 	answers := []dialtest.Answer{{Silent: true}, {Code: dialtest.ServerFailure}, {Code: dialtest.NoSuchName}}
 	for _, server := range s.nameServers {

@@ -19,7 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// fault is a kind of failure. inject returns once it has been healed.
+// fault is a kind of failure. Its function inject causes the failure, and returns after repairing
+// it.
 type fault struct {
 	name   string
 	inject func(injection)
@@ -68,7 +69,7 @@ var faults = []fault{
 	{"save a snapshot", func(s injection) { s.runWeirUntilDone("snapshot save weir.snap") }},
 }
 
-// moreFaults take too long to prepare for a short run.
+// moreFaults lists the faults that short runs skip, because their setup takes too long.
 var moreFaults = []fault{
 	{"the leader's disk hangs", func(s injection) { s.hangDisk(s.leader, 2*s.length) }},
 	{"a follower's disk hangs", func(s injection) { s.hangDisk(s.follower, s.length) }},
@@ -96,11 +97,11 @@ type injection struct {
 	load             *load
 	verdict          *verdict
 	leader, follower *local.Node
-	node             *local.Node // one of these two
+	node             *local.Node // either leader or follower
 	worker           string
 	length           time.Duration
 
-	site, otherSite, thirdSite string // site is that of node
+	site, otherSite, thirdSite string // site is the site of the field node
 }
 
 func (w *world) newInjection(v *verdict, r *rand.Rand) injection {
@@ -178,7 +179,8 @@ func (s injection) flapLink() {
 	}
 }
 
-// waitUntilNodeMayStop asks the cluster, as the manual requires before replacing a node.
+// waitUntilNodeMayStop repeats weir raft may-stop until the cluster agrees, as the manual requires
+// before replacing a node.
 func (s injection) waitUntilNodeMayStop(n *local.Node) { s.runWeirUntilDone("raft may-stop " + n.Name) }
 
 func (s injection) wipeNode() {
@@ -195,7 +197,8 @@ func (s injection) replaceCertificate() {
 	s.Must(pair.Save(filepath.Join(s.node.TLSDir(), "node.pem"), filepath.Join(s.node.TLSDir(), "node-key.pem")))
 }
 
-// recordDeath records that the worker was down from a time until now, which excuses restarts of its builds.
+// recordDeath records that the worker was down from the given time until now. Builds that it ran in
+// that period are allowed to restart.
 func (s injection) recordDeath(from time.Time, diskLost bool) {
 	s.deaths = append(s.deaths, death{worker: s.worker, from: from, to: time.Now(), diskLost: diskLost})
 }
@@ -210,11 +213,13 @@ func (s injection) killWorker() {
 func (s injection) rollBackWorker() {
 	defer s.recordDeath(time.Now(), true)
 	dir := filepath.Join(s.WorkerDir(s.worker), "disk")
-	s.freezeProcess(s.workers[s.worker], func() { s.runShell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been in flight
+	// Retry the copy once: a system call of the frozen worker may still have been changing files.
+	s.freezeProcess(s.workers[s.worker], func() { s.runShell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) })
 	s.holdFault()
 	s.workers[s.worker].Kill()
 	s.runShell("cd '%s'; rm -rf lost; mv state lost; mv copy state", dir)
-	if d := s.disks[s.worker]; d != nil { // or a power cut would damage the copy
+	// Sync the copy. Otherwise a later power cut would damage it.
+	if d := s.disks[s.worker]; d != nil {
 		s.Must(unix.Syncfs(int(d.root.Fd())))
 	}
 	s.startWorker(s.worker)

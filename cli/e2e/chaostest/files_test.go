@@ -25,13 +25,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// refusingBucket is the last fault of a run: from then on, new files go to the bucket.
+// refusingBucket must be the last fault of a run, because afterwards the nodes store new files in
+// the S3 bucket.
 var refusingBucket = fault{"the bucket refuses writes", injection.refuseWrites}
 
 func filesDir(n *local.Node) string { return filepath.Join(n.DataDir(), scheduler.FilesDir) }
 
-// hangFilesDisk mounts a FUSE file system that never answers over a node's files, until a job with
-// artifacts has succeeded.
+// hangFilesDisk makes a node's directory of stored files hang, by mounting over it a FUSE file
+// system that never answers. The fault lasts until a job with artifacts has succeeded.
 func (s injection) hangFilesDisk(n *local.Node) {
 	if !s.load.storesFiles.Load() {
 		return
@@ -40,7 +41,7 @@ func (s injection) hangFilesDisk(n *local.Node) {
 	s.Must(os.MkdirAll(filesDir(n), 0o700))
 	fuse, err := syscall.Open("/dev/fuse", syscall.O_RDWR|syscall.O_CLOEXEC, 0)
 	s.Must(err)
-	defer syscall.Close(fuse) // the calls that hang then fail
+	defer syscall.Close(fuse) // closing the device makes the hung calls fail
 	s.Must(syscall.Mount("weir", filesDir(n), "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse)))
 	defer func() { s.Must(syscall.Unmount(filesDir(n), syscall.MNT_DETACH)) }()
 	s.waitForWarning("the disk does not answer")
@@ -66,7 +67,8 @@ func (s injection) waitForNewArtifacts() {
 	})
 }
 
-// flipBits damages some pieces on a node, but no piece twice. Nobody tells the node.
+// flipBits silently corrupts up to ten stored pieces on one node. It never corrupts a piece twice,
+// even on different nodes.
 func (s injection) flipBits() {
 	s.waitUntilNodeMayStop(s.node)
 	paths, err := filepath.Glob(filepath.Join(filesDir(s.node), "*", "*.[0-9]"))
@@ -75,7 +77,7 @@ func (s injection) flipBits() {
 	for _, path := range paths[:min(len(paths), 10)] {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // it has just been swept
+			continue // the node has just deleted the piece
 		}
 		s.Must(err)
 		var first [1]byte
@@ -87,7 +89,8 @@ func (s injection) flipBits() {
 	}
 }
 
-// replaceOtherNodes replaces the two nodes that have good copies of damaged pieces, each as soon as it may.
+// replaceOtherNodes corrupts pieces on one node. It then wipes the two nodes with good copies, each
+// as soon as weir raft may-stop allows.
 func (s injection) replaceOtherNodes() {
 	s.flipBits()
 	for _, n := range slices.DeleteFunc(slices.Clone(s.Nodes), func(n *local.Node) bool { return n == s.node }) {
@@ -97,7 +100,8 @@ func (s injection) replaceOtherNodes() {
 	}
 }
 
-// startBucket serves a bucket that processes trust if they start later. The nodes do not use it yet.
+// startBucket starts a fake S3 bucket. Processes that start afterwards trust its certificate. The
+// nodes do not use the bucket yet.
 func (w *world) startBucket() {
 	pair, err := w.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: "bucket", Hosts: []string{address["clients"]}, Valid: 7 * 24 * time.Hour})
 	w.Must(err)
@@ -143,7 +147,9 @@ func (v *verdict) checkDiskUse() {
 	v.recordViolation(wrongDiskUse, "%v", err)
 }
 
-// compareDisks allows for pieces that were referenced at first: replaced caches keep expiring, and each waits for two sweeps.
+// compareDisks returns an error if a node lacks a piece that it needs, or has a piece that nothing
+// refers to. It tolerates the pieces in referencedAtFirst: replaced caches keep expiring during the
+// check, and their pieces are deleted only after two sweeps.
 func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
 	sizes, needed := w.listReferencedPieces()
 	for _, n := range w.Nodes {
@@ -157,7 +163,8 @@ func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
 			size, isReferenced := sizes[info.Name()]
 			found[info.Name()] = info.Size() == size
 			_, wasReferenced := referencedAtFirst[info.Name()]
-			if !isReferenced && !wasReferenced && info.ModTime().After(w.restoredAt) { // older ones are kept for an undo
+			// Pieces from before the last restore are kept, so that the restore can be undone.
+			if !isReferenced && !wasReferenced && info.ModTime().After(w.restoredAt) {
 				err = errors.Join(err, fmt.Errorf("nothing refers to %s", path))
 			}
 		}
@@ -168,7 +175,8 @@ func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
 	return err
 }
 
-// listReferencedPieces returns the sizes of the files that a node may have, and the names of those that it must have.
+// listReferencedPieces reads a snapshot of the cluster's state. It returns the size of every piece
+// that a node may have, and the names of the pieces that a node must have.
 func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string) {
 	stream, err := w.AdminClient.Backups().Save(w.t.Context(), &pb.SaveSnapshotRequest{})
 	w.Must(err)
@@ -182,7 +190,8 @@ func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string)
 		for i, piece := range b.Manifest.Pieces {
 			name := fmt.Sprint(b.Id, ".", i)
 			sizes[name] = piece.StoredBytes
-			if b.Committed && !b.InBucket && !b.Replaced { // nobody copies a cache that a newer one has replaced
+			// Nodes do not replicate a cache that a newer one has replaced.
+			if b.Committed && !b.InBucket && !b.Replaced {
 				needed = append(needed, name)
 			}
 		}

@@ -57,26 +57,26 @@ type load struct {
 	clients sync.WaitGroup
 
 	submitting    sync.RWMutex // a restore locks it to pause the submitters
-	finishedCount int          // how many of the first jobs are known to have finished
+	finishedCount int          // this many jobs at the start of jobs are known to have finished
 
-	storesFiles       atomic.Bool // all nodes have been upgraded
+	storesFiles       atomic.Bool // set once all nodes are upgraded; jobs may then have files
 	lastWithArtifacts atomic.Pointer[pb.Job]
 
 	streams []streamResult // read only after the clients have ended
 
 	mu       sync.Mutex
-	jobs     []uint64 // acknowledged
+	jobs     []uint64 // the jobs whose submits were acknowledged
 	calls    map[uint64][]call
 	followed map[uint64]followResult
-	files    map[uint64]*jobFiles // nil: the job has none
+	files    map[uint64]*jobFiles // nil for a job without files
 }
 
 // followResult is a job's result as its submitter saw it.
 type followResult struct {
 	job         *pb.Job
 	logComplete bool
-	warned      bool   // that the log is incomplete
-	logEnd      string // for messages
+	warned      bool   // the client was warned that the log is incomplete
+	logEnd      string // the end of the log, for failure messages
 }
 
 func (w *world) startLoad() *load {
@@ -91,7 +91,8 @@ func (w *world) startLoad() *load {
 			}
 		})
 	}
-	for _, a := range w.Addresses() { // also through a node that is cut off
+	// Also read through each single node, so that reads reach a node that is cut off.
+	for _, a := range w.Addresses() {
 		cl := w.dial(time.Second, a)
 		l.clients.Go(func() {
 			for i, tick := 0, time.Tick(100*time.Millisecond); running.Err() == nil; <-tick {
@@ -105,7 +106,8 @@ func (w *world) startLoad() *load {
 	return l
 }
 
-// countSubmitters leaves processors for the larger cluster across sites.
+// countSubmitters returns the number of clients that submit jobs. A run across sites has fewer,
+// because its larger cluster needs the processors.
 func countSubmitters() int {
 	if isAcrossSites() {
 		return 4
@@ -222,7 +224,9 @@ func (l *load) cancel(cl *client.Client, id uint64) {
 	case err == nil:
 		l.recordCall(id, call{op: cancelled, called: called})
 	case client.Reason(err) == reason.Refused:
-		l.recordCall(id, call{op: maybeCancelled, called: called}) // by an earlier try whose response was lost
+		// The refusal may mean that an earlier try cancelled the job, and that its response was
+		// lost.
+		l.recordCall(id, call{op: maybeCancelled, called: called})
 		l.recordCall(id, call{op: tooLateToCancel, called: called})
 	default:
 		l.fail("cancel job %d: %v", id, err)
@@ -245,7 +249,7 @@ func (l *load) readRecentJob(ctx context.Context, cl *client.Client, age int) {
 
 const incompleteMarker = "(incomplete)"
 
-// follower keeps the log of each attempt.
+// follower collects a job's logs, by attempt number.
 type follower map[uint32]string
 
 func (follower) Event(*pb.JobEvent) error { return nil }

@@ -26,7 +26,7 @@ func (s injection) loseGrants() {
 }
 
 const (
-	longLog = 16 << 20 // more than can be in flight to a client
+	longLog = 16 << 20 // bytes; more than the buffers on the way to a client can hold
 	// longOutage is longer than a client waits for the rest of a log from a working cluster.
 	longOutage = 17 * time.Second
 )
@@ -46,7 +46,8 @@ func (f stalledFollower) Log(d *pb.LogData) error {
 
 // interruptFollower kills all nodes while a client has read only the beginning of a finished job's log.
 func (s injection) interruptFollower() {
-	s.load.submitting.Lock() // so that no lease has to outlast the outage
+	// Pause the submitters, so that no lease has to survive the outage.
+	s.load.submitting.Lock()
 	defer s.load.submitting.Unlock()
 	argv := []string{"head", "-c", fmt.Sprint(longLog), "/dev/urandom"}
 	r, err := s.AdminClient.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}})

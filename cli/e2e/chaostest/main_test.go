@@ -37,7 +37,8 @@ func isShortRun() bool {
 	return *faultCount < len(faults) && *duration == 0 && *only == "" && *buildTo == ""
 }
 
-// hasMoreFaults reports whether the run needs what moreFaults do: disks, clocks, a bucket and the released binary.
+// hasMoreFaults reports whether the run includes moreFaults, and so needs loop disks, adjustable
+// clocks, a bucket and the released binary.
 func hasMoreFaults() bool { return !isShortRun() && !isAcrossSites() && !isCrowded() }
 
 func TestMain(m *testing.M) {
@@ -58,8 +59,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runIsolated builds weir, and reruns the tests in new network and mount namespaces. Their hosts and mounts
-// disappear with them, however they exit.
+// runIsolated builds weir, and reruns the tests in new network and mount namespaces. The simulated
+// hosts and the mounts then disappear however the tests exit.
 func runIsolated() error {
 	dir, err := os.MkdirTemp("", "weir-chaostest-")
 	if err != nil {
@@ -74,12 +75,14 @@ func runIsolated() error {
 	}
 	tests := exec.Command("unshare", append([]string{"--mount", "--net"}, os.Args...)...)
 	tests.Env, tests.Stdout, tests.Stderr = append(os.Environ(), programEnv+"="+dir+"/weir"), os.Stdout, os.Stderr
-	// Ctrl-C must reach the tests, but not the commands that they run. A second one kills everything.
+	// Ctrl-C must reach the tests, but not the commands that they run. A second Ctrl-C kills
+	// everything.
 	tests.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	if err := tests.Start(); err != nil {
 		return err
 	}
-	context.AfterFunc(interruptContext(), func() { _ = tests.Process.Signal(os.Interrupt) }) // they may have exited
+	// the tests may have exited already
+	context.AfterFunc(interruptContext(), func() { _ = tests.Process.Signal(os.Interrupt) })
 	return tests.Wait()
 }
 
@@ -90,7 +93,8 @@ func interruptContext() context.Context {
 	return ctx
 }
 
-// faultSequence yields the faults in first, then endless shuffled rounds with each kind once.
+// faultSequence yields the faults in first. It then yields endless rounds, each with every fault of
+// kinds once, in random order.
 func faultSequence(first, kinds []fault, order *rand.Rand) iter.Seq[fault] {
 	return func(yield func(fault) bool) {
 		for round := first; len(round)+len(kinds) > 0; round = kinds {
@@ -127,7 +131,8 @@ func TestChaos(t *testing.T) {
 	w := startWorld(t)
 	l := w.startLoad()
 	v := &verdict{w: w, load: l, counts: map[string]int{}}
-	defer func() { // even if a fault could not be healed
+	// Deferred, so that the results are reported even if a fault could not be repaired.
+	defer func() {
 		if isAcrossSites() {
 			w.wan.heal()
 			w.wan.removeDelay()

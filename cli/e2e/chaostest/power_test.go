@@ -22,13 +22,14 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// The ioctl request EXT4_IOC_SHUTDOWN, and its flag that writes neither data nor the journal.
+// The ioctl request EXT4_IOC_SHUTDOWN, and its flag for shutting down without flushing data or the
+// journal.
 const (
 	shutDownDisk = 0x8004587d
 	withoutFlush = 2
 )
 
-// The control's files, which show that a cut loses unsynced data, and only that.
+// Control files. They verify that a simulated power cut loses unsynced data and keeps synced data.
 const (
 	syncedFile   = "control-synced"
 	unsyncedFile = "control-unsynced"
@@ -36,7 +37,8 @@ const (
 
 var controlText = strings.Repeat("control\n", 1000)
 
-// cacheScript comes first in a build with a cache. It checks the files of earlier builds, and replaces one.
+// cacheScript runs first in a build with a cache. It checks that the files of earlier builds are
+// intact, and replaces one of them.
 const cacheScript = `mkdir -p kept
 for file in kept/file*; do
 	[ ! -e "$file" ] || [ "$(tail -n 1 "$file")" = 3000 ] || echo "$WEIR_JOB_ID $WEIR_ATTEMPT finds-damage" >>"$1/runs"
@@ -50,7 +52,8 @@ func addCache(req *pb.SubmitRequest) {
 	req.Spec.Caches = []string{"kept"}
 }
 
-// bootCommand is hostCommand for a worker, which sees a new boot id after each power cut.
+// bootCommand is like hostCommand, but also gives the worker a boot id that changes after each
+// power cut.
 func (w *world) bootCommand(worker string) []string {
 	if w.disks[worker] == nil {
 		return hostCommand(worker)
@@ -69,12 +72,14 @@ func (w *world) bootIDFile(worker string) string {
 // cutPower stops hosts at the same moment, drops what they have not synced, and starts them again.
 func (s injection) cutPower(hosts ...string) {
 	from := time.Now()
-	// Without a commit of the journal, the latest names are lost too. With one, as by its timer, they lead to empty files.
+	// Without a commit of the ext4 journal, the newest file names are lost too. With a commit, such
+	// as ext4 makes periodically, the names survive but the files are empty.
 	commitsJournal := s.length.Milliseconds()%3 != 0
 	for _, host := range hosts {
 		s.Must(os.WriteFile(filepath.Join(s.disks[host].dir, unsyncedFile), []byte(controlText), 0o600))
 	}
-	for _, host := range hosts { // first, so that nobody can report the errors of a dead disk
+	// Kill the processes before their disks fail, so that no process can report a disk error.
+	for _, host := range hosts {
 		s.Must(s.findProcess(host).Signal(syscall.SIGKILL))
 	}
 	for _, host := range hosts {
@@ -108,8 +113,10 @@ func (s injection) cutPower(hosts ...string) {
 // blackout is a period in which a power cut has left the cluster without a majority.
 type blackout struct{ from, to time.Time }
 
-// isStoppedByBlackout reports whether a worker had to stop an attempt with a concurrency key, because a busy
-// machine took that long to start the nodes again. Its last renewal may be some seconds older than the cut.
+// isStoppedByBlackout reports whether a worker had to kill an attempt with a concurrency key
+// because the nodes took too long to restart after a power cut, as happens on a busy machine. Half
+// of the renewal timeout is enough, because the last renewal may be some seconds older than the
+// cut.
 func (w *world) isStoppedByBlackout(a *pb.Attempt) bool {
 	timeout, ended := time.Duration(a.LeashMs)*time.Millisecond, time.UnixMilli(a.EndedMs)
 	return timeout > 0 && strings.Contains(a.Outcome.GetMessage(), "lost contact with the cluster") && slices.ContainsFunc(w.blackouts, func(b blackout) bool {
@@ -117,7 +124,8 @@ func (w *world) isStoppedByBlackout(a *pb.Attempt) bool {
 	})
 }
 
-// waitUntilBack is waitUntilHealthy, but gives up at once if one of the hosts has refused to start.
+// waitUntilBack is like waitUntilHealthy, but fails at once if the process of one of the hosts has
+// exited.
 func (w *world) waitUntilBack(hosts []string) {
 	w.waitFor(func() error {
 		for _, host := range hosts {
@@ -146,9 +154,9 @@ func killHost(host string) error {
 	}
 	entries, err := os.ReadDir("/proc")
 	for _, e := range entries {
-		pid, _ := strconv.Atoi(e.Name()) // 0: not a process
+		pid, _ := strconv.Atoi(e.Name()) // 0 if the entry is not a process
 		if own, statErr := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid)); statErr == nil && os.SameFile(own, network) {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+			_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have ended
 			err = fmt.Errorf("process %d of %s is still there", pid, host)
 		}
 	}
@@ -175,10 +183,10 @@ func (w *world) writeSyncedFile(d *disk) {
 	w.Must(errors.Join(err, file.Sync(), file.Close()))
 }
 
-// checkControl looks at the control's files after a cut, and removes them.
+// checkControl checks which control files survived a power cut, and removes them.
 func (w *world) checkControl(d *disk, hasSyncedFile bool) {
 	isWhole := func(name string) bool {
-		text, _ := os.ReadFile(filepath.Join(d.dir, name)) // it may be missing
+		text, _ := os.ReadFile(filepath.Join(d.dir, name)) // the file may be missing
 		w.Must(os.RemoveAll(filepath.Join(d.dir, name)))
 		return string(text) == controlText
 	}
@@ -191,15 +199,17 @@ func (w *world) checkControl(d *disk, hasSyncedFile bool) {
 	}
 }
 
-// checkCutsWereLossy allows for a few cuts that came just after a sync of the whole disk.
+// checkCutsWereLossy fails the test unless at least half of the power cuts lost an unsynced file. A
+// few cuts lose nothing, because they come just after a sync of the whole disk.
 func (w *world) checkCutsWereLossy() {
 	if 2*w.lossyCuts < w.powerCuts {
 		w.fail("only %d of %d power cuts have lost an unsynced file, so they prove little about weir", w.lossyCuts, w.powerCuts)
 	}
 }
 
-// isLogCutByPower reports whether a log is a beginning of the right one, and then says that its worker has crashed,
-// as it really did before the log was complete.
+// isLogCutByPower reports whether a power cut explains a truncated log. The log must be a prefix of
+// the expected log followed by the notice of a worker crash, and the worker must really have lost
+// power before the log was complete.
 func (w *world) isLogCutByPower(log string, job uint64, a *pb.Attempt) bool {
 	start, hasNotice := strings.CutSuffix(log, spool.DamageNotice)
 	wholeLines := linesAboutFiles.ReplaceAllString(start[:strings.LastIndex(start, "\n")+1], "")

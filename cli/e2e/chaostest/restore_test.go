@@ -30,7 +30,7 @@ func (s injection) restoreSnapshot() {
 		s.waitUntilAtGate(id)
 		s.stopped[id] = true
 	}
-	l.submitAndFollow("restore") // waits for the key
+	l.submitAndFollow("restore") // this job waits for the concurrency key
 	s.runWeirUntilDone("snapshot save restore.snap")
 	later, err := s.AdminClient.Submit(s.t.Context(), l.submitRequest(0, ""))
 	s.Must(err)
@@ -38,7 +38,9 @@ func (s injection) restoreSnapshot() {
 	s.forgotten[later.Job] = true
 	s.Must(os.Remove(gate.Name()))
 
-	s.waitFor(func() error { // a restore whose answer was lost must not be repeated
+	// Check whether the restore took effect before each try: a restore whose reply was lost must
+	// not be repeated.
+	s.waitFor(func() error {
 		_, err := s.AdminClient.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: later.Job})
 		if isUnknownJob(err) {
 			return nil

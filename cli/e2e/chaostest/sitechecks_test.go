@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// voteMoveTimeout is how long a zone may have half of the votes: they move one at a time.
+	// voteMoveTimeout is how long one zone may hold half of the votes. That can happen briefly,
+	// because votes move one at a time.
 	voteMoveTimeout = 30 * time.Second
 	// recentJobs is how many of the newest jobs are compared while a site is gone.
 	recentJobs = 8
@@ -48,7 +49,8 @@ func (s injection) checkVotes() {
 	})
 }
 
-// checkRecentJobs compares the newest jobs while a site is gone. Once it is back, its copies would hide a loss.
+// checkRecentJobs checks that the newest jobs are intact while a site is down. After the site has
+// returned, its copies would hide a loss.
 func (s injection) checkRecentJobs() {
 	s.load.mu.Lock()
 	ids := s.load.jobs[max(0, len(s.load.jobs)-recentJobs):]
@@ -104,13 +106,15 @@ func (s injection) mustRunInSite(site, script string, spec *pb.JobSpec) *pb.Job 
 	return j
 }
 
-// storeArtifacts shows that a site can run builds and store their files.
+// storeArtifacts runs a job with artifacts in a site, to check that the site can still run builds
+// and store their files.
 func (s injection) storeArtifacts(site string) {
 	s.mustRunInSite(site, "head -c 200000 /dev/urandom >out", &pb.JobSpec{Artifacts: []string{"out"}, RequireArtifacts: true})
 }
 
-// The first script fills a cache and its artifacts with bytes that no compression shrinks. The second one has
-// those artifacts as its input, so it needs both.
+// fillCacheScript writes the same incompressible bytes to a cache and to an artifact.
+// checkCacheScript gets that artifact as its input and compares the two, so it fails if either is
+// lost.
 const (
 	fillCacheScript  = `mkdir -p ~/kept; head -c 500000 /dev/urandom | tee out >~/kept/data; echo "filled by $WEIR_JOB_ID"`
 	checkCacheScript = `cmp out ~/kept/data`
@@ -122,7 +126,8 @@ type savedCache struct {
 	job *pb.Job
 }
 
-// saveCache returns as soon as the cluster lists a new cache from a site's worker.
+// saveCache runs a job that fills a new cache on a site's worker, and returns as soon as the
+// cluster lists that cache.
 func (s injection) saveCache(site string) savedCache {
 	c := savedCache{key: rand.Text()}
 	c.job = s.mustRunInSite(site, fillCacheScript, &pb.JobSpec{Caches: []string{"~/kept"}, CacheKey: c.key, Artifacts: []string{"out"}})
@@ -138,7 +143,7 @@ func (s injection) saveCache(site string) savedCache {
 			request.After = page.NextAfter
 		}
 	})
-	c.job = s.waitForJob(c.job.Id) // its log may be complete by now
+	c.job = s.waitForJob(c.job.Id) // fetch the job again, because its log may be complete by now
 	return c
 }
 

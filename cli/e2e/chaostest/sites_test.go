@@ -13,22 +13,26 @@ import (
 )
 
 var (
-	sites  = []string{"a", "b", "c"}
-	siteOf = map[string]string{} // by host; empty on one site. The clients are in no site, and near to all.
+	sites = []string{"a", "b", "c"}
+	// siteOf maps each host to its site. It is empty if the layout has only one site. The clients
+	// belong to no site, and reach all sites without delay.
+	siteOf = map[string]string{}
 )
 
 const (
 	stableAfter = 2 * time.Second
 	// reactionTime is long enough for autopilot to notice a silent node, and to move its vote.
 	reactionTime = 3 * stableAfter
-	// maxSiteOutage is generous, but less than TCP takes to notice a dead peer.
+	// maxSiteOutage is the longest time that a submit may take after a site is lost. It is
+	// generous, but shorter than TCP takes to notice a dead peer.
 	maxSiteOutage = 100 * time.Second
 	thinLineRate  = 10_000_000 // bits per second
 )
 
 func isAcrossSites() bool { return len(siteOf) > 0 }
 
-// placeHosts replaces the hosts by those of a layout such as 2+2+1. Each site gets one worker.
+// placeHosts sets up the lists of hosts for a layout such as 2+2+1, which gives the number of nodes
+// in each site. Each site gets one worker.
 func placeHosts(layout string) error {
 	if layout == "3" {
 		return nil
@@ -40,7 +44,7 @@ func placeHosts(layout string) error {
 	counts := strings.Split(layout, "+")
 	nodes, workers = nil, nil
 	for i, text := range counts {
-		count, _ := strconv.Atoi(text) // 0 is refused
+		count, _ := strconv.Atoi(text) // invalid text gives 0, which is refused below
 		if len(counts) != len(sites) || count < 1 || count > 3 {
 			return fmt.Errorf("-sites %s: give 3 for one site, crowd, or one to three nodes for each of three sites, such as 2+2+1", layout)
 		}
@@ -60,7 +64,9 @@ func (w *world) prepareSites(c *local.Config) {
 	w.startWAN()
 	c.Profile, c.Flags = "wan", []string{"--snapshot-entries", fmt.Sprint(snapshotEntries)}
 	for _, n := range nodes {
-		c.NodeFlags[n] = []string{"--zone", siteOf[n]} // all use bolt: a leader with wal has served entries that it had compacted
+		// All nodes use the bolt log store: a leader with the wal store has been seen to serve
+		// entries that it had compacted.
+		c.NodeFlags[n] = []string{"--zone", siteOf[n]}
 	}
 }
 
@@ -72,7 +78,7 @@ func (w *world) nodesIn(site string) []*local.Node {
 
 func bothWays(site, other string) []link { return []link{{site, other}, {other, site}} }
 
-// siteFaults replace all other faults in a run across sites.
+// siteFaults lists the only faults that are injected in a run across sites.
 var siteFaults = []fault{
 	{"a link between sites fails", func(s injection) { s.failLinks(bothWays(s.site, s.otherSite)...) }},
 	{"a link between sites fails one way", func(s injection) { s.failLinks(link{s.site, s.otherSite}) }},
@@ -96,14 +102,16 @@ var siteFaults = []fault{
 	{"transfer leadership", func(s injection) { s.runWeirUntilDone("raft transfer") }},
 }
 
-// cutAndLetAutopilotReact cuts links, and checks what autopilot makes of that.
+// cutAndLetAutopilotReact cuts links, waits for autopilot to react, and checks how the votes are
+// then spread over the zones.
 func (s injection) cutAndLetAutopilotReact(links ...link) {
 	s.wan.cutLinks(links...)
 	<-time.After(reactionTime)
 	s.checkVotes()
 }
 
-// failLinks leaves each site a way to the others, so no build has an excuse for a restart.
+// failLinks cuts links for a while. Each site can still reach the others by some route, so no build
+// is allowed to restart.
 func (s injection) failLinks(links ...link) {
 	defer s.wan.heal()
 	s.cutAndLetAutopilotReact(links...)
@@ -125,7 +133,7 @@ func (s injection) isolateSiteInSteps() {
 // isolateSite cuts the last links of a site, whose nodes and worker keep running.
 func (s injection) isolateSite(links ...link) {
 	s.worker = workerIn(s.site)
-	defer s.recordDeath(time.Now(), false) // its leases may expire
+	defer s.recordDeath(time.Now(), false) // the worker's leases may expire
 	defer s.wan.heal()
 	s.wan.cutLinks(links...)
 	s.holdFault()
@@ -139,14 +147,16 @@ func (s injection) useThinLine() {
 	s.checkCacheRestores(s.saveCache(s.site), s.otherSite)
 }
 
-// loseSiteAfterLink takes one end of a link that has failed. The other two sites still reach each other.
+// loseSiteAfterLink cuts the link between two sites, and then shuts down one of them. The remaining
+// two sites still reach each other.
 func (s injection) loseSiteAfterLink() {
 	defer s.wan.heal()
 	s.cutAndLetAutopilotReact(bothWays(s.site, s.otherSite)...)
 	s.loseSite(func() {})
 }
 
-// loseSiteBesideThinLine leaves a majority that needs a thin line, and whose files may be on one side of it only.
+// loseSiteBesideThinLine shuts down one site while another has little bandwidth. The remaining
+// majority depends on the slow line, and a file may exist on only one side of that line.
 func (s injection) loseSiteBesideThinLine() {
 	defer s.wan.heal()
 	s.wan.limitLine(s.thirdSite, thinLineRate)
@@ -162,7 +172,8 @@ func (s injection) replaceSite() {
 	s.waitUntilCopiesAreBack()
 }
 
-// waitUntilCopiesAreBack waits for emptied nodes. Until then, the loss of another site would be a second one.
+// waitUntilCopiesAreBack waits until wiped nodes have copied their data back. Before that, losing
+// another site would amount to losing two sites.
 func (s injection) waitUntilCopiesAreBack() {
 	s.waitUntilHealthy()
 	for _, n := range s.Nodes {
@@ -170,8 +181,9 @@ func (s injection) waitUntilCopiesAreBack() {
 	}
 }
 
-// loseSite takes a site's network and power, just after its worker has saved a cache. While the site is gone,
-// the others must run builds and have all that was acknowledged. Then it returns.
+// loseSite cuts a site's network and kills its processes, just after its worker has saved a cache.
+// While the site is down, the other sites must run builds and have all acknowledged data.
+// Afterwards the site is started again.
 func (s injection) loseSite(beforeReturn func()) {
 	s.loseSiteWithCache(s.saveCache(s.site), beforeReturn)
 }
@@ -184,7 +196,8 @@ func (s injection) loseSiteWithCache(cache savedCache, beforeReturn func()) {
 		hosts = append(hosts, n.Name)
 	}
 
-	// The network goes first, so that nobody is told of the end of a connection.
+	// Cut the network before killing the processes, so that peers do not see their connections
+	// close.
 	s.wan.cutLinks(slices.Concat(bothWays(s.site, s.otherSite), bothWays(s.site, s.thirdSite))...)
 	s.runShell("for host in %s; do ip link set $host down; done", strings.Join(hosts, " "))
 	for _, host := range hosts {

@@ -26,8 +26,9 @@ const (
 	slowLineRate = 2_000_000 // bits per second
 )
 
-// writeShortLogOverlay returns a file for go build -overlay, with which nodes keep only trailingEntries behind
-// a snapshot. It would take a quarter of an hour to leave a node further behind than they usually keep.
+// writeShortLogOverlay returns a file for go build -overlay that makes nodes keep only
+// trailingEntries log entries before a snapshot. With the usual number, it would take a quarter of
+// an hour for a node to fall far enough behind to need a snapshot.
 func writeShortLogOverlay(dir string) (string, error) {
 	path, err := filepath.Abs("../../../raftnode/config.go")
 	if err != nil {
@@ -55,7 +56,8 @@ func (s injection) sendSnapshotSlowly() {
 	s.awaitLogLine(n, "Installed remote snapshot", func() { s.startBehindSlowLine(n) })
 }
 
-// loseSiteDuringSnapshot leaves a majority that may need the vote of a node which waits for the rest of a snapshot.
+// loseSiteDuringSnapshot shuts down a site while a node elsewhere is still receiving a snapshot.
+// The remaining majority may need that node's vote.
 func (s injection) loseSiteDuringSnapshot() {
 	defer s.wan.heal()
 	n := s.findFarNode()
@@ -71,7 +73,8 @@ func (s injection) loseSiteDuringSnapshot() {
 	s.loseSiteWithCache(cache, func() {})
 }
 
-// findFarNode returns a node outside the leader's site. It prefers the last, whose site has the fewest.
+// findFarNode returns a node outside the leader's site. It prefers the last node, whose site has
+// the fewest nodes.
 func (s injection) findFarNode() *local.Node {
 	if last := s.Nodes[len(s.Nodes)-1]; siteOf[last.Name] != siteOf[s.leader.Name] {
 		return last
@@ -79,7 +82,8 @@ func (s injection) findFarNode() *local.Node {
 	return s.Nodes[0]
 }
 
-// leaveNodeBehind stops a node until the leader has removed the entries that it needs next.
+// leaveNodeBehind stops n until the leader has compacted the log entries that n needs next, so that
+// n will need a snapshot.
 func (s injection) leaveNodeBehind(n *local.Node) {
 	s.wan.removeDelay()
 	defer s.wan.heal()
@@ -92,7 +96,7 @@ func (s injection) leaveNodeBehind(n *local.Node) {
 				return err
 			}
 		}
-		for _, other := range s.Nodes { // any of them may come to lead
+		for _, other := range s.Nodes { // check every node, because any node may become the leader
 			if other != n && s.status(other).SnapshotIndex < needed+trailingEntries {
 				return fmt.Errorf("%s still has entry %d", other.Name, needed)
 			}
@@ -106,7 +110,8 @@ func (s injection) startBehindSlowLine(n *local.Node) {
 	s.startNode(n)
 }
 
-// awaitLogLine calls cause, and waits until a node logs a text about the snapshot that it gets.
+// awaitLogLine calls cause, and then waits until text appears in n's log. The text is a message
+// about the snapshot that n receives.
 func (w *world) awaitLogLine(n *local.Node, text string, cause func()) {
 	before, err := os.Stat(n.Process.Log)
 	w.Must(err)
@@ -125,7 +130,8 @@ func (w *world) awaitLogLine(n *local.Node, text string, cause func()) {
 	})
 }
 
-// padState makes the state large, once.
+// padState makes the cluster's state, and so its snapshots, large. Only the first call does
+// anything.
 func (w *world) padState() {
 	if w.hasLargeState {
 		return

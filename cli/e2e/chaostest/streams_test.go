@@ -18,13 +18,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// streamScript notes outside weir that it has started, and copies its input to its output.
+// streamScript records its start in a file outside weir, and copies its input to its output.
 const streamScript = `echo "$WEIR_JOB_ID" >>"$1/streams"; exec cat`
 
 // streamResult is what the client of a job with streams has seen.
 type streamResult struct {
 	job      uint64
-	isPrefix bool // the output is a beginning of the input
+	isPrefix bool // the output is a prefix of the input
 	isWhole  bool
 	err      error
 }
@@ -76,7 +76,7 @@ func (l *load) runStream(cl *client.Client, input []byte) {
 
 // checkStreams allows a stream to end early only with an error, and only if its worker has died.
 func (v *verdict) checkStreams() {
-	text, _ := os.ReadFile(v.w.Dir + "/account/streams") // missing if none has started
+	text, _ := os.ReadFile(v.w.Dir + "/account/streams") // the file is missing if no job with streams has started
 	starts := map[string]int{}
 	for _, job := range strings.Fields(string(text)) {
 		starts[job]++

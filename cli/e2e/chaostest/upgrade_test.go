@@ -42,7 +42,8 @@ func (w *world) startReleased(n *local.Node) {
 	w.Binary = os.Getenv(programEnv)
 }
 
-// The released binary must exit at the new feature level, say why, and leave the data intact.
+// lateDowngrade starts the released binary on a node after the cluster has moved to the new feature
+// level. The binary must exit, say why, and leave the data intact.
 var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
 	s.waitFor(func() error {
 		if level := s.status(s.node).AgreedLevel; level != fsm.FeatureLevel {

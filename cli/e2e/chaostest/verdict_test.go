@@ -49,7 +49,7 @@ type verdict struct {
 	outageAfter string
 	counts      map[string]int
 
-	artifactsCompared int // jobs
+	artifactsCompared int // number of jobs whose artifacts were checked
 	logsCutByPower    int
 	cachesCompared    int
 }
@@ -82,7 +82,8 @@ func (v *verdict) checkAll() {
 	}
 	v.checkStreams()
 	v.w.checkCutsWereLossy()
-	if !isShortRun() { // deleting takes two minutes
+	// Short runs skip this check, because nodes take two minutes to delete unused files.
+	if !isShortRun() {
 		v.checkDiskUse()
 	}
 	row := func(name string, value any) { fmt.Printf("%-46s %v\n", name, value) }
@@ -133,7 +134,8 @@ func (v *verdict) readBuildRecords() map[buildRecord]time.Time {
 	for line := range strings.Lines(string(text)) {
 		var e buildRecord
 		var at int64
-		if n, err := fmt.Sscan(line, &e.job, &e.attempt, &e.event, &at); n < 3 { // a cancel may have killed date
+		// The time is optional, because a cancellation may have killed the date command.
+		if n, err := fmt.Sscan(line, &e.job, &e.attempt, &e.event, &at); n < 3 {
 			v.w.Must(err)
 		}
 		switch _, again := account[e]; {
@@ -153,7 +155,7 @@ func (v *verdict) readBuildRecords() map[buildRecord]time.Time {
 
 // overlapsAttempt reports whether an attempt was on the worker when it died.
 func (d death) overlapsAttempt(a *pb.Attempt) bool {
-	const skew = time.Second // of the cluster's time
+	const skew = time.Second // allowed difference between the cluster's time and the test's clock
 	return d.worker == a.Worker && time.UnixMilli(a.StartedMs).Before(d.to.Add(skew)) && time.UnixMilli(a.EndedMs).After(d.from.Add(-skew))
 }
 

@@ -14,8 +14,9 @@ import (
 
 const (
 	wanDelay = 15 * time.Millisecond // each way
-	wanMTU   = 9000                  // large packets save the relay work
-	// maxQueueing is how long a packet may wait for a thin line. A router drops those that would wait longer.
+	wanMTU   = 9000                  // large packets mean less work for the simulated WAN
+	// maxQueueing is how long a packet may wait for a line with limited bandwidth. As on a router,
+	// packets that would wait longer are dropped.
 	maxQueueing = 200 * time.Millisecond
 )
 
@@ -34,21 +35,22 @@ type packet struct {
 	due  time.Time
 }
 
-// wan carries the packets between sites, and delays, limits or drops them. Each host sends them to a TUN
-// device, since many kernels lack netem.
+// wan simulates the network between sites: it delays, rate-limits or drops packets. Each host sends
+// its packets through a TUN device, because many kernels lack netem.
 type wan struct {
-	devices map[string]*os.File // by host
+	devices map[string]*os.File // each host's TUN device, by host name
 	hosts   map[netip.Addr]string
 	queues  map[link]chan packet
 
 	mu        sync.Mutex
 	delay     time.Duration
 	isCut     map[link]bool
-	bitRates  map[string]int // of the sites with a thin line
+	bitRates  map[string]int // bits per second, for the sites with limited bandwidth
 	busyUntil map[line]time.Time
 }
 
-// startWAN routes the traffic between sites through a new wan. That within a site stays on the bridge.
+// startWAN routes the traffic between sites through a new wan. Traffic within a site stays on the
+// bridge.
 func (w *world) startWAN() {
 	n := &wan{devices: map[string]*os.File{}, hosts: map[netip.Addr]string{}, queues: map[link]chan packet{},
 		delay: wanDelay, isCut: map[link]bool{}, bitRates: map[string]int{}, busyUntil: map[line]time.Time{}}
@@ -79,7 +81,8 @@ func (w *world) startWAN() {
 	w.wan = n
 }
 
-// makeTUN gives a host the device "wan", and returns its other end.
+// makeTUN creates a TUN device named "wan" on a host, and returns the file through which the test
+// reads and writes its packets.
 func (w *world) makeTUN(host string) *os.File {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	w.Must(err)
@@ -99,7 +102,7 @@ func (n *wan) readPackets(host string) {
 		if err != nil {
 			return
 		}
-		const ipv4HeaderBytes = 20 // the last four are the destination
+		const ipv4HeaderBytes = 20 // the header's last four bytes are the destination address
 		if size < ipv4HeaderBytes || buffer[0]>>4 != 4 {
 			continue
 		}
@@ -111,7 +114,7 @@ func (n *wan) readPackets(host string) {
 		}
 		select {
 		case n.queues[l] <- packet{append([]byte(nil), buffer[:size]...), n.devices[receiver], due}:
-		default: // a full queue drops it
+		default: // the queue is full, so drop the packet
 		}
 	}
 }
@@ -165,14 +168,14 @@ func (n *wan) limitLine(site string, bitRate int) {
 	n.bitRates[site] = bitRate
 }
 
-// removeDelay speeds up work that tests nothing.
+// removeDelay switches off the delay between sites, to speed up the preparation of a fault.
 func (n *wan) removeDelay() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delay = 0
 }
 
-// heal undoes all changes.
+// heal restores all links, and the default delay and bandwidth.
 func (n *wan) heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

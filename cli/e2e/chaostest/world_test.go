@@ -26,7 +26,8 @@ import (
 // testTimeout is the longest that any expected event may take on a slow machine.
 const testTimeout = 5 * time.Minute
 
-// The hosts, unless placeHosts replaces them. Clients run in the test's own process.
+// The default hosts, which placeHosts replaces for other layouts. Clients run in the test's own
+// process.
 var (
 	nodes   = []string{"n1", "n2", "n3"}
 	workers = []string{"w1", "w2"}
@@ -38,32 +39,32 @@ type world struct {
 	weirtest.Fixture
 	t        *testing.T
 	workers  map[string]*local.Process
-	direct   map[string]*client.Client // each connected to one node
+	direct   map[string]*client.Client // for each node, a client that connects only to that node
 	failures atomic.Int64
 
 	nameServers   []*dialtest.NameServer
 	abandonedLogs []string // logs that a follower abandoned during an outage
 
-	wan           *wan      // nil on one site
+	wan           *wan      // nil if the layout has only one site
 	balancer      *balancer // nil unless isCrowded
 	hasLargeState bool      // see padState
 
-	// Only for moreFaults.
-	disks     map[string]*disk // by host
+	// These fields are used only by moreFaults.
+	disks     map[string]*disk // each host's disk, by host name
 	clocks    map[string]*atomic.Int64
-	gossipKey string // its id
+	gossipKey string // id of the current gossip key
 	bucket    s3test.Fake
 	bucketURL string
-	flipped   map[string]bool // names of pieces
-	powerCuts int             // of one host each
-	lossyCuts int             // those that have lost the control's unsynced file
+	flipped   map[string]bool // names of the pieces that flipBits has corrupted
+	powerCuts int             // number of power cuts, counting each host separately
+	lossyCuts int             // number of power cuts that lost the unsynced control file
 
-	// Events that the verdict must allow for.
+	// Faults whose expected effects the final checks must not count as violations.
 	deaths     []death
 	blackouts  []blackout
 	stopped    map[uint64]bool // jobs whose first attempt ran during a restore
 	forgotten  map[uint64]bool // jobs submitted between a snapshot and its restore
-	restoredAt time.Time       // of the last restore
+	restoredAt time.Time       // time of the last snapshot restore
 }
 
 // death is a period in which the cluster considered a worker dead.
@@ -103,7 +104,9 @@ func startWorld(t *testing.T) *world {
 		for _, n := range nodes {
 			w.mountTmpfs(filepath.Join(dir, n, "data"))
 		}
-		c.Flags = append(c.Flags, "--files-budget", "1GiB") // the default would shrink with a tmpfs, as no real disk does
+		// Set a fixed budget. The default depends on the disk's size, and the test shrinks its
+		// tmpfs, which never happens to a real disk.
+		c.Flags = append(c.Flags, "--files-budget", "1GiB")
 	} else {
 		w.prepareMoreFaults(&c)
 	}
@@ -144,14 +147,18 @@ func (w *world) prepareMoreFaults(c *local.Config) {
 		w.Must(os.Mkdir(filepath.Join(c.Dir, name), 0o755))
 		w.disks[name] = w.makeDisk(filepath.Join(c.Dir, name, "disk"), 0o755)
 	}
-	if *seed%2 == 0 { // so that wal, too, can be the only store that has an entry
+	// In half of the runs two nodes use the wal log store, so that an entry can be committed on wal
+	// stores alone.
+	if *seed%2 == 0 {
 		c.NodeFlags["n2"] = c.NodeFlags["n3"]
 	}
 }
 
 func (w *world) makeNetwork() {
 	w.Must(errors.Join(os.MkdirAll("/run/netns", 0o755), syscall.Mount("weir", "/run/netns", "tmpfs", 0, "")))
-	w.Must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0)) // to probe the nodes' ports from here
+	// Allow binding to other hosts' addresses, so that this process can check whether the nodes'
+	// ports are free.
+	w.Must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0))
 	w.runShell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
 	for _, host := range slices.Concat(nodes, workers) {
 		w.runShell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up

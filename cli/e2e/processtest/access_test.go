@@ -32,7 +32,7 @@ func TestAccess(t *testing.T) {
 	t.Run("expired", func(t *testing.T) { testExpiredCertificate(w.forSubtest(t)) })
 }
 
-// A capability is revoked while its holder follows a log through a follower.
+// A capability is revoked while its holder is following a build log through a follower node.
 func testRevokedReader(w *world) {
 	capFile := w.createPool("read", nil)
 	worker := w.worker("read", "r1", capFile, 1)
@@ -71,7 +71,7 @@ func testRevokedWorker(w *world) {
 	if code := w.waitForExit(first); code != 4 {
 		w.t.Errorf("the revoked worker ended with exit code %d", code)
 	}
-	w.touch("moved-1") // nobody is left to see it
+	w.touch("moved-1") // no effect: the first attempt is no longer running
 	w.touch("moved-2")
 	j := w.waitForJob(job)
 	if a.Worker != "good" || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 ||
@@ -154,7 +154,9 @@ func testExpiredCertificate(w *world) {
 		"--listen", address, "--http-listen", "", "--bootstrap-expect", "1"}
 	var server *command
 	var end time.Time
-	for left := 3 * time.Second; server == nil || (server.hasExited() && left < testTimeout); left *= 3 { // a crowded machine needs longer to start a node
+	// Retry with a longer validity if the certificate expired first: a busy machine needs longer to
+	// start a node.
+	for left := 3 * time.Second; server == nil || (server.hasExited() && left < testTimeout); left *= 3 {
 		end = time.Now().Add(left)
 		pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "old", Hosts: []string{"127.0.0.1"}, NotBefore: end.Add(-time.Hour), Valid: time.Hour})
 		w.Must(err)

@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// untilMembers waits for these members; those without a vote are in brackets.
+// untilMembers waits until the sorted names of the members equal want. Members without a vote are
+// in parentheses, as in "(n1) n2 n3".
 func (w *world) untilMembers(want string) {
 	w.t.Helper()
 	w.WaitUntil("the members "+want, func() bool {
@@ -61,13 +62,15 @@ func TestAutopilot(t *testing.T) {
 		t.Errorf("the settings are %s", out)
 	}
 
-	w.awaitOutput("raft autopilot health", "n1 a ", "n2 b ", "n3 c ", "n4 a ", "n5 b ") // a dead node cannot tell its zone
+	// Wait until every node has reported its zone, because a node cannot do so once it is dead.
+	w.awaitOutput("raft autopilot health", "n1 a ", "n2 b ", "n3 c ", "n4 a ", "n5 b ")
 	w.awaitOutput("status", "The cluster survives the loss of any zone.")
 	w.killNode(n1)
 	w.untilMembers("(n1) n2 n3 n4 (n5)")
 	w.WaitUntil("a leader in zone a again", func() bool { return w.NodeStatus(n4).GetState() == "leader" })
 
-	// Zone a is lost. It keeps its vote, and the second zone of the list leads.
+	// Zone a is lost. Its dead node keeps its vote, and the leader moves to c, the second preferred
+	// zone.
 	w.killNode(n4)
 	w.WaitUntil("a leader in zone c", func() bool { return w.NodeStatus(n3).GetState() == "leader" })
 	w.awaitOutput("status", "would not survive the loss of zone b or c", "n4 (zone a, silent)")
@@ -78,7 +81,8 @@ func TestAutopilot(t *testing.T) {
 	w.RestartNode(n1)
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 
-	w.WaitUntil("the demotion", func() bool { // refused while a voter is late
+	// Retry, because the demotion is refused while a voter lags behind.
+	w.WaitUntil("the demotion", func() bool {
 		return w.weir(w.AdminFile, "raft", "demote", "n2", "--force").Code == 0
 	})
 	w.untilMembers("n1 (n2) n3 (n4) n5")
@@ -103,7 +107,8 @@ func TestAutopilot(t *testing.T) {
 	w.finishInFirstAttempt(build)
 }
 
-// finishInFirstAttempt ends the waiting job called build, which must still be in its first attempt.
+// finishInFirstAttempt lets the gated job "build" finish. It checks that the job was never
+// restarted, and that it succeeds.
 func (w *world) finishInFirstAttempt(build uint64) {
 	w.t.Helper()
 	if j := w.job(build); len(j.Attempts) != 1 {

@@ -19,7 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-// forwardConnections listens on a host, and joins each connection to the address that choose returns.
+// forwardConnections listens on a host, and forwards each connection to the address that choose
+// returns.
 func (w *world) forwardConnections(host string, choose func(net.Conn) string) (address string) {
 	l, err := net.Listen("tcp", host+":0")
 	w.Must(err)
@@ -48,7 +49,8 @@ func (w *world) forwardConnections(host string, choose func(net.Conn) string) (a
 	return l.Addr().String()
 }
 
-// allowOnly returns the URL of an HTTP proxy that reaches one address.
+// allowOnly starts an HTTP proxy that allows connections only to address, and returns the proxy's
+// URL.
 func (w *world) allowOnly(address string) string {
 	return "http://" + w.forwardConnections("127.0.0.1", func(c net.Conn) string {
 		if r, err := http.ReadRequest(bufio.NewReader(c)); err != nil || r.Host != address {
@@ -69,7 +71,7 @@ func (w *world) checkAddresses(file string, want ...string) {
 	}
 }
 
-// A client and a worker can reach only a load balancer, which gives them a follower.
+// A client and a worker can reach only a load balancer, which forwards them to a follower.
 func TestLoadBalancer(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()

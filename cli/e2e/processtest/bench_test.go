@@ -19,7 +19,7 @@ import (
 // Every section of weir bench runs and measures something. Whether it meets its targets depends on the machine.
 func TestEveryBenchSection(t *testing.T) {
 	testenv.ReleaseOnly(t)
-	t.Parallel() // its load lasts only moments
+	t.Parallel() // safe in parallel, because the benchmarks' load is brief
 	const small = "--smoke --log-store wal --in-flight 16 --profile wan --round-trip 50ms --load-for 300ms --workers 120 -o json"
 	sections, _ := bench.Sections()
 	for _, section := range sections {

@@ -14,7 +14,7 @@ import (
 func testCancelledWithDeadWorker(w *world) {
 	for _, c := range []struct {
 		pool    string
-		ttl     int64 // ms
+		ttl     int64 // lease TTL in milliseconds
 		restart bool
 	}{
 		{"orphaned", 8_000, false},
@@ -24,7 +24,8 @@ func testCancelledWithDeadWorker(w *world) {
 		first := w.worker(c.pool, c.pool+"-1", capFile, 1)
 		id := w.gatedJob(c.pool, c.pool)
 		w.WaitUntil("the build", func() bool { return w.isJobAlive(c.pool) })
-		second := w.worker(c.pool, c.pool+"-2", capFile, 1) // would run it at once
+		// This idle worker would take the job at once if the job were queued again.
+		second := w.worker(c.pool, c.pool+"-2", capFile, 1)
 		first.Kill()
 		w.ok(w.AdminFile, "job", "cancel", fmt.Sprint(id))
 		if why := w.ok(w.AdminFile, "job", "explain", fmt.Sprint(id)); !strings.Contains(why, "told to stop it") {

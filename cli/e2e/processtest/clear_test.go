@@ -29,10 +29,10 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// TestSecretsNeverAppearInClear: secrets go from `weir submit` to jobs of every kind,
-// to registries and to git servers, and are nowhere else: in no file of a node or a
-// worker, Raft log, snapshot or build log, and in no process's arguments or
-// environment, neither while jobs run nor afterwards.
+// TestSecretsNeverAppearInClear sends secrets from `weir submit` to jobs of every kind, to
+// registries and to git servers. The secrets must appear nowhere else, during the jobs or
+// afterwards: not in any file of a node or worker, Raft log, snapshot or build log, and not in any
+// process's arguments or environment.
 func TestSecretsNeverAppearInClear(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	w := start(t, local.Config{Flags: []string{"--snapshot-entries", "16"}})
@@ -77,10 +77,11 @@ test "$what" != holds || exec sleep 100002
 	}
 }
 
-// afterwards is the phase in which a value must not be in memory either.
+// afterwards names the phase after the jobs have ended. In this phase a secret must not be on a
+// file system in memory either.
 const afterwards = "afterwards"
 
-// leakCheck is a cluster with secrets, and the search for them.
+// leakCheck combines a cluster that runs jobs with secrets and a search for leaks of those secrets.
 type leakCheck struct {
 	*vault
 	*secretSearch
@@ -95,7 +96,8 @@ func (p *leakCheck) forSubtest(t *testing.T) *leakCheck {
 	return &own
 }
 
-// newSecret makes a value to look for, and its file.
+// newSecret creates a secret and a file that holds it, and adds the secret to the values to search
+// for.
 func (p *leakCheck) newSecret(name string) (value, file string) {
 	value, file = p.vault.newSecret(name)
 	p.addValue(name, value)
@@ -109,8 +111,8 @@ func (p *leakCheck) checkNoLeaks(when string) {
 	}
 }
 
-// searchEverywhere searches everywhere. In each of the named places, every node (two nodes, for logs) must have a
-// file with the mark; otherwise the search is looking in the wrong places.
+// searchEverywhere searches all files and processes for secrets. To prove that the search covers
+// the named places, each must have a file with p.mark on every node (for logs, on two nodes).
 func (p *leakCheck) searchEverywhere(when string, places ...string) {
 	p.t.Helper()
 	marked := p.searchFiles(p.t, p.Dir, p.mark, when == afterwards)
@@ -127,7 +129,8 @@ func (p *leakCheck) searchEverywhere(when string, places ...string) {
 	}
 }
 
-// searchWhileRunning looks everywhere while a program of a job runs.
+// searchWhileRunning checks that program is running, and searches all files and processes for
+// secrets.
 func (p *leakCheck) searchWhileRunning(program string) {
 	p.t.Helper()
 	if !slices.ContainsFunc(p.searchProcesses(), func(c string) bool { return strings.Contains(c, program) }) {
@@ -136,8 +139,8 @@ func (p *leakCheck) searchWhileRunning(program string) {
 	p.searchEverywhere("while " + program + " runs")
 }
 
-// waitForSnapshots waits until every node has written a snapshot of the present state. With
-// boxes, the sealed secrets of a job must be in it; without, in none.
+// waitForSnapshots waits until every node has written a snapshot of the present state. If boxes is
+// true, the snapshots must contain a job's sealed secrets. Otherwise they must contain none.
 func (p *leakCheck) waitForSnapshots(boxes bool) {
 	p.t.Helper()
 	newest := func(n *local.Node) string {
@@ -147,16 +150,19 @@ func (p *leakCheck) waitForSnapshots(boxes bool) {
 		if len(dirs) == 0 {
 			return ""
 		}
-		made := func(dir string) string { return dir[strings.LastIndex(dir, "-"):] } // of TERM-INDEX-TIME, only the time sorts as text
+		// Snapshots are named TERM-INDEX-TIME, and only the time sorts correctly as text.
+		made := func(dir string) string { return dir[strings.LastIndex(dir, "-"):] }
 		return slices.MaxFunc(dirs, func(a, b string) int { return strings.Compare(made(a), made(b)) })
 	}
 	for _, n := range p.Nodes {
 		i := 0
-		for range 2 { // the first may have been begun before
+		// Wait for two snapshots, because the first may have been started before this call.
+		for range 2 {
 			before := newest(n)
 			p.WaitUntil("a new snapshot of "+n.Name, func() bool {
 				i++
-				p.createClient(fmt.Sprintf("filler-%s-%t-%d", n.Name, boxes, i)) // one more entry
+				// adds a Raft log entry, to trigger a snapshot
+				p.createClient(fmt.Sprintf("filler-%s-%t-%d", n.Name, boxes, i))
 				return newest(n) != before
 			})
 		}
@@ -170,7 +176,8 @@ func (p *leakCheck) waitForSnapshots(boxes bool) {
 	}
 }
 
-// runCommandJob prints its secret in two pieces, and searches everywhere in between.
+// runCommandJob runs a job that prints its secret in two parts. Between the parts, it searches for
+// leaks.
 func (p *leakCheck) runCommandJob() {
 	token, file := p.newSecret("token")
 	job := p.startWeir(p.ci, "submit", "--pool", "vault", "--secret", "token:"+file, "--", "/bin/sh", "-c", fmt.Sprintf(
@@ -225,7 +232,7 @@ func (p *leakCheck) runCustomJob() {
 	}
 }
 
-// runOBuilderJob and runContainerJob search everywhere while their jobs hold secrets.
+// runOBuilderJob runs an OBuilder job, and searches for leaks while the job holds a secret.
 func (p *leakCheck) runOBuilderJob() {
 	_, file := p.newSecret("secret-of-spec")
 	spec := filepath.Join(p.shared, "job.spec")
@@ -272,7 +279,7 @@ func (g *gate) guard(next http.Handler, asks, stops func(*http.Request) bool) ht
 			http.Error(w, "who are you?", http.StatusUnauthorized)
 			return
 		}
-		r.Header.Del("Authorization") // or git's server shows it in its environment
+		r.Header.Del("Authorization") // otherwise git's server shows the header in its environment
 		if stops(r) {
 			g.waits <- struct{}{}
 			select {
@@ -285,12 +292,12 @@ func (g *gate) guard(next http.Handler, asks, stops func(*http.Request) bool) ht
 	})
 }
 
-// privateRepository is one that the worker has credentials for.
+// privateRepository is a git repository that requires a password, which the worker has.
 type privateRepository struct {
 	*repository
 	*gate
-	credentials string // a file for the worker
-	login       string // a file for a job
+	credentials string // file with the worker's git credentials
+	login       string // file with a job's git credentials
 }
 
 func (p *leakCheck) privateRepository() *privateRepository {
@@ -305,7 +312,7 @@ func (p *leakCheck) privateRepository() *privateRepository {
 	return r
 }
 
-// searchDuringFetch looks at everything while git fetches with the credentials.
+// searchDuringFetch searches for leaks while git is fetching with the credentials.
 func (p *leakCheck) searchDuringFetch(r *privateRepository, flags ...string) {
 	r.gate = newGate(r.password)
 	defer r.serve()()
@@ -322,7 +329,7 @@ func (p *leakCheck) searchDuringFetch(r *privateRepository, flags ...string) {
 	p.searchText("what weir submit says", []byte(a.Out+a.Err))
 }
 
-// searchDuringPush looks at everything while an image is pushed to a registry that asks for a
+// searchDuringPush searches for leaks while an image is being pushed to a registry that requires a
 // password.
 func (p *leakCheck) searchDuringPush() {
 	password, file := p.newSecret("registry-password")
@@ -369,7 +376,7 @@ func (p *leakCheck) searchDuringPush() {
 	p.privateBase(host+"/team/app:1", file)
 }
 
-// privateBase uses an image that demands a login as a base.
+// privateBase runs jobs whose base image requires a registry login.
 func (p *leakCheck) privateBase(image, login string) {
 	p.t.Helper()
 	spec := filepath.Join(p.shared, "private.spec")

@@ -75,7 +75,8 @@ func testSignals(w *world, ci string) {
 		w.interruptReader(ci, c, s)
 		c.signal(s)
 		w.WaitUntil("the cancellation", func() bool { return c.err.Contains("cancelling job") })
-		_ = c.cmd.Process.Signal(s) // it came twice, as timeout(1) sends it, if the command is not over yet
+		// Send the signal a second time, as timeout(1) does. The command may have exited already.
+		_ = c.cmd.Process.Signal(s)
 		a := c.wait()
 		w.checkRefused(a, 5, "cancelling job", "cancelled")
 		if !strings.HasSuffix(a.Out, "\nJob cancelled\n") {
@@ -125,13 +126,14 @@ func testRequestKey(w *world, ci string) {
 	w.checkRefused(w.weir(ci, "submit", "--pool", longPool, "--request-key", "ci-4711", "--", "echo", "other"), 4, "key")
 }
 
-// atTerminal returns what a command prints on a terminal.
+// atTerminal runs a weir command on a pseudo-terminal and returns its output.
 func (w *world) atTerminal(capFile, line string) string {
 	w.t.Helper()
 	var out []byte
 	var err error
 	w.WaitUntil("the cluster to answer weir "+line, func() bool {
-		c := exec.CommandContext(w.ctx, "script", "-qec", w.program+" "+line, "/dev/null") // of util-linux
+		// the script program from util-linux
+		c := exec.CommandContext(w.ctx, "script", "-qec", w.program+" "+line, "/dev/null")
 		c.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
 		out, err = c.Output()
 		return c.ProcessState.ExitCode() != 3
@@ -142,8 +144,7 @@ func (w *world) atTerminal(capFile, line string) string {
 	return string(out)
 }
 
-// testListings: every listing is JSON when asked for, and else fits a terminal of 80
-// columns.
+// testListings checks that every listing prints JSON on request, and otherwise fits 80 columns.
 func testListings(w *world, ci string) {
 	for line, want := range map[string]string{"pool list -q": longPool + "\n", "worker list -q " + longPool: "a-worker-with-a-rather-long-name\n"} {
 		if names := w.ok(w.AdminFile, strings.Fields(line)...); names != want {
@@ -202,7 +203,8 @@ func testCompletion(w *world, ci string) {
 		{[]string{"job", ""}, "explain\t"},
 		{[]string{"cap", "create", ""}, "operator"},
 	} {
-		// Any node answers, also one that has not heard of the job yet, and nobody waits long.
+		// Retry, because completion asks any node with a short timeout, and that node may not know
+		// the job yet.
 		w.WaitUntil(fmt.Sprintf("the completion of %q to have %q", c.line, c.want), func() bool {
 			return strings.Contains("\n"+w.weir(ci, append([]string{"__complete"}, c.line...)...).Out, "\n"+c.want)
 		})
@@ -227,7 +229,8 @@ func testDisconnect(w *world, ci string) {
 		w.WaitUntil("the build", func() bool { return c.out.Contains("begun") })
 		jobs = append(jobs, c.job())
 	}
-	for _, n := range followers { // one of them passes the second watch on
+	// Restart each follower, because one of them forwards the second client's watch to the leader.
+	for _, n := range followers {
 		w.killNode(n)
 		w.RestartNode(n)
 	}

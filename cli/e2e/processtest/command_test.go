@@ -25,7 +25,7 @@ type answer struct {
 	took time.Duration
 }
 
-// command is a weir command that runs.
+// command is a running weir process.
 type command struct {
 	w     *world
 	cmd   *exec.Cmd
@@ -36,13 +36,13 @@ type command struct {
 	took  time.Duration
 }
 
-// startWeir starts a command with a capability's file; its arguments follow.
+// startWeir starts weir with args and the capability in capFile.
 func (w *world) startWeir(capFile string, args ...string) *command {
 	w.t.Helper()
 	return w.beginTo(nil, capFile, args...)
 }
 
-// beginTo is startWeir with the output redirected.
+// beginTo is like startWeir, but sends standard output to stdout.
 func (w *world) beginTo(stdout io.Writer, capFile string, args ...string) *command {
 	w.t.Helper()
 	cmd := exec.Command(w.program, args...)
@@ -50,7 +50,8 @@ func (w *world) beginTo(stdout io.Writer, capFile string, args ...string) *comma
 	return w.launch(cmd, capFile)
 }
 
-// userCacheDir is next to the program, and is removed with it.
+// userCacheDir returns the cache directory for weir commands. It is next to the test's weir binary,
+// and is removed with it.
 func (w *world) userCacheDir() string {
 	return filepath.Join(filepath.Dir(weirtest.Program(w.t)), "cache")
 }
@@ -67,11 +68,11 @@ func (w *world) launch(cmd *exec.Cmd, capFile string) *command {
 	w.Must(c.cmd.Start())
 	go func() { // ends with the process
 		defer close(c.done)
-		_ = c.cmd.Wait() // the exit code tells
+		_ = c.cmd.Wait() // wait reports the exit code
 		c.took = time.Since(c.begun)
 	}()
 	w.t.Cleanup(func() {
-		_ = c.cmd.Process.Kill() // it may have ended
+		_ = c.cmd.Process.Kill() // the process may have ended
 		<-c.done
 	})
 	return c
@@ -82,12 +83,13 @@ func (c *command) signal(s syscall.Signal) {
 	c.w.Must(c.cmd.Process.Signal(s))
 }
 
-// job is the number of the job that the command follows. Other lines may come before it,
-// as where there was no leader at first.
+// job returns the id of the job that the command follows, from its standard error. Other lines may
+// come first, for example if there was no leader at the start.
 func (c *command) job() uint64 {
 	c.w.t.Helper()
 	line := regexp.MustCompile(`(?m)^weir: job (\d+)\b`)
-	// Standard error is read apart from the output, and may be behind it.
+	// Wait for the line: standard error is read separately from standard output, and may lag
+	// behind.
 	c.w.WaitUntil("the job's number", func() bool { return c.hasExited() || line.MatchString(c.err.String()) })
 	found := line.FindStringSubmatch(c.err.String())
 	if found == nil {
@@ -119,8 +121,9 @@ func (c *command) wait() answer {
 	return answer{weirtest.Result{Out: c.out.String(), Err: c.err.String(), Code: c.cmd.ProcessState.ExitCode()}, c.took}
 }
 
-// weir runs a command until it exits. An election on a busy machine can outlast a command's retries, so the
-// command is then run again. A submit must retry without this help.
+// weir runs a command until it exits. On a busy machine an election can outlast the command's own
+// retries, so the command is run again if it found no leader. weir submit is never run again: its
+// own retries must be enough.
 func (w *world) weir(capFile string, args ...string) answer {
 	w.t.Helper()
 	return w.repeatWhile(capFile, args, func(a answer) bool { return w.countRepeat(args, a, foundNoLeader(args, a)) })
@@ -132,7 +135,8 @@ var repeatedCommands = struct {
 	byTest map[string]int
 }{byTest: map[string]int{}}
 
-// countRepeat records a command if it is run again, and returns again.
+// countRepeat logs and counts a command that is about to be repeated, if again is true. It returns
+// again unchanged.
 func (w *world) countRepeat(args []string, a answer, again bool) bool {
 	if again {
 		w.t.Logf("weir %s is run again after: %s", args[0], a.Err)
@@ -143,7 +147,8 @@ func (w *world) countRepeat(args []string, a answer, again bool) bool {
 	return again
 }
 
-// printRepeats prints the counts, since repeats can hide needless elections. The report of make test shows these lines.
+// printRepeats prints how many commands each test had to repeat, because repeats can hide needless
+// elections. The report of make test shows these lines.
 func printRepeats() {
 	for _, test := range slices.Sorted(maps.Keys(repeatedCommands.byTest)) {
 		fmt.Printf("note: %s: commands run again because the cluster did not answer: %d\n", test, repeatedCommands.byTest[test])
@@ -168,7 +173,8 @@ func (w *world) repeatWhile(capFile string, args []string, again func(answer) bo
 var repeatable = regexp.MustCompile(`^(status|jobs|logs|audit|monitor|\w+ (list|show|explain|pause|unpause)|` +
 	`cap refresh|client set-\S+|raft (autopilot|promote)|snapshot save)( |$)`)
 
-// awaitOutput waits until an administrator's command prints all the parts, however it spaces its words.
+// awaitOutput repeats a command with the admin capability until its output contains all parts. Runs
+// of white space count as one space.
 func (w *world) awaitOutput(line string, parts ...string) {
 	w.t.Helper()
 	lacks := func(a answer) bool {
@@ -180,7 +186,8 @@ func (w *world) awaitOutput(line string, parts ...string) {
 	}
 }
 
-// waitForExplanation waits for the reasons why a job waits. After an election they differ until the workers are back.
+// waitForExplanation waits until weir job explain prints all parts. After an election it gives
+// other reasons until the workers have reconnected.
 func (w *world) waitForExplanation(job uint64, parts ...string) {
 	w.t.Helper()
 	w.awaitOutput("job explain "+strconv.FormatUint(job, 10), parts...)
@@ -199,7 +206,7 @@ func (w *world) ok(capFile string, args ...string) string {
 	return a.Out
 }
 
-// checkRefused checks how a command failed: its exit code, and what it must say.
+// checkRefused checks a command's exit code, and that its standard error contains all of says.
 func (w *world) checkRefused(a answer, code int, says ...string) {
 	w.t.Helper()
 	if a.Code != code {

@@ -17,14 +17,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestConcurrencyKeys cuts off a worker that runs a job with a concurrency key: the
-// job runs elsewhere, and the two runs never overlap, by their own clocks. Another
-// job with the key waits for both; one without it does not.
+// TestConcurrencyKeys cuts off a worker that runs a job with a concurrency key. The job runs again
+// elsewhere, and the timestamps that the two runs write never overlap. A second job with the key
+// waits for both runs; a job without the key does not.
 func TestConcurrencyKeys(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	wire := newWire(t)
-	w := start(t, local.Config{Host: wire.outer, Profile: "default"}) // a loaded machine keeps its leader
+	// The default profile has longer timeouts, which avoids elections on a busy machine.
+	w := start(t, local.Config{Host: wire.outer, Profile: "default"})
 	w.createClient("tests")
 	capFile := w.createPool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
 	w.startWorker(wire.nsenterArgs(), "keys", "far", capFile, 2)
@@ -48,7 +49,7 @@ func TestConcurrencyKeys(t *testing.T) {
 	wire.restore()
 	w.WaitUntil("the worker to be back", func() bool { return w.workerState("keys", "far") == "ready" })
 	w.touch("free-1")
-	w.touch("free-2") // if it was on the lost worker
+	w.touch("free-2") // the job has a second attempt if it ran on the lost worker
 	w.waitForJob(free)
 	w.finishWithoutOverlap(first, second)
 }
@@ -75,8 +76,8 @@ func TestFrozenWorker(t *testing.T) {
 	w.finishWithoutOverlap(first, second)
 }
 
-// checkKeyHandover waits for the next run with the key of the job first, whose worker was lost,
-// and checks that it began after the end of that one.
+// checkKeyHandover waits for the next run with the concurrency key, after the worker of the job
+// "first" was lost. It checks that this run began after the lost worker's run had ended.
 func (w *world) checkKeyHandover(lost time.Time) {
 	w.t.Helper()
 	next := ""
@@ -119,7 +120,7 @@ func (w *world) submitKeyedJob(pool, name string) uint64 {
 	return r.Job
 }
 
-// tickTimes are the times that an attempt of a keyed job has written.
+// tickTimes returns the timestamps that an attempt of a job from submitKeyedJob has written.
 func (w *world) tickTimes(attempt string) (times []time.Time) {
 	text, _ := os.ReadFile(filepath.Join(w.shared, attempt))
 	for line := range strings.Lines(string(text)) {

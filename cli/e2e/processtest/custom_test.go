@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A custom job goes to a worker that has a program for its kind, and to no other;
-// the program's output comes back.
+// A custom job runs only on a worker that has a program for its kind, and the client gets the
+// program's output.
 func TestCustomJobs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	w := start(t, local.Config{Nodes: 1})

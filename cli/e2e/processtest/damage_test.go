@@ -16,11 +16,11 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// damage is what happens to a node's data while it is down.
+// damage is one way to corrupt a stopped node's data.
 type damage struct {
 	name string
 	do   func(t *testing.T, data string)
-	file string // must be named
+	file string // the file that the node's error must name
 }
 
 // TestDamagedStores starts a node on corrupted stores. It must say which file is damaged and what to do, and
@@ -65,7 +65,7 @@ func TestDamagedStores(t *testing.T) {
 			for _, d := range damages {
 				t.Run(strings.ReplaceAll(d.name, " ", "-"), func(t *testing.T) { startDamaged(t, w, node, d) })
 			}
-			// What was not damaged is as it was.
+			// Only copies were damaged, so the original node must still have all its pools.
 			w.RestartNode(node)
 			if out := w.ok(w.AdminFile, "pool", "list"); strings.Count(out, "pool-") != 50 {
 				t.Errorf("pools after a restart: %s", out)
@@ -74,7 +74,8 @@ func TestDamagedStores(t *testing.T) {
 	}
 }
 
-// startDamaged starts a copy of the node, damaged.
+// startDamaged copies the node's data, damages the copy, and checks that a node refuses to start on
+// it.
 func startDamaged(t *testing.T, w *world, node *local.Node, d damage) {
 	data := w.Path("damaged", t.Name())
 	w.Must(os.MkdirAll(filepath.Dir(data), 0o700))
@@ -84,11 +85,12 @@ func startDamaged(t *testing.T, w *world, node *local.Node, d damage) {
 	c := own.startWeir("", "server", "--name", node.Name, "--data-dir", data, "--listen", node.Address, "--http-listen", "",
 		"--tls-dir", node.TLSDir(), "--bootstrap-expect", "1", "--profile", "local", "--log-store", w.LogStore)
 	own.WaitUntil("the node to end, or to go on", func() bool { return c.hasExited() || c.err.Contains("entering follower state") })
-	_ = c.cmd.Process.Signal(syscall.SIGTERM) // it should have ended
+	_ = c.cmd.Process.Signal(syscall.SIGTERM) // in case the node wrongly keeps running
 	a := c.wait()
 	last := a.Err[strings.LastIndex(strings.TrimSpace(a.Err), "\n")+1:]
 	t.Logf("exit code %d: %s", a.Code, strings.TrimSpace(last))
-	isAdvised := strings.Contains(last, "weir server reset") && strings.Contains(last, "restore a backup") // there is no other node
+	// The cluster has only this node, so the advice must be to restore a backup.
+	isAdvised := strings.Contains(last, "weir server reset") && strings.Contains(last, "restore a backup")
 	if a.Code != 7 || !strings.HasPrefix(last, "weir: ") || !strings.Contains(last, filepath.Join(data, d.file)) || !isAdvised {
 		t.Errorf("exit code %d, and not a line with the file and what to do: %s", a.Code, a.Err)
 	}
@@ -114,7 +116,7 @@ func truncateFiles(pattern string, size int64) func(*testing.T, string) {
 	}
 }
 
-// truncateToThird leaves the first third of a file.
+// truncateToThird returns a function that truncates the matching file to its first third.
 func truncateToThird(pattern string) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
 		file := globOne(t, data, pattern)
@@ -124,7 +126,8 @@ func truncateToThird(pattern string) func(*testing.T, string) {
 	}
 }
 
-// overwriteBytes writes over some bytes of a file, at most to its end.
+// overwriteBytes returns a function that overwrites size bytes of the matching file, without
+// extending the file.
 func overwriteBytes(pattern string, from, size int) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
 		file := globOne(t, data, pattern)

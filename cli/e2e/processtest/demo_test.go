@@ -22,9 +22,9 @@ func TestDemo(t *testing.T) {
 	t.Parallel()
 	checks := []string{"job 2 succeeded after 1 attempt(s)", "identical to the worker's own", "downloaded intact"}
 	for name, c := range map[string]struct {
-		before string // commands of the user's
+		before string // shell commands to run before weir dev
 		stop   bool
-		says   []string // in this order
+		says   []string // texts that the output must contain, in this order
 	}{
 		"with a compiler": {
 			before: "bin=$bin:/usr/bin",
@@ -68,7 +68,8 @@ func TestDemo(t *testing.T) {
 func checkFitsScreen(t *testing.T, said string) {
 	t.Helper()
 	lines := strings.Split(said, "\n")
-	if len(lines) > 38 { // two more are the user's command and the next prompt
+	// The screen has 40 lines, and the user's command and the next prompt take two of them.
+	if len(lines) > 38 {
 		t.Errorf("it prints %d lines:\n%s", len(lines), said)
 	}
 	for _, line := range lines {
@@ -78,7 +79,8 @@ func checkFitsScreen(t *testing.T, said string) {
 	}
 }
 
-// demoScript runs as process 1 for the demo, with only the programs in $bin, so it sees any leftover process.
+// demoScript runs weir dev with only the programs in $bin. The script is process 1 of its PID
+// namespace, so it can list every leftover process.
 const demoScript = `
 set +e
 PATH=$bin "$weir" dev & dev=$!
@@ -96,7 +98,7 @@ echo that is all`
 // runDemo runs weir dev as an ordinary user, and returns its output and what it left behind.
 func runDemo(t *testing.T, before string, stop bool) string {
 	t.Helper()
-	const daemon = 1 // the user of that name
+	const daemon = 1 // uid of the user "daemon"
 	dir := weirtest.PublicDir(t)
 	for _, name := range []string{"bin", "tmp", "home"} {
 		path := filepath.Join(dir, name)
@@ -123,7 +125,8 @@ func runDemo(t *testing.T, before string, stop bool) string {
 	return runUntilExit(t, cmd, stop)
 }
 
-// runUntilExit runs a command until it exits. If stop is set, it asks it to stop once the build is running.
+// runUntilExit runs a command until it exits. If stop is set, it asks the command to stop once the
+// demo's build is running.
 func runUntilExit(t *testing.T, cmd *exec.Cmd, stop bool) string {
 	t.Helper()
 	input, err := cmd.StdinPipe()

@@ -20,14 +20,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// smallDisk is a file system of its own that can be filled.
+// smallDisk is a small, separate file system that a test can fill.
 type smallDisk struct {
 	t   *testing.T
 	dir string
 }
 
-// newSmallDisk mounts one of some mebibytes. The mount is seen by the tests and
-// their processes only, and goes with them.
+// newSmallDisk mounts a tmpfs of the given size at dir. Only the tests and their processes see the
+// mount, and it disappears when they exit.
 func newSmallDisk(t *testing.T, dir string, mebibytes int) *smallDisk {
 	t.Helper()
 	if !private {
@@ -45,7 +45,7 @@ func newSmallDisk(t *testing.T, dir string, mebibytes int) *smallDisk {
 	return &smallDisk{t, dir}
 }
 
-// fill takes all the room that is left.
+// fill uses up all free space on the disk.
 func (d *smallDisk) fill() {
 	d.t.Helper()
 	f, err := os.OpenFile(d.fillerPath(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -71,7 +71,8 @@ func (d *smallDisk) fillerPath() string { return filepath.Join(d.dir, "filler") 
 func TestFullDisk(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	for store, mebibytes := range map[string]int{"bolt": 64, "wal": 192} { // wal takes room for 64 at a time
+	// The wal store needs a larger disk, because it allocates 64 MiB at a time.
+	for store, mebibytes := range map[string]int{"bolt": 64, "wal": 192} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			testFullDisk(t, store, mebibytes)
@@ -123,15 +124,15 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	again()
 	for _, n := range w.Nodes {
 		w.WaitUntil(n.Name+" to be ready", func() bool { return w.NodeStatus(n).GetReady() })
-		w.Must(n.Process.Signal(syscall.Signal(0))) // none has died of it
+		w.Must(n.Process.Signal(syscall.Signal(0))) // check that the full disk has not killed the node
 	}
 	if extra := w.ledger.verify(); extra != 0 {
 		t.Errorf("%d attempts were repeated", extra)
 	}
 }
 
-// refusedCommand runs weir submit until it fails. One refusal does not mean that the next submit is
-// refused too: another leader may find room in the files of its stores.
+// refusedCommand repeats weir submit until it fails. After one refusal the next submit may still
+// succeed, because a new leader may have unused space inside its stores' files.
 func (w *world) refusedCommand(ci string) answer {
 	w.t.Helper()
 	var a answer
@@ -142,9 +143,9 @@ func (w *world) refusedCommand(ci string) answer {
 	return a
 }
 
-// submitUntilRefused uses up the free space inside the stores' files, with builds of 120 KB and then smaller
-// ones, and records the acknowledged jobs. A refused submit may still have arrived: again repeats it, to find
-// or create the job.
+// submitUntilRefused uses up the free space inside the stores' files, by submitting jobs of 120 KB
+// and then smaller ones. It records the acknowledged jobs. A refused submit may still have taken
+// effect, so the returned function repeats the refused submits, which finds or creates their jobs.
 func (w *world) submitUntilRefused(ci string) (again func()) {
 	w.t.Helper()
 	c, err := capability.Load(ci)
@@ -234,7 +235,7 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	}
 	w.Must(worker.Stop())
 
-	// A full disk at the start: an error, and no worker.
+	// A worker that starts on a full disk exits with an error.
 	w.Must(os.Remove(filepath.Join(disk.dir, "instance-key")))
 	disk.fill()
 	worker = w.startWorker(nil, "p", "full", capFile, 2)

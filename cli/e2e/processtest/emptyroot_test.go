@@ -55,7 +55,9 @@ func TestBinaryRunsInEmptyRoot(t *testing.T) {
 		"--http-listen", ports[1], "--bootstrap-expect", "1", "--profile", "local")
 	node.Stdout, node.Stderr = &log, &log
 	testenv.Must(t, node.Start())
-	defer func() { // the test's context ends before its cleanup, and kills the node
+	// Stop the node with defer, not with t.Cleanup: the test's context ends before the cleanup
+	// runs, and would kill the node.
+	defer func() {
 		if err := node.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Error(err)
 		}

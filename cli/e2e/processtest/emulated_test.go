@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// A node, a worker and the command line for another processor run a job on the host, one in a
-// container, and an OBuilder spec.
+// A node, a worker and a client, all built for another architecture and run under QEMU, can run a
+// host job, a container job and an OBuilder spec.
 func TestEmulatedCluster(t *testing.T) {
 	if *weirtest.Arch == "" {
 		t.Skip("it needs QEMU: make test-processors")
@@ -50,8 +50,9 @@ func TestEmulatedCluster(t *testing.T) {
 	}
 }
 
-// useNativeRunc lets this machine's runc take the seccomp filters of the emulated worker, by making
-// them name this machine's processor: the kernel sees only the emulator's system calls.
+// useNativeRunc wraps this machine's runc so that it accepts the emulated worker's seccomp filters.
+// The wrapper rewrites the filters for this machine's architecture, because the kernel sees only
+// the emulator's system calls.
 func useNativeRunc(t *testing.T) {
 	t.Helper()
 	dir := weirtest.PublicDir(t)

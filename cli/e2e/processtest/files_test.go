@@ -14,13 +14,14 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// Files go in and out of jobs by the commands of docs/files.md.
+// The commands of docs/files.md move files into and out of jobs.
 func TestFileCommands(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Setenv("WEIR_POOL", "files")
 	all := start(t, local.Config{Nodes: 1})
 	workerCap, ci := all.Path("worker.cap"), all.Path("ci.cap")
-	all.ok(all.AdminFile, "pool", "create", "files", "--worker-cap", workerCap) // with a key for secrets
+	// this command also gives the pool a key for secrets
+	all.ok(all.AdminFile, "pool", "create", "files", "--worker-cap", workerCap)
 	all.ok(all.AdminFile, "client", "add", "ci", "--pool", "files", "--file", ci)
 	all.worker("files", "w1", workerCap, 2)
 	for name, test := range map[string]func(*world, string){
@@ -136,7 +137,8 @@ func testCacheCommands(w *world, ci string) {
 	w.checkAnswer(count(ci), 0, "build 1\n")
 }
 
-// A step is recognised by its files, and secrets are sealed to the spec that names them.
+// --ci-step recognises a repeated step by its uploaded files. Secrets are sealed to the spec that
+// refers to those files.
 func testRepeatedUploads(w *world, ci string) {
 	dir := w.makeTree("echo one > file")
 	secret := filepath.Join(w.makeTree("echo swordfish > token"), "token")

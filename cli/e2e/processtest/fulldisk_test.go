@@ -30,7 +30,8 @@ func (w *world) startSmallWorker(t *testing.T, pool, capFile string, config *pb.
 	return smallWorker{w, pool, capFile}
 }
 
-// useCache runs a job that leaves a cache of 20 MiB on the worker, and reports whether that was there already.
+// useCache runs a job that leaves a cache of 20 MiB on the worker, and reports whether the worker
+// already had that cache.
 func (w smallWorker) useCache(key string) bool {
 	w.t.Helper()
 	script := fmt.Sprintf("[ -e ~/c/f ] || head -c %d /dev/zero >~/c/f", 20<<20)
@@ -38,7 +39,7 @@ func (w smallWorker) useCache(key string) bool {
 	return strings.Contains(out, "kept on this worker")
 }
 
-// checkRuns submits a script, and checks its exit code and how often it has run.
+// checkRuns submits a script, and checks its exit code and how many times it ran.
 func (w smallWorker) checkRuns(script string, code, runs int, flags ...string) {
 	w.t.Helper()
 	args := append(append([]string{"submit", "--pool", w.pool}, flags...), "--", "sh", "-c", "echo begins; "+script)

@@ -18,7 +18,7 @@ type repository struct {
 	dir     string
 	address string
 	commit  string
-	guard   func(http.Handler) http.Handler // nil: everybody may fetch
+	guard   func(http.Handler) http.Handler // wraps the server's handler; if nil, anybody may fetch
 }
 
 func newRepository(w *world) *repository {
@@ -59,7 +59,7 @@ func (r *repository) serve() (stop func()) {
 	}
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: handler}
 	served := make(chan struct{})
-	go func() { // ends with stop
+	go func() { // ends when stop is called
 		defer close(served)
 		_ = server.Serve(l) // always ends with an error
 	}()

@@ -21,7 +21,7 @@ func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
 	workerCap, _ := w.createPool("p", nil), w.createClient("tests")
 	w.worker("p", "sick", workerCap, 4, "--health-check", "1s")
 
-	// Somebody has moved the directory of checkouts.
+	// Break the worker by moving its directory for checkouts away.
 	work := filepath.Join(w.WorkerDir("sick"), "state-work")
 	w.Must(os.Rename(work, work+".moved"))
 	w.WaitUntil("the worker to be found sick", func() bool { return w.workerState("p", "sick") == "not ready" })
@@ -45,8 +45,8 @@ func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
 	}
 }
 
-// A container runtime that is broken pauses a worker that needs it, and no registry is
-// needed to find that out.
+// A worker stops taking jobs if its container runtime is broken. The health check detects this
+// without a registry.
 func TestWorkerPausesWhenRuntimeIsBroken(t *testing.T) {
 	testenv.NeedRoot(t)
 	runc := testenv.Need(t, "runc", "runc")
@@ -58,7 +58,8 @@ func TestWorkerPausesWhenRuntimeIsBroken(t *testing.T) {
 	w.Must(os.Symlink(runc, own))
 	w.worker("p", "boxes", workerCap, 4, "--allow-sandbox", "--allow-obuilder", "--health-check", "1s")
 	w.Must(os.Remove(own))
-	w.Must(os.WriteFile(own, nil, 0o755)) // as a crash in the middle of an upgrade leaves it
+	// Leave an empty runc, as a crash in the middle of an upgrade would.
+	w.Must(os.WriteFile(own, nil, 0o755))
 	w.WaitUntil("the worker to be found sick", func() bool { return w.workerState("p", "boxes") == "not ready" })
 	if listed := w.ok(w.AdminFile, "worker", "list"); !strings.Contains(listed, " KINDS\n") || !strings.Contains(listed, "  command,container,obuilder\n") {
 		t.Errorf("weir worker list:\n%s", listed)

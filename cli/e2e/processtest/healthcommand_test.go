@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A build that fails on a worker whose health command fails starts again elsewhere. A real error fails once.
+// If a build fails and the worker's health command fails too, the build runs again on another
+// worker. If the worker is healthy, the failure is final.
 func TestHealthCommand(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	w := start(t, local.Config{Nodes: 1})

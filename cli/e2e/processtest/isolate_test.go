@@ -62,7 +62,8 @@ func TestTeamsOnOneWorker(t *testing.T) {
 	}
 
 	countNotes := func() (notes int) {
-		_ = filepath.WalkDir(w.WorkerDir("shared"), func(path string, _ fs.DirEntry, _ error) error { // files vanish meanwhile
+		// Ignore errors, because files are being deleted during the walk.
+		_ = filepath.WalkDir(w.WorkerDir("shared"), func(path string, _ fs.DirEntry, _ error) error {
 			if filepath.Base(path) == note {
 				notes++
 			}

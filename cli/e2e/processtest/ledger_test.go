@@ -18,11 +18,14 @@ import (
 // build is a job whose log is known beforehand.
 type build struct {
 	name  string
-	lines int    // of its log
-	pause string // seconds in the middle; empty: until the test touches a file of its name
+	lines int // number of lines that the job prints
+	// pause is how many seconds the job sleeps halfway. If it is empty, the job waits until the
+	// test creates a file with the job's name.
+	pause string
 }
 
-// script notes its start and its end in a shared file, and writes its lines.
+// script returns a shell script that records its start and end in a shared file, and prints the
+// build's lines.
 func (b build) script(shared string) string {
 	ran := filepath.Join(shared, "ran")
 	pause := "sleep " + b.pause
@@ -37,7 +40,7 @@ echo "$WEIR_JOB_ID $WEIR_ATTEMPT ends" >>%[1]s
 `, ran, b.name, b.lines/2, pause, b.lines/2+1, b.lines)
 }
 
-// log is all that the build's attempt must have left.
+// log returns the complete log that a successful attempt on worker must have.
 func (b build) log(worker string) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Building on %s\n", worker)
@@ -56,7 +59,7 @@ type ledger struct {
 	jobs map[uint64]build
 }
 
-// submit makes a job of a build.
+// submit submits b as a job, and records the job in the ledger.
 func (l *ledger) submit(ctx context.Context, cl *client.Client, pool string, b build) (uint64, error) {
 	r, err := cl.Submit(ctx, submit(pool, "sh", "-c", b.script(l.w.shared)))
 	if err != nil {
@@ -119,7 +122,7 @@ func (l *ledger) verify(allowed ...pb.OutcomeKind) (extra int) {
 	return extra
 }
 
-// countRuns counts what the builds noted.
+// countRuns counts how often each start or end record appears in the file that the builds share.
 func (l *ledger) countRuns() map[string]int {
 	text, err := os.ReadFile(filepath.Join(l.w.shared, "ran"))
 	l.w.Must(err)
@@ -144,7 +147,7 @@ func (l *ledger) checkAttempt(j *pb.Job, i int, allowed []pb.OutcomeKind) {
 	}
 }
 
-// checkLog reads an attempt's log from every node.
+// checkLog checks that every node returns want as an attempt's log.
 func (l *ledger) checkLog(j *pb.Job, a *pb.Attempt, want string) {
 	l.w.t.Helper()
 	for _, n := range l.w.Nodes {

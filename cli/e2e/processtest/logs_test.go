@@ -19,8 +19,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A long log has numbered lines of lineBytes: first longLines at once (80 MB, more than a node keeps in
-// memory), then one at a time until a stop file appears.
+// The long test log consists of numbered lines of lineBytes each. The build prints longLines at
+// once (80 MB, more than a node keeps in memory), and then one line at a time until a stop file
+// appears.
 const (
 	lineBytes = len("line ") + 10 + len(lineRest) + 1
 	lineRest  = " of a log that is long, and is written very fast    "
@@ -37,7 +38,7 @@ done
 `, longLines, stop, written, lineRest)
 }
 
-// reader checks a long log as it comes and remembers when.
+// reader verifies the long test log as it arrives, and records when the last bytes came.
 type reader struct {
 	mu     sync.Mutex
 	rest   []byte
@@ -89,11 +90,13 @@ func (r *reader) state() (bytes int, last time.Time) {
 	return r.bytes, r.last
 }
 
-// TestLogs is about the logs of builds when nodes and workers die.
+// TestLogs checks build logs when nodes and workers die.
 func TestLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"}) // 80 MB are much for three nodes and their readers on one machine
+	// Use the longer timeouts of the default profile: 80 MB is a heavy load for three nodes and
+	// their readers on one machine.
+	w := start(t, local.Config{Profile: "default"})
 	w.createClient("tests")
 	t.Run("failover", func(t *testing.T) { testLogFailover(w.forSubtest(t)) })
 	t.Run("unsealed", func(t *testing.T) { testIncompleteLog(w.forSubtest(t)) })
@@ -145,8 +148,8 @@ func testLogFailover(w *world) {
 	w.t.Logf("%d lines, %d MB, the same from every node without its worker", seen.lines, seen.bytes/1e6)
 }
 
-// measureLogPause kills the leader, and returns it with how long after the election new
-// bytes reached a reader through a follower.
+// measureLogPause kills the leader. It returns the killed node, and the time from the election
+// until new log bytes reached a client that reads through follower.
 func (w *world) measureLogPause(seen *reader, follower *local.Node) (killed *local.Node, pause time.Duration) {
 	w.t.Helper()
 	killed = w.leaderOtherThan(follower)
@@ -170,7 +173,8 @@ func (w *world) leaderOtherThan(not *local.Node) *local.Node {
 	n, others := w.FindLeader()
 	if n == not {
 		w.WaitUntil("another leader", func() bool {
-			w.weir(w.AdminFile, "raft", "transfer", others[0].Name) // may be refused when that one is busy
+			// Ignore failures: the transfer may be refused while the target node is busy.
+			w.weir(w.AdminFile, "raft", "transfer", others[0].Name)
 			n, _ = w.FindLeader()
 			return n != not
 		})
@@ -206,7 +210,7 @@ func testIncompleteLog(w *world) {
 			w.t.Errorf("from %s: %q", n.Name, a.Out)
 		}
 	}
-	// The worker comes back, and with it the rest.
+	// When the worker comes back, it delivers the rest of the log.
 	worker = w.worker("gone", "mortal", capFile, 1)
 	w.WaitUntil("the log to be complete", func() bool { a = w.weir(w.AdminFile, "logs", id); return a.Code == 0 })
 	if a.Out != came+"\nJob stopped by its worker: worker restarted\n" {

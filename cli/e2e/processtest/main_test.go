@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// hideMounts starts the tests again, in a mount namespace of their own where this
-// is possible: what they mount goes with them, however they end.
+// hideMounts re-executes the tests in their own mount namespace, if possible. Their mounts then
+// disappear however the tests exit.
 func hideMounts() {
 	unshare, err := exec.LookPath("unshare")
 	if private || err != nil || exec.Command(unshare, "--mount", "true").Run() != nil {
@@ -48,7 +48,8 @@ func hideMounts() {
 	os.Exit(1)
 }
 
-// shiftedNodeProgram returns a program that takes the arguments of weir server, and --clock-shift.
+// shiftedNodeProgram builds a variant of weir server whose clock can be set off with --clock-shift,
+// and returns its path.
 func shiftedNodeProgram(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(weirtest.PublicDir(t), "shiftednode")

@@ -35,7 +35,9 @@ func TestManual(t *testing.T) {
 }
 
 func followManual(r *runbook) {
-	r.typed = map[string]bool{} // the previous release has run these
+	// Forget the commands run so far. The previous release ran them, so they do not count as
+	// tested.
+	r.typed = map[string]bool{}
 	r.startLinuxWorker()
 	for _, procedure := range []func(){
 		r.runReadOnlyCommands, r.maintainWorker, r.replaceAdminCapability, r.rotateGossipKey, r.usesBalancerAndSync,
@@ -71,7 +73,7 @@ func (r *runbook) replaceAdminCapability() {
 	r.run("weir cap list --connect second.cap", "admin")
 }
 
-// issueCertificate creates a node's certificate and copies it.
+// issueCertificate creates the certificate of node i and copies it to the node's TLS directory.
 func (r *runbook) issueCertificate(i int) {
 	n := r.Nodes[i]
 	r.here[n.Name+".example.org"] = r.Hosts[i]
@@ -85,7 +87,7 @@ func (r *runbook) runBuild() {
 	r.run("weir submit --connect ci.cap --pool linux -- echo built", "built\n")
 }
 
-// allReady waits until these nodes vote and are ready.
+// allReady waits until all nodes in r.Nodes are ready and are voters.
 func (r *runbook) allReady() {
 	r.t.Helper()
 	var names []string
@@ -115,7 +117,8 @@ func (r *runbook) runReadOnlyCommands() {
 	events := r.startCommand("weir events -f --node n1.example.org:7000")
 	r.WaitUntil("an event", func() bool { r.runBuild(); return events.out.Contains("job-ended") })
 	events.signal(syscall.SIGINT)
-	if a := r.startCommand("weir worker check command").wait(); a.Code > 1 || !strings.Contains(a.Out, "command") { // 1: not on this machine
+	// Exit code 1 is allowed: it means that this machine cannot run such jobs.
+	if a := r.startCommand("weir worker check command").wait(); a.Code > 1 || !strings.Contains(a.Out, "command") {
 		r.t.Errorf("weir worker check: %+v", a)
 	}
 	r.WaitUntil("the time to be right already", func() bool {
@@ -138,7 +141,9 @@ func (r *runbook) backUp() {
 	r.checkRefused(r.weir(r.Path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
 	r.runBackupAgent("weir snapshot agent --connect backup.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
 	const toS3 = "weir snapshot agent --connect backup.cap --to s3://backups/weir --s3-endpoint https://s3.example.org"
-	r.typed[toS3] = true // or reported as skipped
+	// Mark the command as covered here. If the subtest cannot run it, the subtest is reported as
+	// skipped.
+	r.typed[toS3] = true
 	r.t.Run("s3", func(t *testing.T) {
 		own := *r
 		own.world = r.forSubtest(t)
@@ -166,7 +171,9 @@ func (r runbook) runBackupAgent(line, dir string) {
 		if agent.hasExited() {
 			r.t.Fatalf("%s: %s", line, agent.err)
 		}
-		if agent.err.Contains("trying again") { // as after an election, but only in a minute
+		// After a failure, for example during an election, the agent retries only after a minute.
+		// Restart it instead of waiting.
+		if agent.err.Contains("trying again") {
 			agent.signal(syscall.SIGTERM)
 			r.t.Log(agent.wait().Err)
 			agent = r.startCommand(line)
@@ -182,7 +189,7 @@ func (r runbook) runBackupAgent(line, dir string) {
 // startS3 runs versitygw on loopback, and returns the directory of its bucket.
 func (r *runbook) startS3() (bucket string) {
 	cache, _ := os.UserCacheDir()
-	programs, _ := filepath.Glob(filepath.Join(cache, "weir", "versitygw-*", "versitygw")) // from .ci/s3
+	programs, _ := filepath.Glob(filepath.Join(cache, "weir", "versitygw-*", "versitygw")) // installed by .ci/s3
 	if len(programs) == 0 {
 		testenv.Missing(r.t, "an S3 server: run make test-deps")
 	}
@@ -269,7 +276,8 @@ func (r *runbook) changeNodes() {
 	r.killNode(n5)
 }
 
-// removeNode checks the member list, because a removal whose response was lost cannot be repeated.
+// removeNode repeats the removal command until n is no longer a member. It checks the member list
+// and not the exit code, because repeating a removal whose response was lost fails.
 func (r *runbook) removeNode(line string, n *local.Node) {
 	r.WaitUntil(line, func() bool {
 		r.startCommand(line).wait()
@@ -300,7 +308,7 @@ func (r *runbook) setZonesAndBucket() {
 // capabilityFiles are the capabilities that the operator refreshes.
 var capabilityFiles = []string{"admin.cap", "ci.cap", "worker.cap", "queue.cap"}
 
-// shutOutStolenKey takes the steps for a stolen key of n2.
+// shutOutStolenKey follows the manual's procedure for a stolen node key, with n2 as the victim.
 func (r *runbook) shutOutStolenKey() {
 	r.killNode(r.Nodes[1])
 	r.run("weir tls cert revoke tls/n2/node.pem", "certificate")

@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 )
 
-// useNodeConfig makes the manual's configuration file that of a node.
+// useNodeConfig writes a configuration file for n, and substitutes it for /etc/weir/node.yaml in
+// the manual's commands.
 func (r *runbook) useNodeConfig(n *local.Node) {
 	file := filepath.Join(n.Dir, "node.yaml")
 	others := slices.DeleteFunc(r.Addresses(), func(a string) bool { return a == n.Address })
@@ -24,7 +25,7 @@ func (r *runbook) useNodeConfig(n *local.Node) {
 	r.here["/etc/weir/node.yaml"] = file
 }
 
-// resetDamagedNode damages the log of a node that has crashed.
+// resetDamagedNode kills a node, corrupts its Raft log, and follows the manual to reset the node.
 func (r *runbook) resetDamagedNode() {
 	n := r.Nodes[1]
 	r.run("weir raft may-stop n2 --wait 10m", "yes, n2 may be stopped")
@@ -45,7 +46,8 @@ func (r *runbook) recoverLostMajority() {
 	nodes := r.Nodes
 	r.run("weir raft may-stop n3 --wait 10m", "yes, n3 may be stopped")
 	r.killNode(nodes[1])
-	r.createClient("later") // needs n1, whose log is then newer than that of n2
+	// With n2 down, this write must reach n1, so n1's log is newer than n2's.
+	r.createClient("later")
 	r.killNode(nodes[0])
 	r.killNode(nodes[2])
 	r.useNodeConfig(nodes[2])
@@ -54,8 +56,10 @@ func (r *runbook) recoverLostMajority() {
 
 	r.useNodeConfig(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "permanently:") // the other nodes' logs will be lost
-	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)                     // still a member
+	// The dry run must warn that the other nodes' build logs would be lost.
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "permanently:")
+	// After the dry run, n2 is still a member.
+	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
 	r.Must(r.StartNode(0))
 	r.WaitUntil("n1 to lead", func() bool { return r.NodeStatus(nodes[0]).GetState() == "leader" })
@@ -67,7 +71,7 @@ func (r *runbook) recoverLostMajority() {
 	r.run("weir client list", "later")
 }
 
-// restoreAndUndo goes back to the snapshot, and forward again.
+// restoreAndUndo restores the snapshot, and then undoes the restore.
 func (r *runbook) restoreAndUndo() {
 	r.run("weir submit --connect ci.cap --pool linux --name younger -- true", "")
 	said := r.run("weir snapshot restore weir.snap", "restored the state")
@@ -84,7 +88,8 @@ func (r *runbook) restoreAndUndo() {
 	r.run("weir jobs", "younger")
 }
 
-// restoreIntoNewNodes puts a snapshot into empty nodes, with the build logs of the old ones and the files of one.
+// restoreIntoNewNodes restores a snapshot into empty nodes. Each new node gets an old node's build
+// logs, and one node also gets the stored files.
 func (r *runbook) restoreIntoNewNodes() {
 	r.run("weir snapshot save weir.snap", "saved")
 	for _, n := range r.Nodes {

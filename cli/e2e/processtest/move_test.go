@@ -28,7 +28,7 @@ func TestClusterMoves(t *testing.T) {
 	unused := w.capabilityFor(ci, w.Nodes[0])
 	w.worker("p", "w", w.createPool("p", nil), 1)
 	leader, followers := w.FindLeader()
-	for _, n := range []*local.Node{followers[0], leader, followers[1]} { // as in the manual
+	for _, n := range []*local.Node{followers[0], leader, followers[1]} { // move one node at a time, as in the manual
 		w.Must(n.Process.Stop())
 		var err error
 		n.Address, err = freeport.Find("127.0.0.1")
@@ -50,7 +50,9 @@ func TestClusterMoves(t *testing.T) {
 			w.weir(ci, "jobs")
 			return exec.Command("grep", "-rqFx", n.Address, filepath.Join(w.userCacheDir(), "weir", "members")).Run() == nil
 		})
-		if n == followers[0] { // an election before the move must not leave the worker with the last old address
+		// Make the original leader lead again. After an unplanned election, the worker could
+		// otherwise be left knowing only the last of the old addresses.
+		if n == followers[0] {
 			w.WaitUntil(leader.Name+" to lead", func() bool {
 				if w.NodeStatus(leader).GetState() == "leader" {
 					return true
@@ -68,7 +70,8 @@ func TestClusterMoves(t *testing.T) {
 	w.checkRefused(w.weir(unused, "status"), 3)
 }
 
-// Commands on a stopped node find the others, though its log or its join addresses are outdated.
+// After all nodes have moved at once, commands that run on a stopped node still find the other
+// nodes, although the addresses in its Raft log or in --join are outdated.
 func TestAllNodesMoveAtOnce(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// TestNetwork is about workers that a network separates from the cluster, with the
-// leases of the default profile.
+// TestNetwork tests workers that lose network contact with the cluster. Leases last as long as in
+// the default profile.
 func TestNetwork(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -28,12 +28,12 @@ func TestNetwork(t *testing.T) {
 	t.Run("leader", func(t *testing.T) { testLeaderOutOfReach(w.forSubtest(t), wire) })
 }
 
-// defaultLeases is a pool whose leases last as long as with the default profile.
+// defaultLeases returns a pool configuration with the lease TTL of the default profile.
 func defaultLeases() *pb.PoolConfig {
 	return &pb.PoolConfig{LeaseTtlMs: scheduler.DefaultLeaseTTL(raftnode.Default).Milliseconds()}
 }
 
-// cutTime is how long a cut must restart nothing.
+// cutTime is the length of a network outage that must not restart any build.
 const cutTime = 5 * time.Second
 
 // All packets of a worker are lost for five seconds. Its builds continue: one that finishes meanwhile is
@@ -92,7 +92,8 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 	}
 	ci := w.DialFile(w.createClient("oneway-ci"))
 	var jobs []uint64
-	for i := range 3 { // the third part of these that must not expire together
+	// Three jobs need the slots of both workers, so both hold leases during the cut.
+	for i := range 3 {
 		jobs = append(jobs, w.gatedJob("oneway", fmt.Sprintf("job-%d-", i)))
 		w.WaitUntil("the build", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
 	}
@@ -140,7 +141,7 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 	}
 }
 
-// relayedBy is the node that passes a connected worker's session on.
+// relayedBy returns the name of the node that relays a connected worker's session to the leader.
 func (w *world) relayedBy(pool, name string) string {
 	w.t.Helper()
 	k, err := w.FindWorker(pool, name)

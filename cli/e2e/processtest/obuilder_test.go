@@ -39,7 +39,7 @@ func TestOBuilderJobs(t *testing.T) {
 	defer r.serve()()
 	steps := `(copy (src .) (dst /src/)) (run (shell "ls -A /src; cat /src/README"))`
 	for _, c := range []struct{ commit, note, base string }{
-		{r.commit, "hello from git\n---> saved as", "from cache"}, // the early job brought the base
+		{r.commit, "hello from git\n---> saved as", "from cache"}, // the earlier job has fetched the base image
 		{r.commit, "hello from git\n---> using", "from cache"},
 		{r.nextCommit(), "hello again\n---> saved as", "from cache"},
 	} {

@@ -22,15 +22,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The jobs of an old cluster.
+// The ids of the jobs that startOldCluster submits.
 const (
 	keptJob                   = "1"  // in the pool linux, with a log and an artifact
-	expiredJob                = "2"  // in the pool brief
+	expiredJob                = "2"  // in the pool "brief"; removed when it expires
 	firstWaiting, lastWaiting = 3, 8 // in the pool queue, which has no worker; each with an upload and a secret
 )
 
-// startOldCluster starts three nodes that have lived. The previous release has written several snapshots and compacted
-// its log. A node has been replaced, all keys rotated and the nodes upgraded. Jobs and files have expired, and others wait.
+// startOldCluster starts a three-node cluster with a long history. The previous release has written
+// several snapshots and compacted its log. A node has been replaced, all keys have been rotated,
+// and the nodes have been upgraded. Some jobs and files have expired, and other jobs are waiting.
 func startOldCluster(t *testing.T, store string) *runbook {
 	r := startGossipingNodes(t, store, weirtest.ReleasedProgram(t, previousRelease))
 	r.submitFirstJobs()
@@ -44,7 +45,8 @@ func startOldCluster(t *testing.T, store string) *runbook {
 	return r
 }
 
-// startGossipingNodes starts three nodes of a program, with their CA in the directory tls.
+// startGossipingNodes starts three nodes that run the given weir binary and use gossip. Their CA is
+// in the directory tls.
 func startGossipingNodes(t *testing.T, store, program string) *runbook {
 	dir := weirtest.PublicDir(t)
 	key := filepath.Join(dir, "tls", "gossip.key")
@@ -88,13 +90,13 @@ func (r *runbook) submitFirstJobs() {
 	}
 }
 
-// growLogUntilCompacted makes more entries than a node keeps behind its snapshot.
+// growLogUntilCompacted writes Raft log entries until every node has compacted its log.
 func (r *runbook) growLogUntilCompacted() {
 	for _, n := range r.Nodes {
 		for !strings.Contains(nodeLog(n), "compacting logs") {
 			for i := range 250 {
 				_, err := r.AdminClient.Admin().SetClientRate(r.ctx, &pb.SetClientRateRequest{Name: "ci", Rate: float64(1 + i)})
-				if err != nil { // as in an election
+				if err != nil { // expected during an election
 					r.Must(r.ctx.Err())
 				}
 			}
@@ -102,7 +104,7 @@ func (r *runbook) growLogUntilCompacted() {
 	}
 }
 
-// upgradeNodes puts this build on one node, goes back there, and then upgrades all.
+// upgradeNodes upgrades one node to this build, downgrades it again, and then upgrades all nodes.
 func (r *runbook) upgradeNodes() {
 	install := func(program string, n *local.Node) {
 		r.run("weir raft may-stop "+n.Name+" --votes-only --wait 10m", "build logs were not counted")
@@ -120,8 +122,8 @@ func (r *runbook) upgradeNodes() {
 	r.WaitUntil("the new feature level", func() bool { return r.NodeStatus(r.Nodes[0]).GetAgreedLevel() == fsm.FeatureLevel })
 }
 
-// passTime runs the nodes with clocks that are ahead until the pool brief has lost its job and its artifact.
-// Then it corrects the clocks and the cluster's time.
+// passTime runs the nodes with their clocks ahead by d, until the job and the artifact in the pool
+// "brief" have expired. Then it corrects the clocks and the cluster's time.
 func (r *runbook) passTime(d time.Duration) {
 	countPieces := func() (count int) {
 		pieces, err := filepath.Glob(r.Path("n*/data/files/*/*"))
@@ -172,7 +174,8 @@ func (r *runbook) checkNothingLost() {
 	}
 }
 
-// runWaitingJobs gives the pool queue its first worker.
+// runWaitingJobs starts the first worker of the pool "queue", and checks the output of the jobs
+// that were waiting there.
 func (r *runbook) runWaitingJobs() {
 	r.worker("queue", "late", r.Path("queue.cap"), 2)
 	for job := firstWaiting; job <= lastWaiting; job++ {

@@ -13,20 +13,22 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 )
 
-// overviews are the pages that describe commands with no steps to follow, and the one on installing,
-// whose steps cli/release/packages takes.
+// overviews lists the manual's pages whose commands this test does not run. Two have no procedure
+// to follow, and cli/release/packages tests install.md.
 var overviews = []string{"daily.md", "autoscaling.md", "install.md"}
 
-// byHand is the page whose blocks start a cluster. examples/cluster3 runs those, and the runbook the rest.
+// byHand is the manual's page on starting a cluster by hand. examples/cluster3 tests its code
+// blocks, and the runbook tests its other commands.
 const byHand = "by-hand.md"
 
 // runbook runs the commands of the manual as an operator types them.
 type runbook struct {
 	*world
-	pages map[string]string // a page for each command
+	pages map[string]string // maps each command in the manual to a page that has it
 	typed map[string]bool
-	here  map[string]string // what replaces a host, path or id of the manual
-	env   []string
+	// here maps hosts, paths and ids in the manual's commands to the values that the test uses.
+	here map[string]string
+	env  []string
 
 	linuxWorker *local.Process // nil until it is started
 }
@@ -47,7 +49,8 @@ func newRunbook(w *world) *runbook {
 				continue
 			}
 			for _, found := range []*regexp.Regexp{inProse, inBlock}[i%2].FindAllStringSubmatch(part, -1) {
-				// cli/release/packages runs the first, and the second is for developers.
+				// Skip weir setup, which cli/release/packages tests, and weir exec, which is for
+				// developers.
 				if !strings.HasPrefix(found[1], "weir setup ") && found[1] != "weir exec" {
 					r.pages[strings.Join(strings.Fields(found[1]), " ")] = filepath.Base(page)
 				}
@@ -74,7 +77,8 @@ func (r *runbook) startCommand(line string) *command {
 	return r.launch(cmd, r.AdminFile)
 }
 
-// run repeats a command until it succeeds and says this, since the step before may need a moment.
+// run repeats a command until it succeeds and prints says, because the previous step may need a
+// moment to take effect.
 func (r *runbook) run(line, says string) (said string) {
 	r.t.Helper()
 	done := false
@@ -92,8 +96,8 @@ func (r *runbook) run(line, says string) (said string) {
 	return said
 }
 
-// checkAllTyped reports the manual's commands that were not run. Where a page only names a
-// command, any arguments will do.
+// checkAllTyped fails the test for each command in the manual that was not run. The manual mentions
+// the commands in onlyNamed without arguments, so a run with any arguments counts for them.
 func (r *runbook) checkAllTyped(onlyNamed ...string) {
 	for _, name := range onlyNamed {
 		if r.pages[name] == "" {

@@ -26,10 +26,10 @@ func (w *world) startOnTerminal(args ...string) *terminalRun {
 	r.cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.AdminFile, "TERM=xterm", "CI=")
 	r.cmd.Stdout, r.cmd.Stderr = tty, tty
 	w.Must(r.cmd.Start())
-	go func() { // ends with the command, which has the terminal's other end
+	go func() { // ends when the command exits and so closes the terminal
 		defer close(r.ended)
 		defer screen.Close()
-		_, _ = io.Copy(r.shown, screen) // that end is an error here
+		_, _ = io.Copy(r.shown, screen) // reading from a closed terminal returns an error
 		_ = r.cmd.Wait()
 	}()
 	w.t.Cleanup(func() { _ = r.cmd.Process.Kill(); <-r.ended })
@@ -46,7 +46,8 @@ func (r *terminalRun) hasEnded() bool {
 	}
 }
 
-// visibleText returns what a terminal shows in the end: a carriage return overwrites its line.
+// visibleText returns the text that remains on a terminal after output. Text after a carriage
+// return overwrites the line.
 func visibleText(output string) (visible string) {
 	for line := range strings.SplitSeq(output, "\n") {
 		shown := ""
@@ -60,8 +61,8 @@ func visibleText(output string) (visible string) {
 
 var waitingLine = regexp.MustCompile(`\rweir: job (\d+) is waiting[^\r\n]* \[\w+s\]`)
 
-// testProgress: on a terminal, submit and job wait show for how long they have waited, and leave
-// nothing of that line behind.
+// testProgress checks that on a terminal, weir submit and weir job wait show how long they have
+// waited, and erase that line afterwards.
 func testProgress(w *world, _ string) {
 	submit := w.startOnTerminal("submit", "--client", "tests", "--pool", longPool, "--label", "no=where", "--", "true")
 	w.WaitUntil("the progress of submit", func() bool { return waitingLine.MatchString(submit.shown.String()) })

@@ -16,15 +16,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A worker that has pruned a repository is not preferred any more by the jobs that
-// built from it: they do not wait for it while another one is idle.
+// After a worker has pruned a repository from its cache, jobs for that repository no longer wait
+// for that worker while another worker is idle.
 func TestPrunedWorkerIsNotPreferred(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	workerCap := w.createPool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF}) // so that a job waits for its cache
+	// Switch off learning and stealing, so that a job waits for the worker that has its cache.
+	workerCap := w.createPool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF})
 	ci := w.createClient("ci")
-	w.worker("p", "w1", workerCap, 1, "--git-cache-limit", "1B") // the repository used last stays
+	// With this limit, the worker keeps only the most recently used repository.
+	w.worker("p", "w1", workerCap, 1, "--git-cache-limit", "1B")
 	r := newRepository(w)
 	defer r.serve()()
 	build := func(url, hint string, argv ...string) *command {

@@ -20,11 +20,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// answerWithin is the promised bound on any command without a quorum. proto/client checks it on a fake clock.
+// answerWithin is the longest time that a command may take to report a lost quorum. proto/client
+// tests the limit with a fake clock.
 const answerWithin = 5 * time.Second
 
-// TestLostQuorum stops two nodes of three. Every command says so in time, stale
-// reads work, and a submit rides it out.
+// TestLostQuorum stops two of three nodes. Every command reports the lost quorum in time, stale
+// reads work, and a submit keeps retrying until the quorum is back.
 func TestLostQuorum(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -38,7 +39,8 @@ func TestLostQuorum(t *testing.T) {
 	w.Must(err)
 	running := w.gatedJob("p", "job")
 	w.WaitUntil("the build", func() bool { return w.isJobAlive("job") })
-	var left *local.Node // with a copy of the log, which two nodes have
+	// left is the node that keeps running. It must be one of the two nodes that have the build log.
+	var left *local.Node
 	var down []*local.Node
 	for _, n := range w.Nodes {
 		if left == nil && hasLogText(n, "hello") {
@@ -110,7 +112,8 @@ func hasLogText(n *local.Node, text string) bool {
 	})
 }
 
-// waitForLostQuorumMessage waits until a command has said what each node says.
+// waitForLostQuorumMessage waits until c has printed the error for a lost quorum, which lists each
+// node's answer.
 func (w *world) waitForLostQuorumMessage(left *local.Node, c *command) {
 	w.t.Helper()
 	w.WaitUntil("weir "+c.cmd.Args[1]+" to say what each node says", func() bool {
@@ -118,7 +121,8 @@ func (w *world) waitForLostQuorumMessage(left *local.Node, c *command) {
 	})
 }
 
-// checkSaysWhyInTime checks that a command which waits for the quorum says so as quickly as others fail.
+// checkSaysWhyInTime checks that a command that keeps retrying still reports the lost quorum within
+// answerWithin.
 func (w *world) checkSaysWhyInTime(left *local.Node, capFile string, args ...string) {
 	w.t.Helper()
 	c := w.startWeir(capFile, args...)
@@ -128,8 +132,8 @@ func (w *world) checkSaysWhyInTime(left *local.Node, capFile string, args ...str
 	c.wait()
 }
 
-// checkFollowersReportLostQuorum checks that commands that follow a build report the lost quorum like other commands,
-// and that only the brief ones give up.
+// checkFollowersReportLostQuorum checks that commands that follow a build report the lost quorum.
+// The commands in brief must then give up, and those in waiting must keep running.
 func (w *world) checkFollowersReportLostQuorum(left *local.Node, waiting []*command, brief ...*command) {
 	w.t.Helper()
 	for _, c := range slices.Concat(brief, waiting) {
@@ -151,7 +155,8 @@ func (w *world) checkFollowersReportLostQuorum(left *local.Node, waiting []*comm
 	}
 }
 
-// checkEveryCommandAnswers runs every command that needs a quorum, some at a time.
+// checkEveryCommandAnswers runs every command that needs a quorum, several in parallel, and checks
+// that each fails in time with exit code 3.
 func (w *world) checkEveryCommandAnswers(left *local.Node, ci, id, running string) {
 	w.t.Helper()
 	check := func(capFile string, args ...string) func() error {
@@ -202,7 +207,7 @@ func (w *world) lostQuorumMessage(left *local.Node) []string {
 	return parts
 }
 
-// checkStaleReads runs every command with --stale, and those that need none.
+// checkStaleReads checks the commands that work without a quorum, with --stale where they need it.
 func (w *world) checkStaleReads(ci, id string) {
 	w.t.Helper()
 	for _, args := range [][]string{{"jobs"}, {"job", "show", id}} {
@@ -256,7 +261,8 @@ func (w *world) checkSubmitSurvivesOutage(ci string, left, back *local.Node) {
 			repeats++
 		}
 	}
-	if len(slices.Compact(jobs)) != 1 || repeats < 2 { // the first one's reply may have been lost
+	// All three may count as repeats, because the reply to the first submit may have been lost.
+	if len(slices.Compact(jobs)) != 1 || repeats < 2 {
 		w.t.Errorf("three submits with one key: jobs %v, %d of them found again", jobs, repeats)
 	}
 	if out := w.ok(ci, "submit", "--pool", "p", "--request-key", "step-7", "--", "echo", "once"); !strings.Contains(out, "once\n") {

@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestLostMajority deletes the data of most nodes under load. The best of the rest is recovered,
-// and all others join it.
+// TestLostMajority deletes the data of most nodes under load. The survivor with the newest log is
+// recovered, and all other nodes join it.
 func TestLostMajority(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -76,7 +76,8 @@ func loseMajority(t *testing.T, nodes int) {
 	w.checkSucceeded(w.onNode(best, "recover", "--member", names, "--yes"))
 	w.RestartNode(best)
 	jobs, highest := w.jobsOf("p"), uint64(0)
-	if int(jobs[0].Id) != found[best].jobs() { // ids have no gaps
+	// Job ids have no gaps, so the highest id is the number of jobs.
+	if int(jobs[0].Id) != found[best].jobs() {
 		t.Errorf("%d jobs after the recovery, but the node had %d", jobs[0].Id, found[best].jobs())
 	}
 	for _, j := range jobs {
@@ -105,7 +106,8 @@ func loseMajority(t *testing.T, nodes int) {
 	if a := later.Attempts[0]; a.Lease <= highest {
 		t.Errorf("lease %d of a build after the recovery is not above %d", a.Lease, highest)
 	}
-	w.checkRefused(w.weir(w.AdminFile, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
+	// The lost nodes may have assigned the next id, so the cluster reports it as lost.
+	w.checkRefused(w.weir(w.AdminFile, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery")
 }
 
 func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
@@ -129,7 +131,7 @@ func (w *world) submitUntilStopped(capFile string) (end func()) {
 	var submits sync.WaitGroup
 	submits.Go(func() {
 		for ctx.Err() == nil {
-			_, _ = cl.Submit(ctx, submit("p", "true")) // the end interrupts it
+			_, _ = cl.Submit(ctx, submit("p", "true")) // the last submit fails when ctx is cancelled
 		}
 	})
 	return func() { stop(); submits.Wait() }
@@ -150,7 +152,7 @@ func (w *world) checkSucceeded(a answer) {
 	}
 }
 
-// onNode runs a command for a stopped node.
+// onNode runs a subcommand of weir server on a stopped node's data.
 func (w *world) onNode(n *local.Node, command string, more ...string) answer {
 	w.t.Helper()
 	args := []string{"server", command, "--data-dir", n.DataDir(), "--tls-dir", n.TLSDir()}
@@ -188,8 +190,9 @@ func (s survivor) jobs() (n int) {
 	return n
 }
 
-// The recovered node is lost too, and the cluster is recovered again from data that knows nothing of the first recovery.
-// A client that still waits for a job of that time must not get another job's result.
+// A recovered node is lost too, and the cluster is recovered again from data that predates the
+// first recovery. Job ids must not be reused, or a client that still waits for a job from between
+// the recoveries would get another job's result.
 func TestSecondRecoveryGivesNewIDs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -216,7 +219,8 @@ func TestSecondRecoveryGivesNewIDs(t *testing.T) {
 	}
 }
 
-// One node is down during a build, and catches up with the state but not with the log.
+// One node is down during a build, and later catches up with the state but not with the build log.
+// A recovery from that node reports the log as lost.
 func TestRecoverCountsLostLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()

@@ -27,8 +27,9 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// TestReleasedData starts a node and its worker on what each release had stored, with either
-// log store: all of it is there, and the jobs that waited run. The node's clock shows the day of the recording, so nothing expires.
+// TestReleasedData starts a node and a worker on data that each past release wrote, with both log
+// stores. All data is still there, and the waiting jobs run. The node's clock is set to the day on
+// which the data was recorded, so nothing expires.
 func TestReleasedData(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -49,22 +50,23 @@ func TestReleasedData(t *testing.T) {
 	} {
 		dir := w.Path("released-" + r.commit)
 		unpackArchive(t, "testdata/released-"+r.commit+".tar.zst", dir)
-		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} { // which its capabilities name
+		// The addresses are fixed, because the recorded capabilities name them.
+		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} {
 			if store == "bolt" && *weirtest.Arch == "riscv64" {
-				continue // it has no such log store
+				continue // the bolt log store is not available on riscv64
 			}
 			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.forSubtest(t), node, store, address, filepath.Join(dir, store)) })
 		}
 	}
 }
 
-// releasedData is what differs between the archives of the releases.
+// releasedData describes what to expect from the recorded data of one release.
 type releasedData struct {
 	commit    string
-	logMD5    string   // of job 1
+	logMD5    string   // MD5 of the log of job 1
 	laterJobs []string // lines of weir jobs, after the first three
 	clients   []string // lines of weir client list
-	settings  string   // of the pool
+	settings  string   // the pool's settings
 	hasFiles  bool     // there is a pool "files" with uploads, artifacts and a cache
 }
 
@@ -87,7 +89,7 @@ func (r releasedData) start(w *world, nodeProgram, store, address, dir string) {
 	jobs := append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)
 	for _, c := range []struct {
 		args  string
-		lines []string // each with parts that must be in one line
+		lines []string // each entry lists texts that must appear in the same line
 	}{
 		{"jobs", jobs},
 		{"client list", r.clients},
@@ -103,7 +105,8 @@ func (r releasedData) start(w *world, nodeProgram, store, address, dir string) {
 			}
 		}
 	}
-	if _, err := os.Stat(at("backup.snapshot")); err == nil { // 0.1.0 could not save one
+	// The data of 0.1.0 has no snapshot, because that release could not save one.
+	if _, err := os.Stat(at("backup.snapshot")); err == nil {
 		w.ok("", "snapshot", "inspect", at("backup.snapshot"))
 	}
 	if log := w.weir(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log.Out))) != r.logMD5 {
@@ -119,7 +122,8 @@ func (r releasedData) start(w *world, nodeProgram, store, address, dir string) {
 	}
 }
 
-// renewCA makes the CA in a directory valid today, and returns when it was made. It keeps its key, which the capabilities pin.
+// renewCA reissues the CA certificate in dir so that it is valid today, and returns when the
+// original was made. The CA keeps its key, because the capabilities pin that key.
 func (w *world) renewCA(dir string) (made time.Time) {
 	file := filepath.Join(dir, "ca.pem")
 	ca, err := tls.LoadX509KeyPair(file, filepath.Join(dir, "ca-key.pem"))
@@ -132,8 +136,9 @@ func (w *world) renewCA(dir string) (made time.Time) {
 	return ca.Leaf.NotBefore
 }
 
-// checkReleasedFiles downloads the artifacts of job 6, and runs job 7, which needs these, its upload and
-// the cache of job 6. The cache comes from the worker, or from the node if the worker has lost its copy.
+// checkReleasedFiles downloads the artifacts of job 6. It then runs job 7, which needs those
+// artifacts, its own upload and the cache of job 6. The cache comes from the worker, or with
+// loseCopy from the node.
 func (w *world) checkReleasedFiles(dir string, loseCopy bool) {
 	at := func(name string) string { return filepath.Join(dir, name) }
 	admin := at("admin.cap")
@@ -187,7 +192,7 @@ func unpackArchive(t *testing.T, archive, dir string) {
 	z, err := zstd.NewReader(f)
 	testenv.Must(t, err)
 	defer z.Close()
-	if err := os.Mkdir(dir, 0o755); err != nil { // the job user passes through
+	if err := os.Mkdir(dir, 0o755); err != nil { // the job user must be able to traverse the directory
 		t.Fatal(err)
 	}
 	for r := tar.NewReader(z); ; {

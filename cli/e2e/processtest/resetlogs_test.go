@@ -27,7 +27,8 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 	w.checkRefused(a, 0, "the only copies of some build logs (", "Do not delete")
 }
 
-// The restored state does not know the log, but undoing the restore would need it.
+// weir server reset also warns about a build log that the restored state does not refer to, because
+// undoing the restore would need that log.
 func TestResetCountsDisplacedLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -60,7 +61,8 @@ func (w *world) stopNodes() {
 	}
 }
 
-// resetOnlyHolder takes the build logs from the other nodes, and tries to delete the holder's data.
+// resetOnlyHolder deletes the build logs of all nodes except holder, and then tries to reset holder
+// and delete its data.
 func (w *world) resetOnlyHolder(holder *local.Node) (a answer) {
 	w.t.Helper()
 	w.stopNodes()

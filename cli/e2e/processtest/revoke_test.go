@@ -107,12 +107,13 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 		if opens := err == nil; opens != c.opens || (err != nil && !errors.Is(err, seal.ErrNoKey)) {
 			t.Errorf("%s the rotation: opened %t: %v", who, opens, err)
 		}
-		s.Sealed.Key = keys[0].ID() // as if a node had lied to it
+		// Relabel the secrets with the worker's own key id, as a lying node could.
+		s.Sealed.Key = keys[0].ID()
 		if _, err := seal.Open(keys[:1], "keys", s, s.Sealed.Box); who == "bad, after" && err == nil {
 			t.Errorf("%s the rotation: a box opens that says another key", who)
 		}
 	}
-	// It also cannot reconnect with anything derived from its capability.
+	// The revoked worker also cannot reconnect with a capability derived from its own.
 	derived := w.Path("bad-again.cap")
 	w.ok(badCap, "cap", "derive", badCap, "--keys-from", badCap, "--file", derived)
 	if code := w.waitForExit(w.startWorker(nil, "keys", "bad-again", derived, 4)); code != 4 {
@@ -120,7 +121,7 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	}
 }
 
-// recipient is what the pool's secrets are sealed to now.
+// recipient returns the pool's current public key, to which secrets are encrypted.
 func (w *world) recipient(pool string) string {
 	w.t.Helper()
 	p, err := w.AdminClient.Admin().GetPool(w.ctx, &pb.GetPoolRequest{Name: pool})
@@ -128,7 +129,7 @@ func (w *world) recipient(pool string) string {
 	return p.Config.GetRecipient()
 }
 
-// keysIn are the keys that a worker's capability has.
+// keysIn returns the pool keys in a worker's capability file.
 func (w *world) keysIn(file string) (keys []seal.Key) {
 	w.t.Helper()
 	c, err := capability.Load(file)

@@ -25,7 +25,8 @@ import (
 func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{LogStore: "wal"}) // in other tests nodes die with bolt
+	// Use the wal log store, because other tests kill nodes that use bolt.
+	w := start(t, local.Config{LogStore: "wal"})
 	capFile := w.createPool("p", &pb.PoolConfig{BackoffMs: 50, Attempts: 5})
 	ci := w.createClient("ci")
 	w.worker("p", "w1", capFile, 3)
@@ -58,7 +59,8 @@ func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 	}
 }
 
-// waitUntilBusy waits until a worker runs something, and says how much.
+// waitUntilBusy waits until a worker runs at least one job, and returns the number of its running
+// jobs.
 func (w *world) waitUntilBusy(worker string) (n uint32) {
 	w.t.Helper()
 	w.WaitUntil(worker+" to run builds", func() bool {
@@ -74,7 +76,7 @@ func (w *world) waitUntilBusy(worker string) (n uint32) {
 	return n
 }
 
-// load is clients that submit one build after another.
+// load is a group of clients that each submit one build after another.
 type load struct {
 	w    *world
 	stop chan struct{}
@@ -86,7 +88,7 @@ type load struct {
 
 const (
 	submitters = 4
-	atLeast    = 25 // builds of each
+	atLeast    = 25 // minimum number of builds for each submitter
 )
 
 func (w *world) beginLoad(cl *client.Client) *load {
@@ -99,8 +101,8 @@ func (w *world) beginLoad(cl *client.Client) *load {
 	return l
 }
 
-// submit submits and follows builds until it was told to end and has made
-// enough of them.
+// submit submits and follows builds until l.stop is closed and it has run the minimum number of
+// builds.
 func (l *load) submit(ctx context.Context, cl *client.Client, name string) error {
 	for i := 0; ; i++ {
 		select {
@@ -130,7 +132,7 @@ func (l *load) submit(ctx context.Context, cl *client.Client, name string) error
 	}
 }
 
-// follower keeps a log.
+// follower collects a job's log.
 type follower struct{ log *strings.Builder }
 
 func (follower) Event(*pb.JobEvent) error { return nil }
@@ -172,8 +174,8 @@ func (w *world) killSubmitter(ci string) {
 	w.ledger.recordJob(c.job(), b)
 }
 
-// submitWithGitServerDown submits a build of a repository whose server is down: the attempt waits
-// for it, and says so.
+// submitWithGitServerDown submits a build of a repository whose git server is down. The attempt
+// waits for the server, and says so in its log.
 func (w *world) submitWithGitServerDown(ci string) {
 	w.t.Helper()
 	repo := newRepository(w)

@@ -24,7 +24,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// The manual's steps for a stolen key and for a new CA, on nodes that are never restarted.
+// The manual's procedures for a stolen key and for a new CA work without restarting the nodes.
 func TestRevokeAndRotateCA(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -75,7 +75,7 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	w.refreshCapabilities(1, ci, workerCap, w.AdminFile)
 
 	leader, _ := w.FindLeader()
-	w.killNode(leader) // the worker needs a new connection
+	w.killNode(leader) // force the worker to make a new connection
 	w.ok(ci, "submit", "--pool", "p", "--", "true")
 	w.finishInFirstAttempt(build)
 	w.checkRefused(w.weir(stale, "jobs"), 3, "is not the pinned one")
@@ -89,7 +89,8 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	w.ok(lost, "jobs")
 }
 
-// refreshCapabilities refreshes capability files until they trust so many CAs: nodes need a moment to read theirs.
+// refreshCapabilities refreshes each capability file until it trusts cas CAs. It retries because
+// the nodes need a moment to reload their CA files.
 func (w *world) refreshCapabilities(cas int, files ...string) {
 	w.t.Helper()
 	for _, file := range files {
@@ -102,7 +103,8 @@ func (w *world) refreshCapabilities(cas int, files ...string) {
 	}
 }
 
-// callsAsNode keeps a connection to each node with the certificate in a directory. answers counts the nodes that answer.
+// callsAsNode connects to every node with the node certificate in dir, and keeps the connections
+// open. The returned function counts the nodes that answer.
 func (w *world) callsAsNode(dir string) (answers func() int) {
 	w.t.Helper()
 	node, err := mtls.LoadNode(mtls.Files{Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "node-key.pem"), CA: filepath.Join(dir, "ca.pem")}, hclog.NewNullLogger())
@@ -124,7 +126,7 @@ func (w *world) callsAsNode(dir string) (answers func() int) {
 	}
 }
 
-// Nodes gossip with the key in their TLS directories, and keep a new one over a restart.
+// Nodes gossip with the key in their TLS directories, and still use a rotated key after a restart.
 func TestRotateGossipKey(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()

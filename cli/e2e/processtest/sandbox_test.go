@@ -70,5 +70,5 @@ func (w *world) checkOutputHas(a answer, part string) {
 	}
 }
 
-// timeLine matches the line of a log that says where the time went, which differs in each run.
+// timeLine matches the "Time:" line of a log, whose durations differ in each run.
 var timeLine = regexp.MustCompile(`(?m)^Time: waiting .*\n(Job )`)

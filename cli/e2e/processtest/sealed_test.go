@@ -18,11 +18,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// vault is a pool with a key, made as an operator makes it.
+// vault is a pool with a key for secrets, created with the commands that an operator would use.
 type vault struct {
 	*world
 	workerCap, ci string
-	private       string // a directory beside the cluster's, for files with values
+	private       string // a directory outside the cluster's, for the files that hold secrets
 }
 
 func newVault(w *world, pool string) *vault {
@@ -41,9 +41,9 @@ func (v *vault) newSecret(name string) (value, file string) {
 	return value, file
 }
 
-// A client does not trust nodes about the key that it seals to. A job waits for a worker that holds the key.
-// After a rotation, workers with the new key run jobs sealed to either key, and a worker that was left out
-// cannot decrypt new secrets.
+// A client does not trust the nodes to say which key to encrypt secrets to. A job waits for a
+// worker that holds the key. After a rotation, workers with the new key run jobs sealed to either
+// key, and a worker that was left out cannot decrypt new secrets.
 func TestPoolKeys(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -61,7 +61,7 @@ func TestPoolKeys(t *testing.T) {
 	w.worker("keys", "keyless", keyless, 4)
 	waits := tell(v.ci)
 	w.WaitUntil("the job to say why it waits", func() bool { return waits.err.Contains("no connected worker of the pool has key ") })
-	left := w.worker("keys", "left-out", v.workerCap, 4) // holds the first key, for ever
+	left := w.worker("keys", "left-out", v.workerCap, 4) // this worker never gets the new key
 	w.checkOutputHas(waits.wait(), size)
 	_ = left
 

@@ -87,7 +87,8 @@ func testSecrets(w *world) {
 	}
 }
 
-// processesWithEnv are the processes whose environment, as root sees it, holds a text.
+// processesWithEnv returns the ids of the processes whose environment, as root sees it, contains
+// text.
 func processesWithEnv(text string) (pids []string) {
 	files, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, file := range files {

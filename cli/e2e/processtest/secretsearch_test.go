@@ -26,9 +26,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// secretSearch looks for values that must be nowhere in clear: in files, and in the arguments
-// and the environment of every process of this machine. It is safe for use by several
-// goroutines.
+// secretSearch searches for leaked secrets in files, and in the arguments and environment of every
+// process on this machine. It is safe for concurrent use.
 type secretSearch struct {
 	mu    sync.Mutex
 	forms map[string]string // maps each encoding of a value to its description
@@ -74,8 +73,9 @@ func (h *secretSearch) searchText(place string, text []byte) {
 	}
 }
 
-// searchFiles searches all files under dir, and returns the files that contain mark. It decompresses snapshots.
-// Memory file systems mounted there do not count as disk: a running job may keep its secrets in one.
+// searchFiles searches all files under dir for secrets, and returns the files that contain mark. It
+// decompresses snapshots. Unless memory is true it skips file systems in memory, where a running
+// job may keep its secrets.
 func (h *secretSearch) searchFiles(t *testing.T, dir, mark string, memory bool) (with []string) {
 	t.Helper()
 	disk := deviceOf(dir)
@@ -84,7 +84,7 @@ func (h *secretSearch) searchFiles(t *testing.T, dir, mark string, memory bool) 
 			return fs.SkipDir
 		}
 		if err != nil || !d.Type().IsRegular() {
-			return nil // it may be gone by now
+			return nil // the file may have been deleted
 		}
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -106,11 +106,11 @@ func (h *secretSearch) searchFiles(t *testing.T, dir, mark string, memory bool) 
 
 func deviceOf(path string) uint64 {
 	var s unix.Stat_t
-	_ = unix.Lstat(path, &s) // it may be gone by now
+	_ = unix.Lstat(path, &s) // the file may have been deleted
 	return s.Dev
 }
 
-// snapshotHeader is how many bytes of a snapshot's file are not compressed.
+// snapshotHeader is the size in bytes of the uncompressed header of a snapshot file.
 const snapshotHeader = 24
 
 // decompressSnapshot decompresses as much of a snapshot as possible; it may still be being written.
@@ -129,14 +129,15 @@ func (h *secretSearch) searchProcesses() (commands []string) {
 	return h.searchNewProcesses(map[string]int{})
 }
 
-// searchNewProcesses searches the processes that it has seen only a few times, and returns their command lines.
+// searchNewProcesses searches new processes for secrets, and returns their command lines. seen
+// counts the searches of each process, and a process is skipped after a few.
 func (h *secretSearch) searchNewProcesses(seen map[string]int) (commands []string) {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
 	}
 	defer dir.Close()
-	names, _ := dir.Readdirnames(-1) // those that there are
+	names, _ := dir.Readdirnames(-1) // after an error, use the names read so far
 	for _, pid := range names {
 		seen[pid]++
 		if seen[pid] > 10 || strings.Trim(pid, "0123456789") != "" {
@@ -144,9 +145,9 @@ func (h *secretSearch) searchNewProcesses(seen map[string]int) (commands []strin
 		}
 		command, err := os.ReadFile("/proc/" + pid + "/cmdline")
 		if err != nil {
-			continue // it has ended
+			continue // the process has ended
 		}
-		environment, _ := os.ReadFile("/proc/" + pid + "/environ") // it may have ended now
+		environment, _ := os.ReadFile("/proc/" + pid + "/environ") // the process may have ended
 		h.searchText(fmt.Sprintf("the arguments of process %s (%.60s)", pid, command), command)
 		h.searchText(fmt.Sprintf("the environment of process %s (%.60s)", pid, command), environment)
 		commands = append(commands, strings.ReplaceAll(string(command), "\x00", " "))
@@ -242,13 +243,15 @@ func TestSecretSearchFindsPlantedValues(t *testing.T) {
 		testenv.Must(t, err)
 		testenv.WaitUntil(t, "the value to be found in a process's "+what, func() bool { return len(h.takeFindings()) > 0 })
 		stdin.Close()
-		_ = c.Wait() // there is no such file
+		// The command fails, because its argument is not a real file.
+		_ = c.Wait()
 	}
 	end()
 	<-watched
 }
 
-// nodesWith returns the nodes that own one of the files of a given kind.
+// nodesWith returns the names of the nodes whose data directory holds one of files with kind in its
+// path.
 func nodesWith(c *local.Cluster, files []string, kind string) (nodes []string) {
 	for _, n := range c.Nodes {
 		if slices.ContainsFunc(files, func(f string) bool {

@@ -12,8 +12,9 @@ import (
 	"github.com/weirbuild/weir/internal/freeport"
 )
 
-// TestSetupPlanWaitsAndFinishes starts the node and the worker itself, where an operator runs weir setup apply.
-// cli/release/packages tests that command, which needs systemd.
+// TestSetupPlanWaitsAndFinishes tests weir setup plan. The test starts the node and the worker
+// directly instead of running weir setup apply, which needs systemd and is tested in
+// cli/release/packages.
 func TestSetupPlanWaitsAndFinishes(t *testing.T) {
 	t.Parallel()
 	w, dir := withoutCluster(t), weirtest.PublicDir(t)
@@ -56,7 +57,9 @@ func TestSetupPlanReplacesLostWorkerFile(t *testing.T) {
 	w.checkSucceeded(plan())
 	w.Must(os.Remove(dir + "/worker.cap"))
 	w.checkAnswer(plan(), 0, "worker.cap was missing")
-	w.Must(os.Rename(dir+"/worker.cap", dir+"/admin.cap")) // now the cluster may know the old one
+	// With admin.cap present, the cluster may already know the missing worker capability, so the
+	// plan must not replace it.
+	w.Must(os.Rename(dir+"/worker.cap", dir+"/admin.cap"))
 	w.checkAnswer(plan(), 0, "copy /etc/weir/worker.cap back")
 	if _, err := os.Stat(dir + "/worker.cap"); err == nil {
 		t.Error("it has written a capability that the cluster will never know")

@@ -19,7 +19,8 @@ import (
 func TestSnapshots(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
+	// The default profile has longer timeouts, which avoids elections on a busy machine.
+	w := start(t, local.Config{Profile: "default"})
 	w.createClient("tests")
 	ci := w.createClient("ci")
 	w.worker("linux", "w", w.createPool("linux", nil), 4)
@@ -30,7 +31,7 @@ func TestSnapshots(t *testing.T) {
 
 	file := w.Path("weir.snap")
 	_, followers := w.FindLeader()
-	w.Must(os.Symlink(file, file+".link")) // the snapshot goes to its target
+	w.Must(os.Symlink(file, file+".link")) // the snapshot must be written to the link's target
 	w.ok(w.capabilityFor(w.AdminFile, followers[0]), "snapshot", "save", file+".link")
 	if out := w.ok("", "snapshot", "inspect", file); !strings.Contains(out, "1 running, 1 finished") {
 		t.Errorf("the snapshot has\n%s", out)
@@ -68,11 +69,12 @@ func TestSnapshots(t *testing.T) {
 	w.waitForRetryAfterRestore(known, 3)
 	build()
 	w.checkRefused(w.weir(ci, "logs", "1"), 4, "log not restored")
-	w.checkRefused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore") // no new job has its id
+	// the lost job's id is not reused
+	w.checkRefused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore")
 }
 
-// waitForRetryAfterRestore waits until a job's next attempt runs, and finds that the last one ended with the
-// restore.
+// waitForRetryAfterRestore waits until the given attempt of a job runs, and checks that the restore
+// ended the previous attempt.
 func (w *world) waitForRetryAfterRestore(job uint64, attempt int) {
 	w.t.Helper()
 	w.awaitAttempt(job, attempt)
@@ -82,7 +84,8 @@ func (w *world) waitForRetryAfterRestore(job uint64, attempt int) {
 	}
 }
 
-// A job that waits in the snapshot has a first attempt before the restore, and another after it.
+// A job that is queued in a snapshot runs its attempt 1 twice: before the restore and after it. The
+// two logs must not be joined.
 func TestRestoreDoesNotJoinTwoLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()

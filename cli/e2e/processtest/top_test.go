@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/weirtest"
 )
 
-// openTerminal makes a terminal of 80 columns and 24 lines. What is written to screen
-// was typed, and what a program shows is read from it.
+// openTerminal opens a pseudo-terminal of 80 columns and 24 lines. A program runs on tty. The test
+// writes keystrokes to screen, and reads the program's output from it.
 func openTerminal() (screen, tty *os.File, err error) {
 	if screen, err = os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0); err != nil {
 		return nil, nil, err
@@ -35,7 +35,7 @@ func openTerminal() (screen, tty *os.File, err error) {
 	return screen, tty, unix.IoctlSetWinsize(int(tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 80})
 }
 
-// testTop: in a terminal, weir top shows the cluster as it changes, on a screen of its own,
+// testTop checks that on a terminal, weir top shows the changing cluster on the alternate screen
 // until q is pressed.
 func testTop(w *world, _ string) {
 	screen, tty, err := openTerminal()
@@ -47,9 +47,9 @@ func testTop(w *world, _ string) {
 	w.Must(cmd.Start())
 	w.Must(tty.Close())
 	shown, over, ended := &weirtest.Buffer{}, make(chan struct{}), make(chan error, 1)
-	go func() { // ends with the command, which has the terminal's other end
+	go func() { // ends when the command exits and so closes the terminal
 		defer close(over)
-		_, _ = io.Copy(shown, screen) // that end is an error here
+		_, _ = io.Copy(shown, screen) // reading from a closed terminal returns an error
 	}()
 	go func() { ended <- cmd.Wait() }()
 	defer func() { _ = cmd.Process.Kill(); <-over }()

@@ -16,7 +16,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// An old snapshot and one of another cluster are restored by mistake. The printed command undoes each.
+// An old snapshot and a snapshot of another cluster are restored by mistake. Each time, the command
+// that weir prints undoes the restore.
 func TestRestoreCanBeUndone(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -56,9 +57,10 @@ func TestRestoreCanBeUndone(t *testing.T) {
 	piped.Stdin = bytes.NewReader(data)
 	a := w.launch(piped, w.AdminFile).wait()
 	w.checkRefused(a, 0, "lacks 1 of the cluster's jobs and 2 of its build logs", "for a day")
-	w.waitForJob(waiting.Job) // once more, with another log
+	w.waitForJob(waiting.Job) // the job runs again, and gets a new log
 	w.nodeWithLog(waiting.Job)
-	w.Must(w.Nodes[0].Process.Stop()) // the displaced logs outlast a restart, and a recovery
+	// The logs that the restore set aside must survive a restart and a recovery.
+	w.Must(w.Nodes[0].Process.Stop())
 	w.checkSucceeded(w.onNode(w.Nodes[0], "recover", "--member", w.Nodes[0].Name, "--force", "--yes"))
 	w.RestartNode(w.Nodes[0])
 	undo(a)

@@ -23,9 +23,9 @@ import (
 // previousRelease is the newest release that .ci/released builds.
 const previousRelease = "0.6.0"
 
-// TestUpgrade starts a cluster of the released weir and replaces its programs by this build's
-// one by one, in both orders, while clients of the release submit and follow builds: no command
-// fails, no build runs twice, and no log lacks a byte.
+// TestUpgrade starts a cluster of a past release and upgrades it to this build one process at a
+// time, nodes first or workers first. Meanwhile clients of the past release submit and follow
+// builds. No command may fail, no build may run twice, and every log must be complete.
 func TestUpgrade(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -83,7 +83,8 @@ func playUpgrades(t *testing.T, cases map[string]upgradeCase) {
 	}
 }
 
-// TestUploadsBesideReleasedWorker has a job that only a worker without layers can take.
+// TestUploadsBesideReleasedWorker submits an upload that must run on a worker of release 0.3.0,
+// which cannot unpack layered uploads.
 func TestUploadsBesideReleasedWorker(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	t.Parallel()
@@ -109,14 +110,14 @@ func TestUploadsBesideReleasedWorker(t *testing.T) {
 	w.waitForExplanation(layered, "in layers")
 }
 
-// upgrade is a cluster of the released weir under load.
+// upgrade is a cluster of a past release that is being upgraded under load.
 type upgrade struct {
 	*world
-	old      *world // the same, with the released command line
+	old      *world // the same cluster, used through the past release's command line
 	released string
 	level    uint32 // the release's feature level
-	ci       string // a client's capability
-	capFile  string // the workers'
+	ci       string // file with a client's capability
+	capFile  string // file with the workers' capability
 	running  map[string]*local.Process
 	done     atomic.Int64
 	stop     chan struct{}
@@ -145,7 +146,7 @@ func (u *upgrade) startClients() *errgroup.Group {
 	return &load
 }
 
-// submit begins a build with the released command line.
+// submit starts a build with the past release's command line.
 func (u *upgrade) submit(b build, flags ...string) *command {
 	return u.old.startWeir(u.ci, slices.Concat([]string{"submit", "--pool", "p"}, flags, []string{"--", "sh", "-c", b.script(u.shared)})...)
 }
@@ -168,7 +169,8 @@ func (u *upgrade) waitForProgress() {
 	u.WaitUntil("builds to go on", func() bool { return u.done.Load() >= first+6 })
 }
 
-// startLongBuild begins a build that runs until its gate is there.
+// startLongBuild starts a build that pauses halfway until the test creates a file with the build's
+// name.
 func (u *upgrade) startLongBuild(name string, flags ...string) (b build, c *command) {
 	u.t.Helper()
 	b = build{name: name, lines: 2000}
@@ -214,7 +216,8 @@ func (u *upgrade) checkFilesWork() {
 	}
 }
 
-// checkOldNodesGetNoNewOption uses this release's command line on released nodes.
+// checkOldNodesGetNoNewOption checks that this build's command line works with nodes of the past
+// release, and refuses an option that they do not support.
 func (u *upgrade) checkOldNodesGetNoNewOption() {
 	u.t.Helper()
 	u.ok(u.ci, "submit", "--pool", "p", "--concurrency", "k=1", "--", "true")
@@ -224,7 +227,8 @@ func (u *upgrade) checkOldNodesGetNoNewOption() {
 	}
 }
 
-// checkNewOptionWaitsForWorkers submits a job that released workers would take, but cannot run.
+// checkNewOptionWaitsForWorkers submits a job with an option that the past release's workers would
+// accept but cannot run. The job must wait for an upgraded worker.
 func (u *upgrade) checkNewOptionWaitsForWorkers() {
 	u.t.Helper()
 	var a answer
@@ -260,11 +264,12 @@ func (u *upgrade) upgradeNodes() {
 	u.Must(u.checkBuild(b, c))
 }
 
-// upgradeWorkers replaces the workers. Each ends its builds first.
+// upgradeWorkers drains each worker and restarts it with this build.
 func (u *upgrade) upgradeWorkers() {
 	u.t.Helper()
 	for _, name := range []string{"w1", "w2"} {
-		b, c := u.startLongBuild("over-"+name, "--label", "worker="+name) // an idle worker would exit before it is seen draining
+		// Keep the worker busy: an idle worker would exit before the test sees it draining.
+		b, c := u.startLongBuild("over-"+name, "--label", "worker="+name)
 		p := u.running[name]
 		u.Must(p.Signal(syscall.SIGTERM))
 		u.WaitUntil(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
@@ -278,7 +283,8 @@ func (u *upgrade) upgradeWorkers() {
 	}
 }
 
-// checkDowngradeFails starts the released program on a node's new data: it stops, and says what it needs.
+// checkDowngradeFails starts the past release on an upgraded node's data. The node must exit and
+// say which release it needs.
 func (u *upgrade) checkDowngradeFails() {
 	u.t.Helper()
 	n := u.Nodes[0]

@@ -13,15 +13,15 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// wire is a network namespace that one pair of interfaces joins to the test's
-// own. Nothing is left of it, rules included, once its last process has ended.
+// wire is a network namespace that a veth pair connects to the test's own namespace. The namespace
+// and its firewall rules disappear when its last process ends.
 type wire struct {
 	t     *testing.T
-	outer string // the address of the test's end
-	proc  string // of the namespace's own process, below /proc
+	outer string // the IP address of the test's end of the veth pair
+	proc  string // the /proc directory of the process that keeps the namespace alive
 }
 
-// newWire needs root.
+// newWire creates a network namespace that is connected to the test's. It needs root.
 func newWire(t *testing.T) *wire {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -32,7 +32,8 @@ func newWire(t *testing.T) *wire {
 			testenv.Missing(t, fmt.Sprintf("needs iproute2, iptables and util-linux: %v", err))
 		}
 	}
-	// It holds the namespace, and ends with the test, however that ends.
+	// This process keeps the namespace alive. It reads the test's pipe, so it exits however the
+	// test ends.
 	keeper := exec.Command("cat")
 	keeper.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	stdin, err := keeper.StdinPipe()
@@ -48,7 +49,7 @@ func newWire(t *testing.T) *wire {
 	})
 	pid := keeper.Process.Pid
 	v := &wire{t: t, proc: fmt.Sprint("/proc/", pid)}
-	// A subnet of the range for benchmarks, which nobody routes.
+	// Use a subnet of 198.18.0.0/15, which is reserved for benchmarks and is not routed.
 	subnet := fmt.Sprintf("198.18.%d.%%d", pid>>6&0xff)
 	ours, theirs := fmt.Sprint("weir", pid, "a"), fmt.Sprint("weir", pid, "b")
 	v.outer = fmt.Sprintf(subnet, pid&63<<2+1)
@@ -62,7 +63,7 @@ func newWire(t *testing.T) *wire {
 	return v
 }
 
-// nsenterArgs is the beginning of a command line that runs the rest in the namespace.
+// nsenterArgs returns the prefix that runs a command in the namespace.
 func (v *wire) nsenterArgs() []string {
 	return []string{"nsenter", "--net=" + v.proc + "/ns/net", "--"}
 }
@@ -86,7 +87,7 @@ func (v *wire) cut() {
 	v.runInside("iptables", "-w", "-A", "OUTPUT", "!", "-o", "lo", "-j", "DROP")
 }
 
-// cutTo has only packets to one port dropped.
+// cutTo drops only the outgoing TCP packets to the given port.
 func (v *wire) cutTo(port string) {
 	v.t.Helper()
 	v.runInside("iptables", "-w", "-A", "OUTPUT", "-p", "tcp", "--dport", port, "-j", "DROP")

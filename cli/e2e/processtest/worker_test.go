@@ -27,7 +27,8 @@ import (
 func TestWorkers(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
+	// The default profile has longer timeouts, which avoids elections on a busy machine.
+	w := start(t, local.Config{Profile: "default"})
 	w.createClient("tests")
 	t.Run("stopped", func(t *testing.T) { testStoppedWorker(w.forSubtest(t)) })
 	t.Run("restarted", func(t *testing.T) { testRestartedWorker(w.forSubtest(t)) })
@@ -55,8 +56,8 @@ func testDetectedLabels(w *world) {
 	}
 }
 
-// gatedJob is a job whose attempt n ends once there is a file NAME-n; it leaves
-// its number in the file NAME-ended.
+// gatedJob submits a job whose attempt n runs until the test creates the file NAME-n. The attempt
+// then appends its number to the file NAME-ended.
 func (w *world) gatedJob(pool, name string) uint64 {
 	w.t.Helper()
 	at := filepath.Join(w.shared, name)
@@ -81,11 +82,11 @@ func (w *world) isJobAlive(name string) bool {
 	return len(findProcesses(filepath.Join(w.shared, name)+";")) > 0
 }
 
-// isAttemptAlive is isJobAlive for one attempt. Counting processes would not work: a shell that forks appears
-// twice for a moment.
+// isAttemptAlive reports whether the given attempt of a gatedJob has a process. Counting processes
+// would not work, because a shell that forks appears twice for a moment.
 func (w *world) isAttemptAlive(name string, attempt int) bool {
 	return slices.ContainsFunc(findProcesses(filepath.Join(w.shared, name)+";"), func(pid int) bool {
-		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // it may have ended
+		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // the process may have ended
 		return strings.Contains(string(env), fmt.Sprintf("WEIR_ATTEMPT=%d\x00", attempt))
 	})
 }
@@ -119,7 +120,7 @@ func testStoppedWorker(w *world) {
 	took := w.WaitUntil("the old build to die", func() bool { return !w.isAttemptAlive("killed", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
 	w.WaitUntil("the worker to be back", func() bool { return w.workerState("stopped", "first") == "ready" })
-	w.touch("killed-1") // nobody is left to see it
+	w.touch("killed-1") // no effect: the first attempt has been killed
 	for _, id := range []uint64{killed, finished} {
 		if j := w.job(id); j.State != pb.JobState_JOB_STATE_RUNNING || len(j.Attempts) != 2 {
 			w.t.Errorf("job %d after the worker came back: %v", id, j)
@@ -141,7 +142,8 @@ func testStoppedWorker(w *world) {
 	w.Must(second.Stop())
 }
 
-// escapingScript starts processes that try to get away from their build.
+// escapingScript starts processes that try to outlive their build, by leaving its session or
+// ignoring signals.
 const escapingScript = `
 setsid sh -c ': %[1]s; sleep 1000 & sleep 1000' &
 ( ( trap '' HUP TERM INT; sh -c ': %[1]s; sleep 1000' & ) & )
@@ -174,7 +176,8 @@ func testRestartedWorker(w *world) {
 	p.Kill()
 	took := w.WaitUntil("no process to be left", func() bool { return len(findProcesses(name)) == 0 })
 	w.t.Logf("the last process of the job was gone %v after its worker", took.Round(time.Millisecond))
-	w.ResumeNodes() // only now can anybody start the job again
+	// Resume the nodes only now, so that the job could not restart during the checks above.
+	w.ResumeNodes()
 
 	restarted := time.Now()
 	p = w.worker("restarted", "w", capFile, 2, flags...)
@@ -209,7 +212,8 @@ func freePort(w *world) string {
 	return address
 }
 
-// readWorkerMetric reads one number of a worker.
+// readWorkerMetric returns the value of one metric from the worker's metrics page at the address
+// at.
 func readWorkerMetric(w *world, at, name string) string {
 	w.t.Helper()
 	r, err := http.Get("http://" + at + "/metrics")
@@ -224,8 +228,8 @@ func readWorkerMetric(w *world, at, name string) string {
 	return string(found[1])
 }
 
-// SIGTERM drains a worker; a second one kills what runs, which then runs
-// elsewhere. SIGUSR2 only drains, and the SIGTERM after it is the first.
+// SIGTERM drains a worker. A second SIGTERM kills its jobs, which then run elsewhere. SIGUSR2 also
+// drains, but does not count as the first SIGTERM.
 func testDrainedWorker(w *world) {
 	capFile := w.createPool("drained", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
 	first := w.worker("drained", "first", capFile, 2)
@@ -290,7 +294,7 @@ func testDisplacedWorker(w *world) {
 	w.Must(first.Signal(syscall.SIGCONT))
 	took := w.WaitUntil("the old build to die", func() bool { return !w.isAttemptAlive("moved", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
-	w.touch("moved-1") // nobody is left to see it
+	w.touch("moved-1") // no effect: the first attempt has been killed
 	w.touch("moved-2")
 	if j := w.waitForJob(id); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 || w.endedAttempts("moved") != "2" {
 		w.t.Errorf("attempts %s came to their end: %v", w.endedAttempts("moved"), j)
@@ -299,8 +303,9 @@ func testDisplacedWorker(w *world) {
 	w.Must(second.Stop())
 }
 
-// A copy of a worker's state directory is refused while the original answers,
-// and so is another one under its name, until an operator says otherwise.
+// While a worker is connected, the cluster refuses a second worker that uses a copy of its state
+// directory. It also refuses an unrelated worker with the same name, until an operator forgets the
+// original.
 func testClonedWorker(w *world) {
 	const pool = "cloned"
 	capFile := w.createPool(pool, &pb.PoolConfig{LeaseTtlMs: 120_000})
@@ -308,7 +313,7 @@ func testClonedWorker(w *world) {
 	running := w.gatedJob(pool, "kept")
 	w.WaitUntil("the build", func() bool { return w.isJobAlive("kept") })
 
-	// Both have their state below other names, and say that they are "twin".
+	// The two impostors have their own directories, but both use the worker name "twin".
 	clone := w.WorkerDir("clone")
 	w.Must(os.Mkdir(clone, 0o755))
 	w.Must(exec.Command("cp", "-a", filepath.Join(w.WorkerDir("twin"), "state"), clone).Run())
@@ -334,7 +339,8 @@ func testClonedWorker(w *world) {
 		w.t.Errorf("the original's job: %v", j)
 	}
 
-	// The original is gone. Its name is bound to its key for a time to live.
+	// After the original worker has stopped, its name stays bound to its instance key for one lease
+	// TTL.
 	w.Must(first.Stop())
 	hint := regexp.MustCompile(`or at once with: weir (worker forget [^"\n]*)`)
 	var remedy []string
@@ -351,8 +357,9 @@ func testClonedWorker(w *world) {
 	w.Must(impostors["stranger"].Stop())
 }
 
-// All workers fail at once: one is dead and one is frozen. The leader suspects itself first: it transfers
-// leadership and waits one more TTL. Then the leases expire, and the jobs run again when workers return.
+// All workers fail at once: one is dead and one is frozen. The leader first assumes that its own
+// network is at fault, so it transfers leadership and the workers get one more TTL. Then the leases
+// expire, and the jobs run again when workers return.
 func testAllWorkersDead(w *world) {
 	capFile := w.createPool("dead", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	var workers []*local.Process
@@ -373,17 +380,20 @@ func testAllWorkersDead(w *world) {
 	w.Must(workers[1].Signal(syscall.SIGSTOP))
 	defer func() { _ = workers[1].Signal(syscall.SIGCONT) }()
 	w.WaitUntil("the leader to try a transfer", func() bool {
-		// On a crowded machine leadership may have moved for other reasons before.
+		// Search all nodes' logs: on a busy machine the leader may have changed earlier for other
+		// reasons.
 		return slices.ContainsFunc(w.Nodes, func(n *local.Node) bool { return strings.Contains(nodeLog(n), "many workers fell silent at once") })
 	})
 	w.t.Logf("the leader suspected itself %v after the workers' death", time.Since(killed).Round(time.Millisecond))
 	w.WaitUntil("another leader", func() bool {
 		n, _ := w.FindLeader()
-		return n != before || w.term(n) > term+1 // a further election may have brought it back
+		// A second election may have made the old leader lead again.
+		return n != before || w.term(n) > term+1
 	})
 	w.WaitUntil("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
 	w.t.Logf("the leases were over %v after the workers' death (time to live 4.5s)", time.Since(killed).Round(time.Millisecond))
-	// Two TTLs, less a margin for a heartbeat that may have been due and for the clocks.
+	// The leases must last two TTLs, less a margin for the time since the last heartbeat and for
+	// clock error.
 	for _, id := range jobs {
 		w.WaitUntil("the lease to expire", func() bool { return w.job(id).Attempts[0].Outcome != nil })
 		if held := time.UnixMilli(w.job(id).Attempts[0].EndedMs).Sub(killed); held < 6500*time.Millisecond {

@@ -35,11 +35,11 @@ type world struct {
 	ctx     context.Context
 	shared  string // a directory that tests and builds may both write to
 	ledger  *ledger
-	nodes   map[string]*client.Client // by name: an administrator who knows one node only
-	program string                    // the weir that users run
+	nodes   map[string]*client.Client // for each node name, an admin client that knows only that node
+	program string                    // path of the weir binary for client commands
 }
 
-// start starts a cluster; the test's end stops it.
+// start starts a cluster, which is stopped when the test ends.
 func start(t *testing.T, c local.Config) *world {
 	t.Helper()
 	w := &world{program: weirtest.Program(t), nodes: map[string]*client.Client{}}
@@ -134,7 +134,8 @@ func (w *world) worker(pool, name, capFile string, slots int, more ...string) *l
 	return p
 }
 
-// startWorker starts a worker and waits for nothing.
+// startWorker starts a worker, and does not wait for it to connect. by is a prefix for its command
+// line, or nil.
 func (w *world) startWorker(by []string, pool, name, capFile string, slots int, more ...string) *local.Process {
 	w.t.Helper()
 	flags := []string{"--pool", pool, "--slots", fmt.Sprint(slots), "--log-level", "debug"}
@@ -169,7 +170,8 @@ func (w *world) killNode(n *local.Node) {
 	n.Process = nil
 }
 
-// term waits for a node to tell its term: a busy node can miss a survey.
+// term returns a node's Raft term. It retries, because a busy node may not answer a status request
+// in time.
 func (w *world) term(n *local.Node) (term uint64) {
 	w.t.Helper()
 	w.WaitUntil("the term of "+n.Name, func() bool { term = w.NodeStatus(n).GetTerm(); return term > 0 })
@@ -220,7 +222,7 @@ func (w *world) exists(name string) bool {
 	return err == nil
 }
 
-// findProcesses are the host's processes whose command line holds a text.
+// findProcesses returns the ids of this machine's processes whose command line contains text.
 func findProcesses(text string) []int {
 	var pids []int
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")

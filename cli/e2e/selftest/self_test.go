@@ -46,14 +46,18 @@ func TestBuildsItself(t *testing.T) {
 	commit := commandOutput(t, "git", "-C", source, "rev-parse", "HEAD")
 	for _, name := range []string{"one", "two"} {
 		_, err := c.StartWorker(name, c.Path("worker.cap"), "--pool", "linux", "--slots", "2", "--job-user", "nobody",
-			"--obuilder-min-free", "1", "--dockerfile-min-free", "1", // a fuller disk would cost the caches that the test looks for
+			// Require almost no free space. Otherwise, on a full disk, the worker would prune the
+			// caches that the test checks.
+			"--obuilder-min-free", "1", "--dockerfile-min-free", "1",
 			"--allow-obuilder", "--registry-mirror", "docker.io=http://"+images,
 			"--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--allow-push", images, "--pass-env", "GOPROXY,GOSUMDB")
 		c.Must(err)
 	}
 	text, err := os.ReadFile(filepath.Join(source, "examples/obuilder/weir.spec"))
 	c.Must(err)
-	spec := strings.ReplaceAll(string(text), "(network private)", "(network host)") // the modules are on the worker's loopback interface
+	// Use the host's network, because the test's Go module proxy listens on the worker's loopback
+	// interface.
+	spec := strings.ReplaceAll(string(text), "(network private)", "(network host)")
 	specFile := c.Path("weir.spec")
 	c.Must(os.WriteFile(specFile, []byte(spec), 0o644))
 	const path = "\tpath\tgithub.com/weirbuild/weir/cli/weir\n"
@@ -102,8 +106,8 @@ func commandOutput(t *testing.T, program string, args ...string) string {
 	return strings.TrimSpace(weirtest.MustRun(t, exec.Command(program, args...)))
 }
 
-// serveGolang runs a registry that has library/golang:1.26, made of Debian and of the
-// Go that runs here, and gives its address.
+// serveGolang runs a registry with an image library/golang:1.26, built from Debian and this
+// machine's Go. It returns the registry's address.
 func serveGolang(t *testing.T) (host string) {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -129,8 +133,8 @@ func serveGolang(t *testing.T) (host string) {
 	return enginetest.ServeImages(t, map[string]v1.Image{"library/golang:1.26": img}, blobs)
 }
 
-// serveModules serves the modules that this machine has downloaded, which are all that
-// a build of this project needs: a module proxy that needs no internet.
+// serveModules runs a Go module proxy that serves this machine's module cache, and returns its URL.
+// The cache has all of this project's dependencies, so the build needs no internet.
 func serveModules(t *testing.T) (url string) {
 	t.Helper()
 	dir := filepath.Join(commandOutput(t, "go", "env", "GOMODCACHE"), "cache", "download")

@@ -112,7 +112,8 @@ func (w *world) startEcho(b *testing.B, script string) func() {
 	}
 }
 
-// pauseMeter tells the times of writes, as long as its channel has room.
+// pauseMeter is a writer that sends the time of each write to a channel. It drops the time if the
+// channel is full.
 type pauseMeter struct{ writes chan time.Time }
 
 func (m pauseMeter) Write(p []byte) (int, error) {
@@ -159,7 +160,8 @@ func BenchmarkIdleTerminals(b *testing.B) {
 		return kB
 	}
 	before := measureLeader()
-	for range terminals { // each with a connection of its own
+	// Give each terminal its own connection.
+	for range terminals {
 		cl, prompt, ended := w.DialFile(w.user), pauseMeter{make(chan time.Time, 1)}, make(chan struct{})
 		command := &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh"}}}
 		reply, err := cl.Submit(b.Context(), &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{Kind: command, Streams: true, Terminal: &pb.Terminal{}}})
@@ -168,12 +170,13 @@ func BenchmarkIdleTerminals(b *testing.B) {
 		b.Cleanup(func() { <-ended })
 		<-prompt.writes
 	}
-	time.Sleep(10 * time.Second) // idle clients ask for the node's status
+	// Wait long enough to include the status requests that idle clients send to the node.
+	time.Sleep(10 * time.Second)
 	grown := float64(measureLeader()-before) / 1000
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(grown, "leader-MB")
 	if grown > 100 {
 		b.Errorf("%d terminals cost the leader %.0f MB; the limit is 100", terminals, grown)
 	}
-	w.workers["w1"].Kill() // it would wait for its jobs
+	w.workers["w1"].Kill() // a graceful stop would wait for the worker's jobs
 }

@@ -56,7 +56,8 @@ func pastedLinesAreChecked(w *world) {
 	t.expectExit(0)
 }
 
-// The shell of a script never rests at a prompt.
+// Lines from a script are checked for differences too, although the shell never waits at a prompt
+// between them.
 func scriptsLinesAreChecked(w *world) {
 	w = w.inNewTree("echo good >code" + commitAll + "; echo broken >code")
 	const warning = `may have seen other versions of "code"`
@@ -93,7 +94,8 @@ func (s *pipedShell) expectRepeated(text string) {
 	})
 }
 
-// root can write anywhere, so a directory stands in the way of the lock.
+// A live session works even if weir cannot write its lock file in .git. Root can write anywhere, so
+// the test blocks the lock with a directory of the same name.
 func sessionNeedsNoWritableGit(w *world) {
 	w = w.inNewTree("echo 1 >a; mkdir .git/weir-unignored.in-use")
 	w.expect("weir exec --live -- cat a", result{Out: "1\n"})
@@ -124,7 +126,8 @@ func wayBackUndoesNothing(w *world) {
 	w.expect("cat a", result{Out: "mine\n"})
 }
 
-// The worker's branch is behind the user's when the shell returns to it.
+// The shell switches back to a branch that the user has advanced in the meantime. The worker's
+// older commit must not undo the user's change.
 func returnToOldCommitUndoesNothing(w *world) {
 	w = w.inNewTree("git checkout -qb main; echo 1 >a" + commitAll)
 	s := w.startPipedShell("shell")

@@ -29,7 +29,8 @@ var (
 	faults = flag.Int("faults", 8, "`number` of faults in TestRandomFaults")
 )
 
-// network is the user's way to the nodes.
+// network holds the proxied connections between the user's commands and the nodes, so that a test
+// can break them.
 type network struct {
 	mu     sync.Mutex
 	open   []net.Conn
@@ -86,7 +87,7 @@ func (n *network) passConnection(user net.Conn, to string) {
 	up.Wait()
 }
 
-// setDown drops all connections, and says whether new ones fail too.
+// setDown closes all open connections. While isDown is true, new connections fail too.
 func (n *network) setDown(isDown bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -96,7 +97,8 @@ func (n *network) setDown(isDown bool) {
 	n.open, n.isDown = nil, isDown
 }
 
-// randomInput is an endless text that its seed decides, until ctx ends. It comes in bursts.
+// randomInput is a reader of pseudo-random bytes from a fixed seed. It delivers them in bursts
+// until ctx ends.
 type randomInput struct {
 	ctx    context.Context
 	source *rand.ChaCha8
@@ -114,7 +116,7 @@ func (r *randomInput) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// checkedOutput compares what it gets with a randomInput of the same seed.
+// checkedOutput is a writer that compares its data with that of a randomInput with the same seed.
 type checkedOutput struct {
 	source *rand.ChaCha8
 
@@ -140,7 +142,8 @@ func (o *checkedOutput) countBytes() int64 {
 	return o.got
 }
 
-// A command copies its input to both outputs, and a shell is typed into, while connections drop and leaders die.
+// While connections drop and leaders die, one command copies its input to stdout and stderr, and
+// the test types into a shell.
 func TestRandomFaults(t *testing.T) {
 	w, r := startWorld(t, 3, 2), rand.New(rand.NewPCG(*seed, 0))
 	network := w.routeThroughProxies()
@@ -149,7 +152,8 @@ func TestRandomFaults(t *testing.T) {
 	newSource := func() *rand.ChaCha8 { return rand.NewChaCha8([32]byte{byte(*seed)}) }
 	input := &randomInput{ctx: sending, source: newSource(), bursts: rand.New(rand.NewPCG(*seed, 1))}
 	stdout, stderr := &checkedOutput{source: newSource()}, &checkedOutput{source: newSource()}
-	other := w.shared + "/other-tree" // two commands in one tree would have something to say
+	// Use a second working tree: two commands in one tree would print notices.
+	other := w.shared + "/other-tree"
 	w.expect(`cp -r . `+other, result{})
 	c := w.command(w.Binary, "exec", "--log-limit", "1MiB", "--", "bash", "-c", "tee >(cat >&2); wait $!")
 	c.Dir, c.Stdin, c.Stdout, c.Stderr = other, input, stdout, stderr
@@ -241,7 +245,8 @@ func TestLongSuspension(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	shell := startWorld(t, 1, 2).startOnTerminal("env", "PS1="+prompt, "bash", "--norc")
 	shell.typeAndAwait("weir exec -- sh -c 'kill -TSTP $$; echo back-$?'\r", "Stopped")
-	time.Sleep(console.AwayLimit + time.Minute) // with the time that a node takes to miss its client
+	// The extra minute covers the time that a node takes to notice that its client is gone.
+	time.Sleep(console.AwayLimit + time.Minute)
 	shell.typeAndAwait("fg; exit\r", "back-0")
 	shell.expectExit(0)
 }

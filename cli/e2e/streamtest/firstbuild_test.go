@@ -23,7 +23,7 @@ type shownCommand struct {
 
 var (
 	promptedLine = regexp.MustCompile(`^(job)?\$ (.*)`)
-	// Workers, times, sizes and paths differ from run to run.
+	// varyingText matches worker names, times, sizes and paths, which differ from run to run.
 	varyingText = regexp.MustCompile(`/\S+|\d[\d.]*(ms|s)?`)
 )
 
@@ -76,7 +76,8 @@ func TestFirstBuildPage(t *testing.T) {
 	for i, c := range commands[1:] {
 		from, opensShell := user.seen, !c.isInJob && i+2 < len(commands) && commands[i+2].isInJob
 		if opensShell {
-			user.typeAndAwait(c.text+"\n", "-work/") // the worker's directory, in the shell's first prompt
+			// Wait for the remote shell's first prompt, which contains the worker's work directory.
+			user.typeAndAwait(c.text+"\n", "-work/")
 			user.typeAndAwait(setPrompt, prompt)
 		} else {
 			user.typeAndAwait(moveData.Replace(c.text)+"\n", prompt)
@@ -100,7 +101,8 @@ func (c shownCommand) expectOutput(t *testing.T, got string) {
 
 var uploadCount = regexp.MustCompile(`(?:weir: uploading \S+|Unpacked the uploaded directory): (.*)`)
 
-// checkUploadIsCountedAlike compares what the client says that it sends with what the worker says that it has got.
+// checkUploadIsCountedAlike checks that the client and the worker report the same size for an
+// upload.
 func checkUploadIsCountedAlike(t *testing.T, output string) {
 	t.Helper()
 	counts := uploadCount.FindAllStringSubmatch(output, -1)

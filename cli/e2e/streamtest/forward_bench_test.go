@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// BenchmarkForward asks one web server for a page through weir and through ssh -L.
+// BenchmarkForward compares fetching a web page through weir's port forwarding and through ssh -L.
 func BenchmarkForward(b *testing.B) {
 	cluster := startWorld(b, 3, 4)
 	ssh := cluster.startSSH()

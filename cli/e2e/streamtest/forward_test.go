@@ -44,7 +44,8 @@ func (w *world) findFreePort() string {
 	return strings.TrimPrefix(addresses[0], "127.0.0.1:")
 }
 
-// startEchoServer returns the port of a server on the worker's loopback interface, which is a host job's too.
+// startEchoServer starts an echo server on the loopback interface, which jobs on the host share,
+// and returns its port.
 func (w *world) startEchoServer() string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	w.Must(err)
@@ -84,7 +85,7 @@ func (w *world) expectReset(c net.Conn) {
 	}
 }
 
-// listForwards returns the details of a job's forwards in the audit.
+// listForwards returns the details of the audit entries for a job's port forwards.
 func (w *world) listForwards(job *pb.Job) (details []string) {
 	audit, err := w.AdminClient.Admin().ListChanges(w.Context(), &pb.ListChangesRequest{Last: true, Limit: 100})
 	w.Must(err)
@@ -134,7 +135,9 @@ func (w *world) startForwarder(job *pb.Job, ports string) (*exec.Cmd, *weirtest.
 func testForwardIntoRunningJob(w *world) {
 	job, port, server := w.startDetached("--allow-shell"), w.findFreePort(), w.startEchoServer()
 	w.expect(fmt.Sprintf(`weir exec --job %d --forward %[2]s:%[3]s -- bash -c 'exec 3<>/dev/tcp/127.0.0.1/%[2]s; echo in >&3; head -n 1 <&3'`, job.Id, port, server),
-		result{Out: "in\n", Err: sharedNetworkWarning}) // the job shares this machine's network, so it can be the user too
+		// The job shares this machine's network, so its command can connect to the forwarded local
+		// port, as the user would.
+		result{Out: "in\n", Err: sharedNetworkWarning})
 	interrupted, _ := w.startForwarder(job, port+":"+server)
 	c := w.dialForward(port)
 	w.Must(interrupted.Process.Signal(os.Interrupt))
@@ -176,7 +179,7 @@ func testRelayIsAProcessOfTheJob(w *world) {
 		describe() { grep -E "^(Uid|Gid|Groups|CapEff)" $1/status; cat $1/cgroup; }
 		test "$(describe $relay)" = "$(describe /proc/$$)" && kill -KILL ${relay#/proc/}'`, w.findLastJob().Id, server), result{})
 	w.expectReset(c)
-	w.dialForward(port) // through a new relay
+	w.dialForward(port) // this connection starts a new relay in the job
 }
 
 func testForwardRights(w *world) {
@@ -232,7 +235,8 @@ func fetchPage(c *http.Client, port string) string {
 	return string(body)
 }
 
-// Each job has a web server, on the port that the worker's own loopback interface has too unless they share it.
+// Port forwarding reaches a job's web server in every network mode. Unless the job shares the
+// worker's network, the worker's own loopback interface has a different server on the same port.
 func TestForwardInEveryNetwork(t *testing.T) {
 	testenv.NeedRoot(t)
 	for _, name := range []string{"runc", "runsc", "slirp4netns", "busybox"} {

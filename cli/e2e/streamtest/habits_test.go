@@ -103,8 +103,9 @@ func TestOrdinaryHabits(t *testing.T) {
 	})
 }
 
-// A copy of a mounted disk is what a power cut would leave. Another file's sync first commits the journal, as
-// its timer would: names are then on disk, and unsynced data is not.
+// The test simulates a power cut on the client by copying the image of a mounted disk. It first
+// syncs an unrelated file, which commits the ext4 journal as its timer would. File names are then
+// on disk, but unsynced data is not.
 func TestPowerCutOnTheClient(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "mkfs.ext4", "e2fsprogs")

@@ -70,8 +70,9 @@ func TestWorkOutlastsThePoolsLimits(t *testing.T) {
 func stopWorkerUnderShell(w *world, t *terminal) {
 	w.Must(w.workers["w1"].Signal(syscall.SIGTERM))
 	t.typeAndAwait("", "worker w1 is about to stop")
-	w.WaitUntil("the job to end", func() bool { // signals in quick succession count as one
-		_ = w.workers["w1"].Signal(syscall.SIGTERM) // it may have ended
+	// Repeat the signal, because signals in quick succession count as one.
+	w.WaitUntil("the job to end", func() bool {
+		_ = w.workers["w1"].Signal(syscall.SIGTERM) // the worker may have exited
 		return w.findLastJob().Outcome != nil
 	})
 	w.startWorker("w2", 2)

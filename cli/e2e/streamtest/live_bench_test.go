@@ -44,7 +44,8 @@ func BenchmarkLiveEdits(b *testing.B) {
 			}
 			for kind, chooseName := range saves {
 				median := w.measureArrival(arrivals, chooseName)
-				b.Logf("%s: %v", kind, median) // a failed benchmark prints no metrics
+				// Log the result too, because a failed benchmark prints no metrics.
+				b.Logf("%s: %v", kind, median)
 				b.ReportMetric(median.Seconds()*1000, "ms/"+kind)
 				if median > limits[files] {
 					b.Errorf("a save (%s) arrives after %v; the limit is %v", kind, median, limits[files])
@@ -60,11 +61,12 @@ func BenchmarkLiveEdits(b *testing.B) {
 	}
 }
 
-// measureArrival returns the median time from an editor's save until the watcher's line is back.
+// measureArrival returns the median time from saving a local file until the client gets the line
+// that the watcher on the worker prints for it.
 func (w *world) measureArrival(arrivals *bufio.Scanner, chooseName func(int) string) time.Duration {
 	var times []time.Duration
 	for i := range 11 {
-		time.Sleep(500 * time.Millisecond) // as between a person's saves
+		time.Sleep(500 * time.Millisecond) // pause between saves, as a person would
 		start := time.Now()
 		w.saveFile(".saving", strings.Repeat("line\n", 100+i))
 		w.Must(os.Rename(filepath.Join(w.tree, ".saving"), filepath.Join(w.tree, chooseName(i))))
@@ -77,7 +79,8 @@ func (w *world) measureArrival(arrivals *bufio.Scanner, chooseName func(int) str
 	return times[len(times)/2]
 }
 
-// measureIdleShare returns the part of a core that a process and its children take while nothing happens.
+// measureIdleShare returns the fraction of a CPU core that a process and its children use while
+// idle.
 func (w *world) measureIdleShare(pid int) float64 {
 	const period, ticksPerSecond = 10 * time.Second, 100
 	countTicks := func() int {

@@ -44,7 +44,8 @@ func TestLiveEdits(t *testing.T) {
 	})
 }
 
-// pipedShell is weir with a shell that reads its lines from the test.
+// pipedShell is a weir process that runs a remote shell, to which the test writes lines through a
+// pipe.
 type pipedShell struct {
 	w         *world
 	cmd       *exec.Cmd
@@ -82,7 +83,8 @@ func (s *pipedShell) expectLine(line, want string) {
 	}
 }
 
-// waitNotice may appear at any time on a busy machine. expectDifference is for the line about differences.
+// waitNotice matches the notices that tests ignore, because a busy machine can cause them at any
+// time. To check for the warning about differences, use expectDifference.
 var waitNotice = regexp.MustCompile(`weir: (the \w+ waits for your edits|the changes to .* come back with those of another|` + differenceNotice + `|` + uncheckedNotice + `).*\n`)
 
 const (
@@ -90,7 +92,8 @@ const (
 	uncheckedNotice  = "warning: your last lines ran without a check"
 )
 
-// expectDifference enters lines until weir names a difference before one: a line that overtakes the prompt is told nothing.
+// expectDifference enters lines until weir warns of a difference that begins with text. One line is
+// not enough: a line that arrives before the shell's prompt gets no warning.
 func (s *pipedShell) expectDifference(text string) {
 	s.w.Helper()
 	before := len(s.errs.String())
@@ -100,7 +103,8 @@ func (s *pipedShell) expectDifference(text string) {
 	})
 }
 
-// expectEnd closes the input. weir must have printed just one line for each of some texts.
+// expectEnd closes the shell's input. weir must exit with 0, and its standard error must have
+// exactly one line for each of texts.
 func (s *pipedShell) expectEnd(texts ...string) {
 	s.w.Helper()
 	s.w.Must(s.lines.Close())
@@ -112,7 +116,8 @@ func (s *pipedShell) expectEnd(texts ...string) {
 	}
 }
 
-// expectEndWith closes the input. weir must have printed some texts, and may have printed more.
+// expectEndWith closes the shell's input. weir must exit with 0, and its standard error must
+// contain all of texts, but may contain more.
 func (s *pipedShell) expectEndWith(texts ...string) {
 	s.w.Helper()
 	s.w.Must(s.lines.Close())
@@ -183,13 +188,14 @@ func savesWinInLiveCommand(w *world) {
 	w.expect("weir exec -- cat a dir/saved", result{Out: "mine\nmine\n"})
 }
 
-// datesSuitLocalMake plays each history through a shell, and in one local directory. In both, make must then do the same.
+// datesSuitLocalMake runs each sequence of steps twice: through weir shell, and in a plain local
+// directory. A local make must then rebuild the same files in both.
 func datesSuitLocalMake(w *world) {
 	const makefile = `out: gen hand list; cat $^ >$@\ngen: src; cp src gen\nlist: dir; ls dir >list\n`
 	const setup = `mkdir dir; touch dir/a dir/b; echo 1 | tee src hand other >/dev/null; echo out >.gitignore; printf '` + makefile + `' >Makefile; make -s`
 	const build = "make; cat out"
 	for _, history := range []struct {
-		steps     []string // those with "> " are lines of the shell
+		steps     []string // steps that begin with "> " are typed into the shell
 		backdated string
 	}{
 		{steps: []string{"rm out", "make -s", "> echo 2 >hand"}},
@@ -224,7 +230,8 @@ func datesSuitLocalMake(w *world) {
 	}
 }
 
-// awaitNextTick returns when new files are later than all so far.
+// awaitNextTick waits until the file system's clock has advanced, so that new files are newer than
+// all existing ones.
 func (w *world) awaitNextTick() {
 	w.editTree("cd $SHARED; touch tick; until touch tock; [ tock -nt tick ]; do :; done")
 }
@@ -246,7 +253,8 @@ func bothVersionsStayWithoutCopy(w *world) {
 	w.editTree("for name in a b; do echo mine >../saved; mv ../saved $name; done")
 	finish()
 	s.expectDifference(`"a", "b", "b/in": your version has not replaced`)
-	w.saveFile("a", "1\n") // which must not let the old change in
+	// Restoring the old content must not let the command's earlier change come back.
+	w.saveFile("a", "1\n")
 	s.expectDifference(`"a", "b", "b/in"`)
 	s.expectLine("rm -r a b", "")
 	s.expectLine("cat a b", "1\nmine\n")
@@ -258,7 +266,8 @@ func silentWritesArrive(w *world) {
 	w = w.inNewTree("echo 1 >a; ln a ../other-name")
 	s := w.startPipedShell("shell")
 	w.editTree("echo 2 >../other-name")
-	w.WaitUntil("the edit", func() bool { // in a stream of lines, only some cause a check
+	// Retry: when lines follow each other quickly, weir checks for edits only before some of them.
+	w.WaitUntil("the edit", func() bool {
 		s.expectLine(fmt.Sprintf("cp a %s/seen", w.shared), "")
 		seen, _ := os.ReadFile(filepath.Join(w.shared, "seen"))
 		return string(seen) == "2\n"
@@ -325,7 +334,8 @@ func editsFollowNoLink(w *world) {
 	s.expectEndWith("your save replaces")
 }
 
-// watchersSeeEdits also shows that edits do not wait behind input that nobody reads.
+// watchersSeeEdits checks that an inotify watcher on the worker sees the user's edits, even while
+// unread standard input is pending.
 func watchersSeeEdits(w *world) {
 	testenv.Need(w, "python3", "python3")
 	const watcher = `import ctypes, os, struct
@@ -355,7 +365,8 @@ while True:
 	}
 }
 
-// editsKeepInodes is for watchers of single files, such as node --watch.
+// editsKeepInodes checks that an edit updates the worker's file in place. Watchers of single files,
+// such as node --watch, depend on that.
 func editsKeepInodes(w *world) {
 	w = w.inNewTree("echo longer >a; echo 1 >linked; echo 1 >open")
 	s := w.startPipedShell("shell", "--no-write-back")

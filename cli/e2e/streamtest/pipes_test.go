@@ -77,7 +77,8 @@ func testLog(w *world) {
 		w.Errorf("a rerun without the input: %s", said)
 	}
 	old, err := w.AdminClient.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: w.findLastJob().Id})
-	w.Must(err) // release 0.3.0 submits it again as it is
+	// Resubmit the job's spec unchanged, as weir job rerun of release 0.3.0 does.
+	w.Must(err)
 	_, err = w.DialFile(w.user).Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: old.Spec, About: &pb.JobAbout{RerunOf: old.Id}})
 	if !strings.Contains(client.Message(err), "run it again with weir exec") {
 		w.Errorf("a rerun by an older program: %v", err)
@@ -85,7 +86,7 @@ func testLog(w *world) {
 }
 
 func testSlowReader(w *world) {
-	const blocks = 40 // of a megabyte
+	const blocks = 40 // blocks of one megabyte
 	progress := w.shared + "/progress"
 	c := w.command(w.Binary, "exec", "--log-limit", "1KiB", "--", "sh", "-c", fmt.Sprintf(`for i in $(seq %d); do echo >>%s; head -c 1048576 /dev/zero; done`, blocks, progress))
 	output, err := c.StdoutPipe()
@@ -93,7 +94,9 @@ func testSlowReader(w *world) {
 	w.Must(c.Start())
 	countBlocks := func() int { text, _ := os.ReadFile(progress); return len(text) }
 	w.WaitUntil("the window to fill", func() bool { return countBlocks() >= console.Window>>20 })
-	time.Sleep(time.Second) // the reader's pause, in which an unlimited buffer would take the rest
+	// Do not read for a second. With an unlimited buffer, the command would write all of its output
+	// in this time.
+	time.Sleep(time.Second)
 	if n := countBlocks(); n > 2*console.Window>>20+1 {
 		w.Errorf("the command has written %d MiB that nobody has read", n)
 	}
@@ -115,7 +118,8 @@ func testSignals(w *world) {
 	}
 }
 
-// testInterruptedPipeline: the input ends with the producer, but only after the command has its signal.
+// testInterruptedPipeline presses Ctrl-C on a pipeline into weir exec. The remote command must get
+// SIGINT before it sees the end of its input.
 func testInterruptedPipeline(w *world) {
 	for range 5 {
 		t := w.startOnTerminal("bash", "-c", `trap : INT; (seq 3; sleep 600) | weir exec -- sh -c 'trap "echo interrupted; cat; echo drained; exit" INT; cat; echo committed'`)
@@ -135,8 +139,9 @@ func TestSecondInterrupt(t *testing.T) {
 	c, output := w.startSleeper(`trap 'echo goes on; trap "" INT TERM; sleep 600' INT`)
 	w.Must(c.Process.Signal(syscall.SIGINT))
 	w.WaitUntil("the first signal to arrive", func() bool { return strings.Contains(output.String(), "goes on") })
-	w.WaitUntil("the job to end", func() bool { // signals in quick succession count as one
-		_ = c.Process.Signal(syscall.SIGINT) // it may have ended
+	// Repeat the signal, because signals in quick succession count as one.
+	w.WaitUntil("the job to end", func() bool {
+		_ = c.Process.Signal(syscall.SIGINT) // the process may have exited
 		return w.findLastJob().Outcome != nil
 	})
 	if code := awaitExitCode(c); code != 128+int(syscall.SIGINT) {

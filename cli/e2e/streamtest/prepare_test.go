@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// withPrepare returns the world with a new tree, in which git ignores deps.
+// withPrepare returns the world with a new working tree whose prepare step is script. In that tree
+// git ignores deps.
 func (w *world) withPrepare(script string) *world {
 	w = w.inNewTree("echo deps >.gitignore; mkdir web; touch web/f")
 	w.savePrepare(".", script)
@@ -113,13 +114,14 @@ func TestPrepare(t *testing.T) {
 	})
 }
 
-// checkPrepareStreams runs commands with some flags, after a script that looks for their input and secrets.
+// checkPrepareStreams runs weir exec with flags, and checks that the prepare script gets neither
+// the command's input nor its secrets.
 func checkPrepareStreams(w *world, flags string) {
 	w = w.withPrepare(`cat; echo "said $WORD$WEIR_SECRETS"; ls /run/secrets/key 2>&- || echo 1 >deps`)
 	command := "weir exec --fresh --env WORD=it " + flags
 	w.expect(`echo input | `+command+` -- cat - deps`, result{Out: "input\n1\n", Err: "\nsaid it\n"})
 	w.expect(fmt.Sprint(`weir logs `, w.findLastJob().Id, ` | grep ^said`), result{Out: "said it\n"})
-	if !strings.Contains(flags, "gvisor") { // which has no terminals
+	if !strings.Contains(flags, "gvisor") { // gVisor jobs cannot have a terminal
 		w.expect(command+` -t -- cat deps`, result{Out: "1\r\n", Err: "\nsaid it\n"})
 	}
 	w.expect(command+` -- cat deps 2>&1 | tail -n 2`, result{Out: "said it\n1\n"})

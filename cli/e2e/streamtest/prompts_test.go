@@ -42,7 +42,8 @@ func (w *world) awaitFile(name, want string) {
 	w.WaitUntil(fmt.Sprintf("%q in %s", want, name), func() bool { return w.readFile(name) == want })
 }
 
-// beginLine enters a line, and returns when that has run. The shell stays busy until finish is called.
+// beginLine enters a line, and returns when the line has run. The shell then stays busy, and shows
+// no prompt, until finish is called.
 func (s *pipedShell) beginLine(line string) (finish func()) {
 	s.count++
 	mark := fmt.Sprintf("%s/%s-%d", s.w.shared, filepath.Base(filepath.Dir(s.w.tree)), s.count)
@@ -77,7 +78,8 @@ func formattedFileTakesLaterSaves(w *world) {
 func changesWaitForThePrompt(w *world) {
 	w = w.inNewTree("echo 1 >a; echo 1 >b")
 	s := w.startPipedShell("shell")
-	s.expectLine("sleep 600 >/dev/null & true", "") // a process in the background does not count
+	// A background process must not make the shell count as busy.
+	s.expectLine("sleep 600 >/dev/null & true", "")
 	finish := s.beginLine("echo half >a")
 	w.saveFile("b", "2\n")
 	w.expect(fmt.Sprintf("sleep 2; weir exec --job %d -- cat b; cat a", w.findLastJob().Id), result{Out: "2\n1\n", Err: differenceNotice + `"a"`})
@@ -90,7 +92,8 @@ func changesWaitForThePrompt(w *world) {
 func typedLineIsNotDisturbed(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	t := w.startOnTerminal(w.Binary, "shell")
-	t.typeAndAwait("PS1=rea''dy'> ' sh\r", prompt) // a shell in the shell has prompts too
+	// Changes also come back at the prompts of a nested shell.
+	t.typeAndAwait("PS1=rea''dy'> ' sh\r", prompt)
 	t.typeAndAwait("echo 2 >a\r", prompt)
 	t.typeAndAwait("cat ", "cat ")
 	w.awaitFile("a", "2\n")
@@ -105,11 +108,13 @@ func typedLineIsNotDisturbed(w *world) {
 	t.expectExit(0)
 }
 
-// outlastLineDelay keeps a shell busy for longer than the worker expects a line to be on its way. So a change that comes
-// back after it shows that the worker has seen the prompt, and takes further keys for typing.
+// outlastLineDelay keeps a shell busy for longer than the worker waits for an entered line to
+// start. If a change comes back after this delay, the worker must have seen the prompt, and it
+// treats further keys as typing.
 const outlastLineDelay = "sleep 0.5"
 
-// A script's question looks like a prompt, and no line comes between it and the real one.
+// A script's question looks like a shell prompt to the worker. Changes must also come back at the
+// real prompt that follows, although no line is entered in between.
 func changesComeBackAfterAQuestion(w *world) {
 	w = w.inNewTree(`echo 1 >a; echo '` + outlastLineDelay + `; echo 2 >a; read -n 1 -p "go on? "; echo 3 >a' >script`)
 	t := w.startOnTerminal(w.Binary, "shell")
@@ -121,10 +126,11 @@ func changesComeBackAfterAQuestion(w *world) {
 	t.expectExit(0)
 }
 
-// readCopies returns the command's versions of a file, of which weir has told the user.
+// readCopies returns the contents of the saved copies of the command's versions of a file. It finds
+// the copies through weir's notices in said.
 func (w *world) readCopies(said, name string) (versions string) {
 	for _, match := range copyNotice.FindAllStringSubmatch(said, -1) {
-		text, _ := os.ReadFile(filepath.Join(match[1], name)) // it may be a copy of other files
+		text, _ := os.ReadFile(filepath.Join(match[1], name)) // this notice's directory may hold only other files
 		versions += string(text)
 	}
 	return versions
@@ -139,9 +145,10 @@ func savesWinInShell(w *world) {
 	w.editTree("for name in edited undone; do echo mine >../saved; mv ../saved $name; done; rm deleted")
 	finish()
 	s.expectLine("cat *", "mine\nmine\n")
-	w.saveFile("undone", "1\n") // as a rebase would
+	w.saveFile("undone", "1\n") // restore the old content, as a rebase would
 	s.expectLine("cat undone", "1\n")
-	w.expect("weir exec --job "+fmt.Sprint(w.findLastJob().Id)+" -- true", result{}) // it would be told of a difference
+	// This command must print nothing. weir would warn here if a difference remained.
+	w.expect("weir exec --job "+fmt.Sprint(w.findLastJob().Id)+" -- true", result{})
 	s.expectEndWith()
 	w.expect("cat *", result{Out: "mine\n1\n"})
 	for _, name := range []string{"edited", "deleted", "undone"} {

@@ -22,7 +22,8 @@ func TestShellWithRelease060(t *testing.T) {
 	})
 }
 
-// With release 0.6.0 on either side, a conflict lasts until the user ends it.
+// If the client or the worker runs release 0.6.0, a conflict between their files lasts until the
+// user resolves it.
 func shellWorksAsInRelease060(w *world, program, pool string) {
 	w = w.inNewTree("echo 1 | tee a >b; echo deps >.gitignore")
 	s := w.startPipedProgram(program, "shell", "--pool", pool)

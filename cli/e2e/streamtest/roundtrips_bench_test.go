@@ -15,10 +15,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// BenchmarkRoundTrips counts how often a slow network delays the start of a command after an edit. The round trip is
-// so long that all other work disappears in the rounding.
+// BenchmarkRoundTrips counts the network round trips before a command starts after an edit. The
+// simulated round trip is so long that the time for all other work is lost in rounding.
 func BenchmarkRoundTrips(b *testing.B) {
-	const roundTrip = 250 * time.Millisecond // the client gives a connection one second
+	// The round trip cannot be much longer, because the client allows one second to connect.
+	const roundTrip = 250 * time.Millisecond
 	w := startWorld(b, 3, 2).inLargeTree(b, 100, 10)
 	measure := func(delay time.Duration) (call, start time.Duration) {
 		slow := w.behindDelay(delay)
@@ -59,7 +60,8 @@ func (w *world) timeCommandStart() time.Duration {
 	return time.Unix(0, started).Sub(begun)
 }
 
-// behindDelay returns the world of a user whose bytes take some time to and from the leader.
+// behindDelay returns a world whose commands reach the leader through a proxy that adds a delay in
+// each direction.
 func (w *world) behindDelay(delay time.Duration) *world {
 	leader, _ := w.FindLeader()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -82,7 +84,7 @@ func (w *world) behindDelay(delay time.Duration) *world {
 	return &own
 }
 
-// copyLate delays each byte, without limiting how many are under way.
+// copyLate copies data between connections and delays each byte, without limiting the bandwidth.
 func copyLate(to, from net.Conn, delay time.Duration) {
 	type packet struct {
 		data []byte

@@ -17,8 +17,9 @@ var (
 	sessionSteps = flag.Int("session-steps", 30, "the steps of each")
 )
 
-// TestSessionHistories plays edits, checkouts, stashes, rebases and new ignore rules on both sides of a shell. After
-// each line, it checks the three rules of docs/design/workspaces.md#live-edits.
+// TestSessionHistories makes random edits, checkouts, stashes, rebases and changes of ignore rules,
+// both locally and in a weir shell. After each line, it checks the three rules of
+// docs/design/workspaces.md#live-edits.
 func TestSessionHistories(t *testing.T) {
 	t.Parallel()
 	const start = "git checkout -qb main; echo 0 | tee a b >c; echo '*.o' >.gitignore" + commitAll +
@@ -52,14 +53,14 @@ type sessionHistory struct {
 	random  *rand.Rand
 	shell   *pipedShell
 	step    int
-	outputs string // that the shell has made, as showOutputs prints them
+	outputs string // the ignored outputs that the shell has made, as showOutputs prints them
 }
 
 func (h *sessionHistory) pickFrom(choices ...string) string {
 	return choices[h.random.IntN(len(choices))]
 }
 
-// chooseChange returns a script that prints nothing, and succeeds.
+// chooseChange returns a random script that changes the tree, succeeds and prints nothing.
 func (h *sessionHistory) chooseChange() (script string, movesHead bool) {
 	name := h.pickFrom("a", "b", "c")
 	if h.random.IntN(2) == 0 {
@@ -99,7 +100,8 @@ func (h *sessionHistory) playStep() {
 	}
 }
 
-// playConflict checks that the user's save wins.
+// playConflict changes one file both in the shell and locally, and checks that the local version
+// wins.
 func (h *sessionHistory) playConflict(name string) {
 	h.Logf("both change %s", name)
 	theirs, mine := fmt.Sprintln("theirs", h.step), fmt.Sprintln("mine", h.step)
@@ -111,7 +113,8 @@ func (h *sessionHistory) playConflict(name string) {
 	h.expectUsersFiles()
 }
 
-// expectUsersFiles is for a shell that has changed nothing. The very next line must be right, and leave the user's tree alone.
+// expectUsersFiles checks, when the shell has changed nothing, that the very next line passes
+// checkLine and leaves the user's tree unchanged.
 func (h *sessionHistory) expectUsersFiles() {
 	before := h.runScript(showSources).Out
 	if said, isRight := h.checkLine(); !isRight {
@@ -120,8 +123,9 @@ func (h *sessionHistory) expectUsersFiles() {
 	h.expect(showSources, result{Out: before})
 }
 
-// checkLine enters a line, and checks that no ignored file has changed sides or is gone. isRight means that weir has
-// warned before the line if and only if its sources are not the user's.
+// checkLine enters a line, and checks that no ignored file was deleted or copied between the user
+// and the worker. isRight reports that weir warned before the line if and only if the shell's
+// sources differ from the user's.
 func (h *sessionHistory) checkLine() (said string, isRight bool) {
 	users, before := h.runScript(showSources).Out, len(h.shell.errs.String())
 	mark := fmt.Sprintf("line %d of errors\n", h.shell.count)
@@ -135,7 +139,8 @@ func (h *sessionHistory) checkLine() (said string, isRight bool) {
 	return said, (found != users) == strings.Contains(said, differenceNotice)
 }
 
-// askShell returns the output of a line, whose descriptor 3 is weir's standard error.
+// askShell enters a line and returns its output. Within the line, file descriptor 3 is weir's
+// standard error.
 func (h *sessionHistory) askShell(line string) string {
 	file := h.shared + "/answer"
 	h.shell.count++

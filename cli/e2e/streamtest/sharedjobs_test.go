@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// In these tests the client me has the part of CI.
+// In these tests the client named "me" plays the role of CI, and shares its jobs with other
+// clients.
 func TestSharedShell(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"source": testSharedSource, "no-cache": testSharedShellGetsNoCache, "no-secrets": testSharedShellGetsNoSecrets, "kept": testSharedKeptDirectory,
@@ -23,7 +24,8 @@ func TestSharedShell(t *testing.T) {
 	})
 }
 
-// shareWith adds a client that sees the jobs of me, and returns the world of its commands.
+// shareWith adds a client that may see the jobs of the client "me", and returns a world whose
+// commands run as the new client.
 func (w *world) shareWith(name string, flags ...string) *world {
 	viewer := *w
 	viewer.user = w.Dir + "/" + name + ".cap"
@@ -119,7 +121,8 @@ func testUnsharingEndsShell(w *world) {
 	gus.expect(fmt.Sprint("weir shell ", job), result{Code: 255, Err: "weir client share me --with gus"})
 }
 
-// Neither a checkout nor a kept directory passes on what a worker's credentials have opened for another client.
+// A shell in a shared job must not expose a repository that the worker fetched with credentials for
+// another client, neither through a checkout nor through a kept directory.
 func testSharedShellUsesOwnCredentials(w *world) {
 	repo := w.inNewTree("echo private >code" + commitAll)
 	backend := weirtest.GitHandler(w.TB, repo.tree)

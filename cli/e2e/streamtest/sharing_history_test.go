@@ -17,8 +17,9 @@ var (
 	sharingSteps = flag.Int("sharing-steps", 40, "the steps of each")
 )
 
-// TestSharingHistories runs edits, shells and second commands through weir, and the same in a local directory. Each
-// line and command must find the same files in both, and leave the user the same sources.
+// TestSharingHistories runs random edits, shells and concurrent commands through weir, and the same
+// steps in a local directory. Each line and command must see the same files in both, and leave the
+// user with the same sources.
 func TestSharingHistories(t *testing.T) {
 	t.Parallel()
 	tests := map[string]func(*world){}
@@ -78,7 +79,8 @@ func (h *sharingHistory) playStep() {
 	}
 }
 
-// chooseChange returns a script that prints nothing. Few contents make a file return to an earlier one.
+// chooseChange returns a random script that changes files and prints nothing. It uses few different
+// contents, so that files often return to an earlier content.
 func (h *sharingHistory) chooseChange(isCommand bool) string {
 	names := []string{"a", "b", "e", "d/c", "d/f"}
 	name, other := names[h.random.IntN(len(names))], names[h.random.IntN(len(names))]
@@ -101,7 +103,8 @@ func (h *sharingHistory) editBoth(script string) {
 	h.local.editTree(script)
 }
 
-// cancelCommand leaves a change in the workspace, of which weir warns until the user replaces it.
+// cancelCommand interrupts a command that has changed a file. The change stays in the workspace,
+// and weir warns about it until the user overwrites the file.
 func (h *sharingHistory) cancelCommand() {
 	h.Log("a cancelled command")
 	command, _ := h.startSleeper("echo half >a")

@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// The worker has one slot, which the first command holds.
+// These tests run a second command in the workspace of a first. The worker has only one slot, which
+// the first command holds.
 func TestSecondCommands(t *testing.T) {
 	t.Parallel()
 	startWorld(t, 1, 1).runSubtests(map[string]func(*world){
@@ -53,7 +54,9 @@ func secondCommandOutlastsTheShell(w *world) {
 	first.expectLine("echo lib >deps", "")
 	second := w.startPipedShell("shell")
 	second.expectLine("echo 1 >begun", "")
-	w.awaitFile("begun", "1\n") // or the worker may still take that shell for busy, and give it the next line's change
+	// Wait for the write-back. Otherwise the worker may still consider the second shell busy, and
+	// attribute the next line's change to it.
+	w.awaitFile("begun", "1\n")
 	first.expectLine("echo 2 >a", "")
 	first.expectEnd("changed a;")
 	w.saveFile("b", "new\n")
@@ -97,7 +100,7 @@ func stoppedServerSparesLaterCommands(w *world) {
 func suspendedClientDelaysNobody(w *world) {
 	w = w.inNewTree("echo 1 >a; echo 1 >old")
 	s := w.startPipedShell("shell")
-	s.expectLine("true", "") // its first delivery is over
+	s.expectLine("true", "") // wait until the shell's first delivery of edits is done
 	w.Must(s.cmd.Process.Signal(syscall.SIGSTOP))
 	w.WaitUntil("the shell's client to stop", func() bool { return isStopped(s.cmd.Process.Pid) })
 	w.expect("echo 2 >a; mv old new; weir exec -- sh -c 'ls; cat a'; echo 1 >a; mv new old", result{Out: "a\nnew\n2\n"})
@@ -132,14 +135,16 @@ func hookSeesItsOwnIndex(w *world) {
 	s.expectEnd("what your running git hook sees")
 }
 
-// startWaiter starts a plain command, which runs a script and then waits for the end of its input.
+// startWaiter starts weir exec without --live. The command runs script and then waits for the end
+// of its input.
 func (w *world) startWaiter(script string) *pipedShell {
 	s := w.startPipedShell("exec", "sh")
 	s.expectLine(script, "")
 	return s
 }
 
-// A hook puts the user's unstaged edits aside while a test ends.
+// One command, like a git hook, temporarily replaces the user's unstaged edits while an earlier
+// command ends. The earlier command must not write that change back.
 func laterCommandKeepsItsChanges(w *world) {
 	w = w.inNewTree("echo unstaged >a")
 	w.startSleeper("", "--live")
@@ -178,7 +183,8 @@ func stagedChangesAreNamed(w *world) {
 	w.expect("git add a; weir exec -- true 2>/dev/null; weir exec -- git diff --quiet", result{})
 }
 
-// A command that cannot share must not lead later ones to a workspace with older dependencies.
+// A command that cannot share the shell's workspace gets a spare one. Later commands must not use
+// the spare workspace, whose dependencies are older.
 func TestSpareWorkspaceDoesNotReplaceTheShells(t *testing.T) {
 	t.Parallel()
 	w := startWorld(t, 1, 1).inNewTree("echo deps >.gitignore")
@@ -198,7 +204,7 @@ func resizedShellTakesNothing(w *world) {
 	w.WaitUntil("the worker to see the prompt", func() bool { return isPresent(w.tree + "/settled") })
 	command := w.startWaiter("echo half >a")
 	w.Must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
-	w.expect("sleep 2.5; cat a", result{Out: "1\n"}) // the worker looks at an idle shell once a second
+	w.expect("sleep 2.5; cat a", result{Out: "1\n"}) // the worker checks an idle shell once a second
 	command.expectEnd("changed a;")
 	t.typeAndAwait("exit\r", "")
 	t.expectExit(0)
@@ -230,7 +236,8 @@ func TestCommandsThatDoNotShare(t *testing.T) {
 	s.expectEndWith()
 }
 
-// checkSharedSurroundings runs a web server in one command, and others beside it. The first one ends before the last.
+// checkSharedSurroundings checks that commands in one workspace share their home directory and
+// network. The first command runs a web server, and ends before the last command does.
 func checkSharedSurroundings(w *world, flags string) {
 	w = w.inNewTree("echo page >index.html")
 	first := w.startPipedShell(append([]string{"shell"}, strings.Fields(flags)...)...)

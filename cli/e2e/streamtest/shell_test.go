@@ -22,7 +22,8 @@ func TestShell(t *testing.T) {
 	})
 }
 
-// failJob submits a script with the working tree, and returns the job when that has failed.
+// failJob submits a job that runs script on the working tree and then fails. It returns the job's
+// id.
 func (w *world) failJob(flags, script string) uint64 {
 	w.Helper()
 	if r := w.runScript(fmt.Sprintf(`weir submit --upload . %s -- sh -c '%s; exit 3'`, flags, script)); r.Code != 1 {
@@ -97,7 +98,9 @@ func testShellGetsNoOldSecrets(w *world) {
 func testKeptDirectory(w *world) {
 	job := w.failJob(`--keep-failed 10m --cache build`, `pwd >build/path; echo home >~/file; echo tmp >$TMPDIR/file; rm sub/file`)
 	w.expectOffer(job, "in its directory")
-	w.startDetached("") // the kept directory holds none of the two slots
+	// Take one of the worker's two slots. The next command can run only because the kept directory
+	// holds no slot.
+	w.startDetached("")
 	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'test $(cat build/path) = $PWD && cat ~/file $TMPDIR/file && ls sub && touch mine'`, job),
 		result{Out: "home\ntmp\n", Err: "as the failure left it"})
 	w.expect(fmt.Sprintf(`weir exec --job %d -- ls mine`, job), result{Out: "mine\n", Err: "as your last command there left it"})

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// The default is enough to outlast gRPC's keepalive, which takes 15 s.
+// By default the transfer takes longer than gRPC's keepalive timeout of 15 s.
 var slowBytes = flag.Int("slow-bytes", 640_000, "`number` of bytes that TestSlowLine sends each way")
 
 const (
@@ -22,14 +22,15 @@ const (
 	packetBytes        = 1400
 )
 
-// slowDirection is one direction of a line that all connections share.
+// slowDirection is one direction of a simulated slow link, whose bandwidth all connections share.
 type slowDirection struct {
 	mu     sync.Mutex
 	freeAt time.Time
 	bytes  atomic.Int64
 }
 
-// sendPacket waits until a packet has left, and returns when it arrives.
+// sendPacket blocks until a packet has been transmitted, and returns the time at which it will
+// arrive.
 func (d *slowDirection) sendPacket(size int) (arrival time.Time) {
 	d.bytes.Add(int64(size))
 	d.mu.Lock()
@@ -43,7 +44,8 @@ func (d *slowDirection) sendPacket(size int) (arrival time.Time) {
 	return leavesAt.Add(slowDelay)
 }
 
-// copySlowly leaves the backlog in the large buffers of loopback sockets, as a tunnel or a proxy does.
+// copySlowly copies data at the link's speed. The backlog collects in the large buffers of the
+// loopback sockets, as it would with a tunnel or a proxy.
 func (d *slowDirection) copySlowly(ctx context.Context, to, from net.Conn) {
 	type packet struct {
 		data    []byte
@@ -99,7 +101,8 @@ func TestSlowLine(t *testing.T) {
 	t.Parallel()
 	w := startWorld(t, 1, 5)
 	w.expect(fmt.Sprintf(`head -c %d /dev/urandom >$SHARED/random`, *slowBytes), result{})
-	// Each has a line of its own, and they run at once however few tests may.
+	// Each subtest has its own slow link. Goroutines run them concurrently, regardless of
+	// -parallel.
 	var running sync.WaitGroup
 	defer running.Wait()
 	for name, script := range map[string]string{

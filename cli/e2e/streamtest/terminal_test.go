@@ -24,8 +24,8 @@ import (
 type terminal struct {
 	w        *world
 	cmd      *exec.Cmd
-	keys     *os.File // the user's side
-	device   *os.File // the program's
+	keys     *os.File // the master side, where the user types and reads
+	device   *os.File // the slave side, which the program uses
 	settings unix.Termios
 	shown    weirtest.Buffer
 	seen     int // how much of shown the test has matched
@@ -36,7 +36,7 @@ func (w *world) openTerminal(name string, args ...string) *terminal {
 	keys, device, err := pty.Open()
 	w.Must(err)
 	w.Must(pty.Setsize(keys, &pty.Winsize{Rows: 30, Cols: 100}))
-	// Only a file that does not block can be closed during a read.
+	// Make the file non-blocking, because Go can close only a non-blocking file during a read.
 	own, err := unix.FcntlInt(keys.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	w.Must(err)
 	w.Must(syscall.SetNonblock(own, true))
@@ -67,7 +67,7 @@ func (t *terminal) readSettings() unix.Termios {
 	return *settings
 }
 
-// typeAndAwait types keys, and waits for a text after the one that was awaited last.
+// typeAndAwait types keys, and waits until text appears after the previously awaited text.
 func (t *terminal) typeAndAwait(keys, text string) {
 	t.w.Helper()
 	_, err := t.keys.WriteString(keys)
@@ -82,7 +82,8 @@ func (t *terminal) typeAndAwait(keys, text string) {
 	})
 }
 
-// expectExit waits for the program to exit with a code, and to leave the terminal as it was.
+// expectExit waits for the program to exit. It checks the exit code, and that the terminal's
+// settings were restored.
 func (t *terminal) expectExit(want int) {
 	t.w.Helper()
 	if code := awaitExitCode(t.cmd); code != want {
@@ -182,7 +183,8 @@ func testSuspend(w *world) {
 	w.Must(t.keys.Close())
 }
 
-// testSuspendWithoutShell: nobody could continue weir, so the command goes on.
+// testSuspendWithoutShell checks that a command that suspends itself continues if weir has no
+// parent shell that could resume it.
 func testSuspendWithoutShell(w *world) {
 	const script = `kill -TSTP $$; echo on`
 	w.expect(`weir exec -t -- sh -c '`+script+`'`, result{Out: "on\r\n"})
@@ -223,7 +225,9 @@ func testEscape(w *world) {
 	w.Must(node.Signal(syscall.SIGSTOP))
 	defer func() {
 		w.Must(node.Signal(syscall.SIGCONT))
-		w.runScript(fmt.Sprint("weir job cancel ", w.findLastJob().Id)) // the request may have waited in the socket
+		// Ignore failures: weir's own request to cancel may have waited in the socket, and arrived
+		// by now.
+		w.runScript(fmt.Sprint("weir job cancel ", w.findLastJob().Id))
 		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
 	}()
 	t.typeAndAwait("\r~.", normalScreen)
@@ -231,9 +235,12 @@ func testEscape(w *world) {
 	t.typeAndAwait("", "the cluster has not answered")
 }
 
-// testOverlappingCommands: the command that began first ends first, and the terminal is as before.
+// testOverlappingCommands runs two overlapping commands on one terminal, where the first to start
+// also ends first. The terminal's settings must be restored at the end.
 func testOverlappingCommands(w *world) {
-	w = w.inNewTree("touch file") // the next command in it would be told that the workspace has missed one
+	// Use a new tree. Otherwise the next test's command would warn that the workspace has missed a
+	// command.
+	w = w.inNewTree("touch file")
 	t := w.startOnTerminal("bash", "-c", `
 		weir exec -- sh -c 'touch $0/first; until test -e $0/second; do sleep 0.05; done' $SHARED </dev/tty &
 		until test -e $SHARED/first; do sleep 0.05; done
@@ -242,7 +249,8 @@ func testOverlappingCommands(w *world) {
 	t.expectExit(0)
 }
 
-// testSharedTerminal: with pipes, weir takes no keys that are meant for a local pager or shell.
+// testSharedTerminal checks that in a pipeline, weir does not read keys that are meant for a local
+// pager or shell.
 func testSharedTerminal(w *world) {
 	t := w.startOnTerminal("env", "PS1="+prompt, "bash", "--norc")
 	t.typeAndAwait("weir exec -- sh -c 'seq -f line-%g. 1000; until test -e $0; do sleep 0.05; done' $SHARED/go | less\r", "line-29.")
@@ -256,7 +264,8 @@ func testSharedTerminal(w *world) {
 	// The password waits unread until the job has ended, so that weir has every chance to take it.
 	t.typeAndAwait("weir exec -- sh -c 'echo; timeout 2 cat; echo' | (read; stty -echo </dev/tty; echo word$?:; read x; read y </dev/tty; stty echo </dev/tty; echo job-$x-me-$y)\r", "word0:")
 	t.typeAndAwait("secret\r", "job--me-secret")
-	t.typeAndAwait("", prompt) // until then, weir may take a line for the job
+	// Wait for the prompt: until then, weir may still read a typed line as input for the job.
+	t.typeAndAwait("", prompt)
 	t.typeAndAwait("weir exec -T -- sh -c 'echo up-$0; read x; echo got-$x; cat' 2\r", "up-2")
 	t.typeAndAwait("abc\r", "got-abc")
 	t.typeAndAwait("\x04", prompt)

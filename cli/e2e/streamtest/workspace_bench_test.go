@@ -41,7 +41,7 @@ func BenchmarkBesideRsync(b *testing.B) {
 	peers := []struct{ name, ssh string }{{"new-connections", ssh}, {"kept-connection", cluster.keepConnection(ssh)}}
 	for _, files := range []int{100, 19_000} {
 		b.Run(fmt.Sprint(files, "-files"), func(b *testing.B) {
-			w := cluster.inLargeTree(b, files, 1) // as in a package index
+			w := cluster.inLargeTree(b, files, 1) // one file in each directory, as in a package index
 			copied := b.TempDir()
 			for _, peer := range peers {
 				rsync := fmt.Sprintf("rsync -a --delete -e '%s' ./ 127.0.0.1:%s", strings.TrimSuffix(peer.ssh, " 127.0.0.1"), copied)
@@ -74,7 +74,8 @@ func BenchmarkBesideRsync(b *testing.B) {
 	})
 }
 
-// keepConnection returns a command like ssh that uses one connection, which stays open until the benchmark ends.
+// keepConnection opens an ssh master connection that lasts until the benchmark ends, and returns an
+// ssh command that reuses it.
 func (w *world) keepConnection(ssh string) string {
 	socket := w.Path("ssh-control")
 	ssh = strings.Replace(ssh, "ssh ", "ssh -o ControlPath="+socket+" ", 1)
@@ -88,7 +89,7 @@ func (w *world) keepConnection(ssh string) string {
 	return ssh
 }
 
-// countSent returns how many bytes the user's commands send to the leader during use, with TLS.
+// countSent returns how many bytes the commands in use send to the leader, including TLS overhead.
 func (w *world) countSent(use func(*world)) int64 {
 	leader, _ := w.FindLeader()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -115,17 +116,20 @@ func (w *world) countSent(use func(*world)) int64 {
 }
 
 func BenchmarkWorkspaceMemory(b *testing.B) {
-	for _, perDir := range []int{10, 1} { // a directory costs as much as a file
+	// Also measure with one file in each directory, because a directory takes as much memory as a
+	// file.
+	for _, perDir := range []int{10, 1} {
 		b.Run(fmt.Sprint(perDir, "-in-each-directory"), func(b *testing.B) { measureMemory(b, perDir) })
 	}
 }
 
 func measureMemory(b *testing.B, perDir int) {
 	const few, many = 10_000, 100_000
-	var client, worker [2]int64 // peaks, in kB
+	var client, worker [2]int64 // peak memory, in kB
 	for i, files := range []int{few, many} {
 		w := startWorld(b, 1, 1).inLargeTree(b, files, perDir)
-		// The peak of the first command, which unpacks everything, is not that of a change.
+		// Restart the worker, to exclude the peak memory of the first command, which unpacks the
+		// whole tree.
 		w.Must(w.workers["w1"].Stop())
 		w.startWorker("w1", 1)
 		w.expect(editLine+"true", result{})

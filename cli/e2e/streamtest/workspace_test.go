@@ -210,7 +210,8 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree(`echo out >.gitignore`)
 			const run = `weir run --cache out -- sh -c 'mkdir -p out; echo "had: $(cat out/f)"; echo 1 >out/f' 2>&1 | grep ^had`
 			w.expect(run+`; weir exec --cache out -- sh -c 'cat out/f; echo 2 >out/f'; weir exec -- cat out/f; `+run, result{Out: "had: \n1\n2\nhad: 1\n"})
-			w.inNewTree("true").expect(`weir exec --cache out -- test -d out`, result{}) // as with weir run
+			// the cache's directory is created, as with weir run
+			w.inNewTree("true").expect(`weir exec --cache out -- test -d out`, result{})
 		},
 		"recognises a repeated request in other layers": func(w *world) {
 			w = w.inNewTree(`echo 1 >a && echo 1 >b`)
@@ -247,7 +248,8 @@ func checkGitAnswersInOddStates(w *world) {
 		"git rebase --abort; git update-index --assume-unchanged b; git update-index --skip-worktree c; echo 2 >b; rm c; mkdir -p e/.git; touch e/f",
 		"git clone --filter=tree:0 file://$PWD $SHARED/partial; git -C $SHARED/partial remote set-url origin $SHARED/none; git -C $SHARED/partial branch main origin/main",
 	} {
-		w.runScript(change) // which may end with a conflict
+		// Ignore the result, because the change may end with a conflict.
+		w.runScript(change)
 		if strings.Contains(change, "partial") {
 			w.tree = w.shared + "/partial"
 		}

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(weirtest.Main(m)) }
 
-// world is a cluster with the pool p, and the client me with a working tree.
+// world is a cluster with the pool "p" and the client "me", and a working tree for that client.
 type world struct {
 	weirtest.Fixture
 	workers map[string]*local.Process
@@ -34,7 +34,8 @@ type world struct {
 }
 
 func startWorld(t testing.TB, nodes, slots int, workerFlags ...string) *world {
-	return startWorldWithLease(t, nodes, slots, time.Minute, workerFlags...) // with a short one, a busy machine would lose its worker
+	// Use a long lease TTL. With a short one, leases would expire on a busy machine.
+	return startWorldWithLease(t, nodes, slots, time.Minute, workerFlags...)
 }
 
 func startWorldWithLease(t testing.TB, nodes, slots int, lease time.Duration, workerFlags ...string) *world {
@@ -72,7 +73,8 @@ func (w *world) cancelAllJobs() {
 	}
 }
 
-// cancelJob waits until the job has finished. It also works when the test is over.
+// cancelJob cancels a job and waits until it has finished. It also works after the test's context
+// has ended.
 func (w *world) cancelJob(job *pb.Job) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -98,7 +100,8 @@ func (w *world) killLeader() (restart func()) {
 	}
 }
 
-// command returns a program that runs in the working tree, and finds weir and the cluster.
+// command returns a command that runs in the working tree, with weir in its PATH and the user's
+// capability in its environment.
 func (w *world) command(name string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(w.Context(), 10*time.Minute)
 	w.Cleanup(cancel)
@@ -116,7 +119,8 @@ func (w *world) runScript(script string) result {
 	return weirtest.Run(w.TB, w.command("bash", "-c", script))
 }
 
-// expect runs a script, which must exit with a code and print exactly out. Its errors must contain err, or be empty with it.
+// expect runs a script, which must exit with want.Code and print exactly want.Out. Its standard
+// error must contain want.Err, and must be empty if want.Err is empty.
 func (w *world) expect(script string, want result) {
 	w.Helper()
 	if got := w.runScript(script); got.Code != want.Code || got.Out != want.Out || !strings.Contains(got.Err, want.Err) || (want.Err == "" && got.Err != "") {
@@ -144,7 +148,8 @@ func (w *world) expectOutcome(want pb.OutcomeKind) *pb.Job {
 	return job
 }
 
-// startSleeper starts weir exec with a script, and waits until that has printed a line.
+// startSleeper starts weir exec with a command that runs script and then sleeps. It returns once
+// the script has run.
 func (w *world) startSleeper(script string, flags ...string) (c *exec.Cmd, output *weirtest.Buffer) {
 	c, output = w.command(w.Binary, slices.Concat([]string{"exec"}, flags, []string{"--", "sh", "-c", script + "\necho up; sleep 600 & wait"})...), &weirtest.Buffer{}
 	c.Stdout, c.Stderr = output, output
@@ -155,9 +160,9 @@ func (w *world) startSleeper(script string, flags ...string) (c *exec.Cmd, outpu
 }
 
 func awaitExitCode(c *exec.Cmd) int {
-	_ = c.Wait() // the code says it
+	_ = c.Wait() // the exit code is checked instead
 	if status := c.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() && status.Signal() == syscall.SIGINT {
-		return 128 + int(syscall.SIGINT) // as a shell shows it
+		return 128 + int(syscall.SIGINT) // the code that a shell would report
 	}
 	return c.ProcessState.ExitCode()
 }

@@ -1,3 +1,4 @@
-// Package treetest plays random histories of weir exec in one process. The client's code and the worker's work on
-// real directories, and a model says what a local directory would have. See docs/design/workspaces.md for the rules.
+// Package treetest runs random sequences of edits and weir exec commands, called histories, in one
+// process. The client's and the worker's code operate on real directories, and a model predicts
+// what a purely local directory would contain. See docs/design/workspaces.md for the rules.
 package treetest

@@ -18,13 +18,17 @@ import (
 // node is a file, link or directory of the model.
 type node struct {
 	kind         tree.Type
-	content      string // or a link's target
+	content      string // the file's content, or a symlink's target
 	isExecutable bool
 	time         int64
 
-	// Only in the local directory:
-	latest  int64 // weir may treat it as if it had this time, since it has arrived then, or weir has said so
-	isVague bool  // a command has given it a time that the user's copy has not got exactly
+	// These fields are used only in the model of the local directory.
+	// latest is a newer modification time that make may act on without failing the test: the time
+	// at which the file arrived in the workspace, or at which weir said that it counts as changed.
+	latest int64
+	// isVague means that a command set the file's modification time, and the user's copy does not
+	// have exactly that time.
+	isVague bool
 }
 
 func (n node) isDir() bool  { return n.kind == tree.Directory }
@@ -34,12 +38,12 @@ func (n node) hasSameContent(other node) bool {
 	return n.kind == other.kind && n.content == other.content && n.isExecutable == other.isExecutable
 }
 
-// files is a directory of the model, without its .git.
+// files models a directory tree without its .git. The keys are relative paths.
 type files map[string]node
 
 func (f files) listNames() []string { return slices.SortedFunc(maps.Keys(f), tree.CompareNames) }
 
-// listAbove returns the directories above a name, from the innermost on, without the top.
+// listAbove returns the parent directories of name, innermost first, without the root.
 func listAbove(name string) (dirs []string) {
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		dirs = append(dirs, dir)
@@ -47,7 +51,7 @@ func listAbove(name string) (dirs []string) {
 	return dirs
 }
 
-// hasFileAbove reports whether a file or link stands where a name needs a directory.
+// hasFileAbove reports whether a parent of name is a file or symlink instead of a directory.
 func (f files) hasFileAbove(name string) bool {
 	return slices.ContainsFunc(listAbove(name), func(dir string) bool { return f[dir].isFile() })
 }
@@ -59,9 +63,11 @@ func (f files) addWithDirs(name string, n node) {
 	}
 }
 
-// isIgnored is git's answer for the simple patterns that the histories use.
+// isIgnored reports whether git would ignore name. It supports only the simple patterns that these
+// tests use.
 func (f files) isIgnored(name string, isDir bool) bool {
-	if name == includedName { // by .git/info/exclude
+	// .git/info/exclude always ignores this name.
+	if name == includedName {
 		return true
 	}
 	for _, dir := range append(listAbove(name), ".") {
@@ -86,7 +92,7 @@ func (f files) selectSources(isTracked map[string]bool) files {
 	return sources
 }
 
-// readFiles returns a real directory, with the times that it has there.
+// readFiles reads a real directory into a model, with its modification times.
 func readFiles(top string) (files, error) {
 	all := files{}
 	return all, fs.WalkDir(os.DirFS(top), ".", func(name string, d fs.DirEntry, err error) error {
@@ -113,13 +119,13 @@ func readFiles(top string) (files, error) {
 	})
 }
 
-// editor changes a real directory and its model alike.
+// editor makes each change both in a real directory and in its model.
 type editor struct {
 	*history
 	top       string
 	files     files
-	isCommand bool  // then the real files get the machine's time
-	sent      files // to the command
+	isCommand bool  // a command makes the edits, so real files get the current time
+	sent      files // the files that were uploaded for the command
 }
 
 func (e *editor) realPath(name string) string { return filepath.Join(e.top, name) }
@@ -160,7 +166,7 @@ func (e *editor) setTime(name string, t int64) {
 	n := e.files[name]
 	n.time = t
 	if e.isCommand {
-		n.time = e.commandAt // as for the user's copy
+		n.time = e.commandAt // the time that the user's copy will get
 	}
 	e.files[name] = n
 	if !e.isCommand {
@@ -170,7 +176,7 @@ func (e *editor) setTime(name string, t int64) {
 
 var ancient = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-// makeAncient dates a file before all others, as touch -d does.
+// makeAncient gives a file a modification time before that of all other files, as touch -d could.
 func (e *editor) makeAncient(name string) {
 	n := e.files[name]
 	e.files[name] = node{kind: n.kind, content: n.content, isExecutable: n.isExecutable, time: ancient.UnixNano()}
@@ -196,7 +202,7 @@ func (e *editor) toggleMode(name string) {
 	e.must(os.Chmod(e.realPath(name), mode))
 }
 
-// renameName keeps the times, as mv does.
+// renameName renames a file or directory, and keeps the modification times as mv does.
 func (e *editor) renameName(from, to string) {
 	if tree.IsWithin(from, to) || tree.IsWithin(to, from) {
 		return
@@ -220,8 +226,9 @@ func (e *editor) renameName(from, to string) {
 	}
 }
 
-// hasTiedPartner reports whether a file has the time of its input or its target. The model gives all files of a
-// command one time, which stands for their real order only as long as they keep their names.
+// hasTiedPartner reports whether a file has the same modification time as its make input or target.
+// The model gives all files that one command writes the same time, which represents their real
+// order only until they are renamed.
 func (f files) hasTiedPartner(name string) bool {
 	for inputSuffix, targetSuffix := range targetSuffixes {
 		input, target := withSuffix(name, inputSuffix), withSuffix(name, targetSuffix)

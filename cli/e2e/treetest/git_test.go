@@ -23,7 +23,8 @@ var (
 	jobsGit      = flag.String("jobs-git", "", "a directory with the git that jobs run, such as an old one")
 )
 
-// gitQuestions have the user's answers in a job. The first ones come before git has refreshed its index.
+// gitQuestions lists git commands whose output in a job must equal their output in the user's
+// repository. The first ones run before git has refreshed its index.
 const gitQuestions = `diff-index HEAD
 diff-files --name-status
 status --porcelain
@@ -73,20 +74,22 @@ archive HEAD | cksum
 submodule status | cut -c1-40
 fsck --no-dangling --no-progress`
 
-// gitActions do to a job's files what they do to the user's.
+// gitActions lists git commands that must change a job's files just as they change the user's.
 var gitActions = []string{
 	"revert -n HEAD", "restore --source=HEAD~1 .", "checkout -q HEAD~1 -- .", "checkout -q main", "reset -q --hard HEAD~1", "checkout -q .",
 	"stash -q", "clean -qfd", "commit -qam job", "submodule -q update", "submodule -q update --init --force", "gc --quiet", "clone -q . ../clone",
 }
 
-// gitActionsOnOldFiles may fail instead if the history is large, and then change no file of the user's.
+// gitActionsOnOldFiles are like gitActions, but need files from old commits. If the history is
+// large they may fail in a job, and must then change none of the user's files.
 var gitActionsOnOldFiles = []string{
 	"restore --source=HEAD~4 .", "checkout -q HEAD~3 -- .", "checkout -qf HEAD~5", "reset -q --hard HEAD~6", "revert -n HEAD~2", "cherry-pick -n HEAD~3",
 	"show HEAD~5:d/b >d/b", "submodule -q foreach git restore --source=HEAD~2 .", "read-tree -u --reset HEAD~4",
 	"restore --source=$(git rev-list main | head -3 | tail -1) .", "restore --source=$(git rev-list origin/main | head -2 | tail -1) .",
 }
 
-// usersSteps may fail. $N is a new number.
+// usersSteps lists the shell commands with which the user changes the repository. They are allowed
+// to fail. $N is a number that is new in each step.
 var usersSteps = []string{
 	"echo $N >>a", "echo $N >d/b; git add d/b", "echo $N >new$N", "echo $N >later$N; git add -N later$N", "rm c", "git rm -q d/e/f", "git mv a moved$N",
 	"chmod +x c", "ln -s a link$N; git add link$N", `printf '%s\r\n' $N >run.bat; git add run.bat`, `printf '%s\r\n' $N >c`, "echo $N >x.o",
@@ -124,7 +127,7 @@ type randomRepository struct {
 	store     *memoryStore
 	workspace *workspacetest.Workspace
 	commands  uint64
-	isLarge   bool // too much so for the job to get older files
+	isLarge   bool // the history is too large for the job to get old files
 }
 
 func newRandomRepository(t *testing.T, seed uint64) *randomRepository {
@@ -149,7 +152,8 @@ git submodule -q add ./lib lib; git submodule -q absorbgitdirs; git commit -qm l
 	return r
 }
 
-// describeCommits returns the input for git fast-import of commits with merges and tags.
+// describeCommits returns input for git fast-import that creates count commits, with merges and
+// tags.
 func (r *randomRepository) describeCommits(count int) string {
 	var text strings.Builder
 	addFile := func(name, content string) {
@@ -206,7 +210,7 @@ func (r *randomRepository) runScript(dir, gitDir, script string) (string, int) {
 	shell := exec.Command("sh", "-c", script)
 	shell.Dir = dir
 	shell.Env = append(shell.Environ(), "PATH="+strings.TrimPrefix(gitDir+":", ":")+os.Getenv("PATH"))
-	out, _ := shell.CombinedOutput() // the exit code tells
+	out, _ := shell.CombinedOutput() // the exit code is returned instead
 	return string(out), shell.ProcessState.ExitCode()
 }
 

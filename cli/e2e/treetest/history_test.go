@@ -35,12 +35,20 @@ var (
 	commands  = flag.Int("commands", 50, "how many commands a history has")
 )
 
-// rareSeeds are played with the usual ones. A change to the steps gives them other histories.
+// rareSeeds lists seeds that reach rare cases. They run in addition to the usual seeds. If the
+// steps change, these seeds no longer produce the cases described here.
 var rareSeeds = []uint64{
-	1798353512013, // a command makes the input of an undone generator ancient
-	1798353462018, // the user deletes a hidden output, and its .gitignore begins to ignore itself
-	1798353512017, // the same, but the rule moves into a .gitignore that only the user has
-	1798353564009, // a command reveals an output that the user still has, and the user then deletes it
+	// A generator's changes are undone, and a command then gives the generator's input a very old
+	// time.
+	1798353512013,
+	// The user deletes an ignored output, and the output's .gitignore begins to ignore itself.
+	1798353462018,
+	// The user deletes an ignored output, and its rule moves into a .gitignore that only the user
+	// has.
+	1798353512017,
+	// A command stops ignoring an output that the user still has, and the user then deletes the
+	// output.
+	1798353564009,
 }
 
 func listSeeds() (seeds []uint64) {
@@ -98,7 +106,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// makeScratchDir prefers memory, where waiting for the disk costs nothing.
+// makeScratchDir returns a temporary directory. It prefers /dev/shm, where syncing files takes no
+// time.
 func makeScratchDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "weir-treetest-")
 	if err != nil {
@@ -108,30 +117,33 @@ func makeScratchDir(t *testing.T) string {
 	return dir
 }
 
-// history is a working tree and its workspace.
+// history is a random sequence of steps on a working tree and its workspace, with a model of the
+// expected files.
 type history struct {
 	t      *testing.T
 	random *rand.Rand
 	steps  []string
-	actor  string // of the steps
+	actor  string // prefix for logged steps that says who makes them
 	counts map[string]int
 
 	hasExisted map[string]bool // the names that any command has found or left
-	isHidden   map[string]bool // the outputs that the user has had, and the ignored directories above them
+	isHidden   map[string]bool // the ignored outputs that the user has had, and their ignored parent directories
 
 	top       string
 	store     *memoryStore
 	workspace *workspacetest.Workspace
 	job       uint64
 
-	now, commandAt, lastCommandAt int64 // by the user's clock
+	now, commandAt, lastCommandAt int64 // times on the user's simulated clock
 	contents                      int
 	user                          files // the user's tree
 	cameBack                      files // the last version of each file that a write-back has written
 	isTracked                     map[string]bool
-	copies                        files   // of the versions of a command that the user's saves have replaced
-	earlierWorkspaces             []files // with the ignore rules that they had
-	includes                      bool    // commands get includedName
+	// copies holds the command's versions of files that were replaced because the user saved the
+	// same files.
+	copies            files
+	earlierWorkspaces []files // earlier contents of the workspace, with their ignore rules
+	includes          bool    // commands run with --include for includedName
 	model
 }
 
@@ -193,7 +205,7 @@ type command struct {
 	followsEdits bool
 
 	sent, found, left files
-	realBefore        files // the workspace, as the command has found it
+	realBefore        files // the real workspace at the start of the command
 }
 
 func (h *history) playCommand() {
@@ -258,7 +270,8 @@ func (h *history) runCommand(c *command, real files) {
 	}
 }
 
-// endCommand brings the changes back, unless the command counts as stopped, and updates the model.
+// endCommand writes the command's changes back to the user's tree, unless the command counts as
+// stopped, and updates the model.
 func (h *history) endCommand(c *command) {
 	ctx := h.t.Context()
 	scratch, err := os.Create(filepath.Join(h.workspace.Dir, "changes"))
@@ -291,7 +304,9 @@ func (h *history) endCommand(c *command) {
 	}
 	after := h.readFiles(h.top)
 	for _, s := range applied.Skipped {
-		if strings.Contains(s.Reason, "meanwhile") && after[s.Name].isFile() { // the user's version stands for the command's
+		// The user edited the file meanwhile, so the user's version takes the place of the
+		// command's.
+		if strings.Contains(s.Reason, "meanwhile") && after[s.Name].isFile() {
 			h.shared.addWithDirs(s.Name, node{kind: tree.Regular})
 		}
 	}
@@ -299,7 +314,8 @@ func (h *history) endCommand(c *command) {
 	refused := h.checkWriteBack(applied, changes, c.sent, c.left, after)
 	for name := range changes {
 		hadItAlready := c.left[name].isFile() && h.user[name].hasSameContent(c.left[name])
-		if hadItAlready && !h.shared[name].isFile() && !slices.Contains(refused, name) { // git ignored it until this command
+		// The user already had the same file, but git ignored it until this command.
+		if hadItAlready && !h.shared[name].isFile() && !slices.Contains(refused, name) {
 			h.shared.addWithDirs(name, node{kind: c.left[name].kind})
 		}
 	}
@@ -313,7 +329,8 @@ func (h *history) endCommand(c *command) {
 	h.noteWriteBack(c, slices.Concat(applied.Made, applied.Changed), applied.Deleted, refused, after)
 }
 
-// editMeanwhile now and then edits a file after the command was sent it. The user's version wins.
+// editMeanwhile sometimes edits a local file after it was uploaded for c. The user's version must
+// win.
 func (h *history) editMeanwhile(c *command) {
 	e := &editor{history: h, top: h.top, files: h.user}
 	name := e.pickExisting(tree.Regular)
@@ -332,7 +349,8 @@ func (h *history) noteUndone(changes map[string]bool, hasChanges bool) {
 	}
 }
 
-// blurTouches is for a stopped command. Its touches may stay in the workspace, or be undone with its other changes.
+// blurTouches marks the times of the files that a stopped command touched as uncertain. The new
+// times may stay in the workspace, or be undone with the command's other changes.
 func (h *history) blurTouches(c *command) {
 	for name, n := range h.local {
 		n.isVague = n.isVague || c.hasTouched(name)

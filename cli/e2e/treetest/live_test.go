@@ -42,7 +42,7 @@ func TestLiveHistories(t *testing.T) {
 	}
 }
 
-// liveCommand is a command that follows edits.
+// liveCommand is a command run with --live, which receives the user's edits while it runs.
 type liveCommand struct {
 	*history
 	*command
@@ -97,7 +97,8 @@ func (c *liveCommand) selectSent() files {
 	return sent
 }
 
-// checkBeginning shows that the edits of the last command have left a true record.
+// checkBeginning checks the files that c finds at its start, to verify that the workspace correctly
+// recorded the edits delivered during the previous command.
 func (c *liveCommand) checkBeginning(last *liveCommand, said notes) {
 	for name, n := range c.sent {
 		if !c.arrived[name].hasSameContent(n) && !said.mention("keeps a command's version") {
@@ -119,7 +120,8 @@ func (c *liveCommand) startFollowing(polls bool) (stop func()) {
 	return stop
 }
 
-// followEdits joins a follower with the workspace. noteWarning gets the names that the worker leaves alone.
+// followEdits connects an upload.Follower to the workspace. noteWarning is called with each name
+// that the worker refuses to update.
 func (h *history) followEdits(sent *upload.Result, o upload.FollowOptions, noteWarning func(name string)) (_ *upload.Follower, toClient io.Writer, stop func()) {
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
 	h.must(err)
@@ -134,7 +136,8 @@ func (h *history) followEdits(sent *upload.Result, o upload.FollowOptions, noteW
 	o.Refused = func(refused []bundle.Skipped) {
 		for _, s := range refused {
 			h.noteStep("weir: left %s alone: %s", s.Name, s.Reason)
-			if !strings.HasPrefix(s.Reason, "git ") { // which ignores the file, or has done so
+			// Reasons that begin with "git " mean that git ignores or used to ignore the file.
+			if !strings.HasPrefix(s.Reason, "git ") {
 				noteWarning(s.Name)
 			}
 		}
@@ -163,12 +166,14 @@ func (h *history) followEdits(sent *upload.Result, o upload.FollowOptions, noteW
 	return follower, worker, stop
 }
 
-// deliverWithConsent delivers the user's edits, and then the files that weir has held.
+// deliverWithConsent delivers the user's edits. It then releases the files that weir held back
+// because git used to ignore them, and delivers those too.
 func (h *history) deliverWithConsent(follower *upload.Follower) {
 	h.earlierWorkspaces = append(h.earlierWorkspaces, h.readFiles(h.workspace.Checkout()))
 	follower.Deliver(h.t.Context())
 	if h.releaseHeld() {
-		h.must(os.Chtimes(filepath.Join(h.top, ".git", "HEAD"), time.Now(), time.Now())) // as after git add, weir looks again
+		// Touch HEAD, so that weir scans the tree again, as it does after git add.
+		h.must(os.Chtimes(filepath.Join(h.top, ".git", "HEAD"), time.Now(), time.Now()))
 		follower.Deliver(h.t.Context())
 	}
 	h.earlierWorkspaces = append(h.earlierWorkspaces, h.readFiles(h.workspace.Checkout()))
@@ -210,7 +215,8 @@ func (c *liveCommand) playUsersTurn() {
 	c.checkIndex()
 }
 
-// checkName compares what a delivery has done to a name with the user's version.
+// checkName checks what a delivery did to one name in the workspace, given the user's version of
+// it.
 func (c *liveCommand) checkName(name string, users node, before, after files) {
 	had, has := before[name], after[name]
 	isCommandsWork := !had.hasSameContent(c.arrived[name])
@@ -235,8 +241,11 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 		if !isCommandsWork && !c.hasObstacle(name, before) {
 			c.failf("nothing calls for a warning about %s", name)
 		}
-	case users.isDir() && c.arrived[name].isDir() && has == had: // it is as it was sent, whatever the command has made of it
-	case isNewlyIgnored && has == had: // nothing is sent, so the worker still remembers what has arrived
+	// The user has not changed the directory, so whatever the command did to it stays.
+	case users.isDir() && c.arrived[name].isDir() && has == had:
+	// Nothing is sent for a newly ignored file, so the worker still remembers the last delivered
+	// version.
+	case isNewlyIgnored && has == had:
 	case isEdited && !has.hasSameContent(users):
 		c.failf("the command finds %s as %s, and locally as %s", name, describeNode(has), describeNode(users))
 	case !has.hasSameContent(users) && !has.hasSameContent(had):
@@ -246,7 +255,8 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 	}
 }
 
-// hasObstacle reports whether the workspace differs from what has arrived above a name, or below it.
+// hasObstacle reports whether a parent of name, or something inside it, differs in the workspace
+// from what was delivered.
 func (c *liveCommand) hasObstacle(name string, real files) bool {
 	for other, n := range real {
 		if tree.IsWithin(other, name) && (!n.hasSameContent(c.arrived[other]) || c.sent[other].kind == tree.Absent || (c.isWarned[other] && other != name)) {
@@ -275,7 +285,8 @@ func (c *liveCommand) noteArrival(name string, before, after files) {
 	}
 }
 
-// checkIndex compares the indexes, which follow git add.
+// checkIndex sometimes checks that the workspace's git index equals the user's, which git add may
+// have changed.
 func (c *liveCommand) checkIndex() {
 	if c.random.IntN(4) > 0 {
 		return
@@ -290,7 +301,8 @@ func (c *liveCommand) checkIndex() {
 	}
 }
 
-// checkEnd shows that only the command's own work comes back, and that it does unless the user is told.
+// checkEnd ends the command and checks the write-back. It must contain only the command's own
+// changes, and all of them unless weir warns the user.
 func (c *liveCommand) checkEnd() {
 	ctx := c.t.Context()
 	left := c.readFiles(c.workspace.Checkout())

@@ -13,27 +13,33 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// model is what is known of the last command.
+// model is the expected state after the last command.
 type model struct {
-	local files // what it has left in a local directory, with outputs
-	// shared are the files and directories that it was sent or has sent back, as the user's tree had them then.
+	local files // what the command would have left in a local directory, including outputs
+	// shared holds the files and directories that were uploaded for the last command or written
+	// back by it, as they then were in the user's tree.
 	shared files
-	// refused has the user's version of each file whose change the tree has refused. Its type may be Absent.
+	// refused holds the user's version of each file whose write-back was refused. The version's
+	// type may be Absent.
 	refused     files
 	lastRefused []string
-	undone      map[string]bool // its changes, if they have not come back
-	mustRenew   bool            // they have not, or a refused one cannot stay
-	hasChanged  bool            // ignore rules, with changes that have not come back
+	undone      map[string]bool // names that the command changed, if its changes were not written back
+	// mustRenew means that the command's changes were not written back, or that a refused change
+	// cannot stay in the workspace.
+	mustRenew bool
+	// hasChanged means that a command changed a .gitignore, and that the change was not written
+	// back.
+	hasChanged bool
 }
 
-// notes are what weir has told the user before a command.
+// notes holds the messages that weir printed before a command.
 type notes []string
 
 func (n notes) mention(words string) bool {
 	return slices.ContainsFunc(n, func(line string) bool { return strings.Contains(line, words) })
 }
 
-// expectFiles returns what a command must find, if it is sent some files.
+// expectFiles returns the files that a command must find in the workspace after sent was uploaded.
 func (h *history) expectFiles(sent files, said notes, real files) files {
 	if said.mention("empty workspace") {
 		h.counts["empty workspaces"]++
@@ -83,7 +89,8 @@ func (h *history) expectFiles(sent files, said notes, real files) files {
 	return next
 }
 
-// hasNewlyIgnored reports whether something that both sides had has left the upload, and git ignores it.
+// hasNewlyIgnored reports whether a name that both the user and the workspace had is missing from
+// the upload because git now ignores it.
 func (h *history) hasNewlyIgnored(sent files) bool {
 	for name, n := range h.shared {
 		if sent[name].kind == tree.Absent && (h.user.isIgnored(name, n.isDir()) || h.local.isIgnored(name, n.isDir())) {
@@ -105,8 +112,9 @@ func (h *history) isRevealed(name string, sent files) bool {
 	return h.isHidden[name] && belongs && h.local.isIgnored(name, isDir)
 }
 
-// isRevealedAndDeleted reports whether the workspace has just lost the rule that hid an output which the user has had,
-// and no longer has. That also happens when the user's .gitignore begins to ignore itself, and so leaves the upload.
+// isRevealedAndDeleted reports whether name is an output that the user once had and has deleted,
+// and that the workspace has just stopped ignoring. The workspace also loses an ignore rule when
+// the user's .gitignore begins to ignore itself, and so is no longer uploaded.
 func (h *history) isRevealedAndDeleted(name string, real files) bool {
 	isDir := h.local[name].isDir()
 	isDeleted := h.user[name].kind == tree.Absent || h.user[name].isDir() != isDir
@@ -129,9 +137,11 @@ func (h *history) updateHidden(sent, next files) {
 	}
 }
 
-// staysAsOutput decides about a file that the last command has left, and that is not in the upload.
+// staysAsOutput reports whether a file that the last command left, and that is not in the upload,
+// stays in the workspace.
 func (h *history) staysAsOutput(name string, sent files, said notes, real files) bool {
-	isDeleted := h.isRevealed(name, sent) && !real.isIgnored(name, false) // rules that only the workspace has may still hide it
+	// Ignore rules that only the workspace has may still apply to the file.
+	isDeleted := h.isRevealed(name, sent) && !real.isIgnored(name, false)
 	if name == includedName || sent.hasFileAbove(name) || isDeleted || h.isRevealedAndDeleted(name, real) {
 		return false
 	}
@@ -145,17 +155,20 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 			return false
 		case h.isRevealed(dir, sent) && !sent[dir].isDir(), h.isRevealedAndDeleted(dir, real):
 			return false
-		case hasLeft && said.mention("ignored files in") && real[dir].kind == tree.Absent: // it is ignored, and may be gone
+		// The directory is now ignored, and weir may have removed it with a notice.
+		case hasLeft && said.mention("ignored files in") && real[dir].kind == tree.Absent:
 			return false
 		}
 	}
 	switch {
-	case h.undone[name]: // a new file may stay if git ignores it by now
+	// The command's changes were undone, but a new file may stay if git now ignores it.
+	case h.undone[name]:
 		return !h.shared[name].isFile() && real[name].isFile() && real.isIgnored(name, false) && !h.isTracked[name]
 	case h.shared[name].isFile() && h.cameBack[name].isFile():
 		hasItsTime := layers.IsTimeOfWriteBack(h.user[name].time, h.cameBack[name].time)
 		isAsItCame := (h.user[name].kind == tree.Regular && hasItsTime) || h.user[name].kind == tree.Symlink
-		if isAsItCame && real[name].isFile() && !real.isIgnored(name, false) { // by a rule that only the user has
+		// The file is missing from the upload because of an ignore rule that only the user has.
+		if isAsItCame && real[name].isFile() && !real.isIgnored(name, false) {
 			h.refused[name] = node{}
 		}
 		_, isRefused := h.refused[name]
@@ -164,17 +177,21 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 	return !h.shared[name].isFile()
 }
 
-// checkRenewal allows for the sources that count as changed, if weir has a reason and has said so.
+// checkRenewal updates the expected times when weir says that the sources count as changed. It
+// fails if weir had no reason to say so.
 func (h *history) checkRenewal(next files, said notes, hasOldArrival bool) {
 	for name := range h.undone {
 		stampName := withSuffix(name, ".stamp")
 		input := withSuffix(name, ".s")
 		_, isRefused := h.refused[input]
-		isSource := !isRefused && (h.isTracked[input] || !h.user.isIgnored(input, false)) // only those count as changed
+		// only sources count as changed
+		isSource := !isRefused && (h.isTracked[input] || !h.user.isIgnored(input, false))
 		isInputSent := isSource && h.shared[input].isFile() && h.shared[input] == h.user[input]
 		isOutput := !h.user[stampName].isFile()
 		if stamp, exists := next[stampName]; exists && isOutput && isInputSent && path.Ext(name) == ".gen" && !next[name].hasSameContent(h.local[name]) {
-			// The generator has to run again, unless a later command makes its input ancient: then no make would run it.
+			// The generator must run again, so make its stamp older than its input. The exception
+			// is a later command that gives the input a very old time: then a local make would not
+			// run the generator either.
 			stamp.time = min(ancient.UnixNano(), next[input].time-int64(time.Second))
 			next[stampName] = stamp
 		}

@@ -19,8 +19,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestShellHistories plays shells whose changes come back at each prompt. Each line finds the user's sources, and after
-// it the user has the shell's, unless weir has named the file.
+// TestShellHistories runs random weir shell sessions, whose changes come back at each prompt. Each
+// line must see the user's sources, and afterwards the user must have the shell's sources, except
+// for files that weir warned about.
 func TestShellHistories(t *testing.T) {
 	t.Parallel()
 	for i := range testenv.Shrink(t, *histories/2, 1) {
@@ -46,8 +47,8 @@ type shell struct {
 
 	shared    files           // the last version of each source that both sides have had
 	excused   files           // the user's version of the names whose change a write-back has skipped
-	isWarned  map[string]bool // at the last Enter
-	wasWarned map[string]bool // at any time
+	isWarned  map[string]bool // names that weir warned about at the last Enter
+	wasWarned map[string]bool // names that weir has ever warned about
 }
 
 func (h *history) playShell(polls bool) {
@@ -62,7 +63,9 @@ func (h *history) playShell(polls bool) {
 		}
 	}
 	for _, name := range slices.Concat(found.listNames(), h.user.listNames()) {
-		if !found[name].hasSameContent(h.user[name]) { // it is ignored, or an earlier shell has told why
+		// The file differs because git ignores it, or for a reason that weir gave in an earlier
+		// shell.
+		if !found[name].hasSameContent(h.user[name]) {
 			s.excused[name] = h.user[name]
 		}
 	}
@@ -101,7 +104,8 @@ func (s *shell) playLine() {
 	s.returnToPrompt()
 }
 
-// pressEnter checks what the line finds.
+// pressEnter delivers the user's edits, as before each line, and checks the files that the line
+// then sees.
 func (s *shell) pressEnter() {
 	s.noteStep("Enter")
 	s.isWarned = map[string]bool{}
@@ -124,7 +128,8 @@ func (s *shell) pressEnter() {
 	maps.DeleteFunc(s.shared, func(name string, _ node) bool { return !sources[name].isFile() && !s.isWarned[name] })
 }
 
-// noteShared notes the edits that have arrived while a line runs.
+// noteShared records in s.shared the user's edits that have reached the workspace while a line
+// runs.
 func (s *shell) noteShared() {
 	found := s.readFiles(s.workspace.Checkout())
 	for name, n := range s.user {
@@ -134,7 +139,8 @@ func (s *shell) noteShared() {
 	}
 }
 
-// isInConflict reports whether the worker itself names a difference before each line.
+// isInConflict reports whether weir has warned about name and the worker still has a difference to
+// report before each line.
 func (s *shell) isInConflict(name string) bool {
 	hasDifference, err := s.workspace.HasDifference()
 	s.must(err)
@@ -146,7 +152,8 @@ func (s *shell) isExcused(name string) bool {
 	return isListed && users.hasSameContent(s.user[name])
 }
 
-// returnToPrompt checks that the write-back takes only the place of files that the shell has had.
+// returnToPrompt runs the write-back at a prompt, and checks that it overwrites only versions of
+// files that the shell has had.
 func (s *shell) returnToPrompt() {
 	hasNews, err := s.workspace.HasNews()
 	s.must(err)
@@ -179,7 +186,8 @@ func (s *shell) returnToPrompt() {
 	}
 }
 
-// checkExit shows that nothing is left for the end but what weir has named.
+// checkExit ends the shell, and checks that the only changes left to write back are those that weir
+// has warned about.
 func (s *shell) checkExit() {
 	ctx := s.t.Context()
 	scratch, err := os.Create(filepath.Join(s.workspace.Dir, "changes"))

@@ -23,7 +23,8 @@ func (h *history) pickDirName() string {
 	return h.pickFrom("a", "a", "b", "out", "a/b", "a/out", "b/a")
 }
 
-// pickFileName is now and then also the name of a directory, so that types change.
+// pickFileName returns a random file name. Sometimes it returns a directory's name, so that a path
+// changes its type.
 func (h *history) pickFileName() string {
 	if h.random.IntN(10) == 0 {
 		return h.pickDirName()
@@ -32,7 +33,8 @@ func (h *history) pickFileName() string {
 	return path.Join(dir, h.pickFrom("x", "y")+h.pickFrom(".c", ".c", ".y", ".y", ".tab", ".s", ".tmp"))
 }
 
-// pickExisting returns a name of one of some types, or "". Only editRules changes the files with ignore rules.
+// pickExisting returns a random existing name whose type is in kinds, or "". It never returns a
+// .gitignore, which only editRules changes.
 func (e *editor) pickExisting(kinds ...tree.Type) string {
 	names := slices.DeleteFunc(e.files.listNames(), func(name string) bool {
 		return !slices.Contains(kinds, e.files[name].kind) || name == includedName || path.Base(name) == ".gitignore"
@@ -43,19 +45,22 @@ func (e *editor) pickExisting(kinds ...tree.Type) string {
 	return e.pickFrom(names...)
 }
 
-// newContent seldom has the size of another, for which the worker would wait a second.
+// newContent returns a unique file content. The sizes vary, because the worker waits a second
+// before replacing a file with one of the same size.
 func (h *history) newContent() string {
 	h.contents++
 	return fmt.Sprintf("%05d", h.contents) + strings.Repeat(" ", h.contents%499)
 }
 
-// advanceClock returns the time of the next event. The user's clock is long past, and jumps by minutes.
+// advanceClock returns the time of the next event. The user's simulated clock is far in the past,
+// and advances a minute at each event.
 func (h *history) advanceClock() int64 {
 	h.now += int64(time.Minute)
 	return h.now
 }
 
-// pickOldTime returns an earlier time that is seconds away from those of all events.
+// pickOldTime returns a random past time that is at least several seconds away from the time of
+// every event.
 func (h *history) pickOldTime() int64 {
 	return h.now - int64(1+h.random.IntN(60))*int64(time.Minute) + int64(15+5*h.random.IntN(7))*int64(time.Second)
 }
@@ -94,7 +99,8 @@ func (e *editor) playEdit() {
 	}
 }
 
-// playCommandsStep changes the workspace, also in ways that only concern that side.
+// playCommandsStep makes a random change in the workspace, including kinds of change that only a
+// command makes.
 func (e *editor) playCommandsStep() {
 	file := e.pickExisting(tree.Regular)
 	switch n := e.random.IntN(25); {
@@ -130,7 +136,8 @@ func (e *editor) editRules(now int64) {
 	}
 }
 
-// playUsersStep changes the user's tree, also in ways that only concern that side.
+// playUsersStep makes a random change in the user's tree, including kinds of change that only the
+// user makes.
 func (h *history) playUsersStep() {
 	e := &editor{history: h, top: h.top, files: h.user}
 	file := e.pickExisting(tree.Regular)
@@ -167,14 +174,14 @@ func (h *history) playUsersStep() {
 	}
 }
 
-// targetSuffixes are the rules of the model of make. A .tab is a generated source. The rule of a .stamp
-// writes a .gen, of which make knows nothing.
+// targetSuffixes maps an input's suffix to its target's suffix, for the simulated make. A .tab is a
+// generated source. The rule for a .stamp also writes a .gen file, which make does not know about.
 var targetSuffixes = map[string]string{".c": ".o", ".y": ".tab", ".s": ".stamp"}
 
 func withSuffix(name, suffix string) string { return strings.TrimSuffix(name, path.Ext(name)) + suffix }
 
-// playMake builds what is out of date by the real times in the workspace. That must be all that is out of date
-// locally, and nothing else for which weir has no excuse.
+// playMake simulates make, using the real modification times in the workspace. It must rebuild
+// everything that a local make would, and anything else only where the model allows it.
 func (e *editor) playMake(real files) {
 	now := e.advanceClock()
 	for _, name := range e.files.listNames() {
@@ -188,7 +195,8 @@ func (e *editor) playMake(real files) {
 		isVague := input.isVague || target.isVague
 		switch {
 		case target.kind == tree.Absent || isVague:
-		case !isBuilt && input.time > target.time+int64(time.Millisecond): // a write-back keeps microseconds between files
+		// Allow a millisecond, because a write-back spaces the times of files microseconds apart.
+		case !isBuilt && input.time > target.time+int64(time.Millisecond):
 			e.failf("make has skipped %s, which it builds locally", targetName)
 		case isBuilt && max(input.time, input.latest) <= target.time:
 			e.failf("make has built %s, which is up to date locally", targetName)

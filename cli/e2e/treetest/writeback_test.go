@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// listChanges returns the files that a command has changed and that should come back. Those that it has
-// found count too if git no longer ignores them.
+// listChanges returns the files that a command has changed and that should be written back. Files
+// that already existed count too if git has stopped ignoring them.
 func (h *history) listChanges(sent, found, left files) map[string]bool {
 	changes := map[string]bool{}
 	sources := left.selectSources(h.isTracked)
@@ -37,8 +37,8 @@ func (h *history) listChanges(sent, found, left files) map[string]bool {
 	return changes
 }
 
-// checkWriteBack fails unless the user's tree has got all changes that it has no reason to refuse, and nothing else.
-// It returns the changes that it has refused.
+// checkWriteBack checks that the user's tree got all of the command's changes, except those refused
+// for a valid reason, and nothing else. It returns the names of the refused changes.
 func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]bool, sent, left, after files) (refused []string) {
 	isSkipped := map[string]bool{}
 	for _, s := range applied.Skipped {
@@ -48,7 +48,8 @@ func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]boo
 		isAbsolute := left[name].kind == tree.Symlink && path.IsAbs(left[name].content)
 		isIgnored := h.user.isIgnored(name, false) && after.isIgnored(name, false) && !h.isTracked[name]
 		switch {
-		case !left[name].isFile() && strings.Contains(s.Reason, "moved it to"): // and that name has not come back
+		// The command moved the file, and its new name was not written back.
+		case !left[name].isFile() && strings.Contains(s.Reason, "moved it to"):
 		case !left[name].isDir() && after[name].isDir() && strings.Contains(s.Reason, "it stays for files"):
 		case !left[name].isFile() && path.Base(name) == ".gitignore" && strings.Contains(s.Reason, "its directory"):
 		case isUsersOwn && strings.Contains(s.Reason, "meanwhile"):
@@ -66,7 +67,8 @@ func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]boo
 		if changes[name] && !isSkipped[name] {
 			want = left[name]
 			if want.isFile() && want.kind != sent[name].kind && left.isIgnored(name, false) && !h.isTracked[name] {
-				want = node{} // what has taken its place is an output
+				// The command replaced the file with an ignored output, which is not written back.
+				want = node{}
 			}
 		}
 		if (want.isFile() || after[name].isFile()) && !after[name].hasSameContent(want) {
@@ -76,8 +78,8 @@ func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]boo
 	return refused
 }
 
-// releaseUnignored fails unless weir has held just those files of the user's that git has stopped ignoring. The user
-// then consents to their upload.
+// releaseUnignored checks that weir holds back from uploads exactly those files of the user that
+// git has stopped ignoring. It then releases them, as if the user had agreed to upload them.
 func (h *history) releaseUnignored(applied *upload.Applied, left, after files) {
 	for name, n := range after {
 		isUsers := n.isFile() && n.hasSameContent(h.user[name]) && !h.isTracked[name]
@@ -93,7 +95,8 @@ func (h *history) releaseUnignored(applied *upload.Applied, left, after files) {
 	}
 }
 
-// hasWarnedOf reports whether weir has skipped a directory, or something in it or above it.
+// hasWarnedOf reports whether the write-back skipped dir, something inside it, or one of its
+// parents.
 func hasWarnedOf(applied *upload.Applied, dir string) bool {
 	return slices.ContainsFunc(applied.Skipped, func(s bundle.Skipped) bool { return tree.IsWithin(s.Name, dir) || tree.IsWithin(dir, s.Name) })
 }
@@ -107,8 +110,9 @@ func (f files) countContent(content string) (count int) {
 	return count
 }
 
-// checkNothingIsLost fails if the user no longer has a file that the command has only moved. What stays of a directory
-// that it has moved or deleted needs a warning, and must not lose the rules that ignore it.
+// checkNothingIsLost fails if the user has lost a file that the command only moved. If part of a
+// moved or deleted directory remains, weir must warn about it, and the remainder must keep its
+// ignore rules.
 func (h *history) checkNothingIsLost(c *command, applied *upload.Applied, after files) {
 	for name, n := range c.sent {
 		if c.left[name].kind == n.kind || c.found[name].kind != n.kind {
@@ -144,7 +148,8 @@ func (h *history) checkEmptyDirs(c *command, applied *upload.Applied, after file
 	h.counts["empty directories"] += len(applied.MadeDirs)
 }
 
-// checkOrder fails if make would skip a generator in the user's tree, or in a new workspace, that it runs locally.
+// checkOrder checks the order of modification times after a write-back. If a local make would run a
+// generator, so must a make in the user's tree or in a new workspace.
 func (h *history) checkOrder(c *command, after files) {
 	for name, input := range c.left {
 		targetName := withSuffix(name, targetSuffixes[path.Ext(name)])
@@ -161,10 +166,12 @@ func (h *history) checkOrder(c *command, after files) {
 	}
 }
 
-// isNear allows for the microseconds that a write-back keeps between files.
+// isNear reports whether two times in nanoseconds are within a millisecond. A write-back spaces the
+// times of files microseconds apart.
 func isNear(a, b int64) bool { return time.Duration(a-b).Abs() <= time.Millisecond }
 
-// releaseHeld stands for the user's consent to send all held files. It reports whether there were any.
+// releaseHeld simulates the user's consent to upload all files that weir holds back. It reports
+// whether there were any.
 func (h *history) releaseHeld() (wereAny bool) {
 	held, err := tree.ReadHeld(h.top)
 	h.must(err)

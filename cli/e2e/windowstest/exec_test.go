@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/weirtest"
 )
 
-// binaryInput has what Windows likes to translate: line ends, Ctrl-Z, and bytes that are not UTF-8.
+// binaryInput contains bytes that Windows tends to translate: line endings, Ctrl-Z and invalid
+// UTF-8.
 var binaryInput = strings.Repeat("a\r\nb\n\x1a\x00\xff", 50_000)
 
 // desk is a working tree from which weir exec runs.
@@ -36,7 +37,8 @@ func (w *world) newDesk(pool string, command func(...string) *exec.Cmd) *desk {
 	return d
 }
 
-// runExec runs weir exec in the tree's directory src. The streams are files, since Wine would keep pipes open.
+// runExec runs weir exec in the tree's directory src. The standard streams are files, because
+// Wine's processes would keep pipes open.
 func (d *desk) runExec(input string, args ...string) weirtest.Result {
 	d.Helper()
 	d.write("stdin", input)
@@ -64,7 +66,7 @@ func (w *world) read(name string) string {
 	return string(text)
 }
 
-// checkOutput runs a command that must succeed, and about which weir must say nothing.
+// checkOutput runs a command that must succeed, print want, and leave standard error empty.
 func (d *desk) checkOutput(want string, command ...string) {
 	d.Helper()
 	if got := d.runExec("", append([]string{"--"}, command...)...); got != (weirtest.Result{Out: want}) {

@@ -125,7 +125,7 @@ func (w *world) runWindows(args ...string) (int, string) {
 // startLinuxWorker gives the pool "linux" a worker until the test ends.
 func (w *world) startLinuxWorker(name string) {
 	w.Helper()
-	work, err := os.MkdirTemp("/tmp", "weir-work-") // where the job user can go
+	work, err := os.MkdirTemp("/tmp", "weir-work-") // a directory that the job user can access
 	w.Must(err)
 	w.Cleanup(func() { os.RemoveAll(work) })
 	w.Must(os.Chmod(work, 0o755))
@@ -186,7 +186,8 @@ func (w *world) countWaiting(gate string) int {
 	return len(findProcesses("wait", file)) + len(findProcesses("spawn", file))
 }
 
-// submitGated submits a job that runs, with an orphan, until a file exists. It returns once both run.
+// submitGated submits a job that starts an orphan process. Both run until the file gate exists. It
+// returns once both are running.
 func (w *world) submitGated(gate string, flags ...string) string {
 	w.Helper()
 	id := w.submit(append(flags, "--", w.step(), "spawn", onWindows(w.Path(gate)))...)

@@ -21,35 +21,41 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// The cluster cannot tell a killed client from a lost network, since proxies and dying nodes close connections
-// too. The client's own machine can: weir exec holds a lock on a file that names its job, and removes the file
-// when the job has finished and its changes are back. The next command of that workspace cancels the jobs whose files
-// nobody holds, and says where their changes are.
+// This file ends jobs whose weir exec was killed. The cluster cannot tell a killed client from a
+// lost network, because proxies and dying nodes close connections too. The client's own machine
+// can: weir exec holds a lock on a marker file that names its job, and removes the file when the
+// job has finished and its changes are written back. The next command in that workspace cancels
+// each job whose marker file is not locked, and tells the user where the job's changes are.
 
-// abandonedJobTimeout is how long a command waits for such jobs to end. It is longer than the usual grace period.
+// abandonedJobTimeout is how long a command waits for abandoned jobs to end after cancelling them.
+// It is longer than the usual grace period.
 const abandonedJobTimeout = 20 * time.Second
 
-// jobMarks are those files, for one workspace on this machine. Without them, a job only ends later, so their
-// errors are ignored.
+// jobMarks manages the marker files of one workspace's jobs on this machine. Errors with these
+// files are ignored: without a marker, an abandoned job merely ends later.
 type jobMarks struct {
-	dir, prefix string // dir is empty if there are none
+	dir, prefix string // the files' directory and name prefix; an empty dir disables markers
 	workspace   *pb.Workspace
 }
 
-// findJobMarks takes a workspace that may be nil. Only the capability that has submitted a job finds its mark.
+// findJobMarks returns the marker files for a workspace, which may be nil. The file names depend on
+// the capability, so only the capability that submitted a job finds its marker.
 func findJobMarks(e *cmdenv.Env, workspace *pb.Workspace) jobMarks {
 	cache, err := os.UserCacheDir()
 	capability, capabilityErr := e.LoadCapability()
 	if err != nil || capabilityErr != nil || workspace == nil {
 		return jobMarks{}
 	}
-	host, _ := os.Hostname() // another machine with this home, or a copy of the cache, has the files but not their locks
+	// Include the host name and the cache's path. Another machine that shares this home, or a copy
+	// of the cache, would see the marker files but not their locks.
+	host, _ := os.Hostname()
 	prefix := fmt.Sprintf("%.8x-", sha256.Sum256(fmt.Appendln(nil, host, cache, capability.Token().Hash(), workspace.Id)))
 	return jobMarks{dir: filepath.Join(cache, "weir", "attached"), prefix: prefix, workspace: workspace}
 }
 
-// markJob says that this process is the client of a job, until release is called. Unless the job is settled
-// then, with nothing left to say about it, the next command looks after it.
+// markJob creates and locks a marker file, which shows that this process is the job's client until
+// release is called. Pass true to release if the job has finished and there is nothing left to
+// report about it. Otherwise the file stays, and the next command cleans up after the job.
 func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(isSettled bool)) {
 	if m.dir == "" || os.MkdirAll(m.dir, 0o700) != nil {
 		return func(bool) {}
@@ -59,7 +65,8 @@ func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(isSettle
 	if err != nil {
 		return func(bool) {}
 	}
-	_ = os.Rename(file+".new", file) // under this name it is never without its lock
+	// Rename the file only after locking it, so that other processes never find it unlocked.
+	_ = os.Rename(file+".new", file)
 	return func(isSettled bool) {
 		if isSettled {
 			_ = os.Remove(file)
@@ -68,7 +75,8 @@ func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(isSettle
 	}
 }
 
-// endAbandonedJobs cancels the jobs whose clients have gone, and waits until they have given back the workspace.
+// endAbandonedJobs cancels the jobs whose clients have died, and waits until those jobs have
+// released the workspace.
 func (m jobMarks) endAbandonedJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, abandonedJobTimeout)
 	defer cancel()
@@ -91,7 +99,9 @@ func (m jobMarks) endAbandonedJobs(ctx context.Context, e *cmdenv.Env, cl *clien
 	}
 }
 
-// endJob leaves the job alone unless it is that command of this workspace.
+// endJob cancels an abandoned job if it is still running, and tells the user about its stored
+// changes. It does nothing unless the job belongs to this workspace and has the given command
+// number.
 func (m jobMarks) endJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, command string) error {
 	job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if its := job.GetSpec().GetWorkspace(); err != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {
@@ -105,7 +115,7 @@ func (m jobMarks) endJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 	return offerStoredChanges(ctx, e, cl, job)
 }
 
-// cancelAbandonedJob returns the job once it has finished.
+// cancelAbandonedJob cancels a job, waits until it has finished, and returns its final state.
 func cancelAbandonedJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job) (*pb.Job, error) {
 	if !job.CancelRequested {
 		e.PrintStatus("ending job %d, whose weir exec has gone", job.Id)
@@ -122,7 +132,8 @@ func cancelAbandonedJob(ctx context.Context, e *cmdenv.Env, cl *client.Client, j
 	return job, err
 }
 
-// offerStoredChanges says how to get the files that a finished job has written, if it has stored any.
+// offerStoredChanges tells the user how to download the changes that a finished job stored but
+// never wrote back, if there are any.
 func offerStoredChanges(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job) error {
 	if job.Artifacts.GetBundle() == "" {
 		return nil

@@ -31,7 +31,8 @@ type Options struct {
 	Forwards                  []string
 }
 
-// ChooseTerminal returns the terminal that the remote process gets; nil: it gets pipes.
+// ChooseTerminal describes the terminal that the remote process should get. It returns nil if the
+// process should get pipes.
 func (o *Options) ChooseTerminal(e *cmdenv.Env) *pb.Terminal {
 	keys := tty.File(e.Stdin)
 	isInteractive := keys != nil && !tty.IsBackground(keys) && tty.File(e.Stdout) != nil && tty.File(e.Stderr) != nil
@@ -47,24 +48,28 @@ type Job struct {
 	Secrets  map[string][]byte
 	SealWith *sealing.Secrets
 	Console  Options
-	LocalTop string // the directory here that matches the job's checkout; empty: there is none
+	LocalTop string // the local directory that corresponds to the job's checkout; may be empty
 
-	// For a job with a workspace:
+	// The following fields are for a job with a workspace.
 	Sent             *upload.Result
-	IsLive           bool // it follows edits even in a workspace of its own
+	IsLive           bool // the job follows edits even if it shares no other job's workspace
 	IsShell          bool
 	PoolTakesSharing bool
 	MoveAside        func() error // see upload.Workspace.MoveAside; may be nil
 
-	HasStarted      atomic.Bool // the command
-	HasShared       bool        // another job's workspace
-	HasFailed       bool        // it has, by itself
-	HasNewWorkspace atomic.Bool // although the tree has had another, and nobody has asked for a new one
-	// ReleaseMark is set once the job is submitted. Call it for a job with a workspace.
+	HasStarted atomic.Bool // the remote command has started
+	HasShared  bool        // the job ran in another job's workspace
+	HasFailed  bool        // the command itself failed, and was not stopped
+	// HasNewWorkspace means that the job got an empty workspace, although the tree had one before
+	// and the user did not ask for a new one.
+	HasNewWorkspace atomic.Bool
+	// ReleaseMark releases the job's marker file (see jobMarks.markJob). Run sets it once the job
+	// is submitted. The caller must call it if the job has a workspace.
 	ReleaseMark func(isSettled bool)
 }
 
-// ChooseStreams decides between pipes and a terminal, and says so in the spec.
+// ChooseStreams decides whether the command gets pipes or a terminal, and records the choice in the
+// job's spec.
 func (j *Job) ChooseStreams(e *cmdenv.Env) error {
 	spec := j.Request.Spec
 	spec.Streams, spec.Terminal, spec.JoinsErrors = true, nil, isSameOutput(e.Stdout, e.Stderr)
@@ -95,7 +100,7 @@ func isSameOutput(a, b io.Writer) bool {
 			}
 		}
 	}
-	// Windows cannot tell its pipes apart.
+	// On Windows os.SameFile cannot tell pipes apart, so trust it only for regular files.
 	return len(infos) == 2 && os.SameFile(infos[0], infos[1]) && (runtime.GOOS != "windows" || infos[0].Mode().IsRegular())
 }
 
@@ -109,8 +114,8 @@ func hasPipedInput(e *cmdenv.Env) bool {
 	return err == nil && info.Mode()&fs.ModeCharDevice == 0
 }
 
-// NewClient returns a client for Run and JoinAsGuest. It keeps quiet about its retries while a
-// remote process has the output.
+// NewClient returns a client for Run and JoinAsGuest. The client prints no notices about retries
+// while a remote process is using the output.
 func NewClient(e *cmdenv.Env, retryFor time.Duration) (*client.Client, error) {
 	return e.NewClient(client.Options{RetryFor: retryFor, Notice: func(line string) {
 		if !e.IsAttached.Load() {
@@ -120,7 +125,7 @@ func NewClient(e *cmdenv.Env, retryFor time.Duration) (*client.Client, error) {
 }
 
 // Run seals the secrets, submits the job, and connects its command to this process. Call
-// ChooseStreams first. It returns the job if that has finished, and the error that weir exits with.
+// ChooseStreams first. Run returns the job if it has finished, and the error that weir exits with.
 func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job, error) {
 	forwarder, err := j.Console.listenForForwards()
 	if err != nil {
@@ -195,8 +200,9 @@ func Run(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *Job) (*pb.Job
 	return job, a.endAttachment(job.GetOutcome(), err)
 }
 
-// submitJob does without a terminal that the user has not asked for, if the pool forbids it, and
-// without a kept directory whose worker is away.
+// submitJob seals the secrets and submits the job, with two fallbacks. If the kept directory is no
+// longer available, the job starts from its source instead. If the pool forbids terminals and the
+// user did not insist on one, the job gets pipes.
 func (j *Job) submitJob(ctx context.Context, e *cmdenv.Env, cl *client.Client) (*pb.SubmitReply, error) {
 	if err := j.SealWith.Seal(ctx, e, cl, j.Request, j.Secrets); err != nil {
 		return nil, err

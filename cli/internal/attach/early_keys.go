@@ -9,23 +9,25 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// A second process may wait long for its start, as for the edits of a client that is asleep. Nothing else reads the
-// keys until then, so ~. would go unseen.
+// A second process in a running job can take long to start, for example while it waits for the
+// edits of a suspended client. This file reads the keyboard during that wait. Otherwise nothing
+// would notice the escape sequence ~. until the process starts.
 
 const (
 	ctrlC         = 'C' - '@'
 	ctrlZ         = 'Z' - '@'
 	ctrlBackslash = '\\' - '@'
 
-	// maxEarlyReads is how many reads of the keys may wait for the process.
+	// maxEarlyReads is how many chunks of keyboard input are buffered until the remote process
+	// reads them.
 	maxEarlyReads = 1024
 )
 
-// readKeysBeforeStart takes the terminal at once, and keeps the keys for the process. Until that starts, Ctrl-C,
-// Ctrl-\ and Ctrl-Z are for weir itself.
+// readKeysBeforeStart puts the terminal into raw mode at once, and buffers the keys for the remote
+// process. Until that process starts, Ctrl-C, Ctrl-\ and Ctrl-Z act on weir itself.
 func (a *attachment) readKeysBeforeStart(local *client.Console) {
 	if a.terminal.MakeRaw() != nil {
-		return // Starting tries again, and says why
+		return // local.Starting tries again, and reports the error
 	}
 	a.env.IsAttached.Store(true)
 	var hasStarted atomic.Bool
@@ -36,7 +38,9 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 		hasStarted.Store(true)
 		starting(checkout)
 	}
-	go func() { // like every Read of the input, it may outlast the process
+	// Like any read of standard input, this goroutine may still be blocked after the remote process
+	// has ended.
+	go func() {
 		defer close(queue.reads)
 		buffer := make([]byte, 4096)
 		for queue.err == nil {
@@ -45,7 +49,9 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 			switch typed, isEarly := buffer[:n], !hasStarted.Load(); {
 			case isEarly && bytes.ContainsRune(typed, ctrlC):
 				exit := cmdenv.QuietExit(128 + int(syscall.SIGINT))
-				exit.Interrupts = cmdenv.InterruptGroup // as the terminal would have, if it had not been raw
+				// Send SIGINT to the whole process group, as the terminal would if it were not in
+				// raw mode.
+				exit.Interrupts = cmdenv.InterruptGroup
 				a.requestStop(&stopRequest{exit: exit, isUrgent: true})
 			case isEarly && bytes.ContainsRune(typed, ctrlBackslash):
 				a.requestStop(&stopRequest{exit: cmdenv.QuietExit(128 + int(syscall.SIGQUIT)), isUrgent: true})
@@ -58,10 +64,10 @@ func (a *attachment) readKeysBeforeStart(local *client.Console) {
 	}()
 }
 
-// keyQueue passes on the keys that another goroutine has read.
+// keyQueue is a reader for the keys that another goroutine has read from the terminal.
 type keyQueue struct {
 	reads chan []byte
-	err   error // may be read once reads is closed
+	err   error // the terminal's read error; valid once reads is closed
 	rest  []byte
 }
 

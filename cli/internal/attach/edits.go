@@ -16,10 +16,12 @@ import (
 	"github.com/weirbuild/weir/proto/console"
 )
 
-// joinNoticeDelay is how long a command waits in silence for a shared workspace to be up to date.
+// joinNoticeDelay is how long a command waits for a shared workspace to get the user's edits before
+// weir prints a notice.
 const joinNoticeDelay = 10 * time.Second
 
-// editFollowing delivers the edits of a job's tree, if it follows them.
+// editFollowing sends the user's edits of the working tree to a running job, if the job follows
+// edits.
 type editFollowing struct {
 	*attachment
 	job    *Job
@@ -28,16 +30,20 @@ type editFollowing struct {
 	shared *sharing
 
 	notes   *promptNotes
-	cancel  context.CancelFunc // nil: the job follows no edits
+	cancel  context.CancelFunc // nil if the job does not follow edits
 	running sync.WaitGroup
 
-	followerMu sync.Mutex // after an interruption, the console's functions may be called late
+	// followerMu guards the fields below. It is needed because after an interrupt, the console may
+	// call its callbacks late.
+	followerMu sync.Mutex
 	follower   *upload.Follower
 	cleanups   []func()
 	hasJoined  bool
 }
 
-// hookInto makes a console start the follower. Call stopFollowing when the command has ended.
+// hookInto sets up local to start sending edits, and to hold back each input line until the edits
+// have arrived. hasKeys means that the input is a terminal. Call stopFollowing when the command has
+// ended.
 func (f *editFollowing) hookInto(local *client.Console, hasKeys bool) {
 	if !f.job.Request.Spec.Workspace.GetFollowsEdits() {
 		return
@@ -46,7 +52,8 @@ func (f *editFollowing) hookInto(local *client.Console, hasKeys bool) {
 	ctx, f.cancel = context.WithCancel(f.ctx)
 	f.notes = &promptNotes{print: f.printLine, areHeld: hasKeys}
 	local.Edits = func(stream io.ReadWriter) { f.startFollowing(ctx, stream, hasKeys) }
-	if local.Stdin == nil || (!f.job.IsLive && !hasKeys) { // the input of a plain command is mere data
+	// The piped input of a command without --live is data, not lines that must wait for edits.
+	if local.Stdin == nil || (!f.job.IsLive && !hasKeys) {
 		return
 	}
 	gate := &console.LineGate{From: local.Stdin, Context: ctx, HasKeys: hasKeys, Deliver: func(ctx context.Context) {
@@ -63,7 +70,8 @@ func (f *editFollowing) hookInto(local *client.Console, hasKeys bool) {
 	local.Stdin = gate
 }
 
-// startFollowing is called before the command starts. In a shared workspace, it returns once that has the user's files.
+// startFollowing starts sending edits on stream. It is called before the command starts. In a
+// shared workspace, it returns only when the workspace has the user's current files.
 func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter, hasKeys bool) {
 	f.followerMu.Lock()
 	defer f.followerMu.Unlock()
@@ -93,13 +101,15 @@ func (f *editFollowing) startFollowing(ctx context.Context, stream io.ReadWriter
 		follower.Serve(ctx)
 	})
 	if f.shared.isGranted && !f.joinWorkspace(streaming) {
-		<-streaming.Done() // the command must not start
+		// Block until the job has been cancelled, because returning would let the command start.
+		<-streaming.Done()
 		return
 	}
 	f.running.Go(func() { follower.Run(ctx) })
 }
 
-// joinWorkspace reports whether the command may start. Otherwise it has the job cancelled.
+// joinWorkspace brings a shared workspace up to date with the user's files, and reports whether the
+// command may start. If that fails, it requests that the job be cancelled.
 func (f *editFollowing) joinWorkspace(ctx context.Context) bool {
 	late := time.AfterFunc(joinNoticeDelay, func() {
 		f.printLine("the command waits for your edits to arrive; a suspended weir in this tree may hold them up")
@@ -113,7 +123,8 @@ func (f *editFollowing) joinWorkspace(ctx context.Context) bool {
 	return err == nil
 }
 
-// offerWorkspace lets later commands find a job that is live, or has joined one. It returns the journal of the job's workspace, or nil.
+// offerWorkspace lets later commands share this job's workspace, if the job is live or itself
+// shares a workspace. It returns the workspace's journal, or nil.
 func (f *editFollowing) offerWorkspace(ctx context.Context) *upload.Journal {
 	mark := liveMark{first: f.id, job: f.id}
 	if f.shared.isGranted {
@@ -133,7 +144,8 @@ func (f *editFollowing) offerWorkspace(ctx context.Context) *upload.Journal {
 	return journal
 }
 
-// stopFollowing returns why the last changes that the worker has offered did not come back, or nil.
+// stopFollowing stops sending edits and cleans up. It returns an error if the last changes that the
+// worker offered could not be written back.
 func (f *editFollowing) stopFollowing() (failure error) {
 	if f.cancel == nil {
 		return nil
@@ -158,7 +170,8 @@ func (a *attachment) warnOfMissingEdits(failure error, refused []bundle.Skipped)
 	}
 }
 
-// describeMissingEdits returns one line for each reason. failure may be nil.
+// describeMissingEdits returns warnings about edits that did not reach the worker: one for failure,
+// unless it is nil, and one for each reason in refused.
 func describeMissingEdits(failure error, refused []bundle.Skipped) (lines []string) {
 	if failure != nil {
 		lines = append(lines, "warning: your edits do not reach the command: "+cmdenv.ErrorMessage(failure))

@@ -30,7 +30,9 @@ func commandExitError(o *pb.Outcome) error {
 		return errors.New(ui.Clean(o.Message))
 	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || code == 0:
 		return errors.New("the command " + describeEnd(o))
-	case code&0xff == 0: // of a worker on Windows; other systems keep only the last byte
+	// A worker on Windows can report a code whose last byte is 0. Other systems keep only that
+	// byte, so it would look like success.
+	case code&0xff == 0:
 		return &cmdenv.CommandExit{Code: ExitOwnFailure, Err: errors.New(ui.Clean(o.Message))}
 	case plainExit.MatchString(o.Message):
 		return cmdenv.QuietExit(code)
@@ -48,10 +50,11 @@ func describeEnd(o *pb.Outcome) string {
 	return "could not run to its end" + ui.Why(o)
 }
 
-// plainExit matches the messages that add nothing to the exit code. As in a shell, other signals are named.
+// plainExit matches the outcome messages that weir does not print, because the exit code says the
+// same. As in a shell, death by a signal other than SIGINT or SIGPIPE is printed.
 var plainExit = lazyregexp.New(`^the program (exited with code \w+|was killed by SIG(INT|PIPE))$`)
 
-// signalNames are in the order of their numbers on Linux, from 1.
+// signalNames lists the signals in the order of their numbers on Linux, starting at 1.
 const signalNames = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
 
 // signalNumber returns the number of an outcome's signal, or 0.

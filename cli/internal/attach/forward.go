@@ -23,14 +23,17 @@ import (
 )
 
 const (
-	// relayRestartDelay lets a job that has ended its relay finish, if it is about to.
+	// relayRestartDelay is the pause before restarting a relay, the process in the job that
+	// forwards ports. If the relay ended because the job is ending, the pause lets the job finish.
 	relayRestartDelay = time.Second
-	// maxShortRelays is how many relays in a row may end within steadyRelayTime, before weir starts no other.
+	// maxShortRelays is how many relays in a row may end within steadyRelayTime before weir stops
+	// restarting them.
 	maxShortRelays  = 3
 	steadyRelayTime = time.Minute
-	// relayHangupTimeout is how long weir waits for the last data of a relay, and for the worker to end it.
+	// relayHangupTimeout is how long weir waits for a relay's last data, and for the worker to end
+	// the relay.
 	relayHangupTimeout = time.Second
-	// maxRelayErrorBytes is how much of a relay's errors is shown.
+	// maxRelayErrorBytes is how much of a relay's standard error is shown.
 	maxRelayErrorBytes = 200
 )
 
@@ -58,19 +61,22 @@ func parseForwardedPorts(values []string) ([]forward.Port, error) {
 	return ports, nil
 }
 
-// portForwarder keeps a relay running in a job, and passes it the connections to local ports. A nil one does nothing.
+// portForwarder forwards connections from local ports into a job, through a relay process that it
+// keeps running in the job. A nil portForwarder does nothing.
 type portForwarder struct {
 	listeners *forward.Listeners
 	ready     chan struct{} // closed when the first relay has answered
 	hangup    chan struct{} // closed when the command has ended
-	ended     chan struct{} // closed when nothing is forwarded any more; nil: it has not begun
-	err       error         // once ended: why, unless the job or the command has ended
+	ended     chan struct{} // closed when forwarding has stopped; nil until it has started
+	// err is valid once ended is closed. It says why forwarding stopped, and is nil if the job or
+	// the command simply ended.
+	err       error
 	leave     context.CancelFunc
-	hasWarned bool // of a shared network
+	hasWarned bool // the user was warned that the job shares the worker's network
 }
 
-// listenForForwards takes the local ports of --forward, so that one that is in use is an error before anything
-// runs. The caller must call stopForwarding.
+// listenForForwards opens the local ports of --forward, so that a port in use is reported before
+// anything runs. The caller must call stopForwarding.
 func (o *Options) listenForForwards() (*portForwarder, error) {
 	ports, err := parseForwardedPorts(o.Forwards)
 	if len(ports) == 0 {
@@ -83,12 +89,15 @@ func (o *Options) listenForForwards() (*portForwarder, error) {
 	return &portForwarder{listeners: listeners, ready: make(chan struct{}), hangup: make(chan struct{})}, nil
 }
 
-// startWithCommand makes a console begin to forward when its process starts. The process goes on if that fails.
+// startWithCommand sets up local to start forwarding when the remote process starts. If forwarding
+// fails, the process keeps running.
 func (f *portForwarder) startWithCommand(ctx context.Context, cl *client.Client, job uint64, local *client.Console) {
 	if f == nil {
 		return
 	}
-	f.hasWarned = true // the worker does that before the command starts, where it disturbs no prompt
+	// Do not warn about a shared network here. The worker does so before the command starts, when
+	// the warning cannot disturb a prompt.
+	f.hasWarned = true
 	started, starting, notice := make(chan struct{}), local.Starting, local.Notice
 	local.Starting = func(checkout string) {
 		starting(checkout)
@@ -108,7 +117,8 @@ func (f *portForwarder) startWithCommand(ctx context.Context, cl *client.Client,
 	})
 }
 
-// startInRunningJob returns when the ports are forwarded, or with an error at an interrupt.
+// startInRunningJob starts forwarding into a running job, and returns once the ports are forwarded.
+// It returns an error if forwarding fails or the user interrupts.
 func (f *portForwarder) startInRunningJob(ctx context.Context, cl *client.Client, job uint64, notice func(string), interrupt <-chan syscall.Signal) error {
 	if f == nil {
 		return nil
@@ -130,7 +140,8 @@ func (f *portForwarder) startInRunningJob(ctx context.Context, cl *client.Client
 	}
 }
 
-// ForwardWithoutCommand forwards ports into a running job until that ends, or the user interrupts it.
+// ForwardWithoutCommand forwards ports into a running job until the job ends or the user interrupts
+// weir.
 func ForwardWithoutCommand(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job, o Options) error {
 	f, err := o.listenForForwards()
 	if err != nil {
@@ -154,21 +165,22 @@ func ForwardWithoutCommand(ctx context.Context, e *cmdenv.Env, cl *client.Client
 	if err := a.endAttachment(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil); err != nil || f.err == nil {
 		return err
 	}
-	return cmdenv.MarkReported(f.err) // the user has had a notice
+	return cmdenv.MarkReported(f.err) // the error was already printed as a notice
 }
 
-// runInBackground lets run outlast ctx, so that stopForwarding can still tell the worker.
+// runInBackground calls run in a goroutine. Its context is not cancelled with ctx, so that
+// stopForwarding can still tell the worker to end the relay.
 func (f *portForwarder) runInBackground(ctx context.Context, run func(context.Context) error) {
 	ctx, f.leave = context.WithCancel(context.WithoutCancel(ctx))
 	f.ended = make(chan struct{})
-	go func() { // stopForwarding waits for it
+	go func() { // stopForwarding waits for this goroutine
 		defer close(f.ended)
 		defer f.listeners.Close()
 		f.err = run(ctx)
 	}()
 }
 
-// stopForwarding ends the relay, and frees the local ports. It may be called again.
+// stopForwarding ends the relay and closes the local ports. It is safe to call more than once.
 func (f *portForwarder) stopForwarding() {
 	if f == nil || chans.IsClosed(f.hangup) {
 		return
@@ -183,8 +195,9 @@ func (f *portForwarder) stopForwarding() {
 	}
 }
 
-// keepRelayRunning returns nil when the attempt or the command ends. It replaces a relay that the job has killed, or
-// that the worker has ended while this process was suspended.
+// keepRelayRunning runs a relay in the job, and returns nil when the attempt or the command ends.
+// It restarts a relay that the job has killed, or that the worker ended while this process was
+// suspended.
 func (f *portForwarder) keepRelayRunning(ctx context.Context, cl *client.Client, id uint64, notice func(string)) error {
 	var attempts int
 	var whyEnded error
@@ -217,7 +230,8 @@ func (f *portForwarder) keepRelayRunning(ctx context.Context, cl *client.Client,
 	}
 }
 
-// runRelay starts a relay in the job, forwards connections until that ends, and returns why it has; nil: with the job.
+// runRelay starts a relay in the job and forwards connections until the relay ends. It returns the
+// reason, or nil if the relay ended with the job.
 func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb.Job, notice func(string)) error {
 	input, toRelay := io.Pipe()
 	fromRelay, output := io.Pipe()
@@ -249,7 +263,7 @@ func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb
 			}
 		},
 	})
-	_, _ = input.Close(), output.Close() // which cannot fail
+	_, _ = input.Close(), output.Close() // closing a pipe cannot fail
 	helpers.Wait()
 	switch {
 	case tunnelErr != nil && !errors.Is(tunnelErr, io.ErrUnexpectedEOF):
@@ -262,7 +276,8 @@ func (f *portForwarder) runRelay(ctx context.Context, cl *client.Client, job *pb
 	return errors.New(ui.Clean(strings.TrimSpace(fmt.Sprintf("weir's relay in job %d has ended%s %s", job.Id, ui.Why(outcome), relayErrors))))
 }
 
-// droppingWriter ignores errors, so that a relay whose tunnel has failed stays attached until it has got its hangup.
+// droppingWriter ignores write errors. After a tunnel has failed, this keeps its relay attached
+// until the relay has received the hangup.
 type droppingWriter struct{ to io.Writer }
 
 func (w droppingWriter) Write(p []byte) (int, error) {
@@ -270,7 +285,7 @@ func (w droppingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// textStart keeps the first maxRelayErrorBytes of a text.
+// textStart is a writer that keeps only the first maxRelayErrorBytes.
 type textStart []byte
 
 func (t *textStart) Write(p []byte) (int, error) {

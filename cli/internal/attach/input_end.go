@@ -8,12 +8,13 @@ import (
 	"github.com/weirbuild/weir/proto/console"
 )
 
-// In "producer | weir exec -- consumer", Ctrl-C kills the producer, so weir gets SIGINT and the end of its input at the
-// same moment. If the remote consumer saw the end of the input before the signal, it would take half of its input for
-// the whole. So the signal must reach the remote command first.
+// In "producer | weir exec -- consumer", Ctrl-C kills the producer, so weir gets SIGINT and the end
+// of its input at the same moment. If the remote consumer saw the end of the input before the
+// signal, it would mistake truncated input for complete input. So the signal must reach the remote
+// command first.
 
-// heldInput is a reader that delays io.EOF until weir is sure that it has got no signal, or until the remote command has
-// got the signal too.
+// heldInput is a reader that delays io.EOF until weir is sure that it has received no signal, or
+// until the remote command has received the signal too.
 type heldInput struct {
 	io.Reader
 	a *attachment

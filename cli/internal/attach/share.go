@@ -17,11 +17,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A shell or a command with --live lets later commands run in its workspace, and so do those. They find it beside the marks of
-// abandoned.go: it holds a lock on PREFIXlive.FIRST.JOB. FIRST is the job that has opened the workspace, and PREFIXedits.FIRST is the
-// upload.Journal of all who use it.
+// A shell or a command with --live lets later commands run in its workspace, and those commands
+// offer the workspace in turn. Each offering client locks a file PREFIXlive.FIRST.JOB, next to the
+// marker files of abandoned.go. JOB is its own job, and FIRST is the job that opened the workspace.
+// The file PREFIXedits.FIRST is the upload.Journal that all commands in the workspace share.
 
-// liveMark is a job whose client runs.
+// liveMark identifies a job that offers its workspace to later commands. first is the job that
+// opened the workspace.
 type liveMark struct{ first, job uint64 }
 
 func (m jobMarks) journalFile(first uint64) string {
@@ -44,10 +46,13 @@ func (m jobMarks) markLive(ctx context.Context, mark liveMark) (release func()) 
 	}
 }
 
-// sweepLiveMarks removes the marks that nobody holds, and the journals of workspaces that nobody offers. It returns the other marks.
+// sweepLiveMarks removes the marker files that no process has locked, and the journals of
+// workspaces that are no longer offered. It returns the remaining marks.
 func (m jobMarks) sweepLiveMarks(ctx context.Context) (marks []liveMark) {
 	entries, _ := os.ReadDir(m.dir)
-	journals := map[string]uint64{} // with the files of their hooks
+	// journals maps each journal file, and each file for its git hooks, to the workspace's first
+	// job.
+	journals := map[string]uint64{}
 	for _, entry := range entries {
 		name, isOurs := strings.CutPrefix(entry.Name(), m.prefix)
 		file := filepath.Join(m.dir, entry.Name())
@@ -77,17 +82,18 @@ func (m jobMarks) sweepLiveMarks(ctx context.Context) (marks []liveMark) {
 	return marks
 }
 
-// sharing is what a command knows of the workspace that it asks to share.
+// sharing is the state of a command's request to run in another job's workspace.
 type sharing struct {
-	liveMark                 // zero: it asks for none
+	liveMark                 // the job to share with; zero if the command does not ask to share
 	journal  *upload.Journal // may be nil
 
-	isGranted     bool // by the worker
+	isGranted     bool // the worker has agreed to share
 	hasToldWhyNot bool
 }
 
-// askToShare changes the spec so that the command runs in the workspace of a shell or a command with --live, if there is one.
-// If it must not, one line says why. The caller must close the journal.
+// askToShare changes the spec so that the command runs in the workspace of a running shell or
+// --live command, if there is one. If that workspace cannot be shared, it prints the reason. The
+// caller must close the result's journal.
 func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, marks jobMarks) *sharing {
 	spec := j.Request.Spec
 	refusal := ""
@@ -96,7 +102,8 @@ func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 		if err != nil || running.State != pb.JobState_JOB_STATE_RUNNING || running.CancelRequested {
 			continue
 		}
-		if running.Pool != j.Request.Pool || jobkind.CacheHint(running.Spec) != jobkind.CacheHint(spec) { // each has a workspace anyway
+		// Jobs with a different pool or cache hint use separate workspaces anyway.
+		if running.Pool != j.Request.Pool || jobkind.CacheHint(running.Spec) != jobkind.CacheHint(spec) {
 			continue
 		}
 		if why := j.whyNotShared(running.Spec); why != "" {
@@ -104,7 +111,8 @@ func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 			continue
 		}
 		journal := upload.OpenJournal(marks.journalFile(mark.first))
-		if journal == nil { // that job has joined just as the first one ended
+		// The journal is gone, because the marked job joined just as the first job ended.
+		if journal == nil {
 			continue
 		}
 		spec.Workspace.Shares, spec.Workspace.FollowsEdits, spec.Workspace.IsLive = mark.job, true, j.IsLive
@@ -116,7 +124,8 @@ func (j *Job) askToShare(ctx context.Context, e *cmdenv.Env, cl *client.Client, 
 	return &sharing{hasToldWhyNot: refusal != ""}
 }
 
-// moveAside keeps a short command that cannot share out of the tree's own workspace. It returns the job's marks.
+// moveAside gives a short command that cannot share a spare workspace, instead of the tree's main
+// workspace. It returns the marks of the workspace that the job now uses.
 func (j *Job) moveAside(e *cmdenv.Env, marks jobMarks) jobMarks {
 	request := j.Request.Spec.Workspace
 	if j.IsLive || request.Fresh || j.MoveAside == nil || j.MoveAside() != nil {
@@ -126,7 +135,8 @@ func (j *Job) moveAside(e *cmdenv.Env, marks jobMarks) jobMarks {
 	return findJobMarks(e, request)
 }
 
-// whyNotShared leaves the values of secrets to the worker.
+// whyNotShared returns why the job cannot share the workspace of a running job, or "". It compares
+// only the ids of their secrets: the worker compares the values.
 func (j *Job) whyNotShared(running *pb.JobSpec) string {
 	spec := j.Request.Spec
 	why := jobkind.WhyNotShared(running, spec)
@@ -143,14 +153,15 @@ func (j *Job) whyNotShared(running *pb.JobSpec) string {
 	return ""
 }
 
-// readNotice learns from a worker's line whether the workspace is shared. It reports whether the user needs that line.
+// readNotice checks whether a notice from the worker says that the workspace is shared or not, and
+// updates s. It reports whether the notice should be shown to the user.
 func (s *sharing) readNotice(line string) (isWanted bool) {
 	switch {
 	case s.job != 0 && line == jobkind.DescribeSharing(s.job):
 		s.isGranted = true
 		return false
 	case strings.HasPrefix(line, jobkind.NotSharedNotice):
-		isNew := !s.hasToldWhyNot // each attempt says it
+		isNew := !s.hasToldWhyNot // the worker repeats this notice in each attempt
 		s.isGranted, s.hasToldWhyNot = false, true
 		return isNew
 	}

@@ -17,23 +17,25 @@ import (
 )
 
 const (
-	// stopTimeout is how long the cluster has to accept a job that is to be stopped.
+	// stopTimeout is how long weir waits, after an interrupt, for a pending submit to be answered,
+	// so that it can cancel the job.
 	stopTimeout = 5 * time.Second
-	// urgentStopTimeout is how long weir waits for the process once nobody sees its output any more. After ~. it is
-	// all the time that the cluster gets.
+	// urgentStopTimeout is how long weir waits for the remote process to end when nobody can see
+	// its output any more. After the escape sequence ~. it also limits the request to the cluster.
 	urgentStopTimeout = time.Second
-	// stopNoticeDelay is how long a process may take to stop before weir says that it waits.
+	// stopNoticeDelay is how long the remote process may take to stop before weir prints that it is
+	// waiting.
 	stopNoticeDelay = time.Second
 )
 
 // stopRequest is a reason to end a remote process early.
 type stopRequest struct {
-	why      string         // for the job's history
-	signal   syscall.Signal // that the process gets first; 0: the usual one
-	exit     error          // what weir exits with
-	isUrgent bool           // nobody waits for the last output
-	isEscape bool           // the user does not expect the cluster to answer
-	problem  error          // why the process may go on
+	why      string         // the reason, as recorded in the job's history
+	signal   syscall.Signal // the first signal that the process gets; 0 for the default
+	exit     error          // the error that weir exits with
+	isUrgent bool           // do not wait for the process's remaining output
+	isEscape bool           // the user typed ~. and does not expect the cluster to answer
+	problem  error          // set if stopping failed, so the process may still be running
 }
 
 func stopForSignal(s os.Signal) *stopRequest {
@@ -57,10 +59,12 @@ func stopForOutput(err error) *stopRequest {
 	return r
 }
 
-// stopProcess asks the cluster to end the remote process. It gives up by itself if that does not answer.
+// stopProcess asks the cluster to end the remote process. It must time out by itself if the cluster
+// does not answer.
 type stopProcess func(ctx context.Context, request *stopRequest) error
 
-// describeCancellation returns the reason with which the request cancels a job. It tells the worker the signal.
+// describeCancellation returns the reason for cancelling the job. Unless the signal is the default,
+// it encodes the signal in the reason for the worker.
 func (r *stopRequest) describeCancellation() string {
 	if r.signal == 0 || r.signal == syscall.SIGTERM {
 		return r.why
@@ -71,14 +75,16 @@ func (r *stopRequest) describeCancellation() string {
 // notifyStopSignals sends the signals that stop a remote process to a channel.
 func notifyStopSignals(to chan<- os.Signal) {
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
-		if !signal.Ignored(s) { // as under nohup
+		// Leave ignored signals ignored, as nohup expects.
+		if !signal.Ignored(s) {
 			signal.Notify(to, s)
 		}
 	}
 }
 
-// beginAttachment handles signals until the caller calls endAttachment. The context ends when weir no longer waits
-// for the process. stop is called once at most.
+// beginAttachment starts handling signals for a remote process, until the caller calls
+// endAttachment. The returned context ends when weir stops waiting for the process. stop is called
+// at most once.
 func beginAttachment(ctx context.Context, e *cmdenv.Env, stop stopProcess) (context.Context, *attachment) {
 	a := &attachment{env: e, terminal: tty.New(e.Stdin, e.Stdout), stops: make(chan *stopRequest, 1),
 		seenSignals: make(chan os.Signal, 1), signalled: make(chan struct{}), hurry: make(chan struct{})}
@@ -86,7 +92,8 @@ func beginAttachment(ctx context.Context, e *cmdenv.Env, stop stopProcess) (cont
 	signals, brokenPipes := make(chan os.Signal, 2), make(chan os.Signal, 1)
 	notifyStopSignals(signals)
 	notifyStopSignals(a.seenSignals)
-	signal.Notify(brokenPipes, syscall.SIGPIPE) // so that the write fails, and does not end this process
+	// Catch SIGPIPE, so that a write to a closed pipe returns an error instead of killing weir.
+	signal.Notify(brokenPipes, syscall.SIGPIPE)
 	a.helpers.Go(func() {
 		defer signal.Stop(signals)
 		defer signal.Stop(a.seenSignals)
@@ -103,7 +110,8 @@ func beginAttachment(ctx context.Context, e *cmdenv.Env, stop stopProcess) (cont
 	return a.ctx, a
 }
 
-// requestStop never waits. Only the first request counts.
+// requestStop asks for the remote process to be stopped. It never blocks, and only the first
+// request counts.
 func (a *attachment) requestStop(r *stopRequest) {
 	select {
 	case a.stops <- r:
@@ -111,7 +119,8 @@ func (a *attachment) requestStop(r *stopRequest) {
 	}
 }
 
-// stopAndWait stops the process, and lets it finish unless there is another signal or the cluster does not answer.
+// stopAndWait asks the remote process to stop, and waits for it to end. It gives up early after a
+// second signal, or if the cluster does not answer.
 func (a *attachment) stopAndWait(stop stopProcess, again *cmdenv.Interrupts) {
 	a.helpers.Go(func() {
 		if again.AwaitNext(a.ctx.Done()) {
@@ -123,7 +132,8 @@ func (a *attachment) stopAndWait(stop stopProcess, again *cmdenv.Interrupts) {
 		a.helpers.Go(a.explainWait)
 	}
 	urgentOver := time.After(urgentStopTimeout)
-	if a.stopped.isUrgent && a.hasTerminal.Load() { // whichever way weir has noticed that its user is gone
+	// The user is gone, so a process with a terminal gets SIGHUP, however weir noticed it.
+	if a.stopped.isUrgent && a.hasTerminal.Load() {
 		a.stopped.signal = syscall.SIGHUP
 	}
 	asking := a.ctx
@@ -145,7 +155,8 @@ func (a *attachment) stopAndWait(stop stopProcess, again *cmdenv.Interrupts) {
 	<-a.ctx.Done()
 }
 
-// explainWait tells a person what weir waits for, unless the process ends soon.
+// explainWait tells the user that weir is waiting for the remote process, unless the process ends
+// within stopNoticeDelay.
 func (a *attachment) explainWait() {
 	select {
 	case <-time.After(stopNoticeDelay):
@@ -154,7 +165,7 @@ func (a *attachment) explainWait() {
 	}
 }
 
-// leaveSoon stops waiting for the process, after a moment in which it may still end.
+// leaveSoon gives the remote process urgentStopTimeout to end, and then stops waiting for it.
 func (a *attachment) leaveSoon() {
 	select {
 	case <-time.After(urgentStopTimeout):

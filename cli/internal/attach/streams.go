@@ -23,35 +23,41 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// waitNoticeDelay is how long a job waits before weir says why, if it has no progress line for that.
+// waitNoticeDelay is how long a job may be queued before weir prints why, if no progress line shows
+// the reason.
 const waitNoticeDelay = 10 * time.Second
 
-// attachment lends this process's streams, terminal and signals to a remote process.
+// attachment connects this process's streams, terminal and signals to a remote process.
 type attachment struct {
 	env      *cmdenv.Env
 	terminal *tty.Terminal
 	ctx      context.Context // ends when weir no longer waits for the process
 	leave    context.CancelCauseFunc
-	stops    chan *stopRequest // buffer 1
+	stops    chan *stopRequest // holds the first request; its buffer size is 1
 	helpers  sync.WaitGroup
-	stopped  *stopRequest // nil: nobody has asked; read it only after helpers have ended
+	// stopped is the request that stopped the process, or nil. Read it only after helpers have
+	// ended.
+	stopped *stopRequest
 
-	seenSignals chan os.Signal // buffer 1, and never read: it has a value once weir has got a signal that stops the process
-	signalled   chan struct{}  // closed when the process has got its signal
-	hurry       chan struct{}  // closed at the second signal
+	// seenSignals has a buffer of 1 and is never read. It is non-empty once weir has received a
+	// signal that stops the remote process.
+	seenSignals chan os.Signal
+	signalled   chan struct{} // closed when the remote process has received its signal
+	hurry       chan struct{} // closed when weir receives a second signal
 
-	hasTerminal   atomic.Bool // the process
-	endsWithCtrlC atomic.Bool // the keys so far
+	hasTerminal   atomic.Bool // the remote process has a terminal
+	endsWithCtrlC atomic.Bool // the last key that the user typed was Ctrl-C
 
 	mu         sync.Mutex
-	screen     *tty.Screen // nil: the process has not started, or has no terminal here
+	screen     *tty.Screen // nil until the process starts, and if its output is not on a terminal
 	rewriters  []*localpaths.Writer
 	waitNotice *time.Timer
 	waitReason string
 	lastShown  []string // the latest notices
 }
 
-// newConsole returns this process's side of the console. localTop may be empty.
+// newConsole returns the local end of the connection to the remote process's streams. localTop is
+// the local directory that replaces the job's checkout in output; it may be empty.
 func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrites bool) client.Console {
 	e := a.env
 	stdout, stderr := &outputStream{a: a, to: patientWriter{e.Stdout}}, &outputStream{a: a, to: patientWriter{e.Stderr}}
@@ -94,19 +100,23 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 	return local
 }
 
-// suspendWithCommand gives the user's shell its prompt back, and returns after fg or bg.
+// suspendWithCommand suspends weir after the remote command was suspended, so that the user's shell
+// shows its prompt. It returns after fg or bg.
 func (a *attachment) suspendWithCommand() {
 	a.flushRewriters()
 	a.terminal.Suspend()
 }
 
-// flushRewriters writes the output that may be the beginning of a path.
+// flushRewriters writes out the output that the path rewriters hold back because it might be the
+// start of a path.
 func (a *attachment) flushRewriters() {
 	a.mu.Lock()
 	rewriters := a.rewriters
 	a.mu.Unlock()
 	for _, w := range rewriters {
-		if a.ctx.Err() == nil { // otherwise a write may still be blocked
+		// Skip the flush once weir has stopped waiting, because an earlier write may still be
+		// blocked.
+		if a.ctx.Err() == nil {
 			if err := w.Flush(); err != nil {
 				a.requestStop(stopForOutput(err))
 			}
@@ -129,7 +139,8 @@ func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 	}
 }
 
-// isPipe reports whether an output leads to another program. Some shells use sockets for that.
+// isPipe reports whether output is a pipe to another program. Sockets count too, because some
+// shells use them for pipelines.
 func isPipe(output io.Writer) bool {
 	file, isFile := output.(*os.File)
 	if !isFile {
@@ -139,7 +150,7 @@ func isPipe(output io.Writer) bool {
 	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
-// optionalInput takes an input that cannot be read at all, as under nohup, for an empty one.
+// optionalInput treats an input that is not open for reading, as under nohup, as empty.
 type optionalInput struct{ io.Reader }
 
 func (r optionalInput) Read(p []byte) (int, error) {
@@ -150,7 +161,8 @@ func (r optionalInput) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// patientWriter waits for a full pipe or terminal that another program has made non-blocking.
+// patientWriter retries writes that fail with EAGAIN. That happens when a pipe or terminal is full
+// and another program has made it non-blocking.
 type patientWriter struct{ io.Writer }
 
 func (w patientWriter) Write(p []byte) (written int, err error) {
@@ -178,7 +190,8 @@ func (w keyWatcher) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// outputStream stops the process when its output cannot be written, and drops the rest.
+// outputStream writes the remote process's output. After a write error it stops the process, and
+// discards further output.
 type outputStream struct {
 	a        *attachment
 	to       io.Writer
@@ -196,7 +209,8 @@ func (s *outputStream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// printLine prints a line of weir's own, also on a raw terminal.
+// printLine prints a message from weir itself to standard error. It also works while the terminal
+// is in raw mode.
 func (a *attachment) printLine(line string) {
 	if a.terminal.IsRaw() && tty.File(a.env.Stderr) != nil {
 		wrapped := ui.WrapMessage("weir: "+ui.Clean(line), cmdenv.TerminalWidth(a.env.Stderr))
@@ -206,8 +220,8 @@ func (a *attachment) printLine(line string) {
 	a.env.PrintStatus("%s", ui.Clean(line))
 }
 
-// printNotice is printLine, but does not repeat a line while a program has the whole screen: in an editor, each Enter
-// would bring a warning again.
+// printNotice is like printLine, but skips repeated lines while a full-screen program runs.
+// Otherwise each Enter in an editor would print the same warning again.
 func (a *attachment) printNotice(line string) {
 	const maxRemembered = 16
 	a.mu.Lock()
@@ -222,7 +236,8 @@ func (a *attachment) printNotice(line string) {
 	}
 }
 
-// reportDetached tells a person why nothing happens. Programs get no line in the middle of the errors.
+// reportDetached tells the user that contact with the job is lost. It prints only on a terminal, so
+// that programs that read standard error get no extra line.
 func (a *attachment) reportDetached() {
 	wayOut := "Ctrl-C leaves"
 	if a.terminal.IsRaw() {
@@ -233,7 +248,7 @@ func (a *attachment) reportDetached() {
 	}
 }
 
-// showWaiting says why the job has not started. It stops that with nil.
+// showWaiting shows why the job has not started yet. A nil event ends the display.
 func (a *attachment) showWaiting(ev *pb.JobEvent) {
 	e := a.env
 	a.mu.Lock()
@@ -256,8 +271,8 @@ func (a *attachment) showWaiting(ev *pb.JobEvent) {
 	}
 }
 
-// endAttachment takes everything back from a process that has ended with an outcome, or an error, or both. It returns
-// the error that weir exits with.
+// endAttachment restores the terminal and signal handling after the remote process has ended with
+// an outcome, an error, or both. It returns the error that weir exits with.
 func (a *attachment) endAttachment(outcome *pb.Outcome, err error) error {
 	a.showWaiting(nil)
 	a.flushRewriters()
@@ -275,9 +290,11 @@ func (a *attachment) endAttachment(outcome *pb.Outcome, err error) error {
 	return a.chooseExit(outcome, err)
 }
 
-// chooseExit never lets a command count as successful whose output has not been written.
+// chooseExit returns the error that weir exits with. A command whose output could not be written
+// never counts as successful.
 func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
-	if a.stopped == nil && len(a.stops) > 0 { // it came when the process had ended
+	// A stop request arrived after the process had ended.
+	if a.stopped == nil && len(a.stops) > 0 {
 		a.stopped = <-a.stops
 	}
 	wasStopped := outcome != nil && outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED && outcome.Kind != pb.OutcomeKind_OUTCOME_FAILED
@@ -291,11 +308,12 @@ func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
 		if _, down := errors.AsType[*client.UnavailableError](err); down {
 			return err
 		}
-		return errors.New(ui.Clean(cmdenv.ErrorMessage(err))) // it may quote the worker
+		return errors.New(ui.Clean(cmdenv.ErrorMessage(err))) // sanitized, because the error may quote the worker
 	}
 	err = commandExitError(outcome)
 	if exit, ok := errors.AsType[*cmdenv.CommandExit](err); ok && exit.Code == 128+int(syscall.SIGINT) && a.endsWithCtrlC.Load() {
-		exit.Interrupts = cmdenv.InterruptGroup // as the terminal would have, if it had not been raw
+		// Send SIGINT to the whole process group, as the terminal would if it were not in raw mode.
+		exit.Interrupts = cmdenv.InterruptGroup
 	}
 	return err
 }

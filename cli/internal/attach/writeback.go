@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/upload"
 )
 
-// DescribeWriteBack returns the lines that tell the user what a write-back has done and left out.
+// DescribeWriteBack returns lines that tell the user which of a command's changes were written to
+// the working tree, and which were skipped.
 func DescribeWriteBack(a *upload.Applied) []string {
 	var parts []string
 	for i, names := range [][]string{a.Changed, slices.Concat(a.Made, a.MadeDirs), a.Deleted} {
@@ -34,13 +35,14 @@ func DescribeWriteBack(a *upload.Applied) []string {
 	return lines
 }
 
-// DescribeUnignored warns of the user's files that git has stopped ignoring because of a job, or during a session.
+// DescribeUnignored returns a warning about the user's files that git has stopped ignoring, either
+// because of a job's changes or during a live session.
 func DescribeUnignored(names []string) string {
 	return "warning: git no longer ignores " + ui.ListNames(names) + "; weir sends such a file only after git add"
 }
 
-// promptNotes are the lines about a shell's prompt. On a terminal they wait for the next Enter, since they would
-// break up the line that the user is typing.
+// promptNotes collects the messages that arise at a shell's prompt. On a terminal they are held
+// until the next Enter, because they would break up the line that the user is typing.
 type promptNotes struct {
 	print   func(line string)
 	areHeld bool

@@ -19,20 +19,20 @@ import (
 // Options are the flags of weir bench.
 type Options struct {
 	Binary string
-	Dir    string   // "" makes a temporary one and removes it
-	Only   []string // sections; nil: all except optInSections
+	Dir    string   // directory for all data; if empty, a temporary one is used and removed
+	Only   []string // sections to run; nil means all except optInSections
 	Quick  bool     // measure less, for a first impression
 	Smoke  bool     // measure so little that the figures only show that a section works
 	Stores []string // Raft log stores to measure; nil: all
-	Loads  []int    // jobs in flight to measure lifecycles at; nil: 64, 256 and 1024
-	JSON   bool     // one document instead of a table
+	Loads  []int    // numbers of concurrent jobs for "lifecycle"; nil means 64, 256 and 1024
+	JSON   bool     // print one JSON document instead of a table
 	Out    io.Writer
 	Err    io.Writer // progress messages
 
-	Profiles     []string        // for the section distance
-	RoundTrips   []time.Duration // between its nodes
-	LoadDuration time.Duration   // how long its full load lasts; 0: a few seconds
-	Workers      []int           // for the section sizing
+	Profiles     []string        // timing profiles for the section "distance"
+	RoundTrips   []time.Duration // round-trip times between nodes, for "distance"
+	LoadDuration time.Duration   // duration of the full load in "distance"; 0 means a few seconds
+	Workers      []int           // numbers of workers for the section "sizing"
 }
 
 // section is one part of the benchmark.
@@ -73,11 +73,11 @@ func Sections() (names []string, help string) {
 	return names, b.String()
 }
 
-// bench is one run.
+// bench is one run of weir bench.
 type bench struct {
 	Options
 	out     printer
-	current string // section
+	current string // name of the section that is running
 	missed  []string
 }
 
@@ -121,7 +121,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	return b.out.printSummary(b.missed)
 }
 
-// printFigure prints a figure.
+// printFigure prints a result under the current section, and records whether it missed its target.
 func (b *bench) printFigure(f Figure) {
 	f.Section = b.current
 	if !f.Met {
@@ -130,8 +130,8 @@ func (b *bench) printFigure(f Figure) {
 	b.out.printFigure(f)
 }
 
-// printFullSizeFigure prints a figure whose target holds only for a full run. With the small inputs of a
-// quick one, fixed costs decide the result, so the figure has no target there.
+// printFullSizeFigure prints a result whose target applies only to a full run. In a quick or smoke
+// run the inputs are so small that fixed costs dominate, so the target is left out.
 func (b *bench) printFullSizeFigure(f Figure) {
 	if b.Quick || b.Smoke {
 		before, _, _ := strings.Cut(f.comparison, "want ")
@@ -140,7 +140,7 @@ func (b *bench) printFullSizeFigure(f Figure) {
 	b.printFigure(f)
 }
 
-// printNote prints a remark.
+// printNote prints a progress message in parentheses to b.Err.
 func (b *bench) printNote(format string, args ...any) {
 	fmt.Fprintf(b.Err, "("+format+")\n", args...)
 }
@@ -160,7 +160,7 @@ func (b *bench) withRetries(ctx context.Context, measure func() error) (err erro
 	return err
 }
 
-// makeDir makes a directory for one part.
+// makeDir creates a new directory under b.Dir for one measurement.
 func (b *bench) makeDir(name string) (string, error) {
 	if err := owndir.Make(b.Dir, 0o755); err != nil {
 		return "", fmt.Errorf("make a directory: %w", err)
@@ -172,7 +172,8 @@ func (b *bench) makeDir(name string) (string, error) {
 	return dir, os.Chmod(dir, 0o755) // jobs may run as another user
 }
 
-// fullOrQuick returns the full or the quick size of a run. A smoke run has a tenth of the quick size.
+// fullOrQuick returns full in a full run, and quick in a quick run. In a smoke run it returns a
+// tenth of quick, rounded up.
 func (b *bench) fullOrQuick(full, quick int) int {
 	switch {
 	case b.Smoke:

@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// measureDockerfile measures warm Dockerfile jobs on large repositories, with buildkitd and, if it is installed, with
-// Docker. The limit is a fresh clone and a direct build on the same daemon.
+// measureDockerfile measures warm Dockerfile jobs on large repositories, with buildkitd and, if it
+// is installed, with Docker. The baseline is a fresh clone and a direct build on the same daemon.
 func (b *bench) measureDockerfile(ctx context.Context) error {
 	if err := checkPrerequisites("git", "runc", "buildkitd", "buildctl"); err != nil {
 		return err
@@ -41,5 +41,6 @@ func (b *bench) measureEngine(ctx context.Context, start func(context.Context) (
 	if err := b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(3_000, 30), b.fullOrQuick(3, 1)); err != nil {
 		return err
 	}
-	return b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(30_000, 300), 1) // a round takes more than a minute
+	// Run only one round of the large build, because it takes more than a minute.
+	return b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(30_000, 300), 1)
 }

@@ -21,13 +21,14 @@ type warmComparison struct {
 	daemon  *engineDaemon
 	repo    *repository
 	fresh   string // where a direct build clones the repository each time
-	kept    string // the checkout that direct builds keep
+	kept    string // a checkout that direct builds reuse
 	working string // the checkout of weir run
-	rounds  int    // how often each build is timed
+	rounds  int    // how many times each build is timed
 	edits   int
 }
 
-// timedBuild times one way to build. If edit is true, it changes a line first.
+// timedBuild runs a build in one particular way, and returns how long it took. If edit is true, it
+// changes a line first.
 type timedBuild func(ctx context.Context, edit bool) (time.Duration, error)
 
 // editedFile is the file in which a line changes.
@@ -61,7 +62,8 @@ var warmCases = []struct {
 	edit bool
 }{{"same", false}, {"edited", true}}
 
-// compareWithFreshClone prints the figures of weir's jobs.
+// compareWithFreshClone times jobs from a commit and from weir run, and compares each with a fresh
+// clone and a direct build.
 func (w *warmComparison) compareWithFreshClone(ctx context.Context, title string) error {
 	builds := []timedBuild{w.timeCommit, w.timeFreshClone, w.timeRun}
 	if _, err := w.alternate(ctx, 1, false, builds...); err != nil { // fills the caches
@@ -79,10 +81,11 @@ func (w *warmComparison) compareWithFreshClone(ctx context.Context, title string
 	return nil
 }
 
-// measureKeptCheckout prints the figures of direct builds in a kept checkout. These builds run in a row, since
-// buildkitd holds only the context of the last build.
+// measureKeptCheckout times direct builds in a reused checkout. These builds do not alternate with
+// others, because buildkitd caches only the context of the last build.
 func (w *warmComparison) measureKeptCheckout(ctx context.Context, title string) error {
-	if _, err := w.alternate(ctx, 1, false, w.timeKeptCheckout); err != nil { // transfers the context
+	// This untimed first build transfers the context to the daemon.
+	if _, err := w.alternate(ctx, 1, false, w.timeKeptCheckout); err != nil {
 		return err
 	}
 	for _, c := range warmCases {
@@ -106,7 +109,8 @@ func nearFreshClone(name string, got, direct time.Duration, builder string) Figu
 	return f
 }
 
-// alternate lets builds take turns, and returns the median time of each.
+// alternate runs the builds in turn for the given number of rounds, and returns the median time of
+// each.
 func (w *warmComparison) alternate(ctx context.Context, rounds int, edit bool, builds ...timedBuild) (medians []time.Duration, err error) {
 	samples := make([]sample, len(builds))
 	for range rounds {
@@ -127,7 +131,8 @@ func (w *warmComparison) alternate(ctx context.Context, rounds int, edit bool, b
 	return medians, nil
 }
 
-// newLine returns a line that no build has seen, so that neither side finds the other's result in the cache.
+// newLine returns a line that no build has seen, so that weir's builds and the direct builds never
+// get cache hits from each other.
 func (w *warmComparison) newLine() string {
 	w.edits++
 	return fmt.Sprintln("edit", w.edits)
@@ -196,7 +201,7 @@ func (w *warmComparison) timeRun(ctx context.Context, edit bool) (time.Duration,
 // dockerfileFiles are the names and contents of the files that make a generated repository a build context.
 var dockerfileFiles = []string{"Dockerfile", "FROM scratch\nCOPY packages/0 /first\nCOPY . /src/\n", ".dockerignore", ".git\n", editedFile, "no edit\n"}
 
-// dockerfileSpec returns the job that builds the last commit of such a repository.
+// dockerfileSpec returns a job that builds the Dockerfile in the latest commit of repo.
 func dockerfileSpec(repo *repository) *pb.JobSpec {
 	return &pb.JobSpec{Git: &pb.GitContext{Url: repo.url, Commits: []string{repo.main}},
 		Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: "Dockerfile"}}}}

@@ -15,14 +15,16 @@ import (
 
 // engineDaemon is a buildkitd or a dockerd that shares nothing with others on the machine.
 type engineDaemon struct {
-	name        string                    // as --docker has it
-	client      []string                  // the command that talks to it
-	buildArgs   func(dir string) []string // of that command
-	builder     string                    // what figures call such a build
+	name        string                    // the value for the worker's --docker flag
+	client      []string                  // the command line of the daemon's client
+	buildArgs   func(dir string) []string // the client's arguments to build dir
+	builder     string                    // the name of a direct build in the results
 	workerEnv   []string
 	workerFlags []string
-	listImages  []string // the client's arguments that list the images of jobs; nil: the daemon keeps none
-	stop        func()
+	// listImages holds the client's arguments that list the images of jobs. It is nil if the daemon
+	// keeps no images.
+	listImages []string
+	stop       func()
 }
 
 func (b *bench) makeDaemonDir(name string) (string, error) {
@@ -76,7 +78,8 @@ func (d *engineDaemon) start(ctx context.Context, dir string, ping []string, arg
 		return err
 	}
 	defer log.Close()
-	running, cancel := context.WithCancel(context.WithoutCancel(ctx)) // the worker needs it until it has stopped
+	// The daemon must outlive ctx, because the worker needs it until the worker has stopped.
+	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	cmd := exec.CommandContext(running, argv[0], argv[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = log, log, 20*time.Second
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
@@ -86,11 +89,11 @@ func (d *engineDaemon) start(ctx context.Context, dir string, ping []string, arg
 	}
 	d.stop = func() {
 		cancel()
-		_ = cmd.Wait() // it reports the signal
+		_ = cmd.Wait() // the error only reports the signal
 	}
 	if err := pollUntil(ctx, "the daemon of "+d.name+" to answer", func() (bool, error) { return true, d.runClient(ctx, ping...) }); err != nil {
 		d.stop()
-		said, _ := os.ReadFile(log.Name()) // only an addition to the error
+		said, _ := os.ReadFile(log.Name()) // the log only adds detail to the error
 		return fmt.Errorf("%w; its log:\n%s", err, said)
 	}
 	return nil
@@ -100,7 +103,8 @@ func (d *engineDaemon) buildDirectory(ctx context.Context, dir string) error {
 	return d.runClient(ctx, d.buildArgs(dir)...)
 }
 
-// waitImagesRemoved waits until the worker has cleaned up after its jobs, so that no other build pays for that.
+// waitImagesRemoved waits until the worker has removed its jobs' images, so that the cleanup does
+// not slow down the next timed build.
 func (d *engineDaemon) waitImagesRemoved(ctx context.Context) error {
 	if d.listImages == nil {
 		return nil
@@ -113,7 +117,8 @@ func (d *engineDaemon) waitImagesRemoved(ctx context.Context) error {
 
 func (d *engineDaemon) runClient(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, d.client[0], slices.Concat(d.client[1:], args)...)
-	// If only docker were killed, its plugin buildx would build on, and keep the output open.
+	// Kill the whole process group. If only docker were killed, its plugin buildx would keep
+	// building and keep the output open.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -1,3 +1,3 @@
-// Package health asks nodes and workers how they are, and describes the answers: what is wrong, which
-// node may stop, and which zone the cluster can lose.
+// Package health queries the status of nodes and workers, and describes it for the user: what is
+// wrong, which node may be stopped, and which zone the cluster can lose.
 package health

@@ -14,26 +14,26 @@ import (
 )
 
 const (
-	// maxJobsNamed limits one report of a drain.
+	// maxJobsNamed is the most jobs that one progress report of a drain lists.
 	maxJobsNamed = 10
-	// drainReminderInterval is how long a drain may wait without a word.
+	// drainReminderInterval is how often a drain repeats its report while nothing changes.
 	drainReminderInterval = 5 * time.Minute
 )
 
-// JobCluster is the part of a client.Client that tells what workers run.
+// JobCluster is the part of a client.Client that is needed to list the jobs that workers run.
 type JobCluster interface {
 	Admin() pb.AdminServiceClient
 	Jobs() pb.JobServiceClient
 }
 
-// RunningJob is a job with the attempt that runs.
+// RunningJob is a job with the worker and the start time of its current attempt.
 type RunningJob struct {
 	*pb.Job
 	Worker  string
 	Started time.Time
 }
 
-// ListRunningJobs returns those of a pool, or of all pools if its name is empty.
+// ListRunningJobs returns the running jobs of a pool, or of all pools if pool is empty.
 func ListRunningJobs(ctx context.Context, cl JobCluster, pool string) (jobs []RunningJob, err error) {
 	request := &pb.ListJobsRequest{Pool: pool, States: []pb.JobState{pb.JobState_JOB_STATE_RUNNING}, Limit: 1000}
 	for {
@@ -56,18 +56,21 @@ func ListRunningJobs(ctx context.Context, cl JobCluster, pool string) (jobs []Ru
 
 // DrainReporter tells the user which jobs a drain waits for, and how to end them.
 type DrainReporter struct {
-	Env         *cmdenv.Env
-	Cluster     JobCluster
-	Pool        string
-	ConnectFile string // for the commands that it suggests; empty: the user knows which capability to use
+	Env     *cmdenv.Env
+	Cluster JobCluster
+	Pool    string
+	// ConnectFile is added as --connect to the commands that the report suggests. If it is empty,
+	// the user knows which capability to use.
+	ConnectFile string
 
 	headline string
-	named    map[uint64]bool // the jobs that it has named since namedAt
+	named    map[uint64]bool // the jobs that have been listed since namedAt
 	namedAt  time.Time
 }
 
-// ReportProgress prints a headline if it has changed, and below it those jobs of the busy workers that it has not named yet.
-// While they stay busy, it repeats everything now and then.
+// ReportProgress prints headline if it has changed, followed by the jobs of the busy workers that
+// it has not listed yet. While workers stay busy, it repeats the whole report every
+// drainReminderInterval.
 func (r *DrainReporter) ReportProgress(ctx context.Context, headline string, busy ...string) {
 	now := r.Env.Now()
 	isReminderDue := len(busy) > 0 && now.Sub(r.namedAt) >= drainReminderInterval
@@ -89,7 +92,8 @@ func (r *DrainReporter) ReportProgress(ctx context.Context, headline string, bus
 	r.Env.PrintWrapped("%s%s", headline, jobs)
 }
 
-// describeJobs puts interactive jobs first, since they may never end by themselves, and then the oldest.
+// describeJobs lists the running jobs of the workers that have not been listed yet. Interactive
+// jobs come first, because they may never end by themselves, and then the oldest.
 func (r *DrainReporter) describeJobs(ctx context.Context, workers []string) (text string, err error) {
 	jobs, err := ListRunningJobs(ctx, r.Cluster, r.Pool)
 	if err != nil {
@@ -107,7 +111,7 @@ func (r *DrainReporter) describeJobs(ctx context.Context, workers []string) (tex
 		if r.named[job.Id] {
 			continue
 		}
-		whole, err := r.Cluster.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: job.Id}) // a list has no specs
+		whole, err := r.Cluster.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: job.Id}) // ListJobs does not return specs
 		if err != nil {
 			return text, err
 		}
@@ -140,7 +144,8 @@ func (r *DrainReporter) describeJob(job RunningJob, spec *pb.JobSpec, pool *pb.P
 		r.formatCommand("job", "cancel", fmt.Sprint(job.Id)))
 }
 
-// findTimeLimit returns the limit that the leader gives a job, with the pool's present settings.
+// findTimeLimit returns a job's time limit, as the leader would compute it from the pool's current
+// settings.
 func findTimeLimit(spec *pb.JobSpec, pool *pb.Pool) time.Duration {
 	limit := cmp.Or(spec.GetTimeLimitMs(), pool.GetEffective().GetTimeLimitMs())
 	if most := pool.GetConfig().GetTimeLimitMs(); most > 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// AwaitIdle waits until these workers of the pool run no jobs, and reports what it waits for. It
-// continues when the leader changes.
+// AwaitIdle waits until the named workers of the pool run no jobs, and reports its progress. It
+// keeps waiting when the leader changes.
 func (r *DrainReporter) AwaitIdle(ctx context.Context, names []string, timeout time.Duration) error {
 	if timeout > 0 {
 		var cancel context.CancelFunc

@@ -21,7 +21,8 @@ func DescribeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 		if p.Unrunnable == 0 {
 			continue
 		}
-		if p.WorkersKnown == 0 { // it may be scaled to zero, with a worker on its way
+		// Do not call this a problem: the pool may be scaled to zero, with a worker about to start.
+		if p.WorkersKnown == 0 {
 			remarks = append(remarks, fmt.Sprintf("Pool %s has no workers, and %s for one.", p.Name, ui.Count(int(p.Unrunnable), "job waits", "jobs wait")))
 			continue
 		}

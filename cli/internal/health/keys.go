@@ -11,9 +11,11 @@ import (
 
 // keyAspects are the parts of the key configuration on which all nodes should agree.
 var keyAspects = []struct {
-	identify func(*pb.NodeKeys) string // equal on nodes that agree
+	identify func(*pb.NodeKeys) string // returns the same text for nodes that agree
 	describe func(*pb.NodeKeys) string
-	remark   string // with the other nodes, this node's description and theirs
+	// remark is a format with three arguments: the names of the majority, this node's description,
+	// and the majority's description.
+	remark string
 }{
 	{
 		func(k *pb.NodeKeys) string { return sortedText(k.CaPins) }, describeCAs,

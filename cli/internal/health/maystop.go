@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	StopCheckTimeout  = 6 * time.Second // for the leader's answer
-	StopCheckInterval = time.Second     // between two questions with --wait
+	StopCheckTimeout  = 6 * time.Second // how long to wait for the leader's answer
+	StopCheckInterval = time.Second     // the pause between checks with --wait
 )
 
 // MayStopOptions say how to ask whether a node may be stopped. They are the flags of weir raft may-stop.
@@ -46,7 +46,8 @@ func (o *MayStopOptions) AwaitYes(ctx context.Context, e *cmdenv.Env, cl Cluster
 	}
 }
 
-// CheckStop returns the answer for a node, if there is one. Unless it is yes, the error has the exit code.
+// CheckStop asks whether a node may be stopped. It returns the answer if there is one. Unless the
+// answer is yes, it also returns an error that carries weir's exit code.
 func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl Cluster, node string) (*pb.StopCheck, error) {
 	all, err := StatusOfNodes(ctx, e, cl)
 	if err != nil {
@@ -72,8 +73,8 @@ func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl Cluste
 	return check, cmdenv.WithExitCode(code, cmdenv.MarkReported(errors.New(strings.Join(check.Reasons, "; "))))
 }
 
-// AddStopChecks adds whether there is a quorum, and which nodes may be stopped. The error says why
-// no leader has answered.
+// AddStopChecks records in all whether the cluster has a quorum, and which nodes may be stopped. If
+// no leader answers, the error says why.
 func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votesOnly bool) (err error) {
 	facts := StopFactsOf(all, votesOnly)
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetLeaderName() != "" }) && len(facts.Members) > 0 {
@@ -86,7 +87,8 @@ func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votes
 		facts.Members, facts.Quorum = list.Members, true
 	}
 	all.StopChecks = list.GetStopChecks()
-	if len(all.StopChecks) == 0 { // no leader, or an older one
+	// There is no leader, or it is too old to answer this, so work out the answers here.
+	if len(all.StopChecks) == 0 {
 		all.StopChecks = facts.CheckStops()
 	}
 	return err

@@ -68,8 +68,8 @@ n4: it runs an older version, 0.1.0: the new features of the others wait until i
 	}
 }
 
-// What others have named or said does not break the terminal, at whose width every table and
-// every remark end. No column is left out there.
+// Names and messages from nodes cannot inject control codes into the terminal. Every table and
+// remark fits the terminal's width, and no column is dropped.
 func TestStatusFitsATerminal(t *testing.T) {
 	why := "the disk is full\x1b[2J\nn9 is fine; " + strings.Repeat("make room on it ", 12)
 	nodes := []*pb.StatusOfNode{
@@ -154,7 +154,8 @@ func TestStatusComparesKeys(t *testing.T) {
 		"n1: it has different gossip keys from n2, n3 (none instead":        func(k *pb.NodeKeys) { k.GossipKeyIds = nil },
 	} {
 		var nodes []*pb.StatusOfNode
-		for i, keys := range []*pb.NodeKeys{usual(), usual(), usual(), nil, nil, nil} { // most are of an older release
+		// A nil entry is a node of an older release, which reports no keys.
+		for i, keys := range []*pb.NodeKeys{usual(), usual(), usual(), nil, nil, nil} {
 			nodes = append(nodes, &pb.StatusOfNode{Status: &pb.NodeStatus{Name: fmt.Sprint("n", i+1), Keys: keys}})
 		}
 		change(nodes[0].Status.Keys)
@@ -200,7 +201,8 @@ func TestStatusNamesAWorkerWhoseHealthCommandFails(t *testing.T) {
 	}
 }
 
-// Each version stands once, with who runs it; nodes and workers of before tell no commit.
+// Each version is listed once, with the nodes and workers that run it. Older releases report no
+// commit.
 func TestStatusListsVersions(t *testing.T) {
 	now := &pb.Revision{Commit: "42e8b8d0c1f2a3b4", CommittedMs: 1797875146000}
 	all := &pb.StatusOfNodes{

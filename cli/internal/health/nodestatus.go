@@ -12,14 +12,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Cluster is the part of a client.Client that tells how nodes and workers are.
+// Cluster is the part of a client.Client that is needed to query the status of nodes and workers.
 type Cluster interface {
 	Survey(context.Context) []client.NodeReport
 	Members() pb.MembershipClient
 	Admin() pb.AdminServiceClient
 }
 
-// StatusOfNodes asks the nodes in the capability, then the other members.
+// StatusOfNodes returns the status of every node. It asks the nodes in the capability first, and
+// then the other members that those nodes know.
 func StatusOfNodes(ctx context.Context, e *cmdenv.Env, cl Cluster) (*pb.StatusOfNodes, error) {
 	reports := cl.Survey(ctx)
 	members := KnownMembers(reports)
@@ -71,7 +72,8 @@ func surveyAt(ctx context.Context, e *cmdenv.Env, addresses []string) (reports [
 	return reports, err
 }
 
-// KnownMembers lists the members as the leader knows them, or else the most up-to-date node.
+// KnownMembers returns the cluster's members as the leader reports them. Without a leader, it uses
+// the report of the most up-to-date node.
 func KnownMembers(reports []client.NodeReport) []*pb.Member {
 	best := slices.MaxFunc(append(reports, client.NodeReport{}), func(a, b client.NodeReport) int {
 		return cmp.Or(cmp.Compare(a.Status.GetTerm(), b.Status.GetTerm()), cmp.Compare(leaderRank(a), leaderRank(b)),
@@ -112,7 +114,8 @@ func describeSilentMember(m *pb.Member) string {
 	switch {
 	case m.LastContactMs > 0:
 		text += ", last heard by the leader " + ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
-	case m.Health == "silent": // any other health is from before it stopped answering
+	// Any other health value dates from before the node stopped answering.
+	case m.Health == "silent":
 		text += ", unreachable for the other nodes too"
 	}
 	return text

@@ -17,11 +17,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// nodeColumns are in the order of their importance: those that do not fit beside the first ones
-// follow in a second table.
+// nodeColumns lists the columns of the node table, most important first. Columns that do not fit
+// the terminal move to a second table.
 var nodeColumns = []struct {
 	title string
-	cell  func(nodeCells) string // of a node that answers
+	cell  func(nodeCells) string // called only for nodes that answer
 }{
 	{"ROLE", nodeCells.roleCell},
 	{"READY", func(n nodeCells) string {
@@ -43,8 +43,10 @@ var nodeColumns = []struct {
 	{"CERT ENDS", func(n nodeCells) string {
 		return ui.DashUnless(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
 	}},
-	{"CLOCK", func(n nodeCells) string { // releases that do not report disk space do not report skew either
-		return ui.DashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
+	// A release that does not report disk space does not report clock skew either.
+	{"CLOCK", func(n nodeCells) string {
+		// Adding 0 turns -0.0 into 0.0.
+		return ui.DashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0))
 	}},
 }
 
@@ -52,7 +54,7 @@ var nodeColumns = []struct {
 type nodeCells struct {
 	*pb.NodeStatus
 	t         *ui.Table
-	committed uint64 // by any node
+	committed uint64 // the highest commit index of any node
 }
 
 func (n nodeCells) roleCell() string {
@@ -137,7 +139,7 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	voters, missing := FindMissingVoters(all)
 	needed, up := voters/2+1, voters-len(missing)
 	switch {
-	case voters == 0: // nobody knows of a cluster
+	case voters == 0: // no node knows any members
 		return nil
 	case up >= needed:
 		return []string{"No leader answers, although enough nodes run. Do not stop a node now. " +
@@ -150,10 +152,11 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	}
 }
 
-// RemarkWidth returns the width of a terminal. Elsewhere each node and each remark is on one line, however long.
+// RemarkWidth returns the width at which to wrap remarks: that of the terminal, or no limit if w is
+// not a terminal.
 func RemarkWidth(w io.Writer) int { return cmp.Or(cmdenv.TerminalWidth(w), math.MaxInt) }
 
-// PrintRemarks prints a paragraph of remarks, each on lines of its own.
+// PrintRemarks prints an empty line and then each remark, wrapped at width.
 func PrintRemarks(t *ui.Table, remarks []string, width int) {
 	if len(remarks) > 0 {
 		t.Line("")
@@ -165,9 +168,10 @@ func PrintRemarks(t *ui.Table, remarks []string, width int) {
 	}
 }
 
-// hasCertificateError reports whether a certificate is why the node could not be asked.
+// hasCertificateError reports whether the request to a node failed because of a certificate.
 func hasCertificateError(n *pb.StatusOfNode) bool {
-	why, _, _ := strings.Cut(n.Error, "; node ") // a name can contain any word
+	// Cut off the node's name, which could itself contain the words checked below.
+	why, _, _ := strings.Cut(n.Error, "; node ")
 	return capfile.IsUntrustedCA(why) || strings.Contains(why, " certificate")
 }
 
@@ -185,7 +189,8 @@ func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 		"If the nodes are lost, see docs/operate/recover.md."}
 }
 
-// nodeRemarks say what is wrong with a node.
+// nodeRemarks returns a sentence for each problem of a node. newest is the highest feature level of
+// any node.
 func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) {
 	s := n.Status
 	if s == nil {
@@ -223,7 +228,8 @@ func splitWideTable(rows [][]string, width int) (tables [][][]any) {
 		}
 		return most
 	}
-	for _, c := range []int{0, len(rows[0]) - 1} { // names and addresses can be long
+	// Clip the first and last columns, because names and addresses can be long.
+	for _, c := range []int{0, len(rows[0]) - 1} {
 		for _, r := range rows {
 			r[c] = ui.Clip(r[c], max(width/2-gap, 10))
 		}

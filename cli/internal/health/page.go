@@ -15,13 +15,14 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// Page is where a process serves its health.
+// Page is the HTTP health endpoint of a process.
 type Page struct {
 	Address  string
-	LiveOnly bool // it has no /readyz
+	LiveOnly bool // the process serves /healthz but not /readyz
 }
 
-// LoopbackAddress is the loopback address at which this machine reaches one of its listeners.
+// LoopbackAddress converts a listen address to the loopback address that reaches the listener. It
+// fails if the host is neither unspecified nor loopback.
 func LoopbackAddress(listen string) (string, error) {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil || port == "" {
@@ -40,7 +41,8 @@ func LoopbackAddress(listen string) (string, error) {
 // healthTimeout is how long an answer may take.
 const healthTimeout = 10 * time.Second
 
-// CheckPage returns the answer from the first address that accepts connections.
+// CheckPage fetches the health page of the first target that accepts connections, and returns its
+// text. With live it checks only that the process answers, not that it is ready.
 func CheckPage(ctx context.Context, targets []Page, live bool) (says string, err error) {
 	if len(targets) == 0 {
 		return "running; it serves no health page", nil
@@ -65,8 +67,8 @@ func CheckPage(ctx context.Context, targets []Page, live bool) (says string, err
 	return "", fmt.Errorf("no node or worker listens on %s: give the address in its --http-listen or --metrics-listen", strings.Join(addresses, " or "))
 }
 
-// fetchHealthPage fetches a page of this machine's loopback. A node's certificate names the host
-// that others dial, so it is not checked here.
+// fetchHealthPage fetches a page from a loopback address. It does not verify the certificate,
+// because a node's certificate names the host that others dial, not loopback.
 func fetchHealthPage(ctx context.Context, url string) (string, error) {
 	client := http.Client{
 		Transport:     &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}},

@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// DescribeIsolation says in one line whether a connected worker keeps clients apart.
+// DescribeIsolation says in one line whether a connected worker isolates the jobs of different
+// clients from each other.
 func DescribeIsolation(w *pb.Worker) string {
 	switch {
 	case w.ClientIsolation == nil:
@@ -24,10 +25,10 @@ func DescribeIsolation(w *pb.Worker) string {
 	return "not kept apart: " + ui.Clean(strings.Join(w.ClientIsolation.Gaps, "; "))
 }
 
-// DescribeSharedPools returns a remark for each pool that has several clients, and workers that do not
-// keep them apart. It leaves out what the caller may not see.
+// DescribeSharedPools returns a remark for each pool that has several clients and also workers that
+// do not isolate clients from each other. It leaves out what the caller may not see.
 func DescribeSharedPools(ctx context.Context, cl *client.Client, workers []*pb.Worker) (remarks []string) {
-	open := map[string][]string{} // workers, by pool
+	open := map[string][]string{} // names of the workers without isolation, by pool
 	for _, w := range workers {
 		if len(w.ClientIsolation.GetGaps()) > 0 {
 			open[w.Pool] = append(open[w.Pool], w.Name)
@@ -54,20 +55,21 @@ func DescribeSharedPools(ctx context.Context, cl *client.Client, workers []*pb.W
 	return remarks
 }
 
-// listSubmitRights returns the clients' capabilities. For a caller who may not list them, every client
-// counts as one of all pools.
+// listSubmitRights returns all submit capabilities. If the caller may not list capabilities, it
+// assumes that every client may use all pools.
 func listSubmitRights(ctx context.Context, cl *client.Client) (rights []*pb.Capability) {
 	if list, err := cl.Admin().ListCapabilities(ctx, &pb.ListCapabilitiesRequest{}); err == nil {
 		return slices.DeleteFunc(list.Capabilities, func(c *pb.Capability) bool { return c.Kind != pb.CapabilityKind_CAPABILITY_SUBMIT })
 	}
-	list, _ := cl.Admin().ListClients(ctx, &pb.ListClientsRequest{}) // without it, there is no remark
+	list, _ := cl.Admin().ListClients(ctx, &pb.ListClientsRequest{}) // if this fails too, no remark is printed
 	for _, c := range list.GetClients() {
 		rights = append(rights, &pb.Capability{Client: c.Name})
 	}
 	return rights
 }
 
-// WarnOfSharedPools prints the remarks of DescribeSharedPools for some pools; none: for all.
+// WarnOfSharedPools prints the remarks of DescribeSharedPools for the given pools, or for all pools
+// if none are given.
 func WarnOfSharedPools(ctx context.Context, e *cmdenv.Env, cl *client.Client, pools []string) {
 	workers := slices.DeleteFunc(VisibleWorkers(ctx, cl, true), func(w *pb.Worker) bool { return len(pools) > 0 && !slices.Contains(pools, w.Pool) })
 	for _, remark := range DescribeSharedPools(ctx, cl, workers) {

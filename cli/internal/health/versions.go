@@ -26,7 +26,8 @@ func VisibleWorkers(ctx context.Context, cl *client.Client, ready bool) []*pb.Wo
 	return list.Workers
 }
 
-// maxWorkersNamed is how many workers of a version are named, even through a pipe.
+// maxWorkersNamed is the most workers that are listed for one version, even if the output is not a
+// terminal.
 const maxWorkersNamed = 5
 
 // versionGroup is a version with the nodes and workers that run it.
@@ -41,7 +42,9 @@ func PrintVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	of := func(version string, r *pb.Revision) *versionGroup {
 		this := versionGroup{version: ui.OrUnknown(version), commit: ui.OrDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: ui.OrDash(ui.CommitDay(r))}
 		for _, v := range versions {
-			if v.version == this.version && (v.commit == this.commit || (r == nil && !all.Quorum)) { // only a leader knows the workers' commits
+			// Without a quorum, match on the version alone: only a leader knows the workers'
+			// commits.
+			if v.version == this.version && (v.commit == this.commit || (r == nil && !all.Quorum)) {
 				return v
 			}
 		}

@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-// DescribeZoneTolerance says which zone the cluster could not lose, and what to do.
+// DescribeZoneTolerance says which zones the cluster could not afford to lose, and what to do about
+// that.
 func DescribeZoneTolerance(z *pb.ZoneTolerance) []string {
 	switch {
 	case z == nil:
@@ -27,7 +28,8 @@ func DescribeZoneTolerance(z *pb.ZoneTolerance) []string {
 	return []string{ui.Clean(text + ". " + z.Advice)}
 }
 
-// FetchZoneTolerance returns nil if no node has a zone, or the leader does not tell.
+// FetchZoneTolerance asks the leader which zones the cluster can lose. It returns nil if no node
+// has a zone, or if the leader does not answer.
 func FetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes) *pb.ZoneTolerance {
 	hasZone := func(n *pb.StatusOfNode) bool { return n.Status.GetZone() != "" }
 	if !all.Quorum || !slices.ContainsFunc(all.Nodes, hasZone) {
@@ -35,7 +37,8 @@ func FetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOf
 	}
 	ctx, cancel := context.WithTimeout(ctx, StopCheckTimeout)
 	defer cancel()
-	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // the remarks say why there is no leader
+	// Ignore the error: other remarks already say why there is no leader.
+	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 	return report.GetZoneTolerance()
 }
 

@@ -24,8 +24,8 @@ func MakeDir(prefix string) (dir string, remove func() error, err error) {
 	return MakeLargeDir(context.Background(), prefix)
 }
 
-// MakeLargeDir is like MakeDir, for a directory whose removal may take minutes. Once ctx has ended, a removal that
-// has taken removalGrace stops, and leaves the rest to the next call.
+// MakeLargeDir is like MakeDir, for a directory whose removal may take minutes. If ctx has ended,
+// the removal stops after removalGrace, and the next call with the same prefix removes the rest.
 func MakeLargeDir(ctx context.Context, prefix string) (dir string, remove func() error, err error) {
 	parent, lasting := os.TempDir(), "/var/tmp"
 	if _, err := os.Stat(lasting); err == nil && InMemory(parent) && !InMemory(lasting) {
@@ -72,7 +72,7 @@ func removeAbandoned(ctx context.Context, parent, prefix string) {
 			continue
 		}
 		if lock, err := lockDir(dir); err == nil {
-			_ = removeMarkedDir(ctx, dir, removalGrace) // the next call tries again
+			_ = removeMarkedDir(ctx, dir, removalGrace) // after a failure, the next MakeDir tries again
 			lock.Close()
 		}
 	}
@@ -81,7 +81,8 @@ func removeAbandoned(ctx context.Context, parent, prefix string) {
 // removalGrace is how long a removal may take even though its context has ended.
 const removalGrace = 5 * time.Second
 
-// removeMarkedDir removes a directory from MakeDir. Its marker goes last, so that removeAbandoned finds what is left.
+// removeMarkedDir removes a directory that MakeDir created. It removes markerFile last, so that
+// removeAbandoned can finish an interrupted removal.
 func removeMarkedDir(ctx context.Context, dir string, grace time.Duration) error {
 	deadline := time.Now().Add(grace)
 	goOn := func() bool { return ctx.Err() == nil || time.Now().Before(deadline) }
@@ -105,7 +106,7 @@ func isOwnedByUser(info fs.FileInfo) bool {
 	return ok && int(s.Uid) == os.Geteuid()
 }
 
-// InMemory reports whether a file system is only in memory.
+// InMemory reports whether path is on a file system that exists only in memory, such as tmpfs.
 func InMemory(path string) bool {
 	inMemory, err := fsutil.IsInMemory(path)
 	return err == nil && inMemory

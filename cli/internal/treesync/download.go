@@ -68,7 +68,8 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	return unmatchedError(job, got.Unmatched)
 }
 
-// unpackHoldingIgnored keeps a downloaded .gitignore from causing the upload of the user's ignored files.
+// unpackHoldingIgnored unpacks artifacts into root. If a downloaded .gitignore stops ignoring some
+// of the user's files, those files are excluded from later uploads, and the user is warned.
 func (to Destination) unpackHoldingIgnored(ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, root *os.Root, o bundle.UnpackOptions) (got *bundle.Unpacked, err error) {
 	if to.sent == nil {
 		return reader.Unpack(ctx, root, o)
@@ -87,10 +88,11 @@ func (to Destination) unpackHoldingIgnored(ctx context.Context, e *cmdenv.Env, r
 	return got, err
 }
 
-// errBadNames marks a download that would fail again, unless it leaves some files out.
+// errBadNames marks a download that failed because of some file names. Retrying helps only if those
+// files are excluded.
 var errBadNames = errors.New("nothing was downloaded")
 
-// adviseExclusion says how to make a download command leave out some names.
+// adviseExclusion returns advice with a download command that excludes the given names.
 func adviseExclusion(command, names []string) string {
 	const maxNames = 10
 	for _, name := range names[:min(len(names), maxNames)] {
@@ -121,17 +123,18 @@ func unmatchedError(job uint64, patterns []string) error {
 // Destination is the directory of a download.
 type Destination struct {
 	Dir string
-	// Within is set if the user has not named dir. Then dir is relative to this working tree, and
-	// must be reached without a link or a .git, because the repository's author controls both.
+	// Within is the root of the working tree, and is set if the user did not choose Dir. Dir is
+	// then relative to it, and its path must contain no symlink and no .git, because the
+	// repository's author controls both.
 	Within   string
-	options  bundle.UnpackOptions // how to treat the files that are there
-	uploaded string               // the directory that the job was built from, where no backup may go; or ""
-	sent     *upload.Result       // the tree that the job has got; may be nil
+	options  bundle.UnpackOptions // how to treat existing files
+	uploaded string               // the uploaded directory, in which no backups may be put; may be empty
+	sent     *upload.Result       // the upload that the job ran on; may be nil
 }
 
 func (d Destination) String() string { return filepath.Join(d.Within, d.Dir) }
 
-// Check finds most reasons why a download would fail, and leaves nothing behind.
+// Check detects most reasons why a download to d would fail. It creates nothing that lasts.
 func (d Destination) Check() error {
 	if d.Within != "" {
 		root, err := d.openInTree(false)
@@ -160,7 +163,7 @@ func (d Destination) Check() error {
 	return nil
 }
 
-// open makes the directory if necessary.
+// open opens the directory, and creates it if necessary.
 func (d Destination) open() (*os.Root, error) {
 	if d.Within != "" {
 		return d.openInTree(true)
@@ -182,12 +185,13 @@ func (d Destination) openInTree(create bool) (*os.Root, error) {
 		}
 		parent := root
 		root, err = openRealDir(parent, name, create)
-		_ = parent.Close() // nothing was written through it
+		_ = parent.Close() // the directory was only read, so a failure loses nothing
 	}
 	return root, err
 }
 
-// CheckInTree refuses a path that leaves a working tree by its spelling.
+// CheckInTree returns an error if a relative path leads out of the working tree or into a .git. It
+// checks only the text of the path, and does not follow symlinks.
 func CheckInTree(name string) error {
 	if !filepath.IsLocal(name) {
 		return errors.New("it is outside the working tree")
@@ -200,7 +204,8 @@ func CheckInTree(name string) error {
 	return nil
 }
 
-// openRealDir opens a directory in parent, and refuses a link.
+// openRealDir opens the directory name in parent, and fails if it is a symlink. With create, it
+// makes a missing directory.
 func openRealDir(parent *os.Root, name string, create bool) (*os.Root, error) {
 	info, err := parent.Lstat(name)
 	switch {

@@ -30,14 +30,14 @@ type FileOptions struct {
 	Caches           []string
 	CacheKey         string
 	Download         Destination
-	Tree             *WorkingTree // of weir run; nil for weir submit
-	Quiet            bool         // say only what is unusual
+	Tree             *WorkingTree // the working tree for weir run; nil for weir submit
+	Quiet            bool         // print only warnings and unusual events
 	Includes         []string
 	IncludeGit       bool
-	PrefersGit       bool // the job gets .git if that can be sent
+	PrefersGit       bool // send .git if possible, but do not fail without it
 	ForWorkspace     bool
-	sent             *upload.Result // nil: nothing was uploaded
-	pool             *pb.Pool       // of the upload
+	sent             *upload.Result // the result of the upload; nil if nothing was uploaded
+	pool             *pb.Pool       // the pool that the upload is for
 }
 
 // CheckFlags refuses flags that contradict each other, and directories that cannot work.
@@ -72,7 +72,8 @@ func (o *FileOptions) CheckFlags(f *pflag.FlagSet, detach bool) error {
 	return nil
 }
 
-// AddToSpec completes a spec that has its kind and repository. It finds mistakes before a long upload.
+// AddToSpec adds the file options to a spec that already has its kind and repository. It validates
+// the spec, so that mistakes show before a long upload.
 func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 	spec.Artifacts, spec.RequireArtifacts, spec.Caches = o.Artifacts, o.RequireArtifacts, o.Caches
 	spec.CacheKey = o.CacheKey
@@ -97,7 +98,8 @@ func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 	}
 	check := kinds.CheckFiles
 	if o.Upload != "" {
-		spec.Upload, check = bundle.Digest(&pb.Manifest{}), kinds.Check // until UploadSource knows the real one
+		// Use a placeholder digest for the check. UploadSource sets the real one.
+		spec.Upload, check = bundle.Digest(&pb.Manifest{}), kinds.Check
 	}
 	if err := check(spec); err != nil {
 		return cmdenv.UsageError("%w", err)
@@ -105,7 +107,8 @@ func (o *FileOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec) (err error) {
 	return nil
 }
 
-// ChooseDestination settles where the artifacts go, if anywhere, and checks the place before the build.
+// ChooseDestination decides where to download the artifacts, if at all, and checks that directory
+// before the build starts.
 func (o *FileOptions) ChooseDestination(detach bool) error {
 	if o.Tree != nil && o.Download.Dir == "" {
 		o.Download = Destination{Dir: filepath.FromSlash(o.Tree.jobDir), Within: o.Tree.Top}
@@ -117,7 +120,8 @@ func (o *FileOptions) ChooseDestination(detach bool) error {
 	return o.Download.Check()
 }
 
-// checkExpandedHome notices a ~ that the caller's shell has replaced with the caller's own home.
+// checkExpandedHome detects a --cache path in which the user's shell has expanded ~ to the local
+// home directory. That is an error for a job on the host, and a warning for a container.
 func checkExpandedHome(e *cmdenv.Env, spec *pb.JobSpec) error {
 	home, err := os.UserHomeDir()
 	if err != nil || kinds.Of(spec).OwnCaches != "" {
@@ -129,15 +133,15 @@ func checkExpandedHome(e *cmdenv.Env, spec *pb.JobSpec) error {
 		case !inHome:
 		case spec.GetSandbox() == nil:
 			return cmdenv.UsageError("--cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
-		case home != "/root": // most images have that home too
+		case home != "/root": // /root is also the home in most images, so it may be meant
 			e.PrintStatus("warning: --cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
 		}
 	}
 	return nil
 }
 
-// WarnOfFailedInputs says which inputs come from builds that have not succeeded. The submit reports
-// any other trouble with them.
+// WarnOfFailedInputs warns about each input job that did not succeed. Other problems with inputs
+// are reported by the submit.
 func WarnOfFailedInputs(ctx context.Context, e *cmdenv.Env, cl *client.Client, inputs []uint64) {
 	for _, id := range inputs {
 		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
@@ -148,7 +152,8 @@ func WarnOfFailedInputs(ctx context.Context, e *cmdenv.Env, cl *client.Client, i
 }
 
 // DownloadResult downloads the artifacts of a finished job, if the user has asked for that. It
-// returns the command's error, which is the build's if that has failed.
+// returns the error that weir exits with: result if the build failed, and otherwise any error of
+// the download.
 func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *client.Client, job *pb.Job, result error) error {
 	if o.Download.Dir == "" || job == nil {
 		return result
@@ -166,7 +171,9 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *cli
 		o.Download.options.Only = only
 	}
 	if o.Upload != "" {
-		o.Download.uploaded, _ = upload.ResolveDir(o.Upload) // if it is gone, it cannot have the cache
+		// Ignore the error: a directory that no longer exists cannot contain the user's cache
+		// directory, where backups go.
+		o.Download.uploaded, _ = upload.ResolveDir(o.Upload)
 	}
 	err := DownloadArtifacts(ctx, e, cl, job.Id, o.Download, nil)
 	if err == nil {
@@ -185,7 +192,8 @@ func (o *FileOptions) DownloadResult(ctx context.Context, e *cmdenv.Env, cl *cli
 	return cmdenv.WithExitCode(cmdenv.ExitCode(err), cmdenv.MarkReported(err))
 }
 
-// adaptWindowsPaths deals with the paths of a job that was typed on Windows, and may run anywhere.
+// adaptWindowsPaths converts backslashes to slashes in the directories of a job submitted from
+// Windows, and checks its artifact patterns and caches. The job may run on any system.
 func adaptWindowsPaths(e *cmdenv.Env, spec *pb.JobSpec) error {
 	toSlash := func(name *string) { *name = strings.ReplaceAll(*name, `\`, "/") }
 	switch kind := spec.Kind.(type) {

@@ -15,11 +15,12 @@ import (
 
 // LiveOptions say whether a command follows the edits of the working tree.
 type LiveOptions struct {
-	IsAsked bool // by --live
-	IsShell bool // which follows them if it can
+	IsAsked bool // the user gave --live
+	IsShell bool // a shell follows edits if the pool supports that
 }
 
-// CheckSecrets refuses --live for a job that gets no input.
+// CheckSecrets refuses --live for a job that has secrets but not --allow-shell, because such a job
+// accepts no input from the client.
 func (o *LiveOptions) CheckSecrets(run *attach.Job) error {
 	if o.IsAsked && len(run.Secrets) > 0 && !run.Request.Spec.AllowShell {
 		return cmdenv.UsageError("a job with secrets gets no edits: leave out --live, or add --allow-shell, which trusts the nodes with the secrets")
@@ -27,7 +28,8 @@ func (o *LiveOptions) CheckSecrets(run *attach.Job) error {
 	return nil
 }
 
-// AddToJob is called once the job has its source and its workspace. A job with --live waits for a worker that takes edits.
+// AddToJob makes the job follow edits, if it should. Call it once the job has its source and its
+// workspace. A job with --live waits for a worker that supports edits.
 func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *attach.Job, files *FileOptions) {
 	switch {
 	case o.IsAsked, o.IsShell && files.pool.GetTakesEdits():
@@ -42,7 +44,8 @@ func (o *LiveOptions) AddToJob(e *cmdenv.Env, run *attach.Job, files *FileOption
 	}
 }
 
-// askForPrompts lets a shell's changes come back at each prompt, if they come back at all.
+// askForPrompts requests that a shell's changes be written back at each prompt, if write-back is on
+// and the pool supports it.
 func askForPrompts(e *cmdenv.Env, workspace *pb.Workspace, pool *pb.Pool) {
 	workspace.HasPrompts = workspace.WriteBack && pool.GetTakesPrompts()
 	if workspace.WriteBack && !workspace.HasPrompts {
@@ -50,7 +53,8 @@ func askForPrompts(e *cmdenv.Env, workspace *pb.Workspace, pool *pb.Pool) {
 	}
 }
 
-// ReportUnseenEdits says which edits a finished command has not got. It must come before the write-back, whose files are no edits.
+// ReportUnseenEdits tells the user which local edits a finished command did not receive. Call it
+// before the write-back, whose files would otherwise look like edits.
 func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *cmdenv.Env, run *attach.Job, job *pb.Job, files *FileOptions) {
 	if job == nil || !run.HasStarted.Load() || job.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED {
 		return
@@ -69,7 +73,8 @@ func (o *LiveOptions) ReportUnseenEdits(ctx context.Context, e *cmdenv.Env, run 
 	}
 }
 
-// isOwnOutput reports whether the output or the errors of this process go to a file.
+// isOwnOutput reports whether this process's standard output or error is redirected to the file at
+// path.
 func isOwnOutput(e *cmdenv.Env, path string) bool {
 	info, err := os.Lstat(path)
 	return err == nil && slices.ContainsFunc([]io.Writer{e.Stdout, e.Stderr}, func(w io.Writer) bool {

@@ -15,10 +15,12 @@ import (
 // PrepareOptions say what runs before a command in each new workspace or checkout.
 type PrepareOptions struct {
 	Script string
-	Dir    string // of the ProjectFile, relative to the top of the tree; "": there is none
+	// Dir is the directory of the ProjectFile, relative to the root of the working tree. It is
+	// empty if there is no such file.
+	Dir string
 }
 
-// AddToSpec is called once the job has its source.
+// AddToSpec adds the prepare script to the spec. Call it once the job has its source.
 func (o *PrepareOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec, files *FileOptions) error {
 	if strings.TrimSpace(o.Script) == "" {
 		return nil
@@ -34,8 +36,9 @@ func (o *PrepareOptions) AddToSpec(e *cmdenv.Env, spec *pb.JobSpec, files *FileO
 	return cmdenv.CheckText(spec)
 }
 
-// AdviseAfterFailure ends the output of a command that has failed where it may have missed the files of an earlier
-// workspace. It takes and returns the error that weir exits with.
+// AdviseAfterFailure suggests a prepare script if a command failed in an unexpectedly new
+// workspace, where it may have lacked the ignored files of the earlier workspace. It takes and
+// returns the error that weir exits with.
 func (o *PrepareOptions) AdviseAfterFailure(e *cmdenv.Env, run *attach.Job, result error) error {
 	exit, isCommands := errors.AsType[*cmdenv.CommandExit](result)
 	if o.Script != "" || !run.HasNewWorkspace.Load() || !run.HasFailed || !isCommands {

@@ -25,8 +25,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// UploadSource sends the directory of --upload, if there is one, and names it in the request. isKeyed means that
-// the cluster has to recognise a repetition of the request.
+// UploadSource uploads the directory of --upload, if there is one, and adds it to the request.
+// isKeyed means that the request has a key by which the cluster must recognise a repeat, so the
+// upload's id must be stable.
 func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, isKeyed bool) error {
 	if o.Upload == "" {
 		return nil
@@ -40,7 +41,9 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *clien
 		Include: o.listIncludes(),
 		Selected: func(s *bundle.Selection) error {
 			e.EndProgress()
-			if isAnnounced { // the files have changed, perhaps by the announcement itself
+			// The files are selected again if they changed during the upload, perhaps because the
+			// announcement itself was written to one of them. Announce only once.
+			if isAnnounced {
 				return nil
 			}
 			isAnnounced = true
@@ -66,7 +69,8 @@ func isRegularFile(name string) bool {
 
 func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
 	cl, req := store.cl, store.req
-	// A Dockerfile with --include-git has always run, and got no .git from an upload.
+	// Do not fail here: a Dockerfile job with --include-git has always run, even if its upload had
+	// no .git.
 	if o.IncludeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.Upload) {
 		o.IncludeGit = false
 		e.PrintStatus("warning: --include-git has no effect: %s is not the top of a git repository", ui.DisplayName(o.Upload))
@@ -76,9 +80,11 @@ func (o *FileOptions) sendSource(ctx context.Context, e *cmdenv.Env, store *laye
 	asks := o.askAboutPool(asking, store, needsLayers)
 	defer func() {
 		stop()
-		_ = asks.Wait() // whoever needed the answer has seen its error
+		_ = asks.Wait() // any code that needed the answers has seen the error already
 	}()
-	if !o.ForWorkspace { // weir exec sends its changes meanwhile, which saves a round trip
+	// weir exec does not wait here. It sends its changes while the requests are in flight, which
+	// saves a round trip.
+	if !o.ForWorkspace {
 		if err := asks.Wait(); err != nil {
 			return err
 		}
@@ -101,7 +107,8 @@ func warnOfMissingGit(e *cmdenv.Env, why string) {
 	e.PrintStatus("warning: the job gets no .git, so what asks git may fail or check nothing: %s", ui.Clean(why))
 }
 
-// askAboutPool begins to ask for o.pool, and for the cluster's feature level, which the client then remembers.
+// askAboutPool starts two requests in the background: one sets o.pool, and the other fetches the
+// cluster's feature level, which the client then caches.
 func (o *FileOptions) askAboutPool(ctx context.Context, store *layerStore, needsLayers bool) *errgroup.Group {
 	var asks errgroup.Group
 	asks.Go(func() (err error) {
@@ -118,7 +125,8 @@ func (o *FileOptions) askAboutPool(ctx context.Context, store *layerStore, needs
 	return &asks
 }
 
-// listIncludes returns the patterns of --include, as they match from the top of the uploaded directory.
+// listIncludes returns the patterns of --include, made relative to the root of the uploaded
+// directory.
 func (o *FileOptions) listIncludes() (patterns []string) {
 	for _, text := range o.Includes {
 		glob, excludes := strings.CutPrefix(text, "!")
@@ -176,12 +184,13 @@ func (o *FileOptions) uploadLayers(ctx context.Context, e *cmdenv.Env, store *la
 // nameProject returns pb.UploadLayers.Project for a job without a cache hint. The cluster compares workers only
 // on jobs of the same project.
 func nameProject(ctx context.Context, dir string) string {
-	const maxNameBytes = 200 // the whole may have 256
+	const maxNameBytes = 200 // the whole Project field may have 256 bytes
 	name, directory := client.IdentifyProject(ctx, dir)
 	return strings.ToValidUTF8(name[max(len(name)-maxNameBytes, 0):], "") + " #" + directory
 }
 
-// layerStore is the cluster as the upload.Store for a request.
+// layerStore implements upload.Store. It stores layers in the cluster, for the pool and client of
+// req.
 type layerStore struct {
 	cl  *client.Client
 	req *pb.SubmitRequest
@@ -198,13 +207,16 @@ func (s *layerStore) Put(ctx context.Context, packed *bundle.Packed, progress fu
 
 func (s *layerStore) Renew(ctx context.Context, m *pb.Manifest) (bool, error) {
 	reply, err := s.cl.Files().BeginUpload(ctx, s.describeLayer(m))
-	if client.Reason(err) == reason.Full { // it is gone, and what replaces it may be smaller
+	// The cluster no longer has the layer, and has no room for it. Report it as lost, because its
+	// replacement may be smaller.
+	if client.Reason(err) == reason.Full {
 		return false, nil
 	}
 	return reply.GetBundle().GetCommitted() && len(reply.GetMissing()) == 0, err
 }
 
-// ExplainFailedStart names the settings of git that may have kept a script from starting.
+// ExplainFailedStart prints the git settings that may have kept an uploaded script from starting,
+// if the job exited with 126 or 127.
 func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *cmdenv.Env, job *pb.Job) {
 	if code := job.GetOutcome().GetExitCode(); o.Upload == "" || (code != 126 && code != 127) {
 		return
@@ -214,7 +226,7 @@ func (o *FileOptions) ExplainFailedStart(ctx context.Context, e *cmdenv.Env, job
 	}
 }
 
-// largeFileBytes is the size from which the largest file of an upload is named.
+// largeFileBytes is the size from which weir points out the largest file of an upload.
 const largeFileBytes = 50 << 20
 
 func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
@@ -250,14 +262,16 @@ func (o *FileOptions) printUploadSize(e *cmdenv.Env, s *bundle.Selection) {
 	}
 }
 
-// reportLeftOut names what is in the directory, but will be missing in the job.
+// reportLeftOut tells the user about ignored files and broken symlinks: they work locally, but will
+// be missing in the job.
 func (o *FileOptions) reportLeftOut(e *cmdenv.Env, s *bundle.Selection) {
 	if len(s.Ignored) > 0 {
 		e.PrintStatus("left out what git ignores: %s", owndir.List(s.Ignored))
 	}
 	var warnings []string
 	for _, link := range s.DeadLinks() {
-		if _, err := os.Stat(filepath.Join(o.Upload, filepath.FromSlash(link.Name))); err == nil { // it works here
+		// Warn only if the link's target exists locally.
+		if _, err := os.Stat(filepath.Join(o.Upload, filepath.FromSlash(link.Name))); err == nil {
 			warnings = append(warnings, fmt.Sprintf("%q is a link to %q, which is not uploaded", link.Name, link.Link))
 		}
 	}

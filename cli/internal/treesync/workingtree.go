@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// WorkingTree is the repository in which weir run was started. Its directories are relative to top,
-// with slashes.
+// WorkingTree is the git working tree in which weir was started. Top is its root. The other
+// directories are relative to Top, and use slashes.
 type WorkingTree struct {
 	Top     string
 	Current string
@@ -39,8 +39,9 @@ func FindWorkingTree() (*WorkingTree, error) {
 	}
 }
 
-// placeJob makes the spec's paths, which the user gave relative to the current directory, relative
-// to the tree. OBuilder and custom jobs have none, and start at the top.
+// placeJob rewrites the spec's paths, which the user gave relative to the current directory, to be
+// relative to the root of the tree. OBuilder and custom jobs have no such paths, and start at the
+// root.
 func (t *WorkingTree) placeJob(spec *pb.JobSpec) error {
 	var dir *string
 	switch kind := spec.Kind.(type) {
@@ -75,5 +76,5 @@ func (t *WorkingTree) resolvePath(flag string, name *string) error {
 	return nil
 }
 
-// ProjectFile holds a repository's defaults for weir run.
+// ProjectFile is the name of the file with a repository's defaults for weir run and weir exec.
 const ProjectFile = ".weir.yaml"

@@ -21,15 +21,17 @@ import (
 type WorkspaceOptions struct {
 	Fresh, NoWriteBack bool
 
-	state *upload.Workspace // nil: it cannot be remembered
+	state *upload.Workspace // nil if the workspace's state cannot be saved locally
 }
 
-// AddToSpec names the workspace in the spec of a job that is about to be submitted.
+// AddToSpec adds the workspace's id and the command's number to the spec of a job that is about to
+// be submitted.
 func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *attach.Job, files *FileOptions) {
 	spec := run.Request.Spec
 	upload.RemoveOldBackups()
 	o.state = upload.FindWorkspace(files.Tree.Top)
-	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs) // another cluster may have the same name
+	// Include the pool's creation time, because another cluster may have a pool with the same name.
+	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs)
 	request, isAnother, err := o.state.BeginCommand(ctx, pool, spec.GetSandbox())
 	if err != nil {
 		e.PrintStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
@@ -45,10 +47,11 @@ func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *at
 	}
 }
 
-// CollectResults brings back what a job has left for the user: its changes and its artifacts. job is nil unless it has
-// finished. It returns the error that weir exits with, which is result unless something new has failed.
+// CollectResults writes a job's changes back to the working tree, and downloads its artifacts. job
+// is nil unless it has finished. It returns the error that weir exits with, which is result unless
+// one of these steps fails.
 func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl *client.Client, files *FileOptions, run *attach.Job, job *pb.Job, result error) error {
-	// If the state cannot be written, the next command warns more than it needs to.
+	// Errors in saving o.state are ignored. At worst, the next command prints a needless warning.
 	request := run.Request.Spec.Workspace
 	if o.state != nil && !run.HasStarted.Load() {
 		_ = o.state.UndoCommand(context.WithoutCancel(ctx), request)
@@ -74,7 +77,8 @@ func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl
 		o.state.HasShared = run.HasShared
 		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, files.sent, applied)
 	}
-	// An artifact that git does not ignore has come back already.
+	// Do not download artifacts that the write-back has already delivered, which are those that git
+	// does not ignore.
 	isInTree := files.Download.String() == filepath.Join(files.Tree.Top, filepath.FromSlash(files.Tree.jobDir))
 	isChange := map[string]bool{}
 	for _, entry := range entries {

@@ -1,6 +1,6 @@
 //go:build windows
 
-// Command step is what the jobs of the tests run.
+// Command step is the program that the jobs in the Windows tests run.
 package main
 
 import (
@@ -23,7 +23,8 @@ func main() {
 		return
 	}
 	switch gate := os.Args[2]; os.Args[1] {
-	case "spawn": // leaves an orphan that waits, and waits too
+	// Leave an orphan process that waits for the gate file, and wait for the file too.
+	case "spawn":
 		check(exec.Command(os.Args[0], "start", gate).Run())
 		fallthrough
 	case "wait":
@@ -36,7 +37,7 @@ func main() {
 		orphan := exec.Command(os.Args[0], "wait", gate)
 		orphan.SysProcAttr = &syscall.SysProcAttr{CreationFlags: detachedProcess}
 		check(orphan.Start())
-	case "copy": // copies its input, and fails
+	case "copy": // copy stdin to stdout, and exit with 3
 		_, err := io.Copy(os.Stdout, os.Stdin)
 		check(err)
 		fmt.Fprint(os.Stderr, gate)
