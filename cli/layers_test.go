@@ -9,9 +9,8 @@ import (
 
 const module = "github.com/weirbuild/weir/"
 
-// allowedImports says what each folder may import of the others: data crosses them from
-// left to right, imports point left only. All may import the helpers in internal,
-// which import only each other.
+// allowedImports lists the top-level directories that each top-level directory may import. All may
+// also import the helpers in internal, which import only each other.
 var allowedImports = map[string][]string{
 	"internal":  {},
 	"proto":     {"proto"},
@@ -33,7 +32,8 @@ func TestImportsPointDown(t *testing.T) {
 	for line := range strings.Lines(string(out)) {
 		path, imports, _ := strings.Cut(strings.TrimSpace(line), " ")
 		folder, ok := folderOf(path)
-		if !ok || (folder != "internal" && strings.HasSuffix(path, "test")) { // a test's cluster has workers too
+		// Skip test helper packages, because a test cluster needs workers too.
+		if !ok || (folder != "internal" && strings.HasSuffix(path, "test")) {
 			continue
 		}
 		seen++

@@ -22,7 +22,7 @@ import (
 	"github.com/weirbuild/weir/workerd/engines"
 )
 
-// The table of limits says what the code does, in every row.
+// Every row in the manual's table of limits matches the code.
 func TestLimitsAreDocumented(t *testing.T) {
 	worker := workerd.Default()
 	rows := [][3]string{
@@ -72,7 +72,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		}
 	}
 	tables, _, _ := strings.Cut(section, "\n### When memory runs out\n")
-	if n := strings.Count(tables, "\n| ") - 2; n != len(rows)+9 { // without the heads
+	if n := strings.Count(tables, "\n| ") - 2; n != len(rows)+9 { // minus the header rows of the two tables
 		t.Errorf("there are %d rows; %d limits and 9 kinds of names are known here", n, len(rows))
 	}
 	if table := settingsTable(); !strings.Contains(settings, "\n\n"+table) {
@@ -89,7 +89,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	}
 }
 
-// settingsTable is the documentation of a pool's settings.
+// settingsTable returns the Markdown table of pool settings that the manual must contain.
 func settingsTable() string {
 	table := "| `weir pool set` | default | at most | |\n|---|---|---|---|\n"
 	for _, s := range poolSettings() {
@@ -119,7 +119,7 @@ func pageSection(t *testing.T, path, title string) string {
 	return section
 }
 
-// sizeOf, number and inWords write a limit as the table does.
+// sizeOf formats a size as the manual's table of limits does.
 func sizeOf(n int64) string {
 	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
 		if n < 1024 {

@@ -1,7 +1,7 @@
-// Package cli is the weir command line. Files named cmd_NOUN_VERB.go hold the commands: flags in, a
-// call, output. Every command answers in bounded time, every error says what to try next, and the
-// output for programs (-o json, exit codes) stays as documented. Logic belongs to the packages in
-// cli/internal, and to the layers below.
+// Package cli is the weir command line. Files named cmd_NOUN_VERB.go hold the commands, each of
+// which parses flags, makes a call and prints the result. Every command answers in bounded time,
+// every error says what to try next, and the output for programs (-o json, exit codes) stays as
+// documented. Logic belongs in the packages in cli/internal, and in the layers below.
 package cli
 
 import (
@@ -42,16 +42,21 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	if err != nil {
 		e.PrintFailure(err)
 	}
-	if exitCodeOf(c, err) == cmdenv.ExitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
+	// The command was refused after a synonym was replaced. Name the command that ran, because the
+	// user may have meant another.
+	if exitCodeOf(c, err) == cmdenv.ExitRefused && !slices.Equal(args, resolved) {
 		e.PrintStatus("the command was taken as `%s`", c.CommandPath())
 	}
-	if exit, ok := errors.AsType[*cmdenv.CommandExit](err); ok && exit.Interrupts != 0 && stdin == os.Stdin { // then weir is the whole process
+	// Die of the signal only if Main has the real standard input, which means that weir is the
+	// whole process.
+	if exit, ok := errors.AsType[*cmdenv.CommandExit](err); ok && exit.Interrupts != 0 && stdin == os.Stdin {
 		cmdenv.DieOfInterrupt(exit.Interrupts)
 	}
 	return exitCodeOf(c, err)
 }
 
-// wrongCommandLine is the error for an invalid command line.
+// wrongCommandLine turns an error from parsing the command line into a usage error that points to
+// --help.
 func wrongCommandLine(c *cobra.Command, err error) error {
 	if _, ok := errors.AsType[*cmdenv.CodedError](err); ok {
 		return err
@@ -59,9 +64,10 @@ func wrongCommandLine(c *cobra.Command, err error) error {
 	return cmdenv.UsageError("%w; see `%s --help`", err, c.CommandPath())
 }
 
-// trackCommandStart makes every command record that its command line was valid.
+// trackCommandStart wraps c and its subcommands so that they set e.Started when they run. Main uses
+// that to tell an invalid command line from a failed command.
 func trackCommandStart(e *cmdenv.Env, c *cobra.Command) {
-	c.Flags().SortFlags = false // related flags stay together
+	c.Flags().SortFlags = false // keep the order of definition, which groups related flags
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
 			cmdline.WarnOfLongReason(e, c)

@@ -18,10 +18,12 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// addOfflineFlags gives a command the configuration of the stopped node that it works on. Its help
-// shows the flags that it needs; the others are accepted, since the node's file may have them.
-// load reads the configuration. From then on a command run as root acts as the user who owns the
-// node's data, so that the node can read what the command writes.
+// addOfflineFlags adds a node's configuration flags to a command that works on a stopped node. The
+// help shows only the flags in needs and the basic ones. The others are accepted too, because the
+// node's configuration file may set them.
+//
+// load reads the configuration. If the command runs as root, load then switches to the user who
+// owns the node's data, so that the node can read what the command writes.
 func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, load func() error) {
 	own := scheduler.Default()
 	own.Version, own.Revision = Version, buildRevision()

@@ -13,8 +13,8 @@ import (
 
 const startHere = "This program has the worker, and the commands for users and operators. Nodes need Linux."
 
-// needsLinux stands in for a command on other systems. Help does not list it; running it
-// explains why.
+// needsLinux returns a placeholder for a command that works only on Linux. The help does not list
+// it, and running it says that it needs Linux.
 func needsLinux(use string) *cobra.Command {
 	return &cobra.Command{Use: use, Hidden: true, DisableFlagParsing: true, RunE: func(c *cobra.Command, _ []string) error { return linuxOnly(c) }}
 }
@@ -32,5 +32,5 @@ func newSetupApply(*cmdenv.Env) *cobra.Command    { return needsLinux("apply") }
 func newOClusterServe(*cmdenv.Env) *cobra.Command { return needsLinux("serve") }
 func newOBuilderBuild(*cmdenv.Env) *cobra.Command { return needsLinux("build") }
 
-// figuresSchema is unused here: only weir bench prints figures.
+// figuresSchema returns an empty schema. It describes the output of weir bench, which needs Linux.
 func figuresSchema() (*jsonschema.Schema, error) { return &jsonschema.Schema{}, nil }

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// Every package says what it promises and what it refuses to do.
+// Every package has a doc comment.
 func TestEveryPackageIsDocumented(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}}|{{.Doc}}`, module+"...").Output()
 	if err != nil {
@@ -23,8 +23,8 @@ func TestEveryPackageIsDocumented(t *testing.T) {
 	}
 }
 
-// The Go that the README asks for is enough, its first release included: the build of
-// weir dev fetches no other.
+// The Go version that the README names can build weir, starting with its .0 release, so building
+// weir dev downloads no other toolchain.
 func TestReadmeGoVersionIsSufficient(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
 	testenv.Must(t, err)

@@ -30,7 +30,8 @@ The flags of a node and of a worker, without the dashes, are the keys of their [
 
 var (
 	escapeMarkdown = strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`, "[", `\[`, "\n", " ")
-	// Some defaults depend on the machine or the user, so they are not compared.
+	// defaultColumn matches the column of defaults, which is not compared because some defaults
+	// depend on the machine or the user.
 	defaultColumn = regexp.MustCompile("(?m) \\| (`[^`\n]*`)? \\|$")
 )
 
@@ -83,7 +84,8 @@ func listFlagRows(c *cobra.Command) (rows []flagRow) {
 	return rows
 }
 
-// findSharedRows returns the rows that many commands have, by the flag's name. Of several meanings, it takes the most common.
+// findSharedRows returns the table rows of the flags that many commands have, by flag name. If a
+// flag has several descriptions, it takes the most common.
 func findSharedRows(commands []*cobra.Command) map[string]flagRow {
 	uses, shared := map[flagRow]int{}, map[string]flagRow{}
 	for _, c := range commands {

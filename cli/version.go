@@ -12,14 +12,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The build sets these if it knows them. Otherwise they come from Go's build information.
+// The linker flags of a build may set these variables. Otherwise they come from the source archive
+// or from Go's build information.
 var (
 	Version = "dev"
-	Commit  string // its hash
-	Date    string // of the commit, as in RFC 3339
+	Commit  string // the commit's hash
+	Date    string // the commit's date, in RFC 3339 format
 )
 
-// tagged names the version of the last tag, and the commit and date of its source.
+// tagged holds the version of the last tag, and the commit and date of its source.
 //
 //go:embed tag.txt
 var tagged string
@@ -43,7 +44,8 @@ func init() {
 	}
 }
 
-// versionFromArchive reads the version, commit and date of a source archive. Other sources have no commit here.
+// versionFromArchive returns the version, commit and date if the source came from git archive.
+// Otherwise the commit is empty.
 func versionFromArchive(archived, tagged string) (version, commit, date string) {
 	fields := strings.Fields(archived)
 	if len(fields) < 2 || strings.HasPrefix(archived, "$") {
@@ -55,8 +57,9 @@ func versionFromArchive(archived, tagged string) (version, commit, date string) 
 	return shortCommit(fields[0]), fields[0], fields[1]
 }
 
-// versionFromBuildInfo reads the version, commit and date from Go's build information. go build in a checkout
-// records the commit, go install only the version: tagged has the commit of a tag.
+// versionFromBuildInfo reads the version, commit and date from Go's build information. go build in
+// a checkout records the commit. go install records only the version, so the commit of a tagged
+// version comes from tagged.
 func versionFromBuildInfo(info *debug.BuildInfo, tagged string) (version, commit, date string) {
 	main, dirty := info.Main.Version, false
 	if tag := strings.Fields(tagged); len(tag) == 3 && tag[0] == main {

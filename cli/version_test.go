@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Every kind of build knows what it was made of, as far as Go recorded it.
+// Every kind of build reports its version and commit, as far as Go recorded them.
 func TestVersionOfEveryBuild(t *testing.T) {
 	const hash, at = "42e8b8d0c1f2a3b4c5d6e7f8091a2b3c4d5e6f70", "2026-12-21T17:45:46Z"
 	vcs := []debug.BuildSetting{{Key: "vcs.revision", Value: hash}, {Key: "vcs.time", Value: at}, {Key: "vcs.modified", Value: "false"}}

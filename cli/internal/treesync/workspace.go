@@ -93,13 +93,15 @@ func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl
 	return files.DownloadResult(ctx, e, cl, job, result)
 }
 
-// hasExited reports whether a job's command has ended by itself.
+// hasExited reports whether a job's command exited by itself, and was not cancelled, timed out or
+// lost.
 func hasExited(job *pb.Job) bool {
 	kind := job.Outcome.GetKind()
 	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
 }
 
-// writeBack applies the changes among a job's artifacts, and returns the entries of all. applied is nil if there are no changes.
+// writeBack applies the changes stored among a job's artifacts to the working tree. It also returns
+// the entries of all artifacts. applied is nil if there are no changes.
 func (o *FileOptions) writeBack(ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64) (applied *upload.Applied, entries []bundle.Entry, err error) {
 	err = cmdenv.RunTransfer(ctx, "it was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)

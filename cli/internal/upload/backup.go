@@ -13,8 +13,9 @@ import (
 // backupTimeout is how long the copies of replaced files are kept.
 const backupTimeout = 24 * time.Hour
 
-// MakeBackupDir makes the directory for the user's versions of what a job's files replace. It prefers the user's cache
-// to the temporary directory, which may not last for a day. top is the working tree, or "".
+// MakeBackupDir creates a directory for backups of the local files that a job's files replace. It
+// prefers the user's cache directory, because the temporary directory may be cleaned within a day.
+// top is the root of the working tree, or "".
 func MakeBackupDir(ctx context.Context, job uint64, top string) (string, error) {
 	RemoveOldBackups()
 	prefix := fmt.Sprintf("job-%d-", job)
@@ -26,7 +27,7 @@ func MakeBackupDir(ctx context.Context, job uint64, top string) (string, error) 
 	return os.MkdirTemp("", "weir-replaced-"+prefix)
 }
 
-// RemoveOldBackups removes the copies that write-backs and downloads have made over a day ago.
+// RemoveOldBackups removes the backups that write-backs and downloads made more than a day ago.
 func RemoveOldBackups() {
 	if cache, err := os.UserCacheDir(); err == nil {
 		removeExpired(filepath.Join(cache, "weir", "replaced"), isBackupDir, backupTimeout)

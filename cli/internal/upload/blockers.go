@@ -8,11 +8,14 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// A blocker is a removal that has to come before a write, as when a file replaces a directory. It goes early only if
-// that write can then be made. Otherwise it waits with the other removals, which spare moved files and needed rules.
+// A write-back normally removes files last. A blocker is a removal that must come before a write,
+// for example when a file replaces a directory. A blocker is removed early only if the write can
+// then succeed. Otherwise it waits with the other removals, which keep moved files and needed
+// .gitignore files.
 
-// planWrites sets the changes of the staged files that have no blockers, or whose way cannot be cleared. It returns the
-// other files, and their blockers.
+// planWrites plans the write of each staged file that has no blockers, or whose blockers cannot be
+// removed. It returns the remaining files in waiting, and the removals that must precede them in
+// early.
 func (w *writeBack) planWrites(staged []*stagedFile) (waiting []*stagedFile, early []*tree.Change, err error) {
 	w.findBlockers(staged)
 	for {
@@ -32,7 +35,9 @@ func (w *writeBack) planWrites(staged []*stagedFile) (waiting []*stagedFile, ear
 			w.removals = slices.DeleteFunc(w.removals, func(c *tree.Change) bool { return isBlocker[c.Name] })
 			return waiting, early, nil
 		}
-		staged = waiting // a skipped file may be the new name of a blocker, which then stays
+		// Repeat, because a file that was just skipped may be the new name of a moved blocker,
+		// which must then stay.
+		staged = waiting
 	}
 }
 
@@ -44,10 +49,11 @@ func (w *writeBack) planWrite(f *stagedFile) (err error) {
 	return nil
 }
 
-// findBlockers gives each file the removals within its name, and that of a file above it. Where the file system takes
-// two spellings for one name, both count.
+// findBlockers records each staged file's blockers: the removals at or below its path, and the
+// removal of a file that is one of its parents. If the file system treats two spellings as the same
+// name, both count.
 func (w *writeBack) findBlockers(staged []*stagedFile) {
-	within, files := map[string][]*tree.Change{}, map[string][]*tree.Change{} // by folded names
+	within, files := map[string][]*tree.Change{}, map[string][]*tree.Change{} // keyed by tree.FoldName
 	for _, c := range w.removals {
 		name := tree.FoldName(c.Name)
 		if !c.Old.Mode.IsDir() {
@@ -75,7 +81,7 @@ func (w *writeBack) addBlockers(f *stagedFile, name string, byFoldedName map[str
 	}
 }
 
-// selectBlockers returns the removals that block some files, in their order.
+// selectBlockers returns the removals that block any of files, in the order of w.removals.
 func (w *writeBack) selectBlockers(files []*stagedFile) []*tree.Change {
 	isBlocker := map[*tree.Change]bool{}
 	for _, f := range files {
@@ -86,7 +92,7 @@ func (w *writeBack) selectBlockers(files []*stagedFile) []*tree.Change {
 	return slices.DeleteFunc(slices.Clone(w.removals), func(c *tree.Change) bool { return !isBlocker[c] })
 }
 
-// canClearWay reports whether nothing is left of a file's blockers once some names are gone.
+// canClearWay reports whether removing the names in mayGo gets rid of all of f's blockers.
 func (w *writeBack) canClearWay(f *stagedFile, mayGo map[string]bool) bool {
 	return !slices.ContainsFunc(f.blockers, func(c *tree.Change) bool {
 		return !mayGo[c.Name] || (c.Old.Mode.IsDir() && w.hasOtherFiles(c.Name, mayGo))

@@ -13,22 +13,24 @@ import (
 	"github.com/weirbuild/weir/internal/owndir"
 )
 
-// stateTimeout is how long what is known of a directory outlasts its last upload.
+// stateTimeout is how long the cached upload state of a directory is kept after its last upload.
 const stateTimeout = 14 * 24 * time.Hour
 
-// stateLockTimeout is how long an upload waits for another one of the same tree, which may be suspended.
+// stateLockTimeout is how long an upload waits for the lock that another upload of the same tree
+// holds. The other process may be suspended.
 var stateLockTimeout = 10 * time.Second
 
 var isStateDir = owndir.Named(`[0-9a-f]{32}`)
 
-// claimStateDir locks and returns the directory with what a store is known to have of a tree. If it cannot, it makes a
-// temporary one, so that everything is sent.
+// claimStateDir locks and returns the cache directory that records which layers of the tree at top
+// were uploaded to place. If that fails, it returns an empty temporary directory, so that
+// everything is sent again.
 func claimStateDir(ctx context.Context, top, place string) (dir string, release func(), err error) {
 	if dir, release, err = lockStateDir(ctx, top, place); err == nil || ctx.Err() != nil {
 		return dir, release, err
 	}
 	dir, err = os.MkdirTemp("", "weir-upload-")
-	return dir, func() { _ = owndir.RemoveAll(dir) }, err // the system removes what stays
+	return dir, func() { _ = owndir.RemoveAll(dir) }, err // the system cleans up any leftovers
 }
 
 func lockStateDir(ctx context.Context, top, place string) (dir string, unlock func(), err error) {
@@ -40,7 +42,9 @@ func lockStateDir(ctx context.Context, top, place string) (dir string, unlock fu
 	if os.Mkdir(dir, 0o700) == nil {
 		removeExpired(all, isStateDir, stateTimeout)
 	}
-	probe, err := fsutil.CreateNameless(dir, "probe-") // this also renews the directory's time
+	// Check that the directory is writable. This also updates its modification time, so that it
+	// does not expire.
+	probe, err := fsutil.CreateNameless(dir, "probe-")
 	if err != nil {
 		return "", nil, err
 	}
@@ -51,7 +55,8 @@ func lockStateDir(ctx context.Context, top, place string) (dir string, unlock fu
 	return dir, unlock, err
 }
 
-// makeCacheDir makes a directory in weir's part of the user's cache, unless it would be uploaded with a tree.
+// makeCacheDir creates a directory in weir's part of the user's cache. It fails if the cache is
+// inside the tree at top and git does not ignore it, because the cache would then be uploaded.
 func makeCacheDir(ctx context.Context, name, top string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err == nil {
@@ -72,9 +77,10 @@ func makeCacheDir(ctx context.Context, name, top string) (string, error) {
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// removeExpired removes weir's own entries of a directory that have not changed for some time.
+// removeExpired removes the entries of dir that isOwn accepts and that have not changed for
+// timeout.
 func removeExpired(dir string, isOwn func(path string) bool, timeout time.Duration) {
-	entries, _ := os.ReadDir(dir) // the next command tries again
+	entries, _ := os.ReadDir(dir) // after an error, the next command tries again
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
 		if info, err := e.Info(); err == nil && isOwn(path) && time.Since(info.ModTime()) > timeout {

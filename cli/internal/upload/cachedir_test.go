@@ -50,7 +50,7 @@ func TestUploadWorksWithoutItsState(t *testing.T) {
 	writeFiles(t, dir, "1", "a")
 	state, unlock, err := lockStateDir(t.Context(), dir, "")
 	testenv.Must(t, err)
-	expectUpload(t, store, dir, "a") // as beside a suspended weir
+	expectUpload(t, store, dir, "a") // the state is locked, as by a suspended weir
 	unlock()
 
 	testenv.Must(t, errors.Join(os.Chmod(state, 0o500), os.WriteFile(filepath.Join(dir, "b"), nil, 0o644)))

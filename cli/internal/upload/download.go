@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// GuardDownload returns the options for a download into a directory in which the user went on working while the
-// job ran. With keepsSources, it replaces no uploaded file.
+// GuardDownload returns unpack options that keep a download into dir from overwriting what the user
+// changed while the job ran. With keepsSources, the download replaces no uploaded file at all.
 func (r *Result) GuardDownload(dir string, keepsSources bool) bundle.UnpackOptions {
 	g := &downloadGuard{
 		Result: r, destination: resolveDestination(dir), keepsSources: keepsSources,
@@ -23,7 +23,8 @@ func (r *Result) GuardDownload(dir string, keepsSources bool) bundle.UnpackOptio
 func resolveDestination(dir string) string {
 	resolved, err := ResolveDir(dir)
 	parent := filepath.Dir(dir)
-	if err != nil && parent != dir { // the download makes it
+	// dir does not exist yet. The download will create it.
+	if err != nil && parent != dir {
 		return filepath.Join(resolveDestination(parent), filepath.Base(dir))
 	}
 	return resolved
@@ -33,15 +34,21 @@ type downloadGuard struct {
 	*Result
 	destination  string
 	keepsSources bool
-	wasAsked     map[string]bool        // the second question is only about a file that differs
-	replaceable  map[string]fs.FileInfo // of the files that were not sent
+	// wasAsked holds the names that findReasonToKeep has seen. The unpacker asks about a name a
+	// second time only if the local file differs from the artifact.
+	wasAsked map[string]bool
+	// replaceable holds the files that were not uploaded and were found unchanged, as they were at
+	// that check.
+	replaceable map[string]fs.FileInfo
 }
 
-// findReasonToKeep returns why the job's version of a file would undo the user's work, or "".
+// findReasonToKeep returns why the local file must not be replaced with the job's version, or "" if
+// it may be.
 func (g *downloadGuard) findReasonToKeep(name string) string {
 	const advice = "; `weir job download` fetches the build's version"
 	file := filepath.Join(g.destination, filepath.FromSlash(name))
-	inTree, _ := filepath.Rel(g.dir, file) // on failure, it was not uploaded
+	// After an error inTree is empty, so the file counts as not uploaded.
+	inTree, _ := filepath.Rel(g.dir, file)
 	sent := g.findSent(filepath.ToSlash(inTree))
 	differs := g.wasAsked[name]
 	g.wasAsked[name] = true
@@ -68,13 +75,15 @@ func (g *downloadGuard) isAsSent(sent *tree.File) bool {
 	return err == nil && local.HasSameContent(sent)
 }
 
-// hasChangedSinceStart is for a file that weir has never read, such as an ignored one.
+// hasChangedSinceStart reports whether a file was created or changed after the upload began. It is
+// for files that weir never read, such as ignored ones, so it can use only their times.
 func (g *downloadGuard) hasChangedSinceStart(file string) bool {
 	now, err := os.Lstat(file)
 	if err != nil {
 		return false
 	}
-	// The download itself changes a file's change time when it replaces another name of that file.
+	// Trust an earlier check if the file is still the same: the download itself updates a file's
+	// ctime when it replaces another hard link to that file.
 	if before, ok := g.replaceable[file]; ok && isSameVersion(before, now) {
 		return false
 	}

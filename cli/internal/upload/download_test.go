@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// enterUploadedTree uploads main.c. The file "ignored" was there too.
+// enterUploadedTree changes into a new directory and uploads it. The directory has main.c, and a
+// file named "ignored" that git ignores.
 func enterUploadedTree(t *testing.T) *Result {
 	t.Helper()
 	store, dir := newStore(t), t.TempDir()
@@ -57,7 +58,8 @@ func TestDownloadDatesArtifactsBeforeEdits(t *testing.T) {
 	if newest := r.chooseNewestTime(); !newest.After(r.startedAt) {
 		t.Errorf("without an edit, artifacts are dated back to %v", newest)
 	}
-	for _, edited := range []time.Time{time.Now(), time.Now().Add(-time.Minute)} { // the second was moved into place
+	// The older time is that of a file that was edited earlier and then moved into place.
+	for _, edited := range []time.Time{time.Now(), time.Now().Add(-time.Minute)} {
 		testenv.Must(t, os.Chtimes("main.c", edited, edited))
 		if newest := r.GuardDownload(".", false).NewestTime; !newest.Before(edited) {
 			t.Errorf("after an edit at %v, artifacts may have the time %v", edited, newest)
@@ -77,7 +79,7 @@ func TestWriteBackIsDatedBeforeAnEditDuringItsListing(t *testing.T) {
 		exec ` + git + ` "$@"`
 	testenv.Must(t, os.WriteFile(filepath.Join(bin, "git"), []byte(editingGit), 0o755))
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	testenv.Must(t, exec.Command(git, "init", "-q").Run()) // so that git is asked
+	testenv.Must(t, exec.Command(git, "init", "-q").Run()) // in a repository, the listing runs git
 	newest := r.ChooseNewestTime(t.Context())
 	info, err := os.Stat("main.c")
 	testenv.Must(t, err)
@@ -86,7 +88,8 @@ func TestWriteBackIsDatedBeforeAnEditDuringItsListing(t *testing.T) {
 	}
 }
 
-// Cargo links its programs to a second name. Replacing one name changes the other's change time.
+// Cargo hard-links its programs to a second name. Replacing one name updates the other's ctime,
+// which must not look like an edit by the user.
 func TestDownloadReplacesAllNamesOfAFile(t *testing.T) {
 	r := enterUploadedTree(t)
 	testenv.Must(t, os.Link("ignored", "second"))

@@ -18,72 +18,98 @@ import (
 )
 
 const (
-	// settleDelay lets an editor finish the steps of a save, so that they travel as one edit.
+	// settleDelay is how long to wait after a change, so that all steps of an editor's save are
+	// sent as one edit.
 	settleDelay = 5 * time.Millisecond
-	// maxRest limits the pause after a delivery, which is as long as that was: a growing log must not take a whole core.
+	// maxRest is the longest pause after a delivery of edits. The pause is as long as the delivery
+	// took, so that a file that keeps growing cannot occupy a whole CPU core.
 	maxRest = time.Second
-	// repeatWarningDelay is how long the same failure is not reported again.
+	// repeatWarningDelay is the least time between two warnings about the same failure.
 	repeatWarningDelay = 5 * time.Second
-	// maxRetriedBytes limits the refused files that a line waits for again.
+	// maxRetriedBytes limits the total size of the refused files that are sent again before each
+	// line of input.
 	maxRetriedBytes = 1 << 20
 )
 
-// FollowOptions mostly tell the user what does not reach a job.
+// FollowOptions configures a Follower. Most fields are callbacks that tell the user which edits did
+// not reach the job.
 type FollowOptions struct {
-	Failed   func(error) // nothing has arrived; it is tried again
-	Refused  func([]bundle.Skipped)
-	Held     func(names []string)             // git has stopped ignoring them
-	Replaced func(names []string, dir string) // the user's saves replace the command's versions, which are in dir now
+	Failed  func(error) // a whole delivery failed; it will be retried
+	Refused func([]bundle.Skipped)
+	// Held is called with files that are not sent because git ignored them until now.
+	Held func(names []string)
+	// Replaced is called when the user's saves overwrite the command's versions of files. Those
+	// versions are backed up in dir.
+	Replaced func(names []string, dir string)
 	Note     func(line string)
-	// Describe returns the lines that tell a second terminal of a failure, which may be nil, and of refused names.
+	// Describe formats warnings for a second terminal in the job, about a failed delivery and about
+	// refused files. failure may be nil.
 	Describe func(failure error, refused []bundle.Skipped) []string
-	Polls    bool // although the system reports changes
-	// WarnsAtEachLine repeats what the job lacks whenever Deliver is called.
+	Polls    bool // poll for changes even if file events are available
+	// WarnsAtEachLine makes every call of Deliver repeat the warnings about edits that the job
+	// lacks.
 	WarnsAtEachLine bool
 
-	Journal *Journal // nil: no other command can use the workspace
-	Joins   bool     // others are using it, and have begun the journal; the caller must call Join
+	Journal *Journal // nil if no other command can share the workspace
+	// Joins means that other commands are using the workspace and have started the journal. The
+	// caller must call Join.
+	Joins bool
 
-	// For changes that come back before the job's result, as at a shell's prompts. The user may be typing when these are called.
+	// These fields are for changes that are written back before the job ends, as at a shell's
+	// prompts. The user may be typing when the callbacks are called.
 	Job        uint64
 	WroteBack  func(*Applied)
 	PromptNote func(line string)
 }
 
-// Follower keeps the workspace of a running job equal to the working tree. What has arrived counts as sent for the
-// write-back, so the Result must not be used until Close.
+// Follower sends the user's edits to a running job, to keep its workspace equal to the working
+// tree. It records delivered files in the Result as sent, for the later write-back, so the Result
+// must not be used until Close.
 type Follower struct {
 	result    *Result
 	options   FollowOptions
 	stream    io.ReadWriter
-	receipts  chan *pb.EditReceipt // from Serve
-	readError error                // may be read once receipts is closed
+	receipts  chan *pb.EditReceipt // the worker's answers, which Serve reads
+	readError error                // why Serve stopped; valid once receipts is closed
 
-	mu        sync.Mutex // see beginTurn
+	mu        sync.Mutex // guards the fields below; see beginTurn
 	view      *view
 	monitor   *monitor
 	seenGit   []tree.File
-	isSkipped map[bundle.Skipped]bool // the names that cannot be sent, and that the user was told of
-	refusals  map[string]*refusal     // of the names that the worker has left alone
-	copied    [][]byte                // the ids of the command's versions that the next edit may replace
-	failure   error                   // of the last delivery
-	warnedAt  time.Time
+	isSkipped map[bundle.Skipped]bool // files that cannot be sent, and that the user was warned about
+	refusals  map[string]*refusal     // the edits that the worker has refused, by name
+	// copied holds the ids of the command's file versions that have been backed up locally. The
+	// next edit may overwrite those versions.
+	copied   [][]byte
+	failure  error // the error of the last delivery
+	warnedAt time.Time
 
-	toldSkips        map[bundle.Skipped]bool // of the last write-back
-	writeBackFailure error                   // likewise
+	toldSkips        map[bundle.Skipped]bool // the files that the last write-back skipped
+	writeBackFailure error                   // the error of the last write-back
 
-	knowsWorkspace  bool   // it has joined others, and has read the journal's first entry
-	endHook         func() // nil unless it is a git hook that has joined others
-	endInclusion    func() // nil until it has announced an --include
-	hasWarnedOfHook bool   // of another command, which keeps .git as it is
-	isGitRefused    bool   // the last edit of .git
-	mayHaveOtherGit bool   // the worker's .git may differ from this command's, although that has not changed
+	// knowsWorkspace means that this follower has joined a shared workspace and has read the
+	// journal's first entry, which lists all files.
+	knowsWorkspace bool
+	// endHook releases hookMark. It is nil unless this command is run by a git hook and has joined
+	// a shared workspace.
+	endHook func()
+	// endInclusion releases the mark for this command's --include. It is nil until
+	// announceInclusion has taken the mark.
+	endInclusion func()
+	// hasWarnedOfHook means that the user was told that another command, run by a git hook, keeps
+	// the worker's .git from being updated.
+	hasWarnedOfHook bool
+	isGitRefused    bool // the worker refused the last edit of .git
+	// mayHaveOtherGit means that the worker's .git may differ from the local one, even if the local
+	// one has not changed.
+	mayHaveOtherGit bool
 }
 
 type refusal struct {
 	reason string
 	isTold bool
-	// isRepeated means that the user is told at each line. Otherwise the worker does that, or the name is in .git.
+	// isRepeated means that the client warns about the refusal before each line. Otherwise the
+	// worker does that, or the name is in .git.
 	isRepeated bool
 }
 
@@ -125,11 +151,12 @@ func (f *Follower) Run(ctx context.Context) {
 		endTurn()
 		restsUntil := time.Now().Add(min(time.Since(startedAt), maxRest))
 		f.monitor.awaitChange(ctx)
-		_ = retry.Sleep(ctx, max(settleDelay, time.Until(restsUntil))) // the loop sees that ctx has ended
+		_ = retry.Sleep(ctx, max(settleDelay, time.Until(restsUntil))) // the loop's condition checks ctx
 	}
 }
 
-// Deliver returns once all that was saved before the call has arrived, or the user has been told otherwise.
+// Deliver sends pending edits. It returns once everything that was saved before the call has
+// reached the worker, or the user has been warned that it has not.
 func (f *Follower) Deliver(ctx context.Context) {
 	defer f.beginTurn(ctx)()
 	if f.options.WarnsAtEachLine {
@@ -141,12 +168,14 @@ func (f *Follower) Deliver(ctx context.Context) {
 	f.deliverEdits(ctx, true)
 }
 
-// Close waits for a delivery, which ends with its context and the stream. Run and Serve must have returned. It returns
-// why the last write-back has failed, if it has.
+// Close waits for a delivery in progress, which ends when its context and the stream do. Run and
+// Serve must have returned. Close returns the error of the last write-back, if any.
 func (f *Follower) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stateLockTimeout)
 	defer cancel()
-	defer f.beginTurn(ctx)() // a write-back after this must know of all that the worker has got
+	// Taking a turn reads the journal, so that a later write-back knows about everything that the
+	// worker has received.
+	defer f.beginTurn(ctx)()
 	if f.endHook != nil {
 		f.endHook()
 	}
@@ -168,7 +197,8 @@ func (f *Follower) deliverWithRetries(ctx context.Context, isThorough bool) (err
 	return err
 }
 
-// deliverEdits is called during a turn.
+// deliverEdits sends pending edits, and warns the user of failures and refused files. The caller
+// must hold the turn (see beginTurn).
 func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 	if ctx.Err() != nil {
 		return
@@ -235,7 +265,8 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	return nil
 }
 
-// listRetried returns the refused sources and deletions to send again, since the command may have made way for them.
+// listRetried returns the refused edits and deletions to send again, up to maxRetriedBytes. The
+// command may have removed the conflict by now.
 func (f *Follower) listRetried() (names []string) {
 	var bytes int64
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
@@ -251,7 +282,8 @@ func (f *Follower) listRetried() (names []string) {
 	return names
 }
 
-// listRefused returns some of the names that the worker has left alone.
+// listRefused returns the edits that the worker has refused and that isWanted accepts, each with
+// the reason.
 func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.Skipped) {
 	retried := f.listRetried()
 	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
@@ -267,8 +299,9 @@ func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.S
 	return refused
 }
 
-// deliverFiles looks again if it has found new directories, since those were not watched during the first look, and
-// if it has copied versions of the command's, which the user's then replace.
+// deliverFiles sends the changed files that hints point to. It scans the tree again if it found new
+// directories, because those were not watched during the first scan. It also repeats after backing
+// up the command's versions of conflicting files, so that the user's versions replace them.
 func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 	for round := 1; ; round++ {
 		now, err := f.listHinted(ctx, hints)
@@ -290,14 +323,15 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 			hasNewDirs = f.monitor.watchDirs()
 		}
 		hints.retried = nil
-		if len(f.copied) > 0 && round <= maxTries { // the command may keep writing
+		// Limit the rounds, because the command may keep rewriting the file.
+		if len(f.copied) > 0 && round <= maxTries {
 			hints.retried = slices.Sorted(maps.Keys(f.refusals))
 		}
 		if !hasNewDirs && len(hints.retried) == 0 {
 			return nil
 		}
 		hints.needsListing = true
-		hints.hasGitChanged = hints.hasGitChanged || hasNewDirs // one of them may be a repository
+		hints.hasGitChanged = hints.hasGitChanged || hasNewDirs // a new directory may be a git repository
 	}
 }
 
@@ -358,7 +392,8 @@ func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
 	}
 }
 
-// deliverGit brings the export up to date, which the tree's other commands share, and sends what the job lacks of it.
+// deliverGit updates the export of .git, which all commands in this tree share, and sends the parts
+// that the job lacks.
 func (f *Follower) deliverGit(ctx context.Context) error {
 	now, release, err := f.listExport(ctx)
 	if err != nil {

@@ -8,10 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// A file of --include is in a shared workspace only while a command that has asked for the file runs. That command cannot
-// remove the file itself, since its stream of edits ends with it. So it lists its patterns in the journal, and the others do that.
+// A file sent with --include stays in a shared workspace only while a command that asked for it
+// runs. That command cannot remove the file itself, because its stream of edits ends when it does.
+// So it lists its patterns in the journal, and the other commands remove the file.
 
-// inclusion is the --include of one command.
+// inclusion holds the --include patterns of one command.
 type inclusion struct {
 	Job      uint64
 	Patterns []string
@@ -21,10 +22,12 @@ type inclusion struct {
 func (in inclusion) markName() string { return fmt.Sprint("include.", in.Job) }
 
 func (in inclusion) matches(name string) bool {
-	if !slices.ContainsFunc(in.Patterns, func(pattern string) bool { return pattern[0] != '!' }) { // Filter would select every name
+	// With only exclusions, bundle.Filter would select every name.
+	if !slices.ContainsFunc(in.Patterns, func(pattern string) bool { return pattern[0] != '!' }) {
 		return false
 	}
-	selected, _, _ := bundle.Filter([]bundle.Entry{{Name: name, Type: bundle.File}}, in.Patterns) // an upload has checked the patterns
+	// the upload has validated the patterns
+	selected, _, _ := bundle.Filter([]bundle.Entry{{Name: name, Type: bundle.File}}, in.Patterns)
 	return len(selected) > 0
 }
 
@@ -41,7 +44,8 @@ func (f *Follower) announceInclusion(ctx context.Context) (err error) {
 	return err
 }
 
-// noteEndedInclusions has the next delivery remove the files of the commands that have ended.
+// noteEndedInclusions finds the commands with --include that have ended, and makes the next
+// delivery remove their included files.
 func (f *Follower) noteEndedInclusions(ctx context.Context) {
 	for i, in := range f.result.inclusions {
 		if in.Job != f.options.Job && !in.hasEnded && !f.options.Journal.isMarkHeld(ctx, in.markName()) {
@@ -56,7 +60,8 @@ func (r *Result) isIncluded(name string) bool {
 	return slices.ContainsFunc(r.inclusions, func(in inclusion) bool { return in.matches(name) })
 }
 
-// isWithdrawn reports whether only commands that have ended have included a name.
+// isWithdrawn reports whether a name was sent with --include, and all commands that included it
+// have ended.
 func (r *Result) isWithdrawn(name string) bool {
 	return r.isIncluded(name) && !slices.ContainsFunc(r.inclusions, func(in inclusion) bool { return !in.hasEnded && in.matches(name) })
 }

@@ -18,13 +18,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A shell's changes come back at its prompts. So do those of a command that ends before others in its workspace.
-// The follower keeps its turn from the request until the worker has recorded the answer, so no edit and no line of input comes in between.
+// This file writes changes back while a job still runs: at a shell's prompts, and when a command
+// ends before the others in its workspace. The follower holds its turn from requesting the changes
+// until the worker has recorded the result, so that no edit or line of input comes in between.
 
 // takeChanges fetches the changes that the worker has announced, and writes them back.
 func (f *Follower) takeChanges(ctx context.Context) {
 	defer f.beginTurn(ctx)()
-	f.deliverEdits(ctx, true) // the user's latest saves win
+	// Deliver pending edits first, so that the user's latest saves win any conflict.
+	f.deliverEdits(ctx, true)
 	if ctx.Err() != nil {
 		return
 	}
@@ -32,7 +34,7 @@ func (f *Follower) takeChanges(ctx context.Context) {
 	switch {
 	case err == nil:
 		f.writeBackFailure = nil
-	case ctx.Err() != nil, errors.Is(err, console.ErrClosed): // the changes come back with the job's result
+	case ctx.Err() != nil, errors.Is(err, console.ErrClosed): // the job has ended, and its result will have the changes
 	case f.writeBackFailure == nil || err.Error() != f.writeBackFailure.Error():
 		f.writeBackFailure = err
 		f.options.PromptNote(fmt.Sprintf("warning: the changes do not come back for now: %v", err))
@@ -55,12 +57,14 @@ func (f *Follower) fetchAndWriteBack(ctx context.Context) error {
 	var taken []tree.File
 	changes, err := f.receiveChanges(receipt.Changes, scratch)
 	if err == nil {
-		taken, err = f.writeBack(context.WithoutCancel(ctx), changes) // the shell's end must not leave half of it
+		// Ignore cancellation, so that the end of the shell cannot leave the write-back half done.
+		taken, err = f.writeBack(context.WithoutCancel(ctx), changes)
 	}
 	return cmp.Or(err, f.confirmChanges(taken))
 }
 
-// receiveChanges reads all pieces of a bundle, also after an error: the worker's next answer comes behind them.
+// receiveChanges reads a bundle of changes from the stream into scratch. It reads all pieces even
+// after an error, because the worker's next answer follows them on the stream.
 func (f *Follower) receiveChanges(manifest *pb.Manifest, scratch *os.File) (*bundle.Reader, error) {
 	failure := bundle.CheckManifest(manifest)
 	for range manifest.Pieces {
@@ -78,7 +82,8 @@ func (f *Follower) receiveChanges(manifest *pb.Manifest, scratch *os.File) (*bun
 	return layers.OpenPieces(manifest, scratch)
 }
 
-// writeBack returns the names that the tree now has as the job has them, also after an error.
+// writeBack applies a job's changes to the working tree. Even after an error, it returns the files
+// that are now the same locally and in the job.
 func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tree.File, error) {
 	w := f.result.newWriteBack(f.options.Job, f.result.ChooseNewestTime(ctx))
 	w.isAtPrompt = true
@@ -99,7 +104,8 @@ func (f *Follower) writeBack(ctx context.Context, changes *bundle.Reader) ([]tre
 	return taken, err
 }
 
-// confirmChanges makes both sides count some files as sent.
+// confirmChanges tells the worker which of its changes the tree has taken. Both sides then treat
+// those files as if the client had sent them.
 func (f *Follower) confirmChanges(taken []tree.File) error {
 	f.result.files = tree.Patch(f.result.files, taken)
 	f.view.files = tree.Patch(f.view.files, taken)
@@ -123,8 +129,9 @@ func (f *Follower) confirmChanges(taken []tree.File) error {
 	return nil
 }
 
-// listTaken describes the changes that the tree has got, or has had already. A removed name has the type tree.Absent.
-// Without isComplete, the write-back may have stopped before it came to a name.
+// listTaken returns the job's changes that the working tree now has, whether they were written or
+// were there already. A removed name has the type tree.Absent. If isComplete is false, the
+// write-back may have stopped early.
 func (w *writeBack) listTaken(isComplete bool) []tree.File {
 	root, err := os.OpenRoot(w.dir)
 	if err != nil {
@@ -172,9 +179,10 @@ type takenList struct {
 	files map[string]tree.File
 }
 
-// addFile adds a file with its time on disk, and the directories above it.
+// addFile adds a file, with its modification time on disk, and its parent directories.
 func (t *takenList) addFile(f tree.File) {
-	stat, _ := t.disk.Stat(f.Name) // if the user has deleted it already, that is the next edit
+	// Ignore the error: if the user has already deleted the file, the next edit sends the deletion.
+	stat, _ := t.disk.Stat(f.Name)
 	f.Time = stat.Modified
 	f.Stamp = 0
 	t.files[f.Name] = f

@@ -13,10 +13,12 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// git can only say what it ignores now. A file may be made just before a checkout changes the rules, so a session also
-// asks the rules of its last listing about each new name.
+// git can only say what it ignores now. An ignored file may be created just before a checkout
+// changes the ignore rules, and must not be uploaded then. So a live session saves the rules at
+// each listing of the tree, and checks each new file against the saved rules too.
 
-// ruleTexts are the ignore rules of a tree by the prefixes of their directories. A repository's own come first.
+// ruleTexts holds the text of a tree's ignore rules, keyed by directory prefix. At a repository's
+// root, the rules from .git/info/exclude come before those of .gitignore.
 type ruleTexts map[string]string
 
 func readRules(top string, files []tree.File, repositories []repository) ruleTexts {
@@ -31,27 +33,28 @@ func readRules(top string, files []tree.File, repositories []repository) ruleTex
 	}
 	addFile("", filepath.Join(top, ".gitignore"))
 	for i := range files {
-		if f := &files[i]; f.Type == tree.Directory { // a .gitignore may ignore itself
+		// Look in every directory, because a .gitignore that ignores itself is not in files.
+		if f := &files[i]; f.Type == tree.Directory {
 			addFile(f.Name+"/", filepath.Join(top, f.Name, ".gitignore"))
 		}
 	}
 	return texts
 }
 
-// wasIgnored reports whether a name in a repository is new to the view, and the rules of the last listing ignore it.
-// That of a directory ends with a slash.
+// wasIgnored reports whether name, which is relative to repository r, is new since the last listing
+// and is ignored by the rules saved at that listing. A directory's name ends with a slash.
 func (v *view) wasIgnored(r *repository, name string) bool {
 	name, isDir := strings.CutSuffix(r.prefix+name, "/")
 	return tree.Find(v.files, name) == nil && v.findRules(r, name).IsIgnored(name, isDir)
 }
 
-// wasIgnoredInTree is wasIgnored for a name from the top of the tree.
+// wasIgnoredInTree is like wasIgnored, for a name relative to the root of the working tree.
 func (v *view) wasIgnoredInTree(name string) bool {
 	r := findRepository(v.repositories, name)
 	return r != nil && v.wasIgnored(r, name[len(r.prefix):])
 }
 
-// findRules returns the rules of the directory that has a name.
+// findRules returns the saved ignore rules that apply in the directory that contains name.
 func (v *view) findRules(r *repository, name string) *tree.IgnoreRules {
 	prefix, _ := path.Split(name)
 	if v.parsedRules[prefix] == nil {
@@ -64,7 +67,8 @@ func (v *view) findRules(r *repository, name string) *tree.IgnoreRules {
 	return v.parsedRules[prefix]
 }
 
-// mayBeHeld reports whether one of some names is new to the view, and needs a listing to tell if it may be sent.
+// mayBeHeld reports whether any of names is a new file that may have to be held back from the
+// upload. Only a full listing can decide that.
 func (v *view) mayBeHeld(names []string) bool {
 	heldIn := map[*repository]tree.NameSet{}
 	for _, name := range names {
@@ -83,10 +87,13 @@ func (v *view) mayBeHeld(names []string) bool {
 	return false
 }
 
-// listHolding is listAll, and holds the files that git has stopped ignoring since the last listing.
+// listHolding is like listAll, but first holds back from uploads the files that git has stopped
+// ignoring since the last listing.
 func (f *Follower) listHolding(ctx context.Context) (*listing, error) {
 	v := f.view
-	var checked []string // if the next listing has just these again, git tracks them, or --include matches them
+	// checked holds the previous round's suspects. If they are listed again after being held, then
+	// git tracks them or --include matches them, and they may be sent.
+	var checked []string
 	for ctx.Err() == nil {
 		now, err := v.listAll(ctx)
 		if err != nil {

@@ -16,14 +16,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// editError is why a worker has taken nothing of an edit.
+// editError is the worker's reason for rejecting a whole edit.
 type editError struct{ why string }
 
 func (e *editError) Error() string { return e.why }
 
-// editStore is a running job as the Store for one layer.
+// editStore is a Store that sends one layer to a running job as an edit, instead of storing it in
+// the cluster.
 type editStore struct {
-	Store    // is never asked to renew
+	Store    // nil, because Renew is never called
 	follower *Follower
 	isGit    bool
 	savedAt  time.Time
@@ -56,8 +57,9 @@ func (f *Follower) awaitReceipt() (*pb.EditReceipt, error) {
 	return receipt, nil
 }
 
-// sendListing sends what has changed since the last look, and brings the list of what the job has up to date. It
-// returns the changes for the list of what was seen. That includes the names that the worker refuses.
+// sendListing sends the job what has changed since the last listing, and updates sent, the list of
+// files that the job has. It returns the changes to apply to the list of locally seen files,
+// including those that the worker refused.
 func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.File) (seen []tree.File, err error) {
 	root, err := os.OpenRoot(now.dir)
 	if err != nil {
@@ -73,7 +75,8 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 	store := &editStore{follower: f, isGit: now.isGit, savedAt: now.dateChanges(f.result.startedAt)}
 	layer := &stack{
 		store: store, dir: now.dir, root: root, file: filepath.Join(os.TempDir(), "weir"), isGit: now.isGit,
-		files: now.selectChanges(root, *sent, f.result.isWithdrawn), checkLimits: func() error { return nil }, // the listing has
+		// checkLimits does nothing here, because making the listing has checked the limits.
+		files: now.selectChanges(root, *sent, f.result.isWithdrawn), checkLimits: func() error { return nil },
 	}
 	if len(layer.files) == 0 {
 		return seen, nil
@@ -84,7 +87,8 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 	}
 	tree.Sort(seen)
 	for _, packed := range layer.files {
-		if file := tree.Find(seen, packed.Name); file != nil { // otherwise it was unlisted
+		// A file that is missing from seen was in l.unlisted.
+		if file := tree.Find(seen, packed.Name); file != nil {
 			*file = packed
 		}
 	}
@@ -98,7 +102,7 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 	return seen, nil
 }
 
-// dropRefused notes the names that the worker has left alone, and returns the other files.
+// dropRefused records the edits that the worker has refused, and returns files without them.
 func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, refused []*pb.RefusedEdit) []tree.File {
 	f.copyVersions(ctx, refused)
 	isRefused := map[string]bool{}
@@ -107,14 +111,18 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 		isRefused[name] = true
 		old, file, sent := tree.Find(before, name), tree.Find(files, name), f.result.findSent(name)
 		if r.IsConflict && isFileOrLink(sent) {
-			sent.Digest = tree.Digest{1} // no file has that, so the user's content is sent again, and no write-back replaces it
+			// Record a digest that no file has. The user's content is then sent again, and no
+			// write-back can replace it.
+			sent.Digest = tree.Digest{1}
 		}
 		isDeletion := file == nil || file.Type == tree.Absent
 		isRetry := isUnchanged(old, file) || (old == nil && isDeletion)
 		if last := f.refusals[name]; isRetry && last != nil && last.reason == r.Reason {
 			continue
 		}
-		isNamedByWorker := r.IsConflict && sent != nil // its scan passes over an output that is in the way of a new file
+		// The worker itself warns about a conflict on a file that was sent. Its scan skips an
+		// output that is in the way of a new file, so the client must warn about that.
+		isNamedByWorker := r.IsConflict && sent != nil
 		f.refusals[name] = &refusal{reason: r.Reason, isRepeated: !tree.IsInGit(name) && !isNamedByWorker}
 	}
 	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
@@ -124,8 +132,8 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 	return arrived
 }
 
-// copyVersions puts the command's versions of refused files on the user's disk, so that the next edit may replace them.
-// It brings their reasons up to date.
+// copyVersions backs up the command's versions of conflicting files on the user's disk, so that the
+// next edit may overwrite them on the worker. It also updates the Reason of those refusals.
 func (f *Follower) copyVersions(ctx context.Context, refused []*pb.RefusedEdit) {
 	makeDir := sync.OnceValues(func() (string, error) { return MakeBackupDir(ctx, f.options.Job, f.result.dir) })
 	var names []string
@@ -154,7 +162,7 @@ func copyVersion(makeDir func() (string, error), name string, v *pb.FileVersion)
 	if err != nil {
 		return err
 	}
-	root, err := os.OpenRoot(dir) // the worker has chosen the name
+	root, err := os.OpenRoot(dir) // os.Root confines the name, which comes from the worker
 	if err != nil {
 		return err
 	}
@@ -175,7 +183,8 @@ func isUnchanged(old, f *tree.File) bool {
 	return old != nil && f != nil && old.HasSameContent(f) && (f.Type != tree.Regular || f.Time == old.Time)
 }
 
-// selectChanges returns the files of a layer for a job that has some others.
+// selectChanges returns the changes that the next layer must contain, for a job that already has
+// the files in sent.
 func (l *listing) selectChanges(root *os.Root, sent []tree.File, isWithdrawn func(name string) bool) (changes []tree.File) {
 	var left []string
 	for name := range l.unlisted {
@@ -184,7 +193,8 @@ func (l *listing) selectChanges(root *os.Root, sent []tree.File, isWithdrawn fun
 		}
 	}
 	for _, name := range l.retried {
-		if tree.Find(l.before, name) == nil && tree.Find(l.files, name) == nil && !l.unlisted[name] { // a refused deletion
+		// The worker refused to delete this name before, so try again.
+		if tree.Find(l.before, name) == nil && tree.Find(l.files, name) == nil && !l.unlisted[name] {
 			left = append(left, name)
 		}
 	}
@@ -201,13 +211,14 @@ func (l *listing) selectChanges(root *os.Root, sent []tree.File, isWithdrawn fun
 		change := *f
 		change.Layer, change.TimeLayer = pending, pending
 		if has := tree.Find(sent, f.Name); has != nil && has.HasSameContent(f) {
-			change.Layer = 0 // only its time travels
+			change.Layer = 0 // the job has the content, so send only the time
 		}
 		changes = append(changes, change)
 		isNeededDir[f.Name] = true
 		for dir := path.Dir(f.Name); change.Layer == pending && !isNeededDir[dir]; dir = path.Dir(dir) {
 			isNeededDir[dir] = true
-			if parent := tree.Find(l.files, dir); parent != nil { // the worker may have refused it before
+			// Send the parent directory again, because the worker may have refused it before.
+			if parent := tree.Find(l.files, dir); parent != nil {
 				changes = append(changes, *parent)
 			}
 		}
@@ -219,13 +230,17 @@ func (l *listing) selectChanges(root *os.Root, sent []tree.File, isWithdrawn fun
 	return changes
 }
 
-// selectDeleted returns the names to delete on the worker, among those that have left the listing. A name that is still on
-// disk stays there as unlisted, since git may now ignore it, or it was gone only for a moment. A withdrawn file does not.
+// selectDeleted returns the names to delete on the worker, among those that have disappeared from
+// the listing. A name that still exists locally is kept on the worker and recorded in l.unlisted:
+// git may now ignore it, or it was gone only for a moment. The exception is a file whose --include
+// has ended, which is deleted.
 func (l *listing) selectDeleted(root *os.Root, left []string, isWithdrawn func(name string) bool) []string {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	l.unlisted = map[string]bool{}
-	var isListed map[string]bool // by folded names, since the disk may answer to a file's former spelling
+	// isListed is keyed by tree.FoldName, because a case-insensitive disk still finds a renamed
+	// file under its old spelling.
+	var isListed map[string]bool
 	return slices.DeleteFunc(left, func(name string) bool {
 		stat, err := disk.Stat(name)
 		if err != nil || tree.TypeOf(stat.Mode) == tree.Absent || (!l.isGit && !stat.Mode.IsDir() && isWithdrawn(name)) {
@@ -245,7 +260,8 @@ func (l *listing) selectDeleted(root *os.Root, left []string, isWithdrawn func(n
 	})
 }
 
-// listExport lists the export of the tree's repositories. It stays as it is until release is called.
+// listExport updates and lists the export of the tree's git repositories. The export stays locked
+// until release is called.
 func (f *Follower) listExport(ctx context.Context) (_ *listing, release func(), err error) {
 	o := f.view.options
 	stateDir, release, err := claimStateDir(ctx, o.Dir, o.Place)
@@ -255,7 +271,7 @@ func (f *Follower) listExport(ctx context.Context) (_ *listing, release func(), 
 	l := &listing{stack: &stack{dir: filepath.Join(stateDir, "export"), isGit: true}}
 	exported, _, err := exportGit(ctx, l.dir, f.view.repositories, nil)
 	if err == nil {
-		// The report is about the commands before this one.
+		// Leave out the report, which is about earlier commands.
 		l.entries = slices.DeleteFunc(exported.Entries, func(e bundle.Entry) bool { return e.Name == layers.ReportName })
 		l.before = tree.Patch(f.seenGit, []tree.File{{Name: layers.ReportName}})
 		err = l.describeEntries(ctx)

@@ -12,8 +12,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Serve reads the worker's messages until the stream ends. No delivery ends without it. It also delivers edits when
-// the worker asks for them, as it does for the lines of a second terminal, and fetches a shell's changes.
+// Serve reads the worker's messages until the stream ends. It must be running for any delivery to
+// complete. It also delivers edits when the worker asks for them, as the worker does before each
+// line from a second terminal, and it fetches a shell's changes.
 func (f *Follower) Serve(ctx context.Context) {
 	var lastRequest atomic.Uint64
 	requested, announced := make(chan struct{}, 1), make(chan struct{}, 1)
@@ -72,5 +73,5 @@ func (f *Follower) answerRequest(ctx context.Context, request uint64) {
 	for _, line := range f.options.Describe(f.failure, refused) {
 		answer.Warnings = append(answer.Warnings, strings.ToValidUTF8(line, "?"))
 	}
-	_ = layers.SendWithoutLayer(f.stream, &pb.TreeEdit{Delivered: answer}) // it fails only after the command
+	_ = layers.SendWithoutLayer(f.stream, &pb.TreeEdit{Delivered: answer}) // fails only after the command has ended
 }

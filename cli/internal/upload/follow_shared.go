@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// beginTurn keeps this follower's other work and all other followers away, and learns what those have sent.
+// beginTurn takes this follower's mutex and the lock that all followers of the workspace share. It
+// then reads from the journal what the other followers have sent.
 func (f *Follower) beginTurn(ctx context.Context) (endTurn func()) {
 	f.mu.Lock()
 	endJournalTurn := f.options.Journal.takeTurn(ctx)
@@ -21,7 +22,8 @@ func (f *Follower) beginTurn(ctx context.Context) (endTurn func()) {
 	}
 }
 
-// Join brings a workspace that other commands are using up to date, before this one starts there. Serve must be running.
+// Join brings a workspace that other commands are using up to date, before this follower's command
+// starts in it. Serve must be running.
 func (f *Follower) Join(ctx context.Context) error {
 	defer f.beginTurn(ctx)()
 	if err := ctx.Err(); err != nil {
@@ -42,11 +44,13 @@ func (f *Follower) Join(ctx context.Context) error {
 	return err
 }
 
-// catchUp counts what other followers have delivered as sent.
+// catchUp reads the journal, and records the files that other followers have delivered as sent.
 func (f *Follower) catchUp() {
 	files, gitFiles := map[string]tree.File{}, map[string]tree.File{}
 	for _, entry := range f.options.Journal.readEntries() {
-		if entry.IsComplete { // the worker has never got this follower's upload
+		// This entry lists all files in the workspace. Forget this follower's own upload, which the
+		// worker never received.
+		if entry.IsComplete {
 			f.knowsWorkspace = true
 			f.noteKept(entry.KeptTimes)
 			markAbsent(files, f.result.files)
@@ -77,7 +81,8 @@ func markAbsent(changes map[string]tree.File, files []tree.File) {
 	}
 }
 
-// adoptFiles has the next delivery compare the tree with some files that the worker now has.
+// adoptFiles records that another follower has delivered files, and makes the next delivery compare
+// them with the working tree.
 func (f *Follower) adoptFiles(files []tree.File) {
 	pending := &f.monitor.pending
 	for i := range files {
@@ -89,7 +94,9 @@ func (f *Follower) adoptFiles(files []tree.File) {
 			continue
 		case file.Type == tree.Regular && seen != nil:
 			pending.names = append(pending.names, file.Name)
-		default: // only a listing can tell whether this command follows the name: the other may have --include
+		// Only a full listing can tell whether this command sends the name, because the other
+		// command may have used --include.
+		default:
 			pending.needsListing = true
 		}
 		f.result.hasEdits = true

@@ -22,14 +22,16 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// A job gets no file of the user's .git. It gets an export: a small repository that is built beside the state
-// of the upload, from git's answers alone, and is brought up to date when those change.
+// A job never gets files from the user's .git. Instead it gets an export: a small repository that
+// weir builds next to the upload's cached state, using only the output of git commands. weir
+// updates the export when that output changes.
 
 // ErrNoRepository means that a directory has no .git that could be sent.
 var ErrNoRepository = errors.New("it is not the top of a git repository")
 
-// exportGit exports the repositories of a tree into dir, and lists the result. state is a text that is the same
-// for equal states of the repositories. report is that of makeReport; nil leaves the last one, so that it need not be sent again.
+// exportGit exports the repositories of a tree into dir, and lists the exported files. state is
+// equal whenever the repositories are in the same state. report comes from makeReport. If it is
+// nil, the previous report stays, so that it need not be sent again.
 func exportGit(ctx context.Context, dir string, repositories []repository, report []byte) (_ *bundle.Selection, state string, err error) {
 	if len(repositories) == 0 || repositories[0].prefix != "" {
 		return nil, "", ErrNoRepository
@@ -44,7 +46,7 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 			return nil, "", err
 		}
 	}
-	pins := map[string]string{} // by the submodules' prefixes
+	pins := map[string]string{} // each submodule's pinned commit, by its prefix
 	for _, r := range repositories {
 		x := &export{
 			from: r.dir, to: filepath.Join(dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
@@ -79,29 +81,31 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 	return selection, state, err
 }
 
-// export is the copy of one repository.
+// export builds the reduced copy of one git repository that a job gets.
 type export struct {
 	from, to string   // the working tree, and the copy's .git
-	noteFile string   // says what the copy was made from
-	nested   []string // the repositories in it
+	noteFile string   // the file that holds the copy's exportNote
+	nested   []string // relative paths of the repositories inside this one
 	settings string   // see repository.formatSettings
 	filters  []string // see repository.filters
 	origins  []string // see repository.origins
-	pinned   string   // the commit that the outer repository's index has for it; "": none
-	refs     *refs
-	files    map[string][]byte // of the copy, apart from its packs
+	// pinned is the commit that the outer repository's index records for this submodule, or "".
+	pinned string
+	refs   *refs
+	files  map[string][]byte // the copy's files by name, except its packs
 
 	hasExcludesFile bool
 }
 
-// exportVersion changes whenever the same repository gives another copy than in the release before.
+// exportVersion must be increased whenever a release exports the same repository differently.
 const exportVersion = 2
 
-// exportNote says what a copy was made from.
+// exportNote records which state of a repository its export was made from, so that an unchanged
+// export can be reused.
 type exportNote struct {
-	Version string   `json:"version"` // a digest of all that can be known without listing the index
+	Version string   `json:"version"` // a digest of everything that is known without listing the index
 	State   string   `json:"state"`   // a digest of the repository's state
-	History string   `json:"history"` // a digest of the part of that which decides about commits and refs
+	History string   `json:"history"` // a digest of the part of the state that determines commits and refs
 	Pins    []string `json:"pins"`    // export.pinned for each of export.nested
 	Files   int      `json:"files"`
 	Boot    string   `json:"boot"`
@@ -115,18 +119,20 @@ func (x *export) runGit(ctx context.Context, input []string, args ...string) (st
 	return runGit(ctx, x.from, input, args...)
 }
 
-// updateExport does as little as the changes since the last time need.
+// updateExport brings the export up to date, and redoes only the parts that changed since the last
+// call.
 func (x *export) updateExport(ctx context.Context) (note exportNote, err error) {
 	if x.refs, err = x.readRefs(ctx); err != nil {
 		return note, err
 	}
 	excludes := x.readExcludes(ctx)
-	// git replaces its index as a whole, and ends it with a checksum, if with any.
+	// Detect a changed index without reading all of it: git always replaces the whole file, and
+	// usually ends it with a checksum.
 	var indexVersion string
 	if info, err := os.Stat(x.refs.indexFile); err == nil {
 		indexVersion = fmt.Sprint(info.Size(), info.ModTime().UnixNano(), readTail(x.refs.indexFile, info.Size()))
 	}
-	// Most repositories have neither.
+	// Ignore errors: most repositories have neither file.
 	shallow, _ := os.ReadFile(x.refs.shallowFile)
 	attributes, _ := os.ReadFile(x.refs.attributesFile)
 	note.Boot = digestValues(bootid.Read())
@@ -135,7 +141,8 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)
 	if json.Unmarshal(text, &last) != nil || last.Boot != note.Boot || last.Files != x.countFiles() || len(last.Pins) != len(x.nested) {
-		// A power cut, an interrupted weir, or a program that cleans caches may have left only a part of the copy.
+		// Start again: a power cut, an interrupted weir or a cache cleaner may have left the copy
+		// incomplete.
 		if err := os.RemoveAll(x.to); err != nil {
 			return note, err
 		}
@@ -171,12 +178,13 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	return note, os.WriteFile(x.noteFile, text, 0o600)
 }
 
-// reportName is the one file in a copy that is not made from the repository.
+// reportName is the only file in an export that does not come from the repository.
 var reportName = path.Base(layers.ReportName)
 
 // countFiles counts the files and directories of the copy.
 func (x *export) countFiles() (count int) {
-	_ = filepath.WalkDir(x.to, func(file string, _ fs.DirEntry, err error) error { // an error makes the count differ
+	// After an error the count is wrong, which makes the next update rebuild the export.
+	_ = filepath.WalkDir(x.to, func(file string, _ fs.DirEntry, err error) error {
 		if filepath.Base(file) != reportName {
 			count++
 		}
@@ -195,16 +203,19 @@ func removeIfThere(file string) error {
 func readTail(file string, size int64) (tail [sha256.Size]byte) {
 	if f, err := os.Open(file); err == nil {
 		defer f.Close()
-		_, _ = f.ReadAt(tail[:], max(0, size-sha256.Size)) // size and time still tell
+		// After an error, the index's size and time still show most changes.
+		_, _ = f.ReadAt(tail[:], max(0, size-sha256.Size))
 	}
 	return tail
 }
 
-// readExcludes returns the user's own ignore patterns, which decide what git status shows, and what comes back.
+// readExcludes returns the patterns from the user's global ignore file and .git/info/exclude. They
+// affect what git status shows in the job, and which files are written back.
 func (x *export) readExcludes(ctx context.Context) string {
 	var global string
 	if x.hasExcludesFile {
-		out, _ := x.runGit(ctx, nil, "config", "--type=path", "--get", "core.excludesFile") // the listing has reported a wrong one
+		// Ignore the error: listing the tree has already reported an invalid setting.
+		out, _ := x.runGit(ctx, nil, "config", "--type=path", "--get", "core.excludesFile")
 		global = strings.TrimSuffix(out, "\n")
 	}
 	if global == "" {
@@ -213,7 +224,7 @@ func (x *export) readExcludes(ctx context.Context) string {
 	}
 	var patterns strings.Builder
 	for _, file := range []string{x.makeAbsolute(global), x.refs.excludeFile} {
-		text, _ := os.ReadFile(file) // both are optional
+		text, _ := os.ReadFile(file) // both files are optional
 		for line := range strings.Lines(string(text)) {
 			if line[0] != '#' {
 				patterns.WriteString(strings.TrimSuffix(line, "\n") + "\n")
@@ -237,7 +248,9 @@ func (x *export) listIndex(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	entries := strings.Split(strings.TrimSuffix(out, "\x00"), "\x00")
-	if !strings.Contains(out, " e69de29bb2d1d6434b8b") && !strings.Contains(out, " 473a0f4c3be8a93681a2") { // the empty blob
+	// Files added with "git add -N" have the id of the empty blob, in SHA-1 or SHA-256. Without
+	// that id there are no such files to mark.
+	if !strings.Contains(out, " e69de29bb2d1d6434b8b") && !strings.Contains(out, " 473a0f4c3be8a93681a2") {
 		return entries, nil
 	}
 	out, err = x.runGit(ctx, nil, "diff-files", "-z", "--name-only", "--diff-filter=A", "--ignore-submodules")
@@ -255,7 +268,8 @@ func (x *export) listIndex(ctx context.Context) ([]string, error) {
 
 const submoduleMode = "160000"
 
-// listPins returns exportNote.Pins.
+// listPins returns the commit that the index records for each repository in x.nested, or "" if it
+// is not a submodule.
 func (x *export) listPins(index []string) []string {
 	pins := make([]string, len(x.nested))
 	for _, entry := range index {
@@ -273,7 +287,9 @@ func (x *export) listPins(index []string) []string {
 func (x *export) addIndex(entries []string) {
 	const entriesPerPart = 128
 	parts := uint32(1) << bits.Len(uint(len(entries)/entriesPerPart))
-	// A commit renews git's index, and builds watch for that. A worker writes the file when any part has changed.
+	// Add an empty part that is named after HEAD. A commit rewrites git's index, and builds watch
+	// for that. The worker rewrites the index when any part changes, so a new HEAD has the same
+	// effect there.
 	x.files[fmt.Sprintf("%s/head-%.16s", layers.IndexDir, digestValues(x.refs.describeHead()))] = nil
 	for _, entry := range entries {
 		_, name, _ := strings.Cut(entry, "\t")
@@ -282,7 +298,8 @@ func (x *export) addIndex(entries []string) {
 	}
 }
 
-// writeWithHistory brings all of the copy up to date.
+// writeWithHistory updates the whole export: its commits, refs and configuration as well as its
+// index.
 func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) error {
 	h, err := x.selectHistory(ctx, shallow)
 	if err != nil {
@@ -303,7 +320,8 @@ func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) 
 	return x.writeExport(ctx, ".", append(objects, listIndexObjects(index)...))
 }
 
-// writeExport adds x.files and some objects to the copy, and removes the other files in its directory replaced.
+// writeExport writes x.files and the given objects to the export. It removes all other files under
+// the directory named by replaced.
 func (x *export) writeExport(ctx context.Context, replaced string, objects []string) error {
 	for _, dir := range []string{packDir, "hooks", "refs/heads", "refs/tags"} {
 		if err := os.MkdirAll(filepath.Join(x.to, dir), 0o700); err != nil {
@@ -321,7 +339,8 @@ func (x *export) writeExport(ctx context.Context, replaced string, objects []str
 	return x.addObjects(ctx, objects)
 }
 
-// writeIfChanged does not touch a file that stays the same, so it need not be read again.
+// writeIfChanged writes a file unless it already has that content. An untouched file need not be
+// read again by the next upload.
 func writeIfChanged(file string, content []byte) error {
 	if old, err := os.ReadFile(file); err == nil && bytes.Equal(old, content) {
 		return nil
@@ -329,7 +348,8 @@ func writeIfChanged(file string, content []byte) error {
 	return errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, content, 0o600))
 }
 
-// removeOthers removes what a directory of the copy has from earlier states, such as the name of another branch.
+// removeOthers removes the files under top that are left from earlier exports, such as the ref of
+// another branch.
 func (x *export) removeOthers(top string) error {
 	isWanted := map[string]bool{".": true, "hooks": true, "objects": true, "refs": true, "refs/heads": true, "refs/tags": true}
 	for name := range x.files {

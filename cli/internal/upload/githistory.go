@@ -9,30 +9,39 @@ import (
 	"sync"
 )
 
-// A job gets the real commits of its refs, since git would take the end of a shallow history for the commit that has
-// added all files. Unless the history is small, only a few of them come with their files. What git then misses, it
-// asks of missingRemote, and fails.
+// A job gets the real commits of its refs, not a shallow history, because git treats the first
+// commit of a shallow history as having added all files. Unless the history is small, only a few
+// commits come with their files. When git needs a missing object, it asks missingRemote, which
+// fails with an explanation.
 
 // These limit how much of a long history is sent.
 var (
-	maxCommits          = 100_000
-	maxCommitsWithNames = 1000 // of their files, for git log -- PATH
-	maxCommitsWithFiles = 5000 // a longer history is not even measured
+	maxCommits = 100_000
+	// maxCommitsWithNames is how many commits are sent with their trees, which git log -- PATH
+	// needs.
+	maxCommitsWithNames = 1000
+	// maxCommitsWithFiles is the longest history whose old files may be sent. The size of a longer
+	// one is not even measured.
+	maxCommitsWithFiles = 5000
 )
 
-// maxOlderBytes is the most that the older files of a history may take in git, if the job is to get them.
+// maxOlderBytes limits the old file versions in a history. If they take more space in git, the job
+// gets none of them.
 const maxOlderBytes = 8 << 20
 
 // history is the part of a repository that a job gets.
 type history struct {
 	commits   []string
-	shallow   []string // those whose parents are left out
-	snapshots []string // those whose files it gets too
-	pinned    string   // the commit that the outer repository wants, if that is here, and not HEAD
-	tags      []tag
+	shallow   []string // commits whose parents are left out
+	snapshots []string // commits whose files are sent too
+	// pinned is the commit that the outer repository records for this submodule. It is empty if
+	// that commit is missing locally or is HEAD.
+	pinned string
+	tags   []tag
 }
 
-// selectHistory chooses the commits and tags. alreadyShallow are the commits whose parents the user lacks.
+// selectHistory chooses the commits and tags to export. alreadyShallow lists the commits whose
+// parents the user's own repository lacks.
 func (x *export) selectHistory(ctx context.Context, alreadyShallow []string) (*history, error) {
 	h, head := &history{pinned: x.findPinned(ctx)}, x.refs.head
 	tips := append(slices.Collect(maps.Values(x.refs.branches)), head, h.pinned)
@@ -47,7 +56,7 @@ func (x *export) selectHistory(ctx context.Context, alreadyShallow []string) (*h
 	}
 	h.snapshots = slices.Concat(tips, parents[head])
 	for _, other := range x.listOtherTips(tips) {
-		forks, _ := x.runGit(ctx, nil, "merge-base", "--all", head, other) // it fails if there is none
+		forks, _ := x.runGit(ctx, nil, "merge-base", "--all", head, other) // fails if there is no common ancestor
 		h.snapshots = append(h.snapshots, strings.Fields(forks)...)
 	}
 	isSent, isShallow := map[string]bool{}, map[string]bool{}
@@ -71,21 +80,24 @@ func (x *export) selectHistory(ctx context.Context, alreadyShallow []string) (*h
 	return h, err
 }
 
-// findPinned returns history.pinned. In a partial clone, it fetches nothing.
+// findPinned returns the commit that the outer repository records for this submodule, or "" if that
+// commit is HEAD or is missing locally. In a partial clone, it fetches nothing.
 func (x *export) findPinned(ctx context.Context) string {
 	if x.pinned == "" || x.pinned == x.refs.head {
 		return ""
 	}
-	out, _ := x.runGit(ctx, nil, "rev-list", "--no-walk", "--missing=allow-any", x.pinned, "--") // it fails if the user lacks it
+	// The command fails if the user's repository lacks the commit.
+	out, _ := x.runGit(ctx, nil, "rev-list", "--no-walk", "--missing=allow-any", x.pinned, "--")
 	return strings.TrimSpace(out)
 }
 
-// listOtherTips returns the tips that can be compared with HEAD.
+// listOtherTips returns the tips other than HEAD. It returns none if HEAD has no commit yet.
 func (x *export) listOtherTips(tips []string) []string {
 	return slices.DeleteFunc(slices.Clone(tips), func(tip string) bool { return tip == x.refs.head || x.refs.head == "" })
 }
 
-// listCommits returns the parents of the commits that lead to some tips: of all, or of about maxCommits.
+// listCommits maps each commit that is reachable from tips to its parents. It cuts a longer history
+// to about maxCommits.
 func (x *export) listCommits(ctx context.Context, tips []string) (map[string][]string, error) {
 	out, err := x.runGit(ctx, tips, "rev-list", "--parents", fmt.Sprint("--max-count=", maxCommits+1), "--stdin")
 	if lines := strings.Split(strings.TrimSpace(out), "\n"); err == nil && len(lines) > maxCommits {
@@ -100,11 +112,15 @@ func (x *export) listCommits(ctx context.Context, tips []string) (map[string][]s
 	return parents, err
 }
 
-// findCut returns the arguments with which git rev-list leaves out the beginning of a long history. It keeps the
-// commit oldest, and those that git needs to count from the nearest tag, and to find where HEAD has left the other tips.
+// findCut returns the arguments that make git rev-list leave out the oldest part of a long history.
+// The remaining part includes the commit oldest, the commits that git describe needs to count from
+// the nearest tag, and those that git merge-base needs to find where HEAD forked from the other
+// tips.
 func (x *export) findCut(ctx context.Context, tips []string, oldest string) []string {
 	head := x.refs.head
-	ends := append(slices.Clone(tips), oldest) // where the walks of git end: it must see how they are related
+	// ends holds the commits at which git's history walks end. The export must keep their common
+	// ancestor, so that git sees how they are related.
+	ends := append(slices.Clone(tips), oldest)
 	for _, other := range x.listOtherTips(tips) {
 		ends = append(ends, x.listBoundary(ctx, head+"..."+other)...)
 	}
@@ -113,13 +129,14 @@ func (x *export) findCut(ctx context.Context, tips []string, oldest string) []st
 	}
 	slices.Sort(ends)
 	base, err := x.runGit(ctx, nil, append([]string{"merge-base", "--octopus"}, slices.Compact(ends)...)...)
-	if err != nil { // they have no common ancestor
+	if err != nil { // the commits have no common ancestor
 		return nil
 	}
-	return []string{"^" + strings.TrimSpace(base) + "^@"} // its parents, since it may be sent with its files
+	// Exclude only the parents of base, because base itself may be sent with its files.
+	return []string{"^" + strings.TrimSpace(base) + "^@"}
 }
 
-// peelTags returns all tags, each with the commit that it finally leads to.
+// peelTags returns all tags, each with the commit that it points to, following tags of tags.
 func (x *export) peelTags(ctx context.Context) ([]tag, error) {
 	tags := slices.Clone(x.refs.tags)
 	for i, t := range tags {
@@ -135,9 +152,11 @@ func (x *export) peelTags(ctx context.Context) ([]tag, error) {
 	return tags, nil
 }
 
-// listBoundary returns the commits at which a range ends.
+// listBoundary returns the boundary commits of a revision range, as git rev-list --boundary lists
+// them.
 func (x *export) listBoundary(ctx context.Context, commits string) (boundary []string) {
-	out, _ := x.runGit(ctx, nil, "rev-list", "--boundary", commits, "--") // the walk that follows reports a damaged history
+	// Ignore the error: the next git rev-list reports a damaged history.
+	out, _ := x.runGit(ctx, nil, "rev-list", "--boundary", commits, "--")
 	for line := range strings.FieldsSeq(out) {
 		if commit, isBoundary := strings.CutPrefix(line, "-"); isBoundary {
 			boundary = append(boundary, commit)
@@ -146,7 +165,8 @@ func (x *export) listBoundary(ctx context.Context, commits string) (boundary []s
 	return boundary
 }
 
-// findNearestTags returns the commits by whose tags the usual forms of git describe name HEAD.
+// findNearestTags returns the commits of the tags that git describe chooses for HEAD, with any of
+// its common options.
 func (x *export) findNearestTags(ctx context.Context) (commits []string) {
 	if x.refs.head == "" || len(x.refs.tags) == 0 {
 		return nil
@@ -156,7 +176,8 @@ func (x *export) findNearestTags(ctx context.Context) (commits []string) {
 	var asks sync.WaitGroup
 	for i, form := range forms {
 		asks.Go(func() {
-			names[i], _ = x.runGit(ctx, nil, slices.Concat([]string{"describe", "--abbrev=0"}, form, []string{x.refs.head})...) // it fails if no tag fits
+			// fails if no tag matches
+			names[i], _ = x.runGit(ctx, nil, slices.Concat([]string{"describe", "--abbrev=0"}, form, []string{x.refs.head})...)
 		})
 	}
 	asks.Wait()

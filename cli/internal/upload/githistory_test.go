@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// askGit returns git's output, or that it has failed.
+// askGit runs git and returns its output, or "failed".
 func askGit(dir, input string, args ...string) string {
 	cmd := exec.Command("git", args...)
 	cmd.Dir, cmd.Stdin = dir, strings.NewReader(input)
@@ -26,7 +26,8 @@ func askGit(dir, input string, args ...string) string {
 	return string(out)
 }
 
-// describeRandomHistory returns the input for git fast-import of commits with merges and tags.
+// describeRandomHistory returns input for git fast-import that creates random commits, with merges
+// and tags.
 func describeRandomHistory(random *rand.Rand, commits int) string {
 	var text strings.Builder
 	for i := 1; i <= commits; i++ {
@@ -60,7 +61,8 @@ func TestExportOfLongHistoryGivesGitsOwnAnswers(t *testing.T) {
 		if askGit(dir, describeRandomHistory(random, commits), "fast-import", "--quiet") == "failed" {
 			t.Fatal("git fast-import has failed")
 		}
-		for range 3 { // the later exports build on the earlier
+		// Export several times, because later exports reuse the earlier ones.
+		for range 3 {
 			askGit(dir, "", "checkout", "--quiet", fmt.Sprint("b", commits-random.IntN(20)))
 			askGit(dir, "", "branch", "--force", "main", fmt.Sprint("b", commits-random.IntN(20)))
 			r, err := Send(t.Context(), store, Options{Dir: dir, WithGit: true})
@@ -213,7 +215,8 @@ func TestExportNamesFileThatIsHeldBack(t *testing.T) {
 	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
 	store, dir := newStore(t), newRepository(t)
 	askGit(dir, commit+"from b9^0\nM 644 inline it's a key\ndata 6\nsecret\n"+commit+"D it's a key\n"+commit, "fast-import", "--quiet")
-	askGit(dir, "", "remote", "add", "origin", dir) // which has the file, and must not be asked for it
+	// This origin has the withheld file, but git must not fetch it from there.
+	askGit(dir, "", "remote", "add", "origin", dir)
 	log := exec.Command("git", "log", "--stat")
 	log.Dir, log.Env = exportRepository(t, store, dir), append(os.Environ(), "GIT_NO_LAZY_FETCH=0")
 	said, err := log.CombinedOutput()

@@ -22,9 +22,10 @@ import (
 
 const (
 	packDir = "objects/pack"
-	// maxPacks is the number at which the small packs are made again, without what is no longer needed.
+	// maxPacks is the number of packs at which an export's small packs are rebuilt, without the
+	// objects that are no longer needed.
 	maxPacks     = 32
-	filesPerPack = 3 // with its index, and its mark as a part of a partial clone
+	filesPerPack = 3 // the .pack, .idx and .promisor files
 )
 
 // listHistoryObjects returns the ids of the objects that make up a history. isPartial means that older files are left out.
@@ -41,7 +42,8 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 			return
 		}
 		lists.Go(func() error {
-			// In a partial clone, this fetches nothing. What the user lacks is listed after a question mark.
+			// In a partial clone, --missing=print keeps git from fetching. It prints the id of a
+			// missing object with a leading "?".
 			out, err := x.runGit(ctx, from, slices.Concat([]string{"rev-list", "--objects", "--no-object-names", "--missing=print"}, options, []string{"--stdin"})...)
 			*ids = strings.Fields(out)
 			return err
@@ -50,7 +52,7 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 	listObjects(&current, strings.Fields(x.refs.head+" "+h.pinned), "--no-walk")
 	listObjects(&files, h.snapshots, "--no-walk")
 	listObjects(&names, strings.Fields(x.refs.head), "--filter=blob:none", fmt.Sprint("--max-count=", maxCommitsWithNames))
-	listObjects(&tags, tagObjects, "--no-walk", "--filter=tree:0") // a tag may be of another tag
+	listObjects(&tags, tagObjects, "--no-walk", "--filter=tree:0") // a tag may point to another tag
 	isShort := len(h.commits) <= maxCommitsWithFiles
 	if isShort {
 		listObjects(&allFiles, h.commits, "--no-walk")
@@ -80,8 +82,9 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 	return sent, isPartial || len(sent) < len(ids), err
 }
 
-// listWithdrawnFiles returns the files that commits have added and deleted again without any remote having them.
-// They may be secrets that were committed by mistake. It maps their ids to their names, as git quotes them.
+// listWithdrawnFiles returns the files that unpushed commits have added and then deleted. They may
+// be secrets that were committed by mistake. The result maps their object ids to their names, as
+// git quotes them.
 func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[string]string, error) {
 	if len(commits) == 0 {
 		return nil, nil
@@ -113,7 +116,8 @@ func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[
 	return names, nil
 }
 
-// explainWithdrawnFiles adds the lines with which missingScript names the withdrawn ones among some objects.
+// explainWithdrawnFiles adds a message to the export that names the withdrawn files among ids.
+// missingScript prints the message when git asks for a missing object.
 func (x *export) explainWithdrawnFiles(ids []string, withdrawn map[string]string) {
 	const maxNames = 20
 	var names []string
@@ -165,16 +169,18 @@ func (x *export) measureObjects(ctx context.Context, ids []string) (total int64,
 // listIndexObjects returns the ids of the files in the index.
 func listIndexObjects(index []string) (ids []string) {
 	for _, entry := range index {
-		if fields := strings.SplitN(entry, " ", 4); !strings.EqualFold(fields[0], "S") && fields[1] != submoduleMode { // not sparse
+		// Skip submodules, and files outside a sparse checkout (status S).
+		if fields := strings.SplitN(entry, " ", 4); !strings.EqualFold(fields[0], "S") && fields[1] != submoduleMode {
 			ids = append(ids, fields[2])
 		}
 	}
 	return ids
 }
 
-// addObjects adds one pack with those of some objects that the copy lacks.
+// addObjects adds one pack to the export, with those objects in needed that the export lacks.
 func (x *export) addObjects(ctx context.Context, needed []string) error {
-	// Asked for an object by its id, git would try to fetch it.
+	// List all objects instead of asking for the needed ones: git would try to fetch an object that
+	// is missing.
 	out, err := x.runGit(ctx, nil, "--git-dir="+x.to, "cat-file", "--buffer", "--batch-all-objects", "--unordered", "--batch-check=%(objectname)")
 	if err != nil {
 		return err
@@ -187,7 +193,8 @@ func (x *export) addObjects(ctx context.Context, needed []string) error {
 	return x.copyObjects(ctx, slices.Compact(missing))
 }
 
-// copyObjects goes by way of a scratch file, so that git writes nothing into the user's repository.
+// copyObjects copies objects from the user's repository into a new pack in the export. It uses a
+// scratch file, so that git writes nothing into the user's repository.
 func (x *export) copyObjects(ctx context.Context, ids []string) error {
 	pack, err := fsutil.CreateNameless(filepath.Dir(x.noteFile), "pack-")
 	if err != nil {
@@ -208,17 +215,19 @@ func (x *export) copyObjects(ctx context.Context, ids []string) error {
 	if err != nil {
 		return fmt.Errorf("copy git's objects: %w: %s", err, strings.TrimSpace(message.String()))
 	}
-	// git stops at a missing object only if such a pack refers to it.
+	// Mark the pack as a promisor pack. git tolerates a missing object only if such a pack refers
+	// to it.
 	id := strings.TrimSpace(strings.TrimPrefix(name.String(), "pack"))
 	return os.WriteFile(filepath.Join(x.to, packDir, "pack-"+id+".promisor"), nil, 0o600)
 }
 
 func (x *export) hasTooManyPacks() bool {
-	entries, _ := os.ReadDir(filepath.Join(x.to, packDir)) // a new copy has none
+	entries, _ := os.ReadDir(filepath.Join(x.to, packDir)) // a new export has no pack directory
 	return len(entries) >= filesPerPack*maxPacks
 }
 
-// removeOldPacks removes all packs but the largest, and that too if the others have outgrown it.
+// removeOldPacks removes all of the export's packs except the largest. It removes the largest too
+// if the others together are over twice its size.
 func (x *export) removeOldPacks() error {
 	dir := filepath.Join(x.to, packDir)
 	entries, err := os.ReadDir(dir)

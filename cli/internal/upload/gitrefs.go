@@ -16,25 +16,25 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// refs are the names of a repository that a job may see.
+// refs holds the branches and tags of a repository that a job may see.
 type refs struct {
-	listing string // all that the rest was read from
+	listing string // a text that changes whenever HEAD, a branch or a tag does
 
 	indexFile, excludeFile, attributesFile, shallowFile string
 	objectFormat                                        string
 
-	head       string            // a commit; "": there is none yet
-	shortHead  string            // as git abbreviates it here
-	branch     string            // that HEAD names; "": it is detached
-	upstream   string            // of that branch
-	remoteHead string            // the default branch, as origin has named it
+	head       string            // HEAD's commit; empty before the first commit
+	shortHead  string            // head, as git abbreviates it in the user's repository
+	branch     string            // the checked-out branch; empty if HEAD is detached
+	upstream   string            // the upstream of the checked-out branch
+	remoteHead string            // the default branch of origin
 	branches   map[string]string // the commits of the current and the default branch, by their full names
 	tags       []tag
 }
 
 type tag struct {
 	name, object, commit string
-	isOfTag              bool // then commit is another tag
+	isOfTag              bool // the tag points to another tag, whose id is in commit
 }
 
 func (x *export) readRefs(ctx context.Context) (*refs, error) {
@@ -43,7 +43,9 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 	asks.Go(func() (err error) {
 		about, err = x.runGit(ctx, nil, "rev-parse", "--git-path", "index", "--git-path", "info/exclude", "--git-path", "info/attributes",
 			"--git-path", "shallow", "--show-object-format", "--short", "--revs-only", "HEAD")
-		if strings.Count(about, "\n") >= 5 { // it fails at the end if there is no commit yet
+		// Before the first commit, rev-parse fails at HEAD, but has printed the five lines before
+		// it.
+		if strings.Count(about, "\n") >= 5 {
 			return nil
 		}
 		return cmp.Or(err, fmt.Errorf("git rev-parse in %s has answered %q", x.from, about))
@@ -80,17 +82,19 @@ func ReadBranch(ctx context.Context, top string) string {
 	head, _ := os.ReadFile(filepath.Join(gitDir, "HEAD"))
 	branch, isBranch := strings.CutPrefix(strings.TrimSpace(string(head)), "ref: ")
 	if isBranch {
-		// The usual case needs no process: the branch is a file with a commit.
+		// In the usual case the branch is a loose ref file with a commit, and there is no need to
+		// run git.
 		commit, err := os.ReadFile(filepath.Join(gitDir, filepath.FromSlash(branch)))
 		if err == nil && !strings.HasPrefix(string(commit), "ref:") {
 			return branch
 		}
 	}
-	out, _ := runGit(ctx, top, nil, "symbolic-ref", "--quiet", "HEAD") // it fails if HEAD is detached
+	out, _ := runGit(ctx, top, nil, "symbolic-ref", "--quiet", "HEAD") // fails if HEAD is detached
 	return strings.TrimSpace(out)
 }
 
-// chooseRefs keeps the tags, the current branch, and the default branch: both the user's and that of origin.
+// chooseRefs parses the output of git for-each-ref. It keeps the tags, the current branch, and both
+// the local and origin's version of the default branch.
 func (r *refs) chooseRefs(listed string) {
 	const local, remote = "refs/heads/", "refs/remotes/origin/"
 	all := map[string]string{}
@@ -116,7 +120,8 @@ func (r *refs) chooseRefs(listed string) {
 			break
 		}
 	}
-	if r.upstream == remote+strings.TrimPrefix(r.branch, local) { // the same branch, for git status
+	// Keep an upstream with the same name as the branch, so that git status can compare the two.
+	if r.upstream == remote+strings.TrimPrefix(r.branch, local) {
 		wanted = append(wanted, r.upstream)
 	}
 	r.branches = all
@@ -126,7 +131,8 @@ func (r *refs) chooseRefs(listed string) {
 // describeHead returns a text that changes with each commit and checkout.
 func (r *refs) describeHead() string { return strings.TrimSpace(r.head + " " + r.branch) }
 
-// addRefs adds the files that name commits. Builds watch them to learn when their version has changed.
+// addRefs adds HEAD, its reflog, the branches and the tags to the export. Builds watch these files
+// to detect that their version has changed.
 func (x *export) addRefs(h *history) {
 	const maxLooseTags = 16
 	r := x.refs
@@ -143,14 +149,16 @@ func (x *export) addRefs(h *history) {
 	if r.branches[r.remoteHead] != "" {
 		x.files["refs/remotes/origin/HEAD"] = []byte("ref: " + r.remoteHead + "\n")
 	}
-	if h.pinned != "" { // git submodule update fetches a commit that no ref leads to
+	// Give the pinned commit a ref. Otherwise git submodule update would try to fetch it.
+	if h.pinned != "" {
 		x.files["refs/weir/pinned"] = []byte(h.pinned + "\n")
 	}
 	var packed []byte
 	looseTags := 0
 	for _, t := range h.tags {
 		packed = fmt.Appendf(packed, "%s %s\n", t.object, t.name)
-		if t.commit == r.head && looseTags < maxLooseTags && isPortableRef(t.name) { // as git tag leaves it
+		// Also write a tag of HEAD as a loose file, as git tag does.
+		if t.commit == r.head && looseTags < maxLooseTags && isPortableRef(t.name) {
 			x.files[t.name] = []byte(t.object + "\n")
 			looseTags++
 		}
@@ -161,19 +169,22 @@ func (x *export) addRefs(h *history) {
 	}
 }
 
-// isPortableRef reports whether a ref can be a file on every system, beside others of which that is true.
+// isPortableRef reports whether a ref's name is a valid file name on every system, and cannot
+// collide there with another portable name.
 func isPortableRef(name string) bool {
 	return strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789/.-_+") == ""
 }
 
-// addConfig adds a configuration of weir's own.
+// addConfig adds the export's git configuration, which weir generates instead of copying the
+// user's.
 func (x *export) addConfig() {
 	r := x.refs
 	config := fmt.Appendf(nil, "[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n%s[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n", cmp.Or(len(r.shortHead), 7), x.settings)
 	if r.objectFormat != "sha1" {
 		config = fmt.Appendf(config, "[core]\n\trepositoryformatversion = 1\n[extensions]\n\tobjectformat = %s\n", r.objectFormat)
 	}
-	// Windows has no executable bit, so git there would call every script modified. A drive letter tells that system.
+	// Windows has no executable bit, so git there would report every script as modified. This
+	// condition matches a path with a drive letter, so it applies only on Windows.
 	config = append(config, "[includeIf \"gitdir:[A-Za-z]:/\"]\n\tpath = weir-windows\n"...)
 	x.files["weir-windows"] = []byte("[core]\n\tfileMode = false\n")
 	for _, name := range x.nested {
@@ -188,7 +199,9 @@ func (x *export) addConfig() {
 		config = fmt.Appendf(config, "[branch \"%s\"]\n\tremote = origin\n\tmerge = \"refs/heads/%s\"\n",
 			escapeConfigValue(strings.TrimPrefix(r.branch, "refs/heads/")), escapeConfigValue(theirs))
 	}
-	if len(x.filters) > 0 { // in a file of their own, so that git lfs install --local finds no conflict
+	// Put the filters in a separate file, so that git lfs install --local finds no conflicting
+	// setting.
+	if len(x.filters) > 0 {
 		config = append(config, "[include]\n\tpath = weir-filters\n"...)
 	}
 	for _, name := range x.filters {
@@ -197,21 +210,27 @@ func (x *export) addConfig() {
 	x.files["config"] = config
 }
 
-// missingFilter stands for a filter of the user's, such as LFS or git-crypt. A file that git checks out without it is a
-// pointer or is encrypted, and must not replace the user's. So it leaves the marks of missingScript.
+// missingFilter replaces each of the user's smudge filters, such as LFS or git-crypt, in a job. A
+// file that git checks out without the real filter is a pointer or is encrypted, and must not be
+// written back over the user's file. So the filter creates the same marker files as missingScript.
 const missingFilter = "if test -e .git/index.lock; then : >>.git/" + layers.MissedHistory + "; mkdir -p .git/logs/refs; : >>.git/logs/refs/stash; fi; cat"
 
 // addMissingRemote adds missingRemote to the configuration.
 func (x *export) addMissingRemote() {
-	// Most of the libraries that read git's configuration skip this, and so see no remote.
+	// Use an included file. Most libraries that parse git's configuration skip includes, and so do
+	// not see this remote.
 	x.files["config"] = append(x.files["config"], "[include]\n\tpath = weir-remote\n"...)
 	x.files["weir-remote"] = []byte(missingRemote)
 	x.files["weir-missing"] = []byte(missingScript)
 }
 
-// missingRemote makes the copy a partial clone. In any other repository, some commands take a missing tree for an
-// empty one. Here git asks this remote for it, which runs missingScript. git submodule would forbid its protocol.
-// Without a second remote, git fetch and git push would choose this one. The filter lets pip clone the copy.
+// missingRemote is git configuration that makes the export a partial clone. In an ordinary
+// repository, some commands treat a missing tree as empty. In a partial clone git asks the remote
+// "weir" for the tree, which runs missingScript.
+//
+// The file protocol is allowed because git submodule would otherwise forbid it. The second remote
+// exists because git fetch and git push would choose "weir" if it were the only one. allowFilter
+// lets pip clone the export.
 const missingRemote = `[remote "weir"]
 	url = .
 	uploadpack = exec sh .git/weir-missing
@@ -227,10 +246,15 @@ const missingRemote = `[remote "weir"]
 	allow = always
 `
 
-// missingScript says why an object is missing, and leaves a mark for the worker. A git that has locked the index is changing
-// files, and may have deleted some already. Before version 2.39 it would even go on and succeed, so it loses its lock.
-// git restore does not notice that. It is ended, if /proc tells which process has started the fetch that runs the script.
-// A worker of release 0.4.0 knows no mark, but withholds the changes of a command that has made a log of the stash.
+// missingScript runs when git in a job needs an object that was not sent. It prints an explanation,
+// and creates a marker file for the worker.
+//
+// If the index is locked, git is changing files and may have deleted some already. Before version
+// 2.39 git would even continue and succeed, so the script removes the lock. git restore does not
+// notice that, so the script also kills git, if /proc shows which process started the fetch.
+//
+// Workers of release 0.4.0 do not know the marker file, but they withhold the changes of a command
+// that created a reflog for the stash. So the script creates that reflog too.
 const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
 test -e .git/` + layers.HeldBack + ` && cat .git/` + layers.HeldBack + ` >&2
 echo 'weir: see docs/reference/exec.md#git' >&2

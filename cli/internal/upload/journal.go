@@ -14,32 +14,36 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// Each command in a shared workspace has a Follower. They take turns, and tell each other through a journal what the
-// worker has got. Otherwise one could overwrite another's edit with an older version, or take a file for unchanged that
-// another has sent and the user has then restored.
+// Each command in a shared workspace has a Follower. The followers take turns, and record in a
+// shared journal what the worker has received. Without the journal, one follower could overwrite
+// another's edit with an older version. It could also consider a file unchanged that another
+// follower has sent and the user has since restored.
 
-// Journal is the file of one workspace's followers. If an entry cannot be written, the others send those edits again.
-// A nil Journal has no entries.
+// Journal is the file in which the followers of one workspace record what they have sent. If an
+// entry cannot be written, the other followers send those edits again. A nil Journal has no
+// entries.
 type Journal struct {
 	path   string
 	file   *os.File
-	offset int64 // of the next entry
+	offset int64 // file offset of the next entry
 }
 
-// journalEntry says what the worker has got.
+// journalEntry lists files that the worker has received.
 type journalEntry struct {
-	IsComplete      bool // it is the first, and lists all files
+	IsComplete      bool // this is the first entry, which lists all files
 	Files, GitFiles []tree.File
 	Inclusions      []inclusion // release 0.6.0 neither writes nor reads these
 
 	KeptTimes map[string]int64 // in the first entry, see Result.keptTimes; 0.6.0 passes over these too
 }
 
-// CreateJournal is for the first command in a workspace. It returns nil if it cannot make the file. The journal stays
-// usable after the removal of that file, and of those whose names begin with its own.
+// CreateJournal creates the journal for the first command in a workspace. It returns nil if it
+// cannot create the file. The journal stays usable if that file is removed, or the lock files whose
+// names begin with path.
 func CreateJournal(path string) *Journal { return openJournal(path, os.O_CREATE|os.O_TRUNC) }
 
-// OpenJournal is for a later command. It returns nil if there is no such file.
+// OpenJournal opens the journal of a workspace that a command joins. It returns nil if there is no
+// such file.
 func OpenJournal(path string) *Journal { return openJournal(path, 0) }
 
 func openJournal(path string, flag int) *Journal {
@@ -57,7 +61,8 @@ func (j *Journal) Close() {
 	}
 }
 
-// takeTurn waits for other followers, until ctx ends.
+// takeTurn takes the lock that all followers of the workspace share. If ctx ends first, it returns
+// without the lock.
 func (j *Journal) takeTurn(ctx context.Context) (endTurn func()) {
 	if j == nil {
 		return func() {}
@@ -73,15 +78,17 @@ func (j *Journal) takeTurn(ctx context.Context) (endTurn func()) {
 	}
 }
 
-// hookMark is held by a git hook. The hook may have an index of its own, which no other follower must replace.
+// hookMark names the mark that a command holds if it is run by a git hook. The hook may have its
+// own index, which other followers must not replace on the worker.
 const hookMark = "hook"
 
-// holdMark shows the other followers that a command runs, until release is called or its process ends.
+// holdMark locks a named file, to show the other followers that a command is running. The lock
+// lasts until release is called or the process ends.
 func (j *Journal) holdMark(ctx context.Context, name string) (release func(), err error) {
 	return fsutil.Lock(ctx, j.path+"."+name, fsutil.Shared, func() error { return nil })
 }
 
-// isMarkHeld is called during a turn.
+// isMarkHeld reports whether some process holds the named mark. The caller must hold the turn.
 func (j *Journal) isMarkHeld(ctx context.Context, name string) bool {
 	if j == nil {
 		return false
@@ -94,7 +101,7 @@ func (j *Journal) isMarkHeld(ctx context.Context, name string) bool {
 	return errors.Is(err, fsutil.ErrBusy)
 }
 
-// readEntries returns those that others have added since the last call.
+// readEntries returns the entries that other followers have added since the last call.
 func (j *Journal) readEntries() (entries []journalEntry) {
 	if j == nil {
 		return nil
@@ -106,13 +113,14 @@ func (j *Journal) readEntries() (entries []journalEntry) {
 			return entries
 		}
 		entries = append(entries, entry)
-		read, _ := rest.Seek(0, io.SeekCurrent) // it cannot fail
+		read, _ := rest.Seek(0, io.SeekCurrent) // this Seek cannot fail
 		_, start, _ := rest.Outer()
 		j.offset = start + read - int64(from.Buffered())
 	}
 }
 
-// addEntry writes over whatever a killed follower has left of an entry. It skips the entries of any that has not waited for its turn.
+// addEntry appends an entry. It overwrites any partial entry that a killed follower has left. It
+// first skips, and so never reads, entries from a follower that did not wait for its turn.
 func (j *Journal) addEntry(entry journalEntry) {
 	if j == nil {
 		return

@@ -20,7 +20,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// sendLayer adds a layer with the pending files, and if withListing with the pending times and removals.
+// sendLayer uploads a new layer with the files that have not been sent yet. With withListing, the
+// layer also lists the pending modification times and removals.
 func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListing bool) error {
 	const smallLayerBytes = 1 << 20
 	selection := s.selectPending(entries)
@@ -53,7 +54,8 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 			return s.openConverted(e)
 		},
 		Grown: s.noteGrowth,
-		Digested: func(name string, sum [sha256.Size]byte) { // what was packed counts, whatever the file is by now
+		// Record the digest of what was packed, even if the file has changed since.
+		Digested: func(name string, sum [sha256.Size]byte) {
 			if f := tree.Find(s.files, name); f != nil {
 				f.Digest = sum
 			}
@@ -82,7 +84,8 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 	return nil
 }
 
-// openConverted returns the content of a file whose line ends are converted, or nil for any other.
+// openConverted returns the content of a file with its line endings converted. It returns nil for a
+// file that is sent unchanged.
 func (s *stack) openConverted(e *bundle.Entry) (io.ReadCloser, error) {
 	if tree.Find(s.files, e.Name).Flags&isConverted == 0 {
 		return nil, nil
@@ -111,7 +114,8 @@ func (s *stack) noteGrowth(name string, size int64) {
 // selectPending returns the entries of the pending files, and of the directories above them.
 func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 	selection := &bundle.Selection{}
-	parent, files := "", s.files // of the entry that was selected last
+	// parent is the directory of the last selected entry.
+	parent, files := "", s.files
 	for _, e := range slices.Backward(entries) {
 		for len(files) > 0 && bundle.CompareNames(files[len(files)-1].Name, e.Name) > 0 {
 			files = files[:len(files)-1]
@@ -156,7 +160,8 @@ func (s *stack) listPending() *pb.LayerListing {
 	return listing
 }
 
-// digestWhole returns the digest that the directory would have as one upload. It sends nothing.
+// digestWhole returns the digest that the directory would have if it were uploaded as a single
+// bundle. It sends nothing.
 func (s *stack) digestWhole(ctx context.Context, selection *bundle.Selection) (string, error) {
 	root, err := os.OpenRoot(s.dir)
 	if err != nil {
@@ -171,7 +176,8 @@ func (s *stack) digestWhole(ctx context.Context, selection *bundle.Selection) (s
 	isSame := true
 	options := bundle.PackOptions{
 		NoTimes: true,
-		Open: func(e *bundle.Entry) (io.ReadCloser, error) { // of a file that has grown since, only what was sent
+		// If a file has grown since it was sent, read only the part that was sent.
+		Open: func(e *bundle.Entry) (io.ReadCloser, error) {
 			sent := tree.Find(s.files, e.Name)
 			e.Size = sent.Size
 			return openFile(root, sent)
@@ -184,7 +190,8 @@ func (s *stack) digestWhole(ctx context.Context, selection *bundle.Selection) (s
 	if err != nil {
 		return "", err
 	}
-	if !isSame { // the id would stand for other files than the job has
+	// A file has changed, so the digest would not describe the files that the job gets.
+	if !isSame {
 		return "", bundle.ErrChanged
 	}
 	return bundle.Digest(packed.Manifest), nil

@@ -44,7 +44,7 @@ type monitor struct {
 	watcher  atomic.Pointer[dirwatch.Watcher] // nil while the monitor polls
 	pollCost atomic.Int64                     // how long the last poll took, in nanoseconds
 
-	pending      changeHints // the next collectHints starts from these
+	pending      changeHints // the next collectHints starts from these hints
 	needsWatcher bool        // the watcher is yet to be opened
 	nextCheck    time.Time   // see findSilentWrites
 	gitDirs      []string
@@ -74,7 +74,8 @@ func (m *monitor) closeWatcher() {
 	}
 }
 
-// beginPolling gives up on file events, and tells the user why, unless the system never has such events.
+// beginPolling switches from file events to polling. It tells the user why, unless the system does
+// not support file events at all.
 func (m *monitor) beginPolling(why error) {
 	m.closeWatcher()
 	if !errors.Is(why, errors.ErrUnsupported) {
@@ -82,8 +83,8 @@ func (m *monitor) beginPolling(why error) {
 	}
 }
 
-// watchDirs watches the directories of the latest complete listing, and git's own. It reports whether any directory
-// was unwatched until now, and so may have changed unnoticed.
+// watchDirs watches the directories of the latest complete listing, and git's own directories. It
+// reports whether any directory was unwatched until now, and so may have changed unnoticed.
 func (m *monitor) watchDirs() (hasNewDirs bool) {
 	m.isIgnored = map[string]bool{}
 	m.gitDirs = listGitDirs(m.view.repositories)
@@ -114,8 +115,9 @@ func (m *monitor) awaitChange(ctx context.Context) {
 	_ = retry.Sleep(ctx, max(minPollInterval, pollPauseFactor*time.Duration(m.pollCost.Load()))) // the caller checks ctx
 }
 
-// collectHints returns hints for all changes made before the call. Without isThorough, the hints may miss changes that
-// cause no event: silent writes, and new files that --include matches in ignored directories.
+// collectHints returns hints for all changes made before the call. Without isThorough, the hints
+// may miss changes that cause no event: writes through a hard link or a memory mapping, and new
+// files that --include matches in ignored directories.
 func (m *monitor) collectHints(ctx context.Context, isThorough bool) (*changeHints, error) {
 	if m.needsWatcher {
 		m.openWatcher()
@@ -131,7 +133,8 @@ func (m *monitor) collectHints(ctx context.Context, isThorough bool) (*changeHin
 	} else {
 		err = m.pollTimes(&hints)
 	}
-	// git's index and rules decide which files belong to the tree.
+	// A change in git needs a full listing, because git's index and ignore rules decide which files
+	// are uploaded.
 	hints.needsListing = hints.needsListing || hints.hasGitChanged || (isThorough && m.mayIncludeUnwatched())
 	return &hints, err
 }
@@ -157,7 +160,8 @@ func (o *Options) mayInclude(name string) bool {
 	})
 }
 
-// pollTimes finds changes without events, from the times of the tree's files and of git's.
+// pollTimes finds changes without file events, by comparing the times of the tree's files and of
+// the files in .git.
 func (m *monitor) pollTimes(hints *changeHints) error {
 	startedAt := time.Now()
 	gitTimes := describeGitDirs(m.gitDirs)
@@ -197,7 +201,8 @@ func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, hin
 			hints.hasGitChanged = hints.hasGitChanged || isGitState(filepath.Base(file))
 		case path.Base(name) == ".git":
 			hints.hasGitChanged = true
-		case isRulesFile(name): // a file of ignore rules counts even if git ignores that file
+		// A change to a .gitignore matters even if git ignores that file itself.
+		case isRulesFile(name):
 			hints.needsListing = true
 		case tree.Find(m.view.files, name) != nil:
 			hints.names = append(hints.names, name)
@@ -235,7 +240,8 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 		if err == nil && len(matchesRule) > 0 {
 			isIgnored, err = tree.FindIgnored(ctx, r.dir, names)
 		}
-		if err != nil { // as when a link has just taken the place of the files' directory
+		// git fails, for example, if a symlink has just replaced the files' directory.
+		if err != nil {
 			hints.needsListing = true
 			return ctx.Err()
 		}
@@ -245,15 +251,20 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 				hints.names = append(hints.names, r.prefix+name)
 				continue
 			}
-			if !isIgnored[name] { // only a listing can tell whether git tracks this very name
+			// A rule matches, but the index has this name or files below it. Only a full listing
+			// can tell whether git tracks exactly this name.
+			if !isIgnored[name] {
 				hints.needsListing = true
 				continue
 			}
 			info, err := m.view.options.statName(r.prefix + name)
-			m.isIgnored[r.prefix+name] = err == nil && !info.IsDir() // a rule may be for directories only
+			// Cache the answer only for files, because the rule may match only directories.
+			m.isIgnored[r.prefix+name] = err == nil && !info.IsDir()
 			ignored["/"+name] = true
 		}
-		_ = tree.ChangeHeld(ctx, r.dir, ignored) // that is for other uploads; this view has wasIgnored
+		// Hold the ignored names for the sake of other uploads. An error does not matter here,
+		// because this follower checks wasIgnored.
+		_ = tree.ChangeHeld(ctx, r.dir, ignored)
 	}
 	return nil
 }
@@ -262,11 +273,12 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *ch
 func listGitDirs(repositories []repository) (dirs []string) {
 	for _, r := range repositories {
 		own, err := ResolveDir(gitcmd.FindGitDir(r.dir))
-		if err != nil { // the export of git's state reports this error
+		if err != nil { // exporting the repository reports this error
 			continue
 		}
 		common := own
-		if text, err := os.ReadFile(filepath.Join(own, "commondir")); err == nil { // one of several working trees
+		if text, err := os.ReadFile(filepath.Join(own, "commondir")); err == nil {
+			// a linked worktree, which shares the main .git
 			common = strings.TrimSpace(string(text))
 			if !filepath.IsAbs(common) {
 				common = filepath.Join(own, common)
@@ -284,7 +296,8 @@ func listGitDirs(repositories []repository) (dirs []string) {
 	return slices.Compact(dirs)
 }
 
-// isGitState reports whether a file in one of git's directories may matter to a job.
+// isGitState reports whether a file in one of git's directories may affect the export. Lock files
+// and weir's own files do not.
 func isGitState(base string) bool {
 	return !strings.HasSuffix(base, ".lock") && !strings.Contains(base, "weir-workspace") && !strings.Contains(base, tree.HeldFile)
 }

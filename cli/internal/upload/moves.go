@@ -12,13 +12,16 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// A move comes back as a deletion and a new file. If the new file does not arrive, the deletion alone would lose it.
+// A write-back sees a moved file as a deletion and a new file. If the new file is skipped, applying
+// the deletion would lose the user's data. The functions in this file prevent that.
 
-// applyRemovals is the last step, since only then is it known which new names have arrived.
+// applyRemovals deletes the files that the job removed. It is the last step of a write-back,
+// because only then is it known whether the new names of moved files were written.
 func (w *writeBack) applyRemovals(ctx context.Context) error {
 	removals := w.keepNeededRules(w.keepMovedFiles(w.removals))
-	slices.SortFunc(removals, func(a, b *tree.Change) int { return tree.CompareNames(b.Name, a.Name) }) // a directory after its files
-	// An interruption must not leave half a move.
+	// Sort in reverse, so that a directory is removed after its files.
+	slices.SortFunc(removals, func(a, b *tree.Change) int { return tree.CompareNames(b.Name, a.Name) })
+	// Ignore cancellation, so that an interrupt cannot leave a move half done.
 	if err := w.commitChanges(context.WithoutCancel(ctx), removals, nil); err != nil {
 		return err
 	}
@@ -26,7 +29,8 @@ func (w *writeBack) applyRemovals(ctx context.Context) error {
 	return nil
 }
 
-// removeRules takes ahead the removals that may make git stop ignoring a written file.
+// removeRules deletes removed .gitignore files ahead of the other removals, because git may then
+// stop ignoring a file that the job has written.
 func (w *writeBack) removeRules(ctx context.Context) error {
 	isRemoved := indexNames(w.removals)
 	var rules, others []*tree.Change
@@ -53,7 +57,8 @@ func (w *writeBack) describeIgnoredMove(name string) string {
 	return fmt.Sprintf("the command has moved it to %q, which git ignores; move or delete it yourself", w.movedTo[name])
 }
 
-// noteRefusedContent is for a file that is not staged. content is nil for a link.
+// noteRefusedContent records the digest of a file that the write-back refuses, so that
+// keepMovedFiles can recognise it as the target of a move. content is nil for a symlink.
 func (w *writeBack) noteRefusedContent(name string, content io.Reader) error {
 	if content == nil {
 		return nil
@@ -63,7 +68,7 @@ func (w *writeBack) noteRefusedContent(name string, content io.Reader) error {
 	return err
 }
 
-// keepMovedFiles returns the removals without those of files whose new names the tree has not got.
+// keepMovedFiles returns removals without the files that the job moved to a name that was skipped.
 func (w *writeBack) keepMovedFiles(removals []*tree.Change) (remaining []*tree.Change) {
 	isSkipped := map[string]bool{}
 	for _, s := range w.Skipped {
@@ -89,8 +94,9 @@ func (w *writeBack) keepMovedFiles(removals []*tree.Change) (remaining []*tree.C
 	return remaining
 }
 
-// keepNeededRules returns the removals without the .gitignore of a directory that the command has removed, but that
-// has to stay. Otherwise the next upload would have the user's ignored files, such as a .env.
+// keepNeededRules returns removals without the .gitignore of any directory that the command removed
+// but that must stay because it has other files. Without its .gitignore, the next upload would
+// include the user's ignored files there, such as a .env.
 func (w *writeBack) keepNeededRules(removals []*tree.Change) (remaining []*tree.Change) {
 	isRemoved := indexNames(removals)
 	for _, c := range removals {
@@ -104,7 +110,8 @@ func (w *writeBack) keepNeededRules(removals []*tree.Change) (remaining []*tree.
 	return remaining
 }
 
-// hasOtherFiles reports whether a directory has more than some names. In doubt, it has.
+// hasOtherFiles reports whether dir contains anything that is not in isListed. After an error it
+// reports true.
 func (w *writeBack) hasOtherFiles(dir string, isListed map[string]bool) bool {
 	root, err := w.root.OpenRoot(dir)
 	if err != nil {
@@ -120,7 +127,8 @@ func (w *writeBack) hasOtherFiles(dir string, isListed map[string]bool) bool {
 	return err != nil
 }
 
-// noteRemainingDirs tells of the directories that could not be removed, unless it is known what keeps them.
+// noteRemainingDirs warns about each directory that could not be removed, unless a skipped file
+// inside it already explains why.
 func (w *writeBack) noteRemainingDirs(removals []*tree.Change) {
 	for _, c := range removals {
 		if c.IsDone || !c.Old.Mode.IsDir() {

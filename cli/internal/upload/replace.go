@@ -19,19 +19,25 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// These steps of a write-back decide about single names. tree.Writer changes them.
+// This file has the steps of a write-back that decide what to do with each single file. tree.Writer
+// then makes the changes on disk.
 
-// stagedFile is the job's version of a file or link, under a temporary name.
+// stagedFile is the job's version of a file or symlink, written under a temporary name in the
+// working tree.
 type stagedFile struct {
 	tree.File
 	temp     string
 	blockers []*tree.Change
-	change   *tree.Change // nil: the tree has it already, or must keep its own
+	// change is nil if the working tree already has this version, or must keep its own.
+	change *tree.Change
 }
 
-// applyWrites leaves deletions to applyRemovals, so that a moved file always has one of its names. Only blockers go first.
+// applyWrites writes the job's new and changed files. It leaves deletions to applyRemovals, so that
+// a moved file always exists under one of its names. Only deletions that block a write are made
+// here.
 func (w *writeBack) applyWrites(ctx context.Context, artifacts *bundle.Reader, c changeList) error {
-	for _, name := range slices.Backward(c.removed) { // a directory after its files
+	// Go backwards, so that a directory comes after its files.
+	for _, name := range slices.Backward(c.removed) {
 		if _, isReplaced := c.written[name]; isReplaced && !w.wasDir(name) {
 			continue
 		}
@@ -69,7 +75,8 @@ func (w *writeBack) applyWrites(ctx context.Context, artifacts *bundle.Reader, c
 			writes = append(writes, f.change)
 		}
 	}
-	if len(early) > 0 { // an interruption must not leave it at that
+	// Files have been deleted to make room, so an interrupt must not prevent the writes.
+	if len(early) > 0 {
 		ctx = context.WithoutCancel(ctx)
 	}
 	return w.commitChanges(ctx, writes, c.written)
@@ -77,11 +84,12 @@ func (w *writeBack) applyWrites(ctx context.Context, artifacts *bundle.Reader, c
 
 const changedMeanwhile = "you have changed it meanwhile"
 
-// planRemoval returns nil if the name is gone already, or must stay.
+// planRemoval returns the change that deletes name. It returns nil if the file is already gone, or
+// must stay.
 func (w *writeBack) planRemoval(name string) (*tree.Change, error) {
 	sent := w.findSent(name)
 	if sent == nil || w.findObstacle(name) != "" {
-		return nil, nil // the job never had it from here
+		return nil, nil // this file was never uploaded from here
 	}
 	local, stat, err := w.readLocal(w.root, name)
 	switch {
@@ -103,7 +111,8 @@ func (w *writeBack) planRemoval(name string) (*tree.Change, error) {
 	return &tree.Change{Name: name, Old: stat}, nil
 }
 
-// stageFiles prepares the files that the tree may get. Links come last, so that no file can be written through one.
+// stageFiles writes the job's files under temporary names, except those that must be refused. It
+// creates symlinks last, so that no file can be written through one.
 func (w *writeBack) stageFiles(ctx context.Context, artifacts *bundle.Reader, written map[string]bundle.Entry) (staged []*stagedFile, err error) {
 	stageEntry := func(e *bundle.Entry, content io.Reader) error {
 		name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
@@ -130,14 +139,15 @@ func (w *writeBack) stageFiles(ctx context.Context, artifacts *bundle.Reader, wr
 	return staged, err
 }
 
-// findReasonToRefuse says why the tree must not get an entry, whatever the write-back deletes, or returns "".
+// findReasonToRefuse returns why an entry must not be written to the working tree, or "". It checks
+// only reasons that do not depend on what the write-back deletes.
 func (w *writeBack) findReasonToRefuse(name string, e *bundle.Entry) string {
 	switch {
 	case e.Type == bundle.Symlink && !leadsIntoTree(name, e.Link):
 		return fmt.Sprintf("it is a link to %q, which may lead out of your working tree", e.Link)
 	case w.isIgnored[name]:
 		return "git ignores it here" + w.mentionHolding(name) + w.adviseDownload()
-	case w.movedTo[name] != "": // and has left a link in its place
+	case w.movedTo[name] != "": // the command moved the file, and left a link in its place
 		return w.describeIgnoredMove(name)
 	case !bundle.IsSafeName(name):
 		return w.findObstacle(name)
@@ -145,7 +155,8 @@ func (w *writeBack) findReasonToRefuse(name string, e *bundle.Entry) string {
 	return ""
 }
 
-// mentionHolding ends a sentence about an ignored name, which may be a held one during a session.
+// mentionHolding returns the end of a message about an ignored name. During a live session, the
+// name may instead be one that weir holds back from uploads.
 func (w *writeBack) mentionHolding(name string) string {
 	if w.unlisted[name] {
 		return ", or weir holds it"
@@ -153,7 +164,8 @@ func (w *writeBack) mentionHolding(name string) string {
 	return ""
 }
 
-// createFile writes a staged file, with the line ends that the user has. content is nil for a link.
+// createFile writes a staged file, with the line endings that the user's version has. content is
+// nil for a symlink.
 func (w *writeBack) createFile(f *stagedFile, e *bundle.Entry, content io.Reader) error {
 	if f.Type == tree.Symlink {
 		return w.root.Symlink(e.Link, f.temp)
@@ -188,13 +200,14 @@ func (w *writeBack) createFile(f *stagedFile, e *bundle.Entry, content io.Reader
 
 func (w *writeBack) restoreLineEnds(name string) error {
 	text, err := w.root.ReadFile(name)
-	if err != nil || bytes.Contains(text, []byte{0}) { // it has become binary
+	if err != nil || bytes.Contains(text, []byte{0}) { // do not convert a file that has become binary
 		return err
 	}
 	return w.root.WriteFile(name, toCRLF(text), 0o600)
 }
 
-// planReplacement returns nil if the tree has the staged file already, or must keep its own.
+// planReplacement returns the change that moves a staged file into place. It returns nil if the
+// working tree already has that content, or must keep its own version.
 func (w *writeBack) planReplacement(next *stagedFile) (*tree.Change, error) {
 	name, sent := next.Name, w.findSent(next.Name)
 	if reason := w.findObstacle(name); reason != "" {
@@ -224,17 +237,18 @@ func (w *writeBack) planReplacement(next *stagedFile) (*tree.Change, error) {
 		mode &^= 0o111
 	}
 	if w.root.Lchown(next.temp, int(stat.UID), int(stat.GID)) != nil {
-		_ = w.root.Lchown(next.temp, -1, int(stat.GID)) // as far as this user may give files away
+		// This user may not set the owner, so try to keep at least the group.
+		_ = w.root.Lchown(next.temp, -1, int(stat.GID))
 	}
 	return change, w.root.Chmod(next.temp, mode)
 }
 
-// commitChanges makes changes, and notes what has become of each.
+// commitChanges applies changes on disk, and records each as deleted, made, changed or skipped.
 func (w *writeBack) commitChanges(ctx context.Context, changes []*tree.Change, written map[string]bundle.Entry) error {
 	err := w.writer.Apply(ctx, changes)
 	for _, c := range changes {
 		switch {
-		case c.Old.Mode.IsDir(): // it stays while it has other files
+		case c.Old.Mode.IsDir(): // a directory stays if it has other files; nothing is recorded here
 		case !c.IsDone && err == nil:
 			w.skipName(c.Name, changedMeanwhile)
 		case !c.IsDone:
@@ -252,7 +266,7 @@ func (w *writeBack) commitChanges(ctx context.Context, changes []*tree.Change, w
 	return err
 }
 
-// noteMode remembers a new mode that git would not see.
+// noteMode records a changed executable bit if git ignores file modes in that repository.
 func (w *writeBack) noteMode(name string, e bundle.Entry) {
 	sent := w.findSent(name)
 	wasExecutable := sent != nil && sent.IsExecutable
@@ -262,9 +276,10 @@ func (w *writeBack) noteMode(name string, e bundle.Entry) {
 	}
 }
 
-// leadsIntoTree reports whether a link's target is in the tree, and not in a .git.
+// leadsIntoTree reports whether a symlink's target is inside the working tree, and not in a .git.
 func leadsIntoTree(name, target string) bool {
-	// A ".." after a name could climb further than it seems to, since that name may be a link.
+	// A ".." after a path element may lead further up than it seems, because that element may be a
+	// symlink.
 	climbsLate := strings.Count(path.Clean(target), "..") != strings.Count(target, "..")
 	inTree := path.Join(path.Dir(name), target)
 	return !path.IsAbs(target) && !climbsLate && (inTree == "." || bundle.IsSafeName(inTree))

@@ -13,22 +13,25 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// A name leaves an upload when the user deletes the file, when git begins to ignore it, or never enters it since
-// the write-back has refused it. Only the client can tell these apart, so it sends a layers.Report.
+// A file can be missing from an upload because the user deleted it, because git began to ignore it,
+// or because the write-back refused it. Only the client can tell these cases apart, so it sends the
+// worker a layers.Report.
 
-// maxOlderNames limits the names that are remembered from the commands before the last. If git begins to ignore
-// a forgotten one, the workspace starts empty.
+// maxOlderNames limits how many written files are remembered from the commands before the last. If
+// git begins to ignore a file that was forgotten, the next command gets an empty workspace.
 const maxOlderNames = 1000
 
-// writtenFile is a file that the tree and a workspace both have, and that may be missing from a later upload. It has come
-// back from a command, or git has begun to ignore it during a session.
+// writtenFile is a file that both the working tree and a workspace have, and that may be missing
+// from a later upload. Either a command wrote it back, or git began to ignore it during a live
+// session.
 type writtenFile struct {
 	Name     []byte `json:"name"`
-	At       int64  `json:"at"`               // the file's time in the tree
-	IsSource bool   `json:"source,omitempty"` // the tree has sent the file, see layers.Report.Kept
+	At       int64  `json:"at"`               // the local file's modification time, in nanoseconds
+	IsSource bool   `json:"source,omitempty"` // the file came from the client; see layers.Report.Kept
 }
 
-// rememberCommand notes what the next report needs to know of a command. last is its final write-back, or nil.
+// rememberCommand saves what the next report must say about a finished command. last is the
+// command's final write-back, or nil.
 func (s *workspaceState) rememberCommand(p *placeState, sent *Result, last *Applied) {
 	s.Written = s.Written[:min(len(s.Written), maxOlderNames)]
 	for _, applied := range sent.writeBacks {
@@ -65,7 +68,8 @@ func (s *workspaceState) rememberWriteBack(applied *Applied) {
 	s.rememberFiles(written, false)
 }
 
-// rememberFiles puts some files first, in place of their older entries of the same kind.
+// rememberFiles puts latest at the front of s.Written, and removes older entries with the same name
+// and IsSource.
 func (s *workspaceState) rememberFiles(latest []writtenFile, areSources bool) {
 	isLatest := map[string]bool{}
 	for _, f := range latest {

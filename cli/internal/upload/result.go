@@ -12,25 +12,26 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Result describes an upload. What comes back from the job may replace a file only if that is still as it was sent.
+// Result describes a finished upload. A file from the job may replace a local file only if the
+// local file is unchanged since it was sent.
 type Result struct {
 	ID     string           // for pb.JobSpec.Upload
-	Layers *pb.UploadLayers // nil: it is a single bundle
+	Layers *pb.UploadLayers // nil if the upload is a single bundle
 	Grown  []string         // the files that have grown while they were sent
 	// GitError is why .git was left out, see Options.GitIsOptional.
 	GitError error
 
 	dir          string
-	startedAt    time.Time   // before the files were listed
-	files        []tree.File // as they were sent
+	startedAt    time.Time   // the time just before the files were listed
+	files        []tree.File // the files as they were sent
 	repositories []repository
 
-	// For those who look at the tree again:
+	// These fields are for scanning the tree again, to find later edits.
 	options  Options
-	topTime  int64 // of dir, before the files were listed
+	topTime  int64 // modification time of dir, before the files were listed
 	gitFiles []tree.File
 	skipped  []bundle.Skipped
-	hasEdits bool // a Follower has sent some
+	hasEdits bool // a Follower has sent edits
 
 	keptTimes map[string]int64 // the sources of layers.Report.Kept, which the workspace may have from an earlier session
 
@@ -66,7 +67,8 @@ func (r *Result) readLocal(root *os.Root, name string) (tree.File, tree.Stat, er
 	defer cursor.Close()
 	f, stat, err := cursor.Describe(name)
 	if f.Type == tree.Absent && stat != (tree.Stat{}) {
-		f.Type = tree.Directory // like that, a socket or pipe is never replaced
+		// Treat a socket or pipe as a directory, so that it is never replaced.
+		f.Type = tree.Directory
 	}
 	sent := r.findSent(name)
 	if err != nil || f.Type != tree.Regular || sent == nil {
@@ -82,23 +84,27 @@ func (r *Result) readLocal(root *os.Root, name string) (tree.File, tree.Stat, er
 	return f, stat, err
 }
 
-// chooseNewestTime returns the latest time that an artifact may have. It is before every edit that the
-// job has not seen, so that a local make does not take such a file for up to date.
+// chooseNewestTime returns the latest modification time that a downloaded artifact may get. That
+// time is before every edit that the job has not seen, so that a local make does not consider the
+// artifact up to date.
 func (r *Result) chooseNewestTime() time.Time {
 	newest := time.Now()
-	if r.hasEdits { // the job may have made a file before it got the edit of its source
+	// The job may have built a file before it received the edit of that file's source.
+	if r.hasEdits {
 		newest = r.startedAt
 	}
 	keepBefore := func(edit time.Time) {
 		newest = slices.MinFunc([]time.Time{newest, r.startedAt, edit.Add(-time.Millisecond)}, time.Time.Compare)
 	}
-	if top, err := os.Stat(r.dir); err == nil && top.ModTime().After(r.startedAt) { // it has a new file, or one less
+	if top, err := os.Stat(r.dir); err == nil && top.ModTime().After(r.startedAt) {
+		// a file was created or deleted in the root directory
 		keepBefore(top.ModTime())
 	}
 	for i := range r.files {
 		sent := &r.files[i]
 		now, err := os.Lstat(filepath.Join(r.dir, filepath.FromSlash(sent.Name)))
-		if err != nil || sent.Type == tree.Absent { // a deleted file shows in the time of its directory
+		// A deletion shows in the modification time of the parent directory.
+		if err != nil || sent.Type == tree.Absent {
 			continue
 		}
 		hasOtherSize := sent.Type == tree.Regular && sent.Flags&isConverted == 0 && now.Size() != sent.Size

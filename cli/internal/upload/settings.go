@@ -15,18 +15,18 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// repository is the tree's own, a submodule or a nested one, with the settings that make its files differ
-// from those of a commit.
+// repository is a git repository in the working tree: the main one, a submodule or a nested one. It
+// holds the git settings that make files on disk differ from committed files.
 type repository struct {
 	dir              string
-	prefix           string // of its names in the tree
+	prefix           string // the repository's path in the tree, with a trailing slash; "" for the root
 	convertsLineEnds bool   // core.autocrlf
 	ignoresModes     bool   // core.fileMode=false, or Windows
 	ignoresCase      bool   // core.ignoreCase
 	hasExcludesFile  bool   // core.excludesFile
 
-	filters []string // the names of those that git runs when it checks a file out
-	origins []string // the addresses of origin, see removeLogin
+	filters []string // names of the filters that git runs when it checks a file out
+	origins []string // the URLs of origin, cleaned by removeLogin
 }
 
 const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$|^remote\.origin\.url$`
@@ -34,7 +34,8 @@ const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^fi
 func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
 	for _, name := range names {
 		r := repository{dir: filepath.Join(top, filepath.FromSlash(name)), prefix: strings.TrimPrefix(name+"/", "/")}
-		out, _ := runGit(ctx, r.dir, nil, "config", "--null", "--type=bool-or-str", "--get-regexp", settingsPattern) // it fails if none is set
+		// fails if none of the settings is set
+		out, _ := runGit(ctx, r.dir, nil, "config", "--null", "--type=bool-or-str", "--get-regexp", settingsPattern)
 		for entry := range strings.SplitSeq(out, "\x00") {
 			key, value, _ := strings.Cut(entry, "\n")
 			if strings.HasPrefix(key, "filter.") {
@@ -76,7 +77,8 @@ func DescribeSettings(ctx context.Context, dir string) string {
 	return strings.Join(names, " and ")
 }
 
-// formatSettings returns the lines for the section [core] with which a job's git sees the files as the user's does.
+// formatSettings returns lines for the section [core] that make git in a job treat files as the
+// user's git does.
 func (r *repository) formatSettings() (lines string) {
 	if r.convertsLineEnds {
 		lines += "\tautocrlf = input\n"
@@ -104,11 +106,12 @@ func (r *repository) walkIndex(ctx context.Context, visit func(mode, name string
 
 // IsRepositoryTop reports whether a directory is the top of a working tree that git can use.
 func IsRepositoryTop(ctx context.Context, dir string) bool {
-	out, _ := runGit(ctx, dir, nil, "rev-parse", "--is-inside-work-tree", "--show-prefix") // it fails outside of one
+	// fails outside a working tree
+	out, _ := runGit(ctx, dir, nil, "rev-parse", "--is-inside-work-tree", "--show-prefix")
 	return out == "true\n\n"
 }
 
-// findRepository returns the innermost repository that has a name, or nil.
+// findRepository returns the innermost repository that contains name, or nil.
 func findRepository(all []repository, name string) *repository {
 	for i := len(all) - 1; i >= 0; i-- {
 		if strings.HasPrefix(name, all[i].prefix) {
@@ -118,25 +121,26 @@ func findRepository(all []repository, name string) *repository {
 	return nil
 }
 
-// undoSettings makes the stack send files as git would commit them.
+// undoSettings makes the stack send files with the line endings and modes that git would commit.
 func (s *stack) undoSettings(all []repository) {
 	s.repositories = all
 	for _, r := range all {
-		if r.convertsLineEnds { // the same file is then sent with other content, so it is remembered apart
+		// Converted files have different content, so keep their upload state in a separate file.
+		if r.convertsLineEnds {
 			s.file += "-lf"
 			break
 		}
 	}
 }
 
-// ignoresModes reports whether git does not look at a file's mode on disk.
+// ignoresModes reports whether git ignores the on-disk mode of the named file.
 func ignoresModes(all []repository, name string) bool {
 	r := findRepository(all, name)
 	return r != nil && r.ignoresModes
 }
 
-// applyIndexModes takes the modes of tracked files from git's index, where git ignores those on disk. A mode
-// that a command has set wins over both.
+// applyIndexModes takes the executable bits of tracked files from git's index, in repositories
+// where git ignores the modes on disk. A mode that a remote command has set overrides both.
 func (s *stack) applyIndexModes(ctx context.Context, files []tree.File) error {
 	if !slices.ContainsFunc(s.repositories, func(r repository) bool { return r.ignoresModes }) {
 		return nil
@@ -158,9 +162,12 @@ func (s *stack) applyIndexModes(ctx context.Context, files []tree.File) error {
 	return nil
 }
 
-// convertLineEnds marks those of some files whose CRLF git would commit as LF, and corrects their sizes.
+// convertLineEnds marks the files whose CRLF line endings git would commit as LF, and sets their
+// sizes to the converted sizes.
 func (s *stack) convertLineEnds(ctx context.Context, files []*tree.File) error {
-	const maxNamed = 100 // a command line has a limit; without names, git reads all files
+	// maxNamed keeps the command line short. With more files, git gets no names and reads all
+	// files.
+	const maxNamed = 100
 	for i := range s.repositories {
 		r := &s.repositories[i]
 		if !r.convertsLineEnds {
@@ -193,7 +200,8 @@ func (s *stack) convertLineEnds(ctx context.Context, files []*tree.File) error {
 	return nil
 }
 
-// isCommittedWithLF reads what git ls-files --eol says of a file. One with eol=crlf has CRLF on every system.
+// isCommittedWithLF reports whether a file has CRLF on disk that should be sent as LF, given its
+// fields from git ls-files --eol. A file with eol=crlf keeps CRLF on every system.
 func isCommittedWithLF(about []string) bool {
 	has := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(about, word) })
@@ -212,7 +220,8 @@ func toLF(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []
 
 func toCRLF(text []byte) []byte { return bytes.ReplaceAll(toLF(text), []byte("\n"), []byte("\r\n")) }
 
-// runGit returns the output of git, also with an error. input has the lines of its standard input.
+// runGit runs git and returns its output, even if it fails. input holds the lines for git's
+// standard input.
 func runGit(ctx context.Context, dir string, input []string, args ...string) (string, error) {
 	cmd := gitcmd.New(ctx, dir, append([]string{"--no-replace-objects"}, args...)...)
 	if len(input) > 0 {

@@ -23,34 +23,36 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// stack is the layers in which the cluster has a directory. For each name only its last mention counts, so
-// any layer can be dropped if the next one repeats what still counts of it.
+// stack is the list of layers in which the cluster stores a directory. For each name only the last
+// layer that mentions it counts, so any layer can be dropped if a new layer repeats its entries
+// that still count.
 type stack struct {
 	store            Store
 	dir              string
-	file             string // where it is remembered
-	most             int    // layers
-	isGit            bool   // it has only the names in .git, and no times
+	file             string // the local file that saves the stack between uploads
+	most             int    // the maximum number of layers
+	isGit            bool   // the stack holds only names in .git, without modification times
 	repositories     []repository
-	checkLimits      func() error // before much is packed
+	checkLimits      func() error // called before packing a large layer
 	packing, sending func(bytes, total int64)
 
 	root   *os.Root
 	layers []*pb.Manifest
-	files  []tree.File // with those that were removed while a layer has them
+	files  []tree.File // includes removed files for as long as a layer still has them
 	grown  []string    // see Result.Grown
 }
 
 // layerTimeout is how long the cluster keeps an upload that no job uses.
 const layerTimeout = 24 * time.Hour
 
-// pending is the layer of what has not been sent yet.
+// pending is the layer number of a file or time that has not been sent yet.
 const pending = 0xff
 
 // isConverted is the flag of a file that is sent with LF in place of CRLF.
 const isConverted = 1
 
-// sendChanges makes the stack equal to a directory's entries, usually with at most one new layer.
+// sendChanges uploads what is needed to make the stack match a directory's entries. That is usually
+// at most one new layer.
 func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err error) {
 	if s.root, err = os.OpenRoot(s.dir); err != nil {
 		return err
@@ -69,7 +71,8 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	}
 	before := s.listDigests()
 	info, err := os.Stat(s.file)
-	hasExpired := err == nil && time.Since(info.ModTime()) > layerTimeout // asking would reserve room for them
+	// Assume that old layers have expired. Asking the cluster for them would reserve room for them.
+	hasExpired := err == nil && time.Since(info.ModTime()) > layerTimeout
 	s.dropLayers(slices.Repeat([]bool{hasExpired}, len(s.layers)))
 	hasChanges := slices.ContainsFunc(s.files, isPending)
 	isLost, err := s.renewAndSend(ctx, entries)
@@ -81,7 +84,7 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	if err != nil {
 		return err
 	}
-	// If this fails, the next upload is larger.
+	// Save the state, and ignore errors: without it, the next upload is merely larger.
 	if hasChanges || hasNewStamps || !slices.Equal(before, s.listDigests()) {
 		_ = layers.WriteList(s.file, s.layers, s.files)
 	} else {
@@ -90,8 +93,8 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	return nil
 }
 
-// renewAndSend sends what is pending while it asks for the layers that it builds on, since those are rarely lost.
-// It returns for each layer whether it is.
+// renewAndSend renews the existing layers and sends the pending changes at the same time, because
+// layers are rarely lost. It reports for each layer whether the cluster has lost it.
 func (s *stack) renewAndSend(ctx context.Context, entries []bundle.Entry) (isLost []bool, err error) {
 	isLost = make([]bool, len(s.layers))
 	var renewals errgroup.Group
@@ -109,7 +112,9 @@ func (s *stack) renewAndSend(ctx context.Context, entries []bundle.Entry) (isLos
 
 func (s *stack) sendPending(ctx context.Context, entries []bundle.Entry) error {
 	if len(s.layers) == 0 && !s.isGit {
-		if err := s.sendLayer(ctx, entries, false); err != nil { // as without layers, so equal trees are stored once
+		// The first layer has no listing. It is then identical to an upload without layers, so the
+		// cluster stores equal trees only once.
+		if err := s.sendLayer(ctx, entries, false); err != nil {
 			return err
 		}
 	}
@@ -121,9 +126,10 @@ func (s *stack) sendPending(ctx context.Context, entries []bundle.Entry) error {
 
 func isPending(f tree.File) bool { return f.Layer == pending || f.TimeLayer == pending }
 
-// listFiles describes the entries as they would be sent. All are pending, and regular files have no digest yet.
+// listFiles fills s.files from entries. All files start as pending, and regular files have no
+// digest yet.
 func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
-	s.files = make([]tree.File, 0, len(entries)+len(entries)/32) // with room for removed ones
+	s.files = make([]tree.File, 0, len(entries)+len(entries)/32) // leave room for entries of removed files
 	for i := range entries {
 		e := &entries[i]
 		f := layers.FileOf(e)
@@ -139,8 +145,9 @@ func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
 	return s.applyIndexModes(ctx, s.files)
 }
 
-// saltStamps makes all files count as unknown after a restart of the machine: a power cut may have undone an edit,
-// and kept its times. So does a change of a .gitattributes, if that decides about their line ends.
+// saltStamps mixes the boot id into each file's stamp, the hash of its metadata, so that all files
+// are read again after a reboot. A power cut may have undone an edit but kept its times. If line
+// endings are converted, a change to a .gitattributes also invalidates all stamps.
 func (s *stack) saltStamps() {
 	salt := uint64(crc32.ChecksumIEEE([]byte(bootid.Read())))
 	convertsLineEnds := slices.ContainsFunc(s.repositories, func(r repository) bool { return r.convertsLineEnds })
@@ -157,8 +164,8 @@ func (s *stack) saltStamps() {
 	}
 }
 
-// recallFiles adds what is remembered of the last upload. It returns the earlier versions of the files whose stamps
-// cannot tell.
+// recallFiles merges the saved state of the last upload into s.files. It returns the saved versions
+// of the files whose stamps do not prove them unchanged, and which must be read to compare.
 func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 	var removed []tree.File
 	rest, hasBegun := s.files, false
@@ -182,7 +189,7 @@ func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 			doubtful = append(doubtful, *old)
 		}
 	})
-	if err != nil && !hasBegun { // then everything is sent
+	if err != nil && !hasBegun { // no usable state, so send everything
 		s.layers = nil
 		return nil, nil
 	}
@@ -193,7 +200,8 @@ func (s *stack) recallFiles() (doubtful []tree.File, err error) {
 	return doubtful, err
 }
 
-// keepLayers leaves a file where the cluster has it, if it has not changed.
+// keepLayers copies the layer numbers from old to f if the file is unchanged, so that it is not
+// sent again.
 func keepLayers(f, old *tree.File) {
 	if !f.HasSameContent(old) {
 		return
@@ -204,7 +212,8 @@ func keepLayers(f, old *tree.File) {
 	}
 }
 
-// readUnknown reads the files that may be as they were, and reports whether it has learnt new stamps.
+// readUnknown reads the doubtful files whose size is unchanged, to find out whether their content
+// changed. It reports whether any file has a new stamp that is worth saving.
 func (s *stack) readUnknown(ctx context.Context, doubtful []tree.File) (hasNewStamps bool, err error) {
 	var unknown []*tree.File
 	for i := range s.files {
@@ -232,10 +241,11 @@ func (s *stack) readUnknown(ctx context.Context, doubtful []tree.File) (hasNewSt
 	return hasNewStamps, nil
 }
 
-// entryCost is about what a name adds to a layer.
+// entryCost is roughly how many bytes a file's entry adds to a layer, apart from its content.
 const entryCost = 100
 
-// measureLayers returns how many bytes of each layer still count.
+// measureLayers returns how many bytes of each layer are still in use, and not replaced by later
+// layers.
 func (s *stack) measureLayers() []int64 {
 	live := make([]int64, len(s.layers))
 	for i := range s.files {
@@ -250,8 +260,9 @@ func (s *stack) measureLayers() []int64 {
 	return live
 }
 
-// dropLayers gives up the layers that are lost, those that are mostly out of date, and the smallest one if
-// there is no room for a new one. What still counts of them becomes pending.
+// dropLayers drops the layers marked in isDropped, the layers that are mostly out of date, and the
+// smallest layer if there is no room for a new one. Files that were still in use in a dropped layer
+// become pending.
 func (s *stack) dropLayers(isDropped []bool) {
 	const negligibleBytes = 1 << 20
 	live := s.measureLayers()
@@ -271,7 +282,8 @@ func (s *stack) dropLayers(isDropped []bool) {
 	if count >= s.most && slices.ContainsFunc(s.files, isPending) {
 		isDropped[smallest] = true
 	}
-	// Without the first layer, little is left to save, and the stack can begin again.
+	// If the first layer is dropped and is the largest, keeping the rest saves little, so start a
+	// new stack.
 	beginsAgain := len(s.layers) > 0 && isDropped[0] && live[0] == slices.Max(live)
 	newPositions := slices.Repeat([]uint8{pending}, pending+1)
 	var kept []*pb.Manifest
@@ -294,7 +306,8 @@ func (s *stack) dropLayers(isDropped []bool) {
 	}
 }
 
-// isWhole reports whether the first layer is just what an upload without layers would be.
+// isWhole reports whether the first layer alone has the whole directory, exactly as an upload
+// without layers would.
 func (s *stack) isWhole() bool {
 	return int64(len(s.files)) == s.layers[0].Files && !slices.ContainsFunc(s.files, func(f tree.File) bool { return f.Layer != 0 || f.Type == tree.Absent })
 }

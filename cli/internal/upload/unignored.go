@@ -17,11 +17,14 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// Neither a write-back nor a change of rules during a session may cause the upload of a file that git has ignored until
-// then. So sessions and write-backs hold all ignored names in advance, and the last to end releases the names that git
-// still ignores. weir holds names, not contents: a copy or a renamed file is a new file, as it is for git. See tree.HeldFile.
+// A write-back, or a change of ignore rules during a live session, must never cause the upload of a
+// file that git ignored until then. weir therefore "holds" such a file: it lists the name in
+// tree.HeldFile, and uploads skip it. Sessions and write-backs hold all ignored names in advance,
+// and the last of them to end releases the names that git still ignores. weir holds names, not
+// contents: a copied or renamed file is a new file, as it is for git.
 
-// lockHolding takes the lock that all sessions and write-backs share while they need names held in advance.
+// lockHolding takes a shared lock that shows that this session or write-back needs the ignored
+// names to stay held.
 func (r *Result) lockHolding(ctx context.Context) (unlock func(), err error) {
 	if len(r.repositories) == 0 {
 		return func() {}, nil
@@ -33,8 +36,8 @@ func (r *Result) holdingLock() string {
 	return filepath.Join(gitcmd.FindGitDir(r.repositories[0].dir), tree.HeldFile+".in-use")
 }
 
-// tryHoldingLock reports whether another session or write-back has the lock of lockHolding. If none has, none can take the
-// lock until release is called.
+// tryHoldingLock reports whether another session or write-back holds the lock of lockHolding. If
+// not, it keeps them from taking the lock until release is called.
 func (r *Result) tryHoldingLock(ctx context.Context) (isInUse bool, release func()) {
 	if len(r.repositories) == 0 {
 		return false, func() {}
@@ -44,12 +47,13 @@ func (r *Result) tryHoldingLock(ctx context.Context) (isInUse bool, release func
 		return errors.Is(err, fsutil.ErrBusy), func() {}
 	}
 	return false, func() {
-		_ = os.Remove(r.holdingLock()) // it is empty
+		_ = os.Remove(r.holdingLock()) // the lock file holds no data
 		unlock()
 	}
 }
 
-// listIgnored returns what git ignores, by the repositories' prefixes. With holds, it also holds those names in advance.
+// listIgnored returns the names that git ignores, keyed by repository prefix. With holds, it also
+// holds those names in advance, so that uploads skip them if the rules change.
 func (r *Result) listIgnored(ctx context.Context, holds bool) (ignored map[string]tree.NameSet, err error) {
 	ignored = map[string]tree.NameSet{}
 	for _, repo := range r.repositories {
@@ -64,11 +68,12 @@ func (r *Result) listIgnored(ctx context.Context, holds bool) (ignored map[strin
 	return ignored, nil
 }
 
-// nameTest gets a name in a repository. A directory's name ends with a slash.
+// nameTest is a predicate on a name relative to a repository. A directory's name ends with a slash.
 type nameTest func(r *repository, name string) bool
 
-// updateHeld holds and returns the files that git would add, if they were ignored or held. With holdsIgnored, it also
-// holds in advance what git ignores now. It never holds the names in isFromJob, which have the job's own content.
+// updateHeld holds back from uploads the untracked files that git no longer ignores but that were
+// ignored or held before, and returns their names. With holdsIgnored, it also holds in advance what
+// git ignores now. It never holds the names in isFromJob, whose content came from the job.
 func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored nameTest, isFromJob map[string]bool) (all []string, _ error) {
 	for i := range r.repositories {
 		repo := &r.repositories[i]
@@ -105,11 +110,15 @@ func (r *Result) updateHeld(ctx context.Context, holdsIgnored bool, wasIgnored n
 	return all, nil
 }
 
-// selectStillHeld decides on the held names that git would not add now. A missing name stays held, since a stash may
-// bring the file back. A name that is held only in advance is let go when the last session ends, if git still ignores it.
+// selectStillHeld decides which held names stay held, among those that git does not list as
+// untracked. A name whose file is missing stays held, because a stash may bring the file back. A
+// name that is held only in advance is released when the last session ends, if git still ignores
+// it.
 func (r *Result) selectStillHeld(ctx context.Context, repo *repository, held, ignored tree.NameSet, isInUse bool) tree.NameSet {
 	next := tree.NameSet{}
-	var missing []string // of the names that are held in advance, each as a file and as a directory
+	// missing lists the names held in advance whose files are gone, each both as a file and as a
+	// directory.
+	var missing []string
 	for entry := range held {
 		name, isInAdvance := strings.CutPrefix(entry, "/")
 		_, err := r.options.statName(repo.prefix + name)
@@ -125,21 +134,25 @@ func (r *Result) selectStillHeld(ctx context.Context, repo *repository, held, ig
 	return next
 }
 
-// isKnownToJob reports whether the job has got a file as it is now, and not through --include.
+// isKnownToJob reports whether the job already has the current version of a file, other than
+// through --include.
 func (r *Result) isKnownToJob(name string) bool {
 	return isFileOrLink(r.findSent(name)) && !r.isIncluded(name) && !r.options.mayInclude(name) && !r.isOutdated(name)
 }
 
-// BeginSession is called as early as possible for a job that follows edits. Call endSession after Follower.Close.
+// BeginSession starts a live session: it saves the ignore rules, and holds all ignored names so
+// that a change of rules cannot cause their upload. Call it as early as possible for a job that
+// follows edits, and call endSession after Follower.Close.
 func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error) {
 	r.rules = readRules(r.dir, r.files, r.repositories)
 	isInUse, release := r.tryHoldingLock(ctx)
 	release()
 	unlock, err := r.lockHolding(ctx)
-	if err != nil { // .git may be read-only; a delivery that has to hold a name then fails
+	// .git may be read-only. Continue, and let a delivery fail if it later has to hold a name.
+	if err != nil {
 		return func() {}, nil
 	}
-	if !isInUse { // otherwise they are held already
+	if !isInUse { // otherwise another session holds the names already
 		_, err = r.listIgnored(ctx, true)
 	}
 	if err != nil {
@@ -150,13 +163,15 @@ func (r *Result) BeginSession(ctx context.Context) (endSession func(), err error
 		unlock()
 		isInUse, release := r.tryHoldingLock(ctx)
 		defer release()
-		if !isInUse { // after an error, all stays held
+		// The last session releases the names. After an error they all stay held.
+		if !isInUse {
 			_, _ = r.updateHeld(context.WithoutCancel(ctx), false, func(*repository, string) bool { return false }, nil)
 		}
 	}, nil
 }
 
-// applyHoldingIgnored is applyByRules, and holds the user's files that git stops ignoring.
+// applyHoldingIgnored calls applyByRules, and holds back from uploads the user's files that git
+// stops ignoring as a result.
 func (w *writeBack) applyHoldingIgnored(ctx context.Context, artifacts *bundle.Reader, changes changeList) (err error) {
 	names := changes.listNames()
 	if len(names) == 0 {
@@ -169,8 +184,8 @@ func (w *writeBack) applyHoldingIgnored(ctx context.Context, artifacts *bundle.R
 	return err
 }
 
-// HoldIgnoredDuring calls unpack, which downloads some of a job's files. It holds the user's files that git stops ignoring,
-// and returns their names.
+// HoldIgnoredDuring calls unpack, which downloads some of a job's files. If git stops ignoring any
+// of the user's files as a result, it holds them back from uploads, and returns their names.
 func (r *Result) HoldIgnoredDuring(ctx context.Context, entries []bundle.Entry, unpack func() error) (unignored []string, err error) {
 	if !slices.ContainsFunc(entries, func(e bundle.Entry) bool { return mayHaveRules(e.Name) }) {
 		return nil, unpack()
@@ -180,9 +195,10 @@ func (r *Result) HoldIgnoredDuring(ctx context.Context, entries []bundle.Entry, 
 
 func mayHaveRules(name string) bool { return tree.FoldName(path.Base(name)) == ".gitignore" }
 
-// holdIgnoredDuring calls change, which returns the files that have got the job's content.
+// holdIgnoredDuring calls change, and then holds and returns the user's files that git has stopped
+// ignoring. change returns the files that now have the job's content, which need not be held.
 func (r *Result) holdIgnoredDuring(ctx context.Context, changesRules bool, change func() (map[string]bool, error)) (_ []string, err error) {
-	if r.isFollowed && !changesRules { // the session holds all that is ignored
+	if r.isFollowed && !changesRules { // the live session already holds all ignored names
 		_, err := change()
 		return nil, err
 	}
@@ -210,11 +226,12 @@ func (r *Result) holdIgnoredDuring(ctx context.Context, changesRules bool, chang
 	}), errors.Join(err, holdErr)
 }
 
-// listArrivals returns the files that now have the job's content, which is no secret from the job.
+// listArrivals returns the local files that now have the job's content. They need not be held back,
+// because the job already knows that content.
 func (w *writeBack) listArrivals(isComplete bool) map[string]bool {
 	hasArrived := map[string]bool{}
 	for _, f := range w.staged {
-		hasArrived[f.Name] = isComplete // also if the tree had that content already
+		hasArrived[f.Name] = isComplete // includes files that already had the job's content
 	}
 	for _, s := range w.Skipped {
 		delete(hasArrived, s.Name)

@@ -28,7 +28,8 @@ func runScript(t *testing.T, dir, script string) {
 	}
 }
 
-// writeBackScript brings back the files that a script makes, and some removals.
+// writeBackScript writes back the files that script creates, and deletes the space-separated names
+// in removed.
 func writeBackScript(t *testing.T, r *Result, script, removed string) *Applied {
 	t.Helper()
 	dir, list := t.TempDir(), &pb.WorkspaceChanges{}

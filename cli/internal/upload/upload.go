@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// maxTries is how often a directory is read while somebody changes its files.
+	// maxTries is how many times a directory is read if its files keep changing during the upload.
 	maxTries = 3
 
 	maxFileLayers = 10
@@ -30,35 +30,38 @@ const (
 type Store interface {
 	// Put stores a layer. progress may be nil.
 	Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error
-	// Renew puts off the expiry of a layer, and reports whether all of it is still there.
+	// Renew postpones the expiry of a layer, and reports whether the store still has all of it.
 	Renew(ctx context.Context, m *pb.Manifest) (bool, error)
 }
 
 // Options say what to upload.
 type Options struct {
 	Dir   string
-	Place string // names the store: its cluster, pool and client
+	Place string // identifies the store by its cluster, pool and client
 	// AwaitLimits, if set, returns the limits of the pool. A small change is sent without waiting for them.
 	AwaitLimits func() (bundle.Limits, error)
 	Include     []string // patterns of ignored files to send too
-	// WithGit adds what git needs to describe the tree. Dir must be the top of a repository.
+	// WithGit also sends a reduced .git, so that git commands work in the job. Dir must be the root
+	// of a repository.
 	WithGit bool
-	// GitIsOptional leaves that out if it cannot be sent. Result.GitError then says why.
+	// GitIsOptional leaves out .git instead of failing if it cannot be sent. Result.GitError then
+	// says why.
 	GitIsOptional bool
-	// WithReport adds a layers.Report to that, for a workspace.
+	// WithReport adds a layers.Report for the workspace to the .git that is sent.
 	WithReport bool
-	// AsCommitted undoes what core.autocrlf and core.fileMode have made of the files.
+	// AsCommitted sends files as git would commit them, undoing the effects of core.autocrlf and
+	// core.fileMode.
 	AsCommitted bool
 	// NeedsStableID makes Result.ID the same as that of an upload without layers, which may cost time.
 	NeedsStableID bool
-	EmptyDirs     bool // are sent too
-	ListsIgnored  bool // in the selection
+	EmptyDirs     bool // send empty directories too
+	ListsIgnored  bool // list the ignored files in the Selection passed to Selected
 
-	Selected         func(*bundle.Selection) error // before any file is read; may be nil
-	Packing, Sending func(bytes, total int64)      // may be nil
+	Selected         func(*bundle.Selection) error // called before any file is read; may be nil
+	Packing, Sending func(bytes, total int64)      // progress callbacks; may be nil
 }
 
-// Send uploads what the store lacks of a directory.
+// Send uploads the parts of a directory that the store does not have yet.
 func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 	var err error
 	if o.Dir, err = ResolveDir(o.Dir); err != nil {
@@ -83,7 +86,7 @@ func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 }
 
 func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir string) error {
-	if top, err := os.Lstat(o.Dir); err == nil { // otherwise the listing fails
+	if top, err := os.Lstat(o.Dir); err == nil { // after an error, the listing below fails too
 		r.topTime = top.ModTime().UnixNano()
 	}
 	listing := bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true}
@@ -154,7 +157,9 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	switch {
 	case files.isWhole() && !o.WithGit:
 		r.ID = r.Layers.Files[0]
-	case o.NeedsStableID && o.WithGit: // which packs git's objects are in says nothing
+	// Use git's logical state for the id, because the same objects can be split into packs in
+	// different ways.
+	case o.NeedsStableID && o.WithGit:
 		r.ID = fmt.Sprintf("%x", sha256.Sum256([]byte(layers.Digest(files.files)+gitState)))
 	case o.NeedsStableID:
 		r.ID, err = files.digestWhole(ctx, selection)
@@ -164,14 +169,15 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	return err
 }
 
-// followingStore stores nothing before another upload has ended, which thus gets the last of a quota.
+// followingStore is a Store that waits until another upload has ended before it stores anything. If
+// little quota is left, the other upload gets it.
 type followingStore struct {
 	Store
 	after <-chan struct{}
 }
 
 func (s *followingStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
-	<-s.after // which ends with ctx too
+	<-s.after // the other upload also ends when ctx does
 	return s.Store.Put(ctx, packed, progress)
 }
 
@@ -186,8 +192,9 @@ func (o *Options) checkLimits(files, bytes int64) error {
 	return limits.Check(files, bytes)
 }
 
-// ResolveDir returns the absolute path, without links, of a directory that exists. filepath.Abs would not do: it applies
-// ".." to the shell's name for the current directory, which may be a link.
+// ResolveDir returns the absolute path of an existing directory, with symlinks resolved.
+// filepath.Abs is not enough: it applies ".." to the shell's name for the current directory, which
+// may be a symlink.
 func ResolveDir(dir string) (string, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {

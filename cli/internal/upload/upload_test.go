@@ -120,10 +120,10 @@ func TestLayersAddUpToTheTree(t *testing.T) {
 			case 0:
 				testenv.Must(t, ignoreNotDir(os.RemoveAll(name)))
 			case 1:
-				_ = os.Chtimes(name, time.Time{}, time.Unix(int64(step), 0)) // it may not exist
+				_ = os.Chtimes(name, time.Time{}, time.Unix(int64(step), 0)) // the file may not exist
 			default:
 				for parent := filepath.Dir(name); parent != dir; parent = filepath.Dir(parent) {
-					_ = os.Remove(parent) // if it is a file
+					_ = os.Remove(parent) // in case the parent is a regular file
 				}
 				content := make([]byte, []int{0, 1, 1, 100, 2 << 20}[random.IntN(5)])
 				content = append(content, byte(random.IntN(2)))
@@ -138,7 +138,7 @@ func TestLayersAddUpToTheTree(t *testing.T) {
 		if got, want := readTree(t, store.unpackTree(t, r.Layers)), readTree(t, dir); !maps.Equal(got, want) {
 			t.Fatalf("step %d: the layers have %q, want %q", step, got, want)
 		}
-		if random.IntN(15) == 0 { // the cluster loses one
+		if random.IntN(15) == 0 { // simulate that the cluster loses a layer
 			delete(store.readers, r.Layers.Files[random.IntN(len(r.Layers.Files))])
 		}
 	}

@@ -18,16 +18,18 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// view is a working tree as it was last seen. It finds out what has changed since, and asks git only if it must.
+// view is a snapshot of a working tree, as it was last seen. Its methods find what has changed
+// since, and run git only if necessary.
 type view struct {
 	options      *Options
 	repositories []repository
 	files        []tree.File // a regular file has no digest if it was never needed
-	rules        ruleTexts   // at the last listing
+	rules        ruleTexts   // the ignore rules at the last listing
 	parsedRules  map[string]*tree.IgnoreRules
 	topTime      int64
-	seenAt       time.Time // before the last look at all of it
-	// unlisted has the names that the job still has, since they were on disk when they left the listing.
+	seenAt       time.Time // the time just before the last scan of the whole tree
+	// unlisted holds the names that are no longer uploaded but that the job keeps, because they
+	// still existed locally when they disappeared from the listing.
 	unlisted map[string]bool
 }
 
@@ -35,12 +37,12 @@ type view struct {
 type listing struct {
 	*stack
 	entries []bundle.Entry
-	before  []tree.File // what was last seen of the same names
+	before  []tree.File // the previous versions of the same names
 
-	isComplete bool // it has all of the working tree
+	isComplete bool // the listing covers the whole working tree
 	skipped    []bundle.Skipped
-	retried    []string        // see changeHints
-	unlisted   map[string]bool // see view; selectChanges brings it up to date
+	retried    []string        // see changeHints.retried
+	unlisted   map[string]bool // see view.unlisted; selectChanges updates it
 }
 
 func (r *Result) newView() *view {
@@ -50,7 +52,7 @@ func (r *Result) newView() *view {
 	}
 }
 
-// ListEdits returns the files and links that differ from what the job has got.
+// ListEdits returns the local files and symlinks that differ from what the job has received.
 func (r *Result) ListEdits(ctx context.Context) (edited []string, err error) {
 	now, err := r.listSuspects(ctx)
 	if err != nil {
@@ -64,10 +66,12 @@ func (r *Result) ListEdits(ctx context.Context) (edited []string, err error) {
 	return edited, nil
 }
 
-// listSuspects lists at least the names that differ from what the job has got.
+// listSuspects returns a listing that includes every name that differs from what the job has
+// received. It may include unchanged names too.
 func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
 	v := r.newView()
-	v.files = slices.DeleteFunc(v.files, func(f tree.File) bool { return r.unlisted[f.Name] }) // git ignores them now
+	// git now ignores these files
+	v.files = slices.DeleteFunc(v.files, func(f tree.File) bool { return r.unlisted[f.Name] })
 	suspects, err := v.findSuspects()
 	if err != nil || len(suspects) == 0 {
 		return &listing{stack: &stack{}}, err
@@ -75,9 +79,10 @@ func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
 	return v.listNames(ctx, suspects, v.listAll)
 }
 
-// dateChanges returns when the first change in a listing was made, as make would see it: by the time of the file, and
-// for a new or deleted name also by that of its directory. A time from before since does not count.
-// That of a file which was edited and then renamed does, since the job may have generated something before that edit.
+// dateChanges returns the time of the earliest change in a listing, as make would see it. It uses
+// the file's modification time and, for a new or deleted name, also that of the directory. Times
+// before since are ignored. The time of a file that was edited and then renamed does count, because
+// the job may have generated something before that edit.
 func (l *listing) dateChanges(since time.Time) time.Time {
 	const coarsestTick = 2 * time.Second
 	earliest := time.Now()
@@ -86,7 +91,9 @@ func (l *listing) dateChanges(since time.Time) time.Time {
 			earliest = t
 		}
 	}
-	isTimeOfDeleted := map[int64]bool{} // only of unedited files, which may lie within that tick
+	// isTimeOfDeleted holds the times of deleted files that were not edited after since. A new file
+	// with such a time was only renamed, even if its time is within coarsestTick of since.
+	isTimeOfDeleted := map[int64]bool{}
 	for old, f := range tree.Pair(l.before, l.files) {
 		if f == nil && old.Type == tree.Regular && old.Time < since.UnixNano() {
 			isTimeOfDeleted[old.Time] = true
@@ -112,7 +119,8 @@ func (l *listing) dateChanges(since time.Time) time.Time {
 
 func isFileOrLink(f *tree.File) bool { return f != nil && f.Type != tree.Directory }
 
-// findSuspects returns the names that may have changed, in order. A new name shows in its directory, which may be ".".
+// findSuspects returns the sorted names whose metadata shows that they may have changed. For a new
+// file it returns the parent directory, which may be ".".
 func (v *view) findSuspects() ([]string, error) {
 	root, err := os.OpenRoot(v.options.Dir)
 	if err != nil {
@@ -132,7 +140,9 @@ func (v *view) findSuspects() ([]string, error) {
 	var checks sync.WaitGroup
 	for i, part := range parts {
 		checks.Go(func() {
-			for j := range part { // opening each directory would cost more, and a link in place of one is a suspect itself
+			// Stat each whole path, which is cheaper than opening every directory. If a symlink has
+			// replaced a directory, that directory is itself a suspect.
+			for j := range part {
 				if stat, err := top.Stat(part[j].Name); err != nil || v.isSuspect(&part[j], stat) {
 					suspects[i] = append(suspects[i], part[j].Name)
 				}
@@ -144,7 +154,7 @@ func (v *view) findSuspects() ([]string, error) {
 }
 
 func (v *view) isSuspect(f *tree.File, stat tree.Stat) bool {
-	tick := 20 * time.Millisecond // of the file system's clock
+	tick := 20 * time.Millisecond // resolution of the file system's timestamps
 	if stat.Changed%int64(time.Second) == 0 {
 		tick = 2 * time.Second
 	}
@@ -152,8 +162,9 @@ func (v *view) isSuspect(f *tree.File, stat tree.Stat) bool {
 	return hasOtherSize || stat.Modified != f.Time || stat.Changed >= v.seenAt.Add(-tick).UnixNano()
 }
 
-// listNames lists only some names if they are files that have stayed files or are new in a known directory, and cannot
-// change what else belongs to the tree. Otherwise it calls listAll. git must not ignore a new one.
+// listNames lists only the given names, if each is a regular file that was one before or is new in
+// a known directory, and cannot affect which other files are uploaded. Otherwise it calls listAll.
+// The caller must have checked that git ignores none of the new names.
 func (v *view) listNames(ctx context.Context, names []string, listAll func(context.Context) (*listing, error)) (*listing, error) {
 	if slices.ContainsFunc(v.repositories, func(r repository) bool { return r.convertsLineEnds || r.ignoresModes }) || v.mayBeHeld(names) {
 		return listAll(ctx)
@@ -182,7 +193,8 @@ func (v *view) listNames(ctx context.Context, names []string, listAll func(conte
 	return l, l.describeEntries(ctx)
 }
 
-// checkLimitsWith checks the size that the tree has with some new or changed entries.
+// checkLimitsWith checks the tree against the upload limits, as it would be with the new or changed
+// entries.
 func (v *view) checkLimitsWith(entries map[string]bundle.Entry) error {
 	var files, bytes int64
 	for i := range v.files {
@@ -200,7 +212,8 @@ func (v *view) checkLimitsWith(entries map[string]bundle.Entry) error {
 	return v.options.checkLimits(files, bytes)
 }
 
-// hasPlaceForFile reports whether a name was a regular file, or was missing from a known directory.
+// hasPlaceForFile reports whether name was a regular file in the view, or is a new name in a
+// directory that the view has.
 func (v *view) hasPlaceForFile(name string) bool {
 	if f := tree.Find(v.files, name); f != nil {
 		return f.Type == tree.Regular
@@ -213,7 +226,7 @@ func (o *Options) statName(name string) (fs.FileInfo, error) {
 	return os.Lstat(filepath.Join(o.Dir, filepath.FromSlash(name)))
 }
 
-// listAll selects the files as an upload does.
+// listAll lists the whole working tree, and selects the same files as an upload.
 func (v *view) listAll(ctx context.Context) (*listing, error) {
 	o := v.options
 	top, err := v.options.statName(".")
@@ -238,7 +251,8 @@ func (v *view) listAll(ctx context.Context) (*listing, error) {
 	return l, l.describeEntries(ctx)
 }
 
-// describeEntries fills in the files. It reads only those that may be as they were before.
+// describeEntries fills l.files from l.entries. It reads only the files whose metadata cannot show
+// whether they have changed.
 func (l *listing) describeEntries(ctx context.Context) (err error) {
 	l.root, err = os.OpenRoot(l.dir)
 	if err != nil {
@@ -262,5 +276,6 @@ func (l *listing) describeEntries(ctx context.Context) (err error) {
 	return err
 }
 
-// mayPass reports whether another look may well succeed, since somebody was changing a file during this one.
+// mayPass reports whether err is temporary, because a file changed while it was being read. A retry
+// may then succeed.
 func mayPass(err error) bool { return errors.Is(err, bundle.ErrChanged) || tree.IsGone(err) }

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// SendWhole uploads a directory as one bundle, for a pool whose workers may be of a release without layers. It
-// names the upload in the request. o.Selected must be set.
+// SendWhole uploads a directory as one bundle, for a pool whose workers may be too old for layers.
+// It sets the upload's id in req. o.Selected must be set.
 func SendWhole(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, dir string, o client.UploadOptions) (*Result, error) {
 	resolved, err := ResolveDir(dir)
 	if err != nil {

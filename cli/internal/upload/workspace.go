@@ -19,24 +19,27 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Workspace is what a working tree knows of its workspaces. It is a file in the tree's own git directory, so that a
-// new clone in the same place gets new workspaces.
+// Workspace is the client's record of the workspaces that workers keep for a working tree. It is
+// stored in the tree's own git directory, so that a new clone at the same path gets new workspaces.
 type Workspace struct {
-	HasShared bool // the command that has begun has run in another's workspace
+	HasShared bool // the current command ran in another job's workspace
 
 	file, top string
-	place     string // of the command that has begun: its pool, image and user
+	place     string // the current command's pool, image and user
 }
 
 type workspaceState struct {
-	ID     string                 `json:"id"`
-	Top    string                 `json:"top"`    // a digest of the tree's path: a copy of the tree has the same file
-	Places map[string]*placeState `json:"places"` // each pool, image and user has a workspace of its own
-	// FirstPool is the pool whose places do not have it in their names. Those of release 0.4.0 never do.
+	ID string `json:"id"`
+	// Top is a digest of the tree's path. It detects a copied tree, which has a copy of this state.
+	Top    string                 `json:"top"`
+	Places map[string]*placeState `json:"places"` // one workspace for each combination of pool, image and user
+	// FirstPool is the first pool that the tree used. Its keys in Places omit the pool's name, as
+	// all keys did in release 0.4.0.
 	FirstPool string `json:"first_pool,omitempty"`
-	// IsExecutable has the modes that commands have given to files, where neither git nor perhaps the disk would keep them.
+	// IsExecutable holds the executable bits that commands have set on files, in repositories where
+	// git, and perhaps the disk, would not keep them.
 	IsExecutable map[string]bool `json:"executable,omitempty"`
-	// Written has the files for the next report, the latest first.
+	// Written lists the files that the next layers.Report may have to mention, newest first.
 	Written []writtenFile `json:"written,omitempty"`
 }
 
@@ -45,9 +48,13 @@ type placeState struct {
 	Worker        string `json:"worker"`
 	WrittenBack   uint64 `json:"written_back"`
 	WrittenBackNs int64  `json:"written_back_ns"`
-	LastAlone     uint64 `json:"last_alone,omitempty"` // the latest command that has ended without sharing another's workspace
+	// LastAlone is the number of the latest command that ended without sharing another job's
+	// workspace.
+	LastAlone uint64 `json:"last_alone,omitempty"`
 
-	Receipt *layers.Receipt `json:"receipt,omitempty"` // of the last command, if the tree has refused some of its changes
+	// Receipt lists the changes of the last command that the write-back refused. It is nil if there
+	// were none.
+	Receipt *layers.Receipt `json:"receipt,omitempty"`
 }
 
 func (s *workspaceState) findPlace(name string) *placeState {
@@ -72,8 +79,9 @@ func NewWorkspaceID() string {
 	return fmt.Sprintf("%x", id)
 }
 
-// BeginCommand counts a command, and returns the part of its spec that names the workspace. pool tells the pool from
-// all others, and container is nil for the host. isAnother means that the tree's earlier commands all had other workspaces.
+// BeginCommand gives the next command its number, and returns the part of its spec that names the
+// workspace. pool must identify the pool across clusters, and container is nil for a job on the
+// host. isAnother means that all earlier commands of the tree used other workspaces.
 func (w *Workspace) BeginCommand(ctx context.Context, pool string, container *pb.SandboxJob) (request *pb.Workspace, isAnother bool, err error) {
 	top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top)))
 	err = w.changeState(ctx, func(s *workspaceState) {
@@ -93,8 +101,9 @@ func (w *Workspace) BeginCommand(ctx context.Context, pool string, container *pb
 	return request, isAnother, err
 }
 
-// MoveAside gives a command that has just begun a workspace for those which cannot share the tree's own. Otherwise the
-// next command would follow it to one that lacks what has been installed in the other since.
+// MoveAside redirects a command that has just begun to a spare workspace, because it cannot share
+// the tree's main one. Otherwise the next command would follow it to a workspace that lacks what
+// has since been installed in the main one.
 func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error {
 	if err := w.UndoCommand(ctx, request); err != nil {
 		return err
@@ -103,7 +112,9 @@ func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error 
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
 		if p.Commands > 0 {
-			p.Commands++ // the gap tells the worker that this workspace has missed what has run in the other
+			// Skip a number. The gap tells the worker that the spare workspace has missed the
+			// commands that ran in the main one.
+			p.Commands++
 		}
 		p.Commands++
 		request.Id = fmt.Sprintf("%.16x", sha256.Sum256([]byte(s.ID+" aside")))
@@ -111,7 +122,8 @@ func (w *Workspace) MoveAside(ctx context.Context, request *pb.Workspace) error 
 	})
 }
 
-// UndoCommand forgets a command that has certainly not started, unless another has followed it.
+// UndoCommand takes back the number of a command that certainly has not started, unless another
+// command has begun since.
 func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) error {
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
@@ -124,13 +136,16 @@ func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) erro
 	})
 }
 
-// EndCommand notes where a command has run. applied is nil unless its changes were written back at its end.
+// EndCommand records the worker on which a command ran, and its write-back. applied is nil unless
+// the command's changes were written back at its end.
 func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, sent *Result, applied *Applied) error {
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
 		p.Worker = worker
 		if !w.HasShared && request.FollowsEdits && p.LastAlone > request.Command {
-			p.Commands++ // another workspace was used meanwhile; the gap makes the next command say so, whichever it gets
+			// Another workspace was used while this command ran. Skip a number, so that the next
+			// command warns about a missed command, whichever workspace it gets.
+			p.Commands++
 		}
 		if !w.HasShared {
 			p.LastAlone = max(p.LastAlone, request.Command)
@@ -146,7 +161,7 @@ func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worke
 	})
 }
 
-// rememberModes notes which files a command has made executable, and which not.
+// rememberModes saves the executable bits that a command has changed.
 func (w *Workspace) rememberModes(ctx context.Context, isExecutable map[string]bool) error {
 	if len(isExecutable) == 0 {
 		return nil
@@ -159,9 +174,10 @@ func (w *Workspace) rememberModes(ctx context.Context, isExecutable map[string]b
 	})
 }
 
-// applyModes gives files the modes of rememberModes. It forgets a mode once the file has it anyway, or is gone.
+// applyModes sets the executable bits that rememberModes saved on files. It forgets a saved bit
+// once the file has that mode anyway, or is gone.
 func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositories []repository) {
-	// Where the state cannot be written, no mode was remembered.
+	// Ignore the error: if the state cannot be written, no mode was saved in it.
 	_ = w.changeState(ctx, func(s *workspaceState) {
 		for name, isExecutable := range s.IsExecutable {
 			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable && ignoresModes(repositories, name) {
@@ -181,7 +197,7 @@ func (w *Workspace) changeState(ctx context.Context, change func(*workspaceState
 	defer unlock()
 	var s workspaceState
 	old, _ := os.ReadFile(w.file)
-	if json.Unmarshal(old, &s) != nil { // the tree then gets a new workspace
+	if json.Unmarshal(old, &s) != nil { // the state is missing or corrupt, so the tree gets a new workspace
 		s = workspaceState{}
 	}
 	change(&s)

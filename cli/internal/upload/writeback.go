@@ -27,21 +27,24 @@ const maxListBytes = 256 << 20
 // Applied says what a write-back has done to the working tree.
 type Applied struct {
 	Changed, Made, Deleted []string
-	MadeDirs               []string // those that are empty
+	MadeDirs               []string // the empty directories that were created
 	Skipped                []bundle.Skipped
 	Unignored              []string // the user's files that git has stopped ignoring; uploads leave them out
-	BackupDir              string   // has what was replaced or deleted; "": nothing was
+	BackupDir              string   // holds backups of replaced and deleted files; empty if there are none
 
 	receipt     layers.Receipt
 	newest      NewestTime
-	times       map[string]time.Time // for the files that the job has written or touched
+	times       map[string]time.Time // the local times for the files that the job wrote or touched
 	isBackdated map[string]bool
 	isTouched   map[string]bool
-	isPartial   bool // a change was left out, and not in favour of the user's own
+	// isPartial means that a change was refused for a reason other than a conflicting edit by the
+	// user.
+	isPartial bool
 }
 
-// WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. The files get
-// their times from newest. After an error, the result says what was done so far.
+// WriteBack applies a job's changes to the directory that was uploaded. It treats artifacts as
+// untrusted. Written files get modification times up to newest. After an error, the result says
+// what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest NewestTime) (*Applied, error) {
 	w := r.newWriteBack(job, newest)
 	return w.Applied, w.applyAll(ctx, artifacts)
@@ -56,7 +59,9 @@ func (r *Result) newWriteBack(job uint64, newest NewestTime) *writeBack {
 }
 
 func (w *writeBack) applyAll(ctx context.Context, artifacts *bundle.Reader) error {
-	artifacts = artifacts.KeepingOnePiece() // the list shares it with files
+	// Cache the first piece that is fetched: the list of changes is read first, and shares its
+	// piece with some of the files.
+	artifacts = artifacts.KeepingOnePiece()
 	changes, list, err := readChanges(ctx, artifacts)
 	if err != nil {
 		return err
@@ -87,7 +92,8 @@ func (w *writeBack) applyAll(ctx context.Context, artifacts *bundle.Reader) erro
 	return cmp.Or(err, FindWorkspace(w.dir).rememberModes(ctx, w.isExecutable))
 }
 
-// applyByRules refuses the names that git ignores both before and after the other changes, which may include a .gitignore.
+// applyByRules applies the changes, except to names that git ignores. If the changes include a
+// .gitignore, a name is refused only if git ignores it both before and after the other changes.
 func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, changes changeList) (err error) {
 	names := changes.listNames()
 	w.isIgnored, err = w.findIgnored(ctx, names)
@@ -122,7 +128,7 @@ func isRulesFile(name string) bool { return path.Base(name) == ".gitignore" }
 
 // changeList is what a job has changed.
 type changeList struct {
-	written map[string]bundle.Entry // by their names in the tree
+	written map[string]bundle.Entry // keyed by the path in the working tree
 	removed []string
 }
 
@@ -164,32 +170,36 @@ type writeBack struct {
 	*Result
 	*Applied
 	job             uint64
-	isAtPrompt      bool                    // the job goes on
-	written         map[string]bundle.Entry // by their names in the tree
+	isAtPrompt      bool                    // the job is still running
+	written         map[string]bundle.Entry // keyed by the path in the working tree
 	list            *pb.WorkspaceChanges
 	root            *os.Root
 	writer          *tree.Writer
 	staged          []*stagedFile
-	removals        []*tree.Change         // that wait until all files are written
-	skippedAs       map[tree.Digest]string // a name under which some content has not arrived
-	movedTo         map[string]string      // the ignored names of removed files
+	removals        []*tree.Change         // deletions that wait until all files are written
+	skippedAs       map[tree.Digest]string // for each content that was skipped, a name that it had
+	movedTo         map[string]string      // for each file that was moved to an ignored name, that name
 	isBareSubmodule map[string]bool
 	removed         map[tree.Digest]removedFile
 	isIgnored       map[string]bool
-	isExecutable    map[string]bool // of the files with a new mode that git ignores
+	isExecutable    map[string]bool // changed executable bits that git ignores
 }
 
-// removedFile is what a file keeps if the job has renamed it.
+// removedFile holds the attributes of a deleted file. A new file with the same content inherits
+// them, because the job has renamed it.
 type removedFile struct {
 	mode  fs.FileMode
 	flags uint8
 }
 
-// refuseName leaves out a change that the tree must not get.
+// refuseName skips a change that must not be applied to the working tree, and records the refusal
+// for the worker.
 func (w *writeBack) refuseName(name, reason string) {
 	w.isPartial = true
 	sent := w.findSent(name)
-	if w.unlisted[name] { // the worker would take it for a file of --include, and remove it before the next command
+	// Report the file as never sent. Otherwise the worker would treat it as a file of --include,
+	// and remove it before the next command.
+	if w.unlisted[name] {
 		sent = nil
 	}
 	w.receipt.AddRefusal(name, sent)
@@ -212,7 +222,8 @@ func (w *writeBack) wasDir(name string) bool {
 	return sent != nil && sent.Type == tree.Directory
 }
 
-// findObstacle says why a name must not be written or deleted, whatever is there, or returns "".
+// findObstacle returns why a name must not be written or deleted, whatever the file there is, or
+// "". It checks the name itself and its parent directories.
 func (w *writeBack) findObstacle(name string) string {
 	if !bundle.IsSafeName(name) {
 		return "it is in .git, or this system does not allow its name"
@@ -228,7 +239,8 @@ func (w *writeBack) findObstacle(name string) string {
 	return ""
 }
 
-// findBareSubmodules finds the submodules that are not checked out. git neither lists nor adds files there.
+// findBareSubmodules finds the submodules that are not checked out. git neither lists nor adds
+// files in their directories.
 func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 	w.isBareSubmodule = map[string]bool{}
 	for _, r := range w.repositories {
@@ -244,12 +256,15 @@ func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 	return nil
 }
 
-// findIgnored asks git which of some names it would not add: those of --include, unless the worker errs.
+// findIgnored returns the names that git ignores locally. Unless the worker has made a mistake,
+// those are only files that were sent with --include.
 func (w *writeBack) findIgnored(ctx context.Context, names []string) (map[string]bool, error) {
 	asked, isIgnored := map[*repository][]string{}, map[string]bool{}
 	for _, name := range names {
-		isIgnored[name] = w.unlisted[name] && !w.wasDir(name) // the job has got it earlier, and it is ignored or held by now
-		// git refuses to look behind a link. One that the job has replaced with a directory was not ignored.
+		// An unlisted file was sent to the job earlier, and is now ignored or held back.
+		isIgnored[name] = w.unlisted[name] && !w.wasDir(name)
+		// Do not ask git about a path through a symlink, which it refuses to check. A symlink that
+		// the job has replaced with a directory was not ignored.
 		r := findRepository(w.repositories, name)
 		if r != nil && w.findObstacle(name) == "" && !w.wasDir(name) {
 			asked[r] = append(asked[r], name[len(r.prefix):])
@@ -267,22 +282,23 @@ func (w *writeBack) findIgnored(ctx context.Context, names []string) (map[string
 	return isIgnored, nil
 }
 
-// checkWritable fails if one of the names is in a directory that the user may not change. A write-back that stopped
-// there could leave a moved file in neither place.
+// checkWritable fails if one of the names is in a directory that the user may not write to. A
+// write-back that failed there halfway could leave a moved file under neither of its names.
 func (w *writeBack) checkWritable(names []string) error {
 	isChecked := map[string]bool{}
 	for _, name := range names {
 		if isChecked[path.Dir(name)] || w.isIgnored[name] || w.findObstacle(name) != "" {
 			continue
 		}
-		for dir := path.Dir(name); !isChecked[dir]; dir = path.Dir(dir) { // up to one that exists
+		// Go up to the first directory that exists.
+		for dir := path.Dir(name); !isChecked[dir]; dir = path.Dir(dir) {
 			isChecked[dir] = true
 			probe := path.Join(dir, tree.NewTempName())
 			err := w.root.Mkdir(probe, 0o700)
 			if errors.Is(err, fs.ErrPermission) {
 				return fmt.Errorf("nothing was changed, since you may not write to the directory %q", dir)
 			} else if err == nil {
-				_ = w.root.Remove(probe) // git passes over an empty directory
+				_ = w.root.Remove(probe) // a leftover is harmless, because git ignores empty directories
 				break
 			}
 		}
@@ -290,7 +306,7 @@ func (w *writeBack) checkWritable(names []string) error {
 	return nil
 }
 
-// makeDirs makes the directories that the job has left empty.
+// makeDirs creates the empty directories that the job has made.
 func (w *writeBack) makeDirs(names [][]byte) {
 	for _, listed := range names {
 		name := string(listed)

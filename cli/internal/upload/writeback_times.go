@@ -13,17 +13,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// NewestTime is the latest time that a file gets from a write-back.
+// NewestTime is the latest modification time that a write-back gives to a file.
 type NewestTime struct {
 	time.Time
-	isBeforeEdit bool // and so not now
-	isNow        bool // and so out of date after a long download
+	isBeforeEdit bool // the time is just before an edit that the job has not seen
+	isNow        bool // the time is the current one, and is stale after a long download
 }
 
-// ChooseNewestTime returns now, unless there is an edit that the job has not seen. A local make must not take the
-// job's files for generated from that.
+// ChooseNewestTime returns the current time, or a time just before the earliest edit that the job
+// has not seen. Otherwise a local make would assume that the job's files were generated from that
+// edit.
 func (r *Result) ChooseNewestTime(ctx context.Context) NewestTime {
-	beforeListing := time.Now() // which may miss an edit that is made meanwhile
+	// Read the clock first, because the listing may miss an edit that is made while it runs.
+	beforeListing := time.Now()
 	now, err := r.listSuspects(ctx)
 	if err != nil {
 		return NewestTime{Time: r.startedAt, isBeforeEdit: true}
@@ -37,9 +39,10 @@ func (r *Result) ChooseNewestTime(ctx context.Context) NewestTime {
 	return NewestTime{Time: beforeListing, isNow: true}
 }
 
-// dateStagedFiles gives the downloaded files their times.
+// dateStagedFiles sets the modification times of the staged files.
 func (w *writeBack) dateStagedFiles(ctx context.Context, staged []*stagedFile) error {
-	if w.times == nil { // later, the write-back's own changes would look like edits
+	// Choose the times only once: later, the write-back's own changes would look like edits.
+	if w.times == nil {
 		w.renewNewestTime(ctx)
 		w.chooseTimes()
 	}
@@ -54,22 +57,26 @@ func (w *writeBack) dateStagedFiles(ctx context.Context, staged []*stagedFile) e
 	return nil
 }
 
-// renewNewestTime makes the files newer than what the user has built from their old content during a long download.
-// A short one does not pay for a second listing: a compiler that runs during a checkout has a race as long.
+// renewNewestTime chooses the time again after a long download, so that the files are newer than
+// anything that the user built from their old content meanwhile. A short download skips the second
+// listing: its race is no worse than that of a compiler that runs during a git checkout.
 func (w *writeBack) renewNewestTime(ctx context.Context) {
 	const longDownload = 500 * time.Millisecond
 	if !w.newest.isNow || time.Since(w.newest.Time) < longDownload {
 		return
 	}
 	renewed := w.ChooseNewestTime(ctx)
-	if renewed.isBeforeEdit { // the staged files have changed the times of directories, by which some edits are dated
+	// Keep the first time. Staging the files has changed the times of their directories, which are
+	// used to date some edits.
+	if renewed.isBeforeEdit {
 		renewed.Time = w.newest.Time
 	}
 	w.newest = renewed
 }
 
-// chooseTimes keeps the order in which the job has left the files, which make compares. A file that was
-// only moved or got a new mode stays as old as it was, so that its generator still runs.
+// chooseTimes chooses local modification times that keep the order of the files' times on the
+// worker, because make compares them. A file that was only moved or got a new mode keeps its old
+// time, so that its generator still runs.
 func (w *writeBack) chooseTimes() {
 	onWorker := map[string]int64{}
 	for _, f := range w.list.Touched {
@@ -103,13 +110,15 @@ func (w *writeBack) chooseTimes() {
 	}
 }
 
-// ListBackdated returns the written files that are dated before an edit, since they may be generated from what that has
-// replaced. If they are not, what the user has built since from their old content wrongly looks up to date.
+// ListBackdated returns the written files that were dated before a local edit, because they may
+// have been generated from the content before that edit. If they were not, anything that the user
+// has since built from their old content wrongly looks up to date.
 func (a *Applied) ListBackdated() []string {
 	return slices.DeleteFunc(slices.Concat(a.Changed, a.Made), func(name string) bool { return !a.isBackdated[name] })
 }
 
-// touchFiles gives their times to the files that the job has only touched, unless the user has changed them meanwhile.
+// touchFiles updates the modification times of the files that the job only touched, unless the user
+// has changed them meanwhile.
 func (w *writeBack) touchFiles(touched []*pb.FileTime) {
 	disk := tree.NewCursor(w.root)
 	defer disk.Close()

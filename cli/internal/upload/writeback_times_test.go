@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// writeBackSlowly writes back a new main.c. Its download seems to have begun a minute ago, and the user acts during it.
+// writeBackSlowly writes back a new main.c, as if its download had begun a minute ago. It calls act
+// during the download.
 func writeBackSlowly(t *testing.T, r *Result, act func()) *Applied {
 	t.Helper()
 	sent := t.TempDir()
