@@ -30,7 +30,7 @@ func (h *history) checkJob(j *job) {
 		h.failJob(j, "has exit code %d and the result %q\na clean build has exit code %d and the result %q", code, got, wantCode, want)
 	}
 	if j.revision.broken {
-		// the command fails if there are no artifacts
+		// Ignore the error: the command fails if there are no artifacts.
 		list, _ := h.clientCommand("job", "artifacts", j.id).CombinedOutput()
 		if !strings.Contains(string(list), "has no artifacts") {
 			h.failJob(j, "has built no result, but weir job artifacts says:\n%s", list)

@@ -81,7 +81,7 @@ func runIsolated() error {
 	if err := tests.Start(); err != nil {
 		return err
 	}
-	// the tests may have exited already
+	// Ignore the error: the tests may have exited already.
 	context.AfterFunc(interruptContext(), func() { _ = tests.Process.Signal(os.Interrupt) })
 	return tests.Wait()
 }

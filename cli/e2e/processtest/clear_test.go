@@ -161,7 +161,7 @@ func (p *leakCheck) waitForSnapshots(boxes bool) {
 			before := newest(n)
 			p.WaitUntil("a new snapshot of "+n.Name, func() bool {
 				i++
-				// adds a Raft log entry, to trigger a snapshot
+				// Add a Raft log entry, to trigger a snapshot.
 				p.createClient(fmt.Sprintf("filler-%s-%t-%d", n.Name, boxes, i))
 				return newest(n) != before
 			})

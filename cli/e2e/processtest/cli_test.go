@@ -132,7 +132,7 @@ func (w *world) atTerminal(capFile, line string) string {
 	var out []byte
 	var err error
 	w.WaitUntil("the cluster to answer weir "+line, func() bool {
-		// the script program from util-linux
+		// The program script, from util-linux, provides the pseudo-terminal.
 		c := exec.CommandContext(w.ctx, "script", "-qec", w.program+" "+line, "/dev/null")
 		c.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
 		out, err = c.Output()

@@ -20,7 +20,7 @@ func TestFileCommands(t *testing.T) {
 	t.Setenv("WEIR_POOL", "files")
 	all := start(t, local.Config{Nodes: 1})
 	workerCap, ci := all.Path("worker.cap"), all.Path("ci.cap")
-	// this command also gives the pool a key for secrets
+	// Unlike createPool, this command also gives the pool a key for secrets.
 	all.ok(all.AdminFile, "pool", "create", "files", "--worker-cap", workerCap)
 	all.ok(all.AdminFile, "client", "add", "ci", "--pool", "files", "--file", ci)
 	all.worker("files", "w1", workerCap, 2)

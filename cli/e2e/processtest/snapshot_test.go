@@ -69,7 +69,7 @@ func TestSnapshots(t *testing.T) {
 	w.waitForRetryAfterRestore(known, 3)
 	build()
 	w.checkRefused(w.weir(ci, "logs", "1"), 4, "log not restored")
-	// the lost job's id is not reused
+	// No new job may reuse the id of the job that the restore lost.
 	w.checkRefused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore")
 }
 

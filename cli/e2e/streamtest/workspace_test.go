@@ -210,7 +210,7 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree(`echo out >.gitignore`)
 			const run = `weir run --cache out -- sh -c 'mkdir -p out; echo "had: $(cat out/f)"; echo 1 >out/f' 2>&1 | grep ^had`
 			w.expect(run+`; weir exec --cache out -- sh -c 'cat out/f; echo 2 >out/f'; weir exec -- cat out/f; `+run, result{Out: "had: \n1\n2\nhad: 1\n"})
-			// the cache's directory is created, as with weir run
+			// As with weir run, the cache's directory is created if it is missing.
 			w.inNewTree("true").expect(`weir exec --cache out -- test -d out`, result{})
 		},
 		"recognises a repeated request in other layers": func(w *world) {

@@ -184,7 +184,7 @@ func (h *history) checkRenewal(next files, said notes, hasOldArrival bool) {
 		stampName := withSuffix(name, ".stamp")
 		input := withSuffix(name, ".s")
 		_, isRefused := h.refused[input]
-		// only sources count as changed
+		// weir marks only sources as changed, and not ignored or refused files.
 		isSource := !isRefused && (h.isTracked[input] || !h.user.isIgnored(input, false))
 		isInputSent := isSource && h.shared[input].isFile() && h.shared[input] == h.user[input]
 		isOutput := !h.user[stampName].isFile()

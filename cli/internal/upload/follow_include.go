@@ -26,7 +26,7 @@ func (in inclusion) matches(name string) bool {
 	if !slices.ContainsFunc(in.Patterns, func(pattern string) bool { return pattern[0] != '!' }) {
 		return false
 	}
-	// the upload has validated the patterns
+	// Ignore the error: the upload has already validated the patterns.
 	selected, _, _ := bundle.Filter([]bundle.Entry{{Name: name, Type: bundle.File}}, in.Patterns)
 	return len(selected) > 0
 }

@@ -176,7 +176,7 @@ func (x *export) findNearestTags(ctx context.Context) (commits []string) {
 	var asks sync.WaitGroup
 	for i, form := range forms {
 		asks.Go(func() {
-			// fails if no tag matches
+			// Ignore the error: git describe fails if no tag matches.
 			names[i], _ = x.runGit(ctx, nil, slices.Concat([]string{"describe", "--abbrev=0"}, form, []string{x.refs.head})...)
 		})
 	}

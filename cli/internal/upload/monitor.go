@@ -277,8 +277,8 @@ func listGitDirs(repositories []repository) (dirs []string) {
 			continue
 		}
 		common := own
+		// A file commondir means that this is a linked worktree, which shares the main .git.
 		if text, err := os.ReadFile(filepath.Join(own, "commondir")); err == nil {
-			// a linked worktree, which shares the main .git
 			common = strings.TrimSpace(string(text))
 			if !filepath.IsAbs(common) {
 				common = filepath.Join(own, common)

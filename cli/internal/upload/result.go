@@ -96,8 +96,8 @@ func (r *Result) chooseNewestTime() time.Time {
 	keepBefore := func(edit time.Time) {
 		newest = slices.MinFunc([]time.Time{newest, r.startedAt, edit.Add(-time.Millisecond)}, time.Time.Compare)
 	}
+	// A newer root directory means that a file was created or deleted in it.
 	if top, err := os.Stat(r.dir); err == nil && top.ModTime().After(r.startedAt) {
-		// a file was created or deleted in the root directory
 		keepBefore(top.ModTime())
 	}
 	for i := range r.files {

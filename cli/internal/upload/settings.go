@@ -34,7 +34,7 @@ const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^fi
 func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
 	for _, name := range names {
 		r := repository{dir: filepath.Join(top, filepath.FromSlash(name)), prefix: strings.TrimPrefix(name+"/", "/")}
-		// fails if none of the settings is set
+		// Ignore the error: git config fails if none of the settings is set.
 		out, _ := runGit(ctx, r.dir, nil, "config", "--null", "--type=bool-or-str", "--get-regexp", settingsPattern)
 		for entry := range strings.SplitSeq(out, "\x00") {
 			key, value, _ := strings.Cut(entry, "\n")
@@ -106,7 +106,7 @@ func (r *repository) walkIndex(ctx context.Context, visit func(mode, name string
 
 // IsRepositoryTop reports whether a directory is the top of a working tree that git can use.
 func IsRepositoryTop(ctx context.Context, dir string) bool {
-	// fails outside a working tree
+	// Ignore the error: git rev-parse fails outside a working tree.
 	out, _ := runGit(ctx, dir, nil, "rev-parse", "--is-inside-work-tree", "--show-prefix")
 	return out == "true\n\n"
 }

@@ -70,7 +70,7 @@ func (r *Result) ListEdits(ctx context.Context) (edited []string, err error) {
 // received. It may include unchanged names too.
 func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
 	v := r.newView()
-	// git now ignores these files
+	// Leave out the files that git has begun to ignore.
 	v.files = slices.DeleteFunc(v.files, func(f tree.File) bool { return r.unlisted[f.Name] })
 	suspects, err := v.findSuspects()
 	if err != nil || len(suspects) == 0 {
