@@ -21,7 +21,7 @@ var (
 	notInSlug  = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// A page is a Markdown file, reduced to where it leads and where others can point.
+// A page is a Markdown file, reduced to its outgoing links and its anchors.
 type page struct {
 	links   []link
 	anchors []string

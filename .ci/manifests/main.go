@@ -1,7 +1,7 @@
-// Command manifests builds a directory's kustomization and checks what comes out, as far as
-// that goes without a cluster: fields and types as the API's own, strictly, and the names
-// that parts of a StatefulSet or Deployment have for each other. Then it prints the arguments
-// of a container, one a line:
+// Command manifests builds a directory's kustomization and validates the result as far as possible
+// without a cluster. It checks fields and types strictly against the Kubernetes API, and the names
+// by which the parts of a StatefulSet or Deployment refer to each other. Then it prints the
+// arguments of the workload's first container, one per line:
 //
 //	manifests DIRECTORY WORKLOAD
 package main
@@ -99,7 +99,8 @@ func read(dir string) (map[string]*apps.StatefulSet, error) {
 	return sets, errors.Join(errs...)
 }
 
-// fits checks what an API server would refuse, or never start.
+// fits checks a StatefulSet for mistakes that would make an API server reject it, or keep its pods
+// from starting.
 func fits(set *apps.StatefulSet) error {
 	var errs []error
 	pod := set.Spec.Template

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// checkFullPool checks that a push says what it waits for, and gets the first free slot although its
-// client's batch was there before it.
+// checkFullPool checks that the build of a push reports why it waits in a full pool. The build must
+// get the first free slot, although the same client submitted a batch of jobs earlier.
 func checkFullPool(g *gitea) (err error) {
 	runWeir := func(args ...string) (string, error) {
 		cmd := exec.Command("weir", args...)

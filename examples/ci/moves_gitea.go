@@ -60,7 +60,8 @@ func indent(text string, spaces int) string {
 	return indented.String()
 }
 
-// checkMovedWorkflows runs each move as two workflows of a private repository, the original and the moved one.
+// checkMovedWorkflows runs each example of moving steps to weir as two workflows of a private
+// repository: the original, and the version that uses weir. Both must end as the example expects.
 func checkMovedWorkflows(g *gitea) error {
 	moves, err := readMoves()
 	if err != nil {

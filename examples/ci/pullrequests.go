@@ -16,14 +16,14 @@ type pullRequest struct {
 	owner, author *gitea
 	labels        map[string]int
 	jobsPerPush   int
-	jobs          int // that the repository has had so far
+	jobs          int // number of CI jobs that the repository has had so far
 }
 
 // pullState is what to expect of a pull request once its runs have ended.
 type pullState struct {
 	check    string // the state of "weir"; empty if it is not set
-	combined string // of all its statuses
-	builds   int    // that have run so far
+	combined string // the combined state of all its statuses
+	builds   int    // number of builds that have run so far
 }
 
 // protectRepository makes a repository with github.yml, and perhaps github-forks.yml.

@@ -16,10 +16,10 @@ type repository struct {
 	server      *httptest.Server
 	url         string
 	checkout    string // an agent's clone; its HEAD is base
-	base        string // the target; it has the file base
-	head        string // the pull request, in no branch; it has the file head
-	serverMerge string // of both, as GitHub provides it
-	agentMerge  string // of both, only in the checkout
+	base        string // the target commit; it has the file "base"
+	head        string // the pull request's commit, in no branch; it has the file "head"
+	serverMerge string // merge of base and head, as GitHub provides it
+	agentMerge  string // merge of base and head that exists only in the checkout
 }
 
 const makeRepository = `

@@ -78,7 +78,8 @@ func checkRestart(g *gitea, name string, isBeforeBuild bool) error {
 	if err := g.restartRunner(); err != nil {
 		return err
 	}
-	// The three successes are the entries, of which the runner reports one wrongly.
+	// The three successes are the matrix entries. The runner wrongly reports the interrupted entry
+	// as a success.
 	cutOff := result{"failure failure success success success", []string{"Z A build did not run to its end"}, "lint passes"}
 	if err := errors.Join(w.checkResult(g, cutOff), checkStatus(g, repository, "failure")); err != nil {
 		return fmt.Errorf("%s: %w", name, err)

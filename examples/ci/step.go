@@ -36,11 +36,11 @@ func (s step) with(env ...string) step {
 // try is one run of a step, and what to expect of it.
 type try struct {
 	build   string         // replaces make test
-	after   string         // when the log has this text,
-	signal  syscall.Signal // the step's own process gets this signal,
-	toGroup bool           // or all its processes do
+	after   string         // text in the log that triggers the signal
+	signal  syscall.Signal // sent to the step's own process
+	toGroup bool           // send the signal to the step's whole process group instead
 	code    int
-	words   []string // in the log
+	words   []string // texts that the log must contain
 }
 
 var jobNumber = regexp.MustCompile(`weir: job (\d+)`)
@@ -75,7 +75,7 @@ func (s step) run(t try) (job string, err error) {
 	return job, nil
 }
 
-// check is run without the job's number.
+// check calls run and discards the job's number.
 func (s step) check(t try) error {
 	_, err := s.run(t)
 	return err
@@ -153,8 +153,9 @@ func (s step) checkPriorities(scheduled string) error {
 	return nil
 }
 
-// checkRetries fails, loses and cancels the step, and retries it each time. variables returns those
-// that differ between the tries. failure lists what the log of a failed build must have.
+// checkRetries makes the step fail, kills it and cancels it, and retries it each time. variables
+// returns the environment variables that differ between the tries. failure lists the texts that the
+// log of a failed build must contain.
 func (s step) checkRetries(variables func(retries int) []string, failure ...string) error {
 	fail := try{build: failing, code: 1, words: append(failure, "failed (exit code 3)")}
 	lose := try{build: lasting, after: "lasts long", signal: syscall.SIGKILL, toGroup: true, code: -1}
@@ -162,7 +163,7 @@ func (s step) checkRetries(variables func(retries int) []string, failure ...stri
 	var jobs []string
 	for i, t := range []struct {
 		try
-		follows bool // the previous try's build
+		follows bool // this try must attach to the previous try's job
 	}{{fail, false}, {fail, false}, {fail, false}, {cancel, false}, {lose, false}, {cancel, true}, {try{build: "true"}, false}, {try{build: "true"}, true}} {
 		job, err := s.with(variables(i)...).run(t.try)
 		if err != nil {

@@ -32,7 +32,8 @@ func main() {
 	debian := must(tarball.LayerFromFile(os.Args[3]))
 	err := tarball.MultiWriteToFile(os.Args[1], map[name.Tag]v1.Image{
 		must(name.NewTag("registry.example.org/weir:dev")): weir,
-		// Like examples/compose/Dockerfile. Debian comes last, so that its /etc counts.
+		// The worker image matches examples/compose/Dockerfile. The Debian layer comes last, so
+		// that its /etc takes precedence.
 		must(name.NewTag("registry.example.org/weir-worker:dev")): makeImage(append(must(weir.Layers()), debian), image.Program),
 		must(name.NewTag("registry.example.org/pause:dev")):       makeImage([]v1.Layer{debian}, "sh", "-c", "trap exit TERM; sleep infinity & wait"),
 	})
