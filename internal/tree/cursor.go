@@ -21,7 +21,7 @@ type openDir struct {
 	dir  Dir
 }
 
-// NewCursor returns a cursor, which must be closed. The root stays the caller's.
+// NewCursor returns a cursor, which must be closed. The caller still owns root.
 func NewCursor(root *os.Root) *Cursor { return &Cursor{root: root} }
 
 // Close closes the open directories. The cursor may be used again, as is needed after directories have moved.
@@ -37,7 +37,7 @@ func (c *Cursor) leaveDir() {
 	c.open = c.open[:last]
 }
 
-// EnterDir returns a directory, which is valid until the next call.
+// EnterDir opens the named directory. The result is valid until the cursor's next call.
 func (c *Cursor) EnterDir(name string) (Dir, error) {
 	if len(c.open) == 0 {
 		top, err := OpenDir(c.root, ".")
@@ -116,7 +116,8 @@ func (c *Cursor) Readlink(name string) (string, error) {
 	return dir.Readlink(base)
 }
 
-// Describe reads what has a name now. If there is nothing, its type is Absent, and that is no error.
+// Describe reads the file with the given name and computes its digest. A missing file is not an
+// error: its type is Absent.
 func (c *Cursor) Describe(name string) (File, Stat, error) {
 	dir, base, err := c.EnterParent(name)
 	var stat Stat
@@ -133,7 +134,8 @@ func (c *Cursor) Describe(name string) (File, Stat, error) {
 	return f, stat, err
 }
 
-// describeEntry reads an entry of dir. The stamp is from before the reading, so a change during it shows later.
+// describeEntry reads an entry of dir. The stamp comes from stat, which was taken before the read,
+// so a later scan notices a change made during the read.
 func describeEntry(dir Dir, base, name string, stat Stat) (File, error) {
 	f := File{Name: name, Type: TypeOf(stat.Mode), Time: stat.Modified, Stamp: stat.Stamp()}
 	switch f.Type {
@@ -161,7 +163,7 @@ func Open(root *os.Root, name string) (*os.File, error) {
 	return c.Open(name)
 }
 
-// ReadFile returns the content of one regular file, but no more than a number of bytes.
+// ReadFile returns the content of one regular file, truncated to maxBytes.
 func ReadFile(root *os.Root, name string, maxBytes int64) ([]byte, error) {
 	file, err := Open(root, name)
 	if err != nil {

@@ -118,7 +118,8 @@ func (d Dir) SetTime(base string, t int64) error {
 	return nil
 }
 
-// MoveIn gives a file, link or empty directory from elsewhere on the same disk the name of an entry.
+// MoveIn renames the path from to the entry base of d. from is a file, link or empty directory on
+// the same file system.
 func (d Dir) MoveIn(from, base string) error {
 	if err := unix.Renameat(unix.AT_FDCWD, from, d.fd, base); err != nil {
 		return &fs.PathError{Op: "replace", Path: base, Err: err}

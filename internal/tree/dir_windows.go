@@ -70,7 +70,7 @@ func (d Dir) Stat(base string) (Stat, error) {
 	return Stat{Mode: info.Mode(), Size: info.Size(), Modified: t, Changed: t}, nil
 }
 
-// SetTime sets an entry's times of modification and of access. A link keeps its own.
+// SetTime sets an entry's modification and access times. It leaves a symbolic link unchanged.
 func (d Dir) SetTime(base string, t int64) error {
 	if info, err := d.root.Lstat(base); err != nil || info.Mode()&(fs.ModeSymlink|fs.ModeIrregular) != 0 {
 		return err
@@ -78,7 +78,8 @@ func (d Dir) SetTime(base string, t int64) error {
 	return d.root.Chtimes(base, time.Unix(0, t), time.Unix(0, t))
 }
 
-// MoveIn gives a file, link or empty directory from elsewhere on the same disk the name of an entry.
+// MoveIn renames the path from to the entry base of d. from is a file, link or empty directory on
+// the same file system.
 func (d Dir) MoveIn(from, base string) error {
 	return os.Rename(from, filepath.Join(d.root.Name(), base))
 }

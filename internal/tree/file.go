@@ -13,7 +13,7 @@ type Type byte
 
 // The types.
 const (
-	Absent    Type = 0 // there is nothing, or something that no tree has, such as a socket
+	Absent    Type = 0 // no file, or an unsupported type such as a socket
 	Regular   Type = tar.TypeReg
 	Directory Type = tar.TypeDir
 	Symlink   Type = tar.TypeSymlink
@@ -32,25 +32,25 @@ func TypeOf(mode fs.FileMode) Type {
 	return Absent
 }
 
-// File is a file, link or directory. Lists of them are in the order of CompareNames.
-// They decide how much memory a large tree needs, so the fields leave no gaps.
+// File is a file, link or directory. Lists of files are sorted by CompareNames. The size of this
+// struct decides how much memory a large tree needs, so the fields are ordered to avoid padding.
 type File struct {
 	Name         string
 	Type         Type
 	IsExecutable bool
 
-	// These belong to the owner of the list. This package only carries them along.
+	// The caller manages the next four fields. This package only stores and copies them.
 	Layer     uint8 // the position of the upload's layer that has the file
 	TimeLayer uint8 // the position of the layer that has its time
 	Flags     uint8
 	GitID     GitID // zero: unknown
 
 	Size   int64  // of a regular file
-	Time   int64  // of modification where the file comes from, in nanoseconds
-	Stamp  uint64 // see Stat.Stamp; 0: only the content can tell whether it has changed
+	Time   int64  // modification time at the file's origin, in nanoseconds
+	Stamp  uint64 // see Stat.Stamp; if 0, only the content can tell whether the file has changed
 	Digest Digest // of a file's content or a link's target
 
-	OnDisk Attributes // as Scan has last seen them; a stored list does not have them
+	OnDisk Attributes // as Scan last saw them; not saved with a stored list
 }
 
 // Attributes are what may change about a file while its content stays.
@@ -65,13 +65,13 @@ type Digest = [sha256.Size]byte
 // GitID is the beginning of a file's id in git.
 type GitID [11]byte
 
-// HasSameContent reports whether two files have equal types, modes and digests. It is the one answer to
-// whether a file has changed: stamps only save the reading.
+// HasSameContent reports whether two files have equal types, modes and digests. It alone defines
+// whether a file has changed: stamps only serve to avoid reading the file.
 func (f *File) HasSameContent(other *File) bool {
 	return f.Type == other.Type && f.IsExecutable == other.IsExecutable && f.Digest == other.Digest
 }
 
-// DigestLink returns the digest of a link with a target, which has slashes.
+// DigestLink returns the digest of a symbolic link's target, which must use forward slashes.
 func DigestLink(target string) Digest { return sha256.Sum256([]byte(target)) }
 
 var copyBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
@@ -81,7 +81,8 @@ func DigestContent(content io.Reader) (digest Digest, size int64, err error) {
 	buffer := copyBuffers.Get().(*[64 << 10]byte)
 	defer copyBuffers.Put(buffer)
 	sum := sha256.New()
-	size, err = io.CopyBuffer(sum, struct{ io.Reader }{content}, buffer[:]) // a file would bring its own buffer
+	// hide WriteTo, with which an os.File would allocate its own buffer
+	size, err = io.CopyBuffer(sum, struct{ io.Reader }{content}, buffer[:])
 	sum.Sum(digest[:0])
 	return digest, size, err
 }

@@ -11,7 +11,7 @@ import (
 
 // IgnoreRules are the patterns of one .gitignore, see gitignore(5).
 type IgnoreRules struct {
-	prefix      string // of the names in its directory
+	prefix      string // path prefix of the names in the directory of this .gitignore
 	patterns    []ignorePattern
 	outer       *IgnoreRules
 	IgnoresCase bool
@@ -24,12 +24,14 @@ type ignorePattern struct {
 	isForDirs  bool
 }
 
-// toDoublestar rewrites what that package reads differently.
+// toDoublestar rewrites the gitignore syntax that the doublestar package would interpret
+// differently.
 var toDoublestar = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, "{", `\{`, "}", `\}`,
 	"[:digit:]", "0-9", "[:alpha:]", "a-zA-Z", "[:alnum:]", "a-zA-Z0-9", "[:lower:]", "a-z", "[:upper:]", "A-Z", "[:xdigit:]", "0-9a-fA-F",
 	"[:blank:]", " \t", "[:space:]", " \t\r\n")
 
-// ParseIgnoreRules returns the rules of the directory with a prefix. outer may be nil.
+// ParseIgnoreRules parses the .gitignore of the directory whose names start with prefix. outer
+// holds the rules of the directories above, and may be nil.
 func ParseIgnoreRules(text []byte, prefix string, outer *IgnoreRules) *IgnoreRules {
 	rules := &IgnoreRules{prefix: prefix, outer: outer, IgnoresCase: outer != nil && outer.IgnoresCase}
 	if rules.IgnoresCase {

@@ -34,12 +34,12 @@ func IsWithin(name, dir string) bool {
 	return hasPrefix && (rest == "" || rest[0] == '/')
 }
 
-// IsInGit reports whether a name is a .git, or in one.
+// IsInGit reports whether any component of name is .git.
 func IsInGit(name string) bool {
 	return IsWithin(name, ".git") || strings.HasSuffix(name, "/.git") || strings.Contains(name, "/.git/")
 }
 
-// Sort puts a list into its order.
+// Sort sorts files by CompareNames.
 func Sort(files []File) {
 	slices.SortFunc(files, func(a, b File) int { return CompareNames(a.Name, b.Name) })
 }
@@ -68,7 +68,8 @@ func Below(files []File, dir string) []File {
 	return rest[:sort.Search(len(rest), func(i int) bool { return !IsWithin(rest[i].Name, dir) })]
 }
 
-// Pair yields the two files of each name in two lists, in order, with nil for a list that lacks it.
+// Pair walks two sorted lists together. For each name it yields the file from each list, or nil if
+// that list lacks the name.
 func Pair(before, after []File) iter.Seq2[*File, *File] {
 	return func(yield func(old, next *File) bool) {
 		for i, j := 0, 0; i < len(before) || j < len(after); {
@@ -97,7 +98,7 @@ func Pair(before, after []File) iter.Seq2[*File, *File] {
 	}
 }
 
-// Diff is Pair for the names that only one list has, or whose content differs.
+// Diff is like Pair, but yields only the names that one list lacks or whose content differs.
 func Diff(before, after []File) iter.Seq2[*File, *File] {
 	return func(yield func(old, next *File) bool) {
 		for old, next := range Pair(before, after) {
@@ -109,7 +110,8 @@ func Diff(before, after []File) iter.Seq2[*File, *File] {
 	}
 }
 
-// Patch returns a list with some changes, which it sorts. One of type Absent takes its name out.
+// Patch returns a copy of files with changes applied. It sorts changes in place. A change of type
+// Absent removes its name from the list.
 func Patch(files, changes []File) []File {
 	Sort(changes)
 	patched := make([]File, 0, len(files)+len(changes))

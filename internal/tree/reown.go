@@ -8,10 +8,12 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
-// Reown gives a directory to another owner, together with the files in it whose present owner isTaken accepts; nil
-// accepts all. The others are left alone, so that they do not look changed. No job may have access to the directory.
+// Reown changes the owner of dir, and of the files in it whose current owner isTaken accepts. A nil
+// isTaken accepts all owners. Other files are left alone, so that they do not look changed. No job
+// may have access to the directory.
 //
-// The directory itself comes last: its new owner cannot change files during the walk, and a walk that was cut short shows.
+// The directory itself is changed last. Thus its new owner cannot change files during the walk, and
+// the old owner on dir reveals an interrupted walk.
 func Reown(dir string, uid, gid int, isTaken func(uid int) bool) error {
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || path == dir {

@@ -13,11 +13,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Writer is the one way to replace or delete a user's files. It changes only what is still as its caller has
-// seen it, and keeps a copy. After a crash or a power cut, each file is old or new, and the copy of an old one is whole.
+// Writer is the only way to replace or delete a user's files. It changes a file only if the file is
+// still as the caller saw it, and keeps a backup. After a crash or a power cut, each file is either
+// old or new, and the backup of a replaced file is complete.
 //
-// For that, all new contents and copies are on disk before the first name changes. They are synced together,
-// which costs little more than one of them.
+// To achieve this, all new contents and backups are on disk before the first rename. They are
+// synced together, which costs little more than a single sync.
 type Writer struct {
 	Root          *os.Root
 	MakeBackupDir func() (string, error) // called once, for the first copy
@@ -26,14 +27,14 @@ type Writer struct {
 
 	backupDir string
 	temps     []string
-	synced    int // how many of those
+	synced    int // number of temps that are already synced
 }
 
 // Change replaces, makes or deletes one name.
 type Change struct {
 	Name   string
-	Temp   string // has what takes the name, see Writer.NewTemp; "": it is deleted
-	Old    Stat   // from before the caller has examined the name; zero: there was nothing
+	Temp   string // temporary file that replaces Name (see Writer.NewTemp); "" deletes Name
+	Old    Stat   // taken before the caller examined the file; zero if there was no file
 	NoCopy bool   // the old content is not worth keeping
 
 	// IsDone is set by Apply. If it stays false without an error, somebody has changed the name meanwhile, or it is
@@ -43,8 +44,9 @@ type Change struct {
 	backup string
 }
 
-// NewTemp returns a name under which the caller may prepare a file or link that is to take a name. It is in the
-// nearest directory above that exists, so that it gets the same disk, group and access lists.
+// NewTemp returns a temporary name under which the caller may prepare the file or link that will
+// replace name. The temporary name is in the nearest existing directory above name, so that the
+// file gets the same file system, group and access lists.
 func (w *Writer) NewTemp(name string) string {
 	cursor := NewCursor(w.Root)
 	defer cursor.Close()
@@ -63,7 +65,7 @@ func (w *Writer) NewTemp(name string) string {
 // Close removes the temporary files that are left.
 func (w *Writer) Close() {
 	for _, temp := range w.temps {
-		_ = w.Root.Remove(temp) // most have other names by now
+		_ = w.Root.Remove(temp) // most have been renamed by now
 	}
 	w.temps, w.synced = nil, 0
 }
@@ -79,7 +81,8 @@ func (w *Writer) Stat(name string) (Stat, error) {
 	return stat, err
 }
 
-// Apply makes changes in their order. It first syncs all temporary files, also those of later calls.
+// Apply makes the changes in order. It first syncs all temporary files, including those meant for
+// later calls of Apply.
 func (w *Writer) Apply(ctx context.Context, changes []*Change) error {
 	if len(changes) == 0 {
 		return nil
@@ -89,7 +92,7 @@ func (w *Writer) Apply(ctx context.Context, changes []*Change) error {
 		return err
 	}
 	changedDirs := map[string]bool{}
-	for _, c := range changes { // ctx is not asked, since a part of a move would be worse than the short wait
+	for _, c := range changes { // Ignore ctx here: a half-finished move would be worse than the short wait.
 		if err := w.applyChange(c); err != nil {
 			return fmt.Errorf("change %q: %w", c.Name, err)
 		}
@@ -98,7 +101,8 @@ func (w *Writer) Apply(ctx context.Context, changes []*Change) error {
 	return syncAll(slices.Collect(maps.Keys(changedDirs)), w.syncName)
 }
 
-// prepareChanges puts on disk what must outlast a power cut.
+// prepareChanges backs up the old files, and syncs the backups and the temporary files so that they
+// survive a power cut.
 func (w *Writer) prepareChanges(ctx context.Context, changes []*Change) error {
 	for _, c := range changes {
 		if err := ctx.Err(); err != nil {
@@ -142,9 +146,10 @@ func (w *Writer) applyChange(c *Change) error {
 	return err
 }
 
-// isSameVersion leaves out the time of change, which a backup by a hard link moves.
+// isSameVersion reports whether a file is unchanged. It ignores the ctime, which changes when the
+// backup is made as a hard link.
 func isSameVersion(old, now Stat) bool {
-	if old.Mode.IsDir() { // its entries may have gone before it
+	if old.Mode.IsDir() { // Compare only the type: earlier changes may have deleted the directory's entries.
 		return now.Mode.IsDir()
 	}
 	return old.Mode == now.Mode && old.Inode == now.Inode && old.Size == now.Size && old.Modified == now.Modified

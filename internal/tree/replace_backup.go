@@ -12,7 +12,8 @@ import (
 	"syscall"
 )
 
-// backUpFile gives the old file or link of a change a second name in the backup directory, or else copies it there.
+// backUpFile saves the old file or link of a change in the backup directory, as a hard link if
+// possible and otherwise as a copy.
 func (w *Writer) backUpFile(c *Change) (err error) {
 	oldType := TypeOf(c.Old.Mode)
 	if c.NoCopy || c.Old == (Stat{}) || (oldType != Regular && oldType != Symlink) {
@@ -30,7 +31,9 @@ func (w *Writer) backUpFile(c *Change) (err error) {
 	switch {
 	case oldType == Symlink:
 		err = w.copyLink(c.Name, to)
-	case c.Old.Links > 1 || !w.linkFile(c.Name, to): // an edit under its other name would change a linked backup
+	case c.Old.Links > 1 || !w.linkFile(c.Name, to):
+		// Copy a file that has other hard links: an edit through one of them would change a linked
+		// backup.
 		err = w.copyFile(c.Name, to, c.Old.Mode.Perm())
 	}
 	if err == nil {
@@ -49,7 +52,9 @@ func (w *Writer) linkFile(name, to string) bool {
 	if err == nil && linkedErr == nil && os.SameFile(original, linked) {
 		return true
 	}
-	_ = os.Remove(to) // the root has moved; if the link stays, the copy fails
+	// The link is to the wrong file, because the root has moved. If this removal fails, the copy
+	// reports an error.
+	_ = os.Remove(to)
 	return false
 }
 
@@ -73,7 +78,7 @@ func (w *Writer) copyFile(name, to string, mode fs.FileMode) error {
 	}
 	_, err = io.Copy(file, from)
 	if err = errors.Join(err, file.Close()); err != nil {
-		_ = os.Remove(to) // a part is no copy
+		_ = os.Remove(to) // do not keep a partial copy
 	}
 	return err
 }
@@ -93,7 +98,8 @@ func (w *Writer) listBackupPaths(changes []*Change) []string {
 	return slices.Collect(maps.Keys(paths))
 }
 
-// removeNeedlessBackups removes those of files that have stayed. As hard links, they would change with them.
+// removeNeedlessBackups removes the backups of files that were not replaced. Such a backup may be a
+// hard link, and would then change with its file.
 func removeNeedlessBackups(changes []*Change) {
 	for _, c := range changes {
 		if c.backup != "" && !c.IsDone {

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// NewTempName returns the last component for a temporary file in a user's directory. It names this process,
-// so that a later one can tell whether the file is still needed.
+// NewTempName returns a base name for a temporary file in a user's directory. The name contains
+// this process's ID, so that a later process can tell whether the file is still needed.
 func NewTempName() string { return fmt.Sprintf(".weir-%d-%s.tmp", os.Getpid(), rand.Text()[:12]) }
 
 var tempName = lazyregexp.New(`^\.weir-(\d{1,9})-[A-Z2-7]{12}\.tmp$`)
@@ -30,7 +30,7 @@ func inspectTempName(name string) (isTemp, isAbandoned bool) {
 	}
 	pid, _ := strconv.Atoi(match[1])
 	process, err := os.FindProcess(pid)
-	if err != nil { // on Windows
+	if err != nil { // Only Windows fails here, if the process has ended.
 		return true, true
 	}
 	defer func() { _ = process.Release() }() // it only closes a handle

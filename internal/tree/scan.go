@@ -12,13 +12,15 @@ import (
 
 // Scan lists the files below root. Nothing may change them meanwhile.
 //
-// previous is an earlier list, or nil. A file that still has its stamp is not read, and one that still has its
-// content is copied from there with its new stamp. For any other name, and for one with a new type, belongs
-// says whether it is listed; nil means that all are. A directory that does not belong is not entered, and a new one
-// that may not be read counts as empty.
+// previous is an earlier list, or nil. A file whose stamp is unchanged is not read. A file whose
+// content is unchanged keeps its entry from previous, with a new stamp. For a name that is new or
+// has changed its type, belongs decides whether it is listed; a nil belongs accepts all. A
+// directory that does not belong is not entered, and a new directory without read permission counts
+// as empty.
 //
-// A directory has a stamp only if all of its entries are listed, since the next scan then need not open it. Whoever
-// takes a file out of the list, and leaves it on disk, must set the stamp of its directory to 0.
+// A directory has a stamp only if all of its entries are listed, since the next scan then need not
+// open it. A caller that removes a file from the list but leaves it on disk must set the stamp of
+// the file's directory to 0.
 func Scan(root *os.Root, previous []File, belongs func(name string, t Type) bool) ([]File, error) {
 	top, err := OpenDir(root, ".")
 	if err != nil {
@@ -34,8 +36,9 @@ func Scan(root *os.Root, previous []File, belongs func(name string, t Type) bool
 	return s.files, err
 }
 
-// scanner walks a directory and its previous list side by side. Its openDir values are named by their prefix,
-// which ends with a slash, and may be several levels above an entry.
+// scanner walks a directory and its previous list side by side. The name of each openDir that it
+// passes around is a path prefix that ends with a slash. That open directory may be several levels
+// above the entry being scanned.
 type scanner struct {
 	belongs func(name string, t Type) bool
 	ahead   []File // the previous files that the walk has not reached yet
@@ -56,7 +59,8 @@ func (s *scanner) scanEntries(above openDir, prefix string, bases []string) (has
 	return hasAll, nil
 }
 
-// takePrevious returns the previous file with a name, or nil.
+// takePrevious advances through the previous list up to name, and returns the entry for name, or
+// nil.
 func (s *scanner) takePrevious(name string) *File {
 	for len(s.ahead) > 0 {
 		f := &s.ahead[0]
@@ -98,7 +102,8 @@ func (s *scanner) scanEntry(above openDir, name string) error {
 	if err != nil {
 		return fmt.Errorf("read %q: %w", name, err)
 	}
-	if old != nil && runtime.GOOS == "windows" { // the system has no such bit, and a script must keep it
+	if old != nil && runtime.GOOS == "windows" {
+		// Windows has no executable bit, so keep the recorded one: a script must stay executable.
 		f.IsExecutable = old.IsExecutable
 	}
 	if old != nil && old.HasSameContent(&f) {
@@ -114,7 +119,7 @@ func (s *scanner) addFile(f File, stat Stat) {
 	s.files = append(s.files, f)
 }
 
-// maxPathBytes is the length of a name that every system accepts below an open directory.
+// maxPathBytes is a length that every system accepts for a path relative to an open directory.
 const maxPathBytes = 512
 
 func (s *scanner) scanDirectory(above openDir, name string, stat Stat, old *File) (err error) {
@@ -126,7 +131,8 @@ func (s *scanner) scanDirectory(above openDir, name string, stat Stat, old *File
 	s.addFile(f, stat)
 	var hasAll bool
 	if f.Stamp == stat.Stamp() && len(name)-len(above.name) < maxPathBytes {
-		// In a large tree, opening all directories would take most of the time.
+		// The directory is unchanged, so take its names from the previous list. In a large tree,
+		// opening all directories would take most of the time.
 		hasAll, err = s.scanEntries(above, name+"/", s.listPrevious(name+"/"))
 	} else {
 		hasAll, err = s.openAndScan(above, name)

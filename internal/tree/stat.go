@@ -25,7 +25,7 @@ type Stat struct {
 	UID, GID uint32
 	Size     int64
 	Modified int64
-	Changed  int64 // the time of its last change of any kind, which no program can set; Modified on Windows
+	Changed  int64 // ctime, which no program can set; equal to Modified on Windows
 	Inode    uint64
 	Links    uint64
 }
@@ -34,18 +34,19 @@ type Stat struct {
 // file system's clock may go unnoticed, so only the stamp of an older file can be trusted.
 func (s Stat) Stamp() uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
 
-// Attributes returns the part for File.OnDisk.
+// Attributes returns the fields of s that File.OnDisk stores.
 func (s Stat) Attributes() Attributes { return Attributes{Modified: s.Modified, Mode: s.Mode} }
 
-// toNanoseconds keeps the order of the times that a number of nanoseconds cannot hold.
+// toNanoseconds converts a time to nanoseconds since 1970. It clamps times that would overflow an
+// int64, so that they still compare as very early or very late.
 func toNanoseconds(seconds, nanoseconds int64) int64 {
 	const second = int64(time.Second)
 	const most = math.MaxInt64/second - 10
 	return min(max(seconds, -most), most)*second + nanoseconds
 }
 
-// Walk calls visit for the directory root, as ".", and for all below it, in the order of CompareNames.
-// It does not enter what it may not read.
+// Walk calls visit for root, under the name ".", and for everything below it, in the order of
+// CompareNames. It skips directories that it has no permission to read.
 func Walk(root *os.Root, visit func(dir Dir, name string, stat Stat) error) error {
 	top, err := OpenDir(root, ".")
 	if err != nil {

@@ -16,24 +16,26 @@ import (
 	"syscall"
 )
 
-// WorkingTree is the one answer to which of a user's files belong to a job: those that git tracks or would add, also
-// in submodules and nested repositories. A directory that is in no repository, or that its repository ignores, is
-// treated like the top of a new one. Held files do not belong, see HeldFile.
+// WorkingTree alone decides which of a user's files belong to a job: the files that git tracks or
+// would add, including those in submodules and nested repositories. A directory that is in no
+// repository, or that its repository ignores, is treated like the top of a new repository. Files
+// listed in HeldFile do not belong.
 type WorkingTree struct {
 	Root         *os.Root
 	ListsIgnored bool // fill in Ignored
 	AllDirs      bool // list every directory that git does not ignore, also if no file in it belongs
 	IndexModes   bool // ask git's index which files are executable, since the system cannot tell
 
-	// Visit gets each name, after the directories above it. They come in the order of CompareNames, except for
-	// those that only AllDirs adds. isExecutable is the answer for IndexModes.
+	// Visit is called for each name, after the directories above it. Names come in the order of
+	// CompareNames, except for the directories that only AllDirs adds. isExecutable is the mode in
+	// git's index, if IndexModes is set.
 	Visit func(name string, info fs.FileInfo, isExecutable bool) error
 	// Skip gets each name that git lists, and that cannot be sent.
 	Skip func(name, reason string)
 
-	// List fills these in.
-	Repositories []string // the tops of repositories, each before those in it; "" is the root
-	Ignored      []string // a directory stands for all that is in it
+	// Repositories and Ignored are results, which List fills in.
+	Repositories []string // each repository's top directory, outer before nested; "" is the root
+	Ignored      []string // names that git ignores; a directory stands for all of its content
 
 	countsSubdirs bool // see probeLinkCounts
 }
@@ -51,7 +53,8 @@ func (t *WorkingTree) makePath(name string) string {
 	return filepath.Join(t.Root.Name(), filepath.FromSlash(name))
 }
 
-// statName needs one system call where it can. The caller has seen that no link is on the way.
+// statName calls lstat on a name, with a single system call where possible. The caller has checked
+// that no directory above name is a symbolic link.
 func (t *WorkingTree) statName(name string) (fs.FileInfo, error) {
 	if len(name) >= maxPathBytes || runtime.GOOS == "windows" {
 		return t.Root.Lstat(path.Join(".", name))
@@ -59,7 +62,8 @@ func (t *WorkingTree) statName(name string) (fs.FileInfo, error) {
 	return os.Lstat(t.Root.Name() + "/" + name)
 }
 
-// listRepository visits what git lists in a directory, which has been visited itself.
+// listRepository visits what git lists in the directory top. The caller has already visited top
+// itself.
 func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
 	git := &gitDir{dir: t.makePath(top)}
 	defer git.close()
@@ -98,8 +102,9 @@ func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
 	return errors.Join(w.visitOtherDirs(ctx), ctx.Err())
 }
 
-// startListingIgnored lets git read all directories again while the caller goes on. finish waits for it, and adds the
-// names to Ignored, before those of the repositories inside.
+// startListingIgnored starts listing the ignored files in the background, since git reads all
+// directories again for that. finish waits for the listing and adds the names to Ignored, before
+// those of nested repositories.
 func (t *WorkingTree) startListingIgnored(ctx context.Context, git *gitDir, top string) (finish func()) {
 	var ignored []string
 	var listing sync.WaitGroup
@@ -123,19 +128,19 @@ type repositoryWalk struct {
 	twins        map[string]string
 	isExecutable map[string]bool
 
-	open       []*listedDir // on the way to the last name, from the top down
-	incomplete []*listedDir // those that may have further subdirectories
-	lastNested string       // the last repository in this one
+	open       []*listedDir // the directories above the last name, from the top down
+	incomplete []*listedDir // directories that may have unvisited subdirectories
+	lastNested string       // the nested repository that was visited last
 }
 
 type listedDir struct {
 	name      string
 	info      fs.FileInfo
 	isVisited bool
-	subdirs   []string // the last components of those that were visited
+	subdirs   []string // base names of the visited subdirectories
 }
 
-// visitListed takes a name as git has listed it.
+// visitListed visits one name from git's list, which is relative to the repository's top.
 func (w *repositoryWalk) visitListed(ctx context.Context, listed string) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -169,7 +174,7 @@ func (w *repositoryWalk) visitListed(ctx context.Context, listed string) error {
 	case err != nil:
 		return err
 	case isRepository:
-		w.open = w.open[:len(w.open)-1] // its own git knows its subdirectories
+		w.open = w.open[:len(w.open)-1] // the nested repository's own walk finds its subdirectories
 		w.lastNested = name
 		return w.listRepository(ctx, name)
 	case info.IsDir():
@@ -178,8 +183,9 @@ func (w *repositoryWalk) visitListed(ctx context.Context, listed string) error {
 	return w.Visit(name, info, w.isExecutable[listed])
 }
 
-// enterAndStat opens the directories above a name, and describes it. It follows no link, but somebody could put
-// one on the way meanwhile. That does for a user's own tree, since whoever reads the file looks again.
+// enterAndStat records the directories above name in w.open, and returns the file info of name. It
+// follows no symbolic link, unless someone swaps one in during the call. That race is acceptable in
+// a user's own tree, because the code that reads the file checks again.
 func (w *repositoryWalk) enterAndStat(name string) (fs.FileInfo, error) {
 	for !IsWithin(name, w.open[len(w.open)-1].name) {
 		w.leaveDir()
@@ -223,12 +229,13 @@ func (w *repositoryWalk) leaveDir() {
 	w.open = w.open[:last]
 	isComplete := w.countsSubdirs && hasSubdirCount(dir.info, len(dir.subdirs))
 	if w.AllDirs && dir.isVisited && !isComplete {
-		dir.info = nil // there may be many
+		dir.info = nil // save memory: there may be many such directories
 		w.incomplete = append(w.incomplete, dir)
 	}
 }
 
-// listWithoutGit visits everything, unless there is a sign that some files should stay private.
+// listWithoutGit visits all files, for machines without git. It fails if it finds a .git or
+// .gitignore, since some files should then stay private.
 func (t *WorkingTree) listWithoutGit(ctx context.Context) error {
 	const advice = "found %s, but git is not installed: install it, so that weir can tell which files to ignore"
 	top, err := filepath.Abs(t.Root.Name())
@@ -292,7 +299,8 @@ func hasEntry(dir, base string) bool {
 	return err == nil
 }
 
-// findTwins maps each name that some file system takes for another of the names to that other one.
+// findTwins finds names that differ only in case or in the encoding of accents, which some file
+// systems treat as one file. It maps each such name to a name that it collides with.
 func findTwins(names []string) map[string]string {
 	first, twins := make(map[string]string, len(names)), map[string]string{}
 	for _, name := range names {

@@ -13,9 +13,10 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
-// git lists only files. This finds the directories in which it has listed none.
+// git lists only files. The code in this file finds the directories in which git listed no file.
 
-// visitOtherDirs asks git about one level of directories at a time, so that it never enters an ignored one.
+// visitOtherDirs visits the directories that contain no listed file and are not ignored. It asks
+// git about one level at a time, so that it never enters an ignored directory.
 func (w *repositoryWalk) visitOtherDirs(ctx context.Context) error {
 	for parents := w.incomplete; len(parents) > 0; {
 		var candidates []string // relative to the repository
@@ -47,7 +48,7 @@ func (w *repositoryWalk) visitOtherDirs(ctx context.Context) error {
 // listOtherSubdirs returns the names of the subdirectories that were not visited.
 func (w *repositoryWalk) listOtherSubdirs(parent *listedDir) (names []string) {
 	entries, _ := os.ReadDir(w.makePath(parent.name)) // git has reported what cannot be read
-	var visited map[string]string                     // by their folded names
+	var visited map[string]string                     // visited subdirectories, keyed by FoldName
 	for _, entry := range entries {
 		_, isVisited := slices.BinarySearch(parent.subdirs, entry.Name())
 		if !entry.IsDir() || isVisited || entry.Name() == ".git" {
@@ -60,7 +61,7 @@ func (w *repositoryWalk) listOtherSubdirs(parent *listedDir) (names []string) {
 			}
 		}
 		name := joinName(parent.name, entry.Name())
-		twin := visited[FoldName(entry.Name())] // git may spell it otherwise
+		twin := visited[FoldName(entry.Name())] // git may have listed the directory in another case or encoding
 		if twin == "" || !w.isSameFile(name, twin) {
 			names = append(names, name)
 		}

@@ -17,10 +17,10 @@ import (
 // gitDir asks git about a directory.
 type gitDir struct {
 	dir     string
-	scratch string // an empty repository, if the directory has none that lists it
+	scratch string // a temporary empty repository, used if dir is in none or is ignored by its own
 
-	held   NameSet // see listFilesAndHeld
-	prefix string  // of the directory's names in held
+	held   NameSet // names from HeldFile; set by listFilesAndHeld
+	prefix string  // path from the repository's top to dir, which the names in held start with
 }
 
 func (g *gitDir) close() {
@@ -41,7 +41,7 @@ func (g *gitDir) listFiles(ctx context.Context) (names []string, isTop bool, err
 	if err != nil && !isOutsideRepository(err) {
 		return nil, false, err
 	}
-	isTop = place == "true\n\n" // git passes over a directory .git that is no repository
+	isTop = place == "true\n\n" // Ask git, which skips a .git directory that is not a repository.
 	if strings.HasPrefix(place, "true\n") {
 		isIgnored := slices.Equal(names, []string{"."}) // a submodule that is not checked out
 		if len(names) == 0 && !isTop {
@@ -75,8 +75,8 @@ func isOutsideRepository(err error) bool {
 	return strings.Contains(err.Error(), "not a git repository (or any")
 }
 
-// listIgnored returns what git ignores, without the content of directories that it ignores whole. The list is only
-// for a note, so there is no error.
+// listIgnored returns the names that git ignores, without the content of wholly ignored
+// directories. It drops errors, because the list is only used for a note to the user.
 func (g *gitDir) listIgnored(ctx context.Context) (ignored []string) {
 	names, err := g.runLsFiles(ctx, "--ignored", "--directory")
 	if err != nil || slices.Contains(names, ".") { // git cannot shorten the list inside an ignored directory
@@ -103,14 +103,15 @@ func (g *gitDir) listExecutables(ctx context.Context) (map[string]bool, error) {
 	return names, err
 }
 
-// FindIgnored returns those of some names that the repository at dir neither tracks nor would add. None of
-// them may be behind a link.
+// FindIgnored returns the subset of names that the repository at dir neither tracks nor would add.
+// No name may be below a symbolic link.
 func FindIgnored(ctx context.Context, dir string, names []string) (map[string]bool, error) {
 	return (&gitDir{dir: dir}).findIgnored(ctx, names)
 }
 
-// FindIgnoredByRules is FindIgnored without a look at the index. That look also takes a name for tracked if the index
-// has files below it, as when a file has replaced their directory.
+// FindIgnoredByRules is like FindIgnored, but does not consult git's index. With the index, git
+// treats a name as tracked if tracked files are below it, as happens when a file has replaced their
+// directory.
 func FindIgnoredByRules(ctx context.Context, dir string, names []string) (map[string]bool, error) {
 	return (&gitDir{dir: dir}).findIgnored(ctx, names, "--no-index")
 }
@@ -119,9 +120,10 @@ func (g *gitDir) findIgnored(ctx context.Context, names []string, options ...str
 	if len(names) == 0 {
 		return nil, nil
 	}
-	input := "./" + strings.Join(names, "\x00./") + "\x00" // so that a colon is no magic
+	// "./" keeps git from reading a leading colon as pathspec magic
+	input := "./" + strings.Join(names, "\x00./") + "\x00"
 	out, err := g.runGit(ctx, input, append([]string{"check-ignore", "-z", "--stdin"}, options...)...)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 { // there is none
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 { // no name is ignored
 		return nil, nil
 	}
 	isIgnored := map[string]bool{}
@@ -143,7 +145,8 @@ func (g *gitDir) runLsFiles(ctx context.Context, options ...string) ([]string, e
 	return slices.Compact(names), err // a file with a merge conflict is listed several times
 }
 
-// runGit runs git again if a directory has been moved or removed while git was about to read it.
+// runGit runs git in the directory. It tries again if a directory was moved or removed just as git
+// was about to read it.
 func (g *gitDir) runGit(ctx context.Context, input string, args ...string) (out string, err error) {
 	const tries = 3
 	for range tries {

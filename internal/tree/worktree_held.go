@@ -13,16 +13,19 @@ import (
 	"github.com/weirbuild/weir/internal/gitcmd"
 )
 
-// git may stop ignoring a file of the user's, such as a .env, through a job's changes or while a job follows edits. That
-// file is then held: it does not belong to the working tree until the user adds it to git's index.
+// git may stop ignoring one of the user's files, such as a .env, because a job changed the ignore
+// rules or because they changed while a job follows edits. Such a file is "held": weir does not
+// send it until the user adds it to git's index.
 
-// HeldFile is the file in a repository's own git directory that lists its held names. Each ends with a zero byte. Two
-// forms match no name, so releases before 0.7.0 pass over them:
-//   - /NAME is ignored, and is held in advance while the rules may change. So no upload and no crash finds a gap.
-//   - NAME/ is a directory that was ignored. It belongs only if a file in it does.
+// HeldFile is the file, in a repository's own git directory, that lists the held names: formerly
+// ignored files that must not be sent. Each name ends with a zero byte. Two special forms match no
+// file name, so releases before 0.7.0 skip them:
+//   - /NAME is still ignored, and is held in advance while the rules may change. Thus neither
+//     an upload nor a crash can come between the change of rules and the hold.
+//   - NAME/ is a directory that was ignored. It is sent only if a file in it is.
 const HeldFile = "weir-unignored"
 
-// HeldReason says why a held file is not sent, and how to consent.
+// HeldReason tells the user why a held file is not sent, and how to allow sending it.
 const HeldReason = "git has stopped ignoring it while weir was running; ignore it again, or git add it to send it"
 
 // NameSet has names in one repository, in the forms of HeldFile. A directory stands for all that is in it.
@@ -83,7 +86,9 @@ func ListIgnored(ctx context.Context, top string) (NameSet, error) {
 	names, err := (&gitDir{dir: top}).runLsFiles(ctx, "--ignored", "--directory")
 	ignored := NameSet{}
 	for _, name := range names {
-		delete(ignored, "/"+path.Dir(name)) // git lists the content of a directory only if no rule names that itself
+		// git lists a directory's entries only if no rule matches the directory itself, so hold the
+		// entries instead.
+		delete(ignored, "/"+path.Dir(name))
 		ignored["/"+name] = true
 	}
 	return ignored, err
@@ -94,7 +99,8 @@ func ListUntracked(ctx context.Context, top string) ([]string, error) {
 	return (&gitDir{dir: top}).runLsFiles(ctx)
 }
 
-// listFilesAndHeld is listFiles, and then reads the held names. Each is held before git stops ignoring it.
+// listFilesAndHeld calls listFiles, and then reads the held names into g.held. This order misses
+// none, because a name is held before git stops ignoring it.
 func (g *gitDir) listFilesAndHeld(ctx context.Context) (names []string, isTop bool, err error) {
 	names, isTop, err = g.listFiles(ctx)
 	if top, prefix := gitcmd.FindTopAndPrefix(g.dir); err == nil && top != "" && g.scratch == "" {
