@@ -18,10 +18,12 @@ import (
 )
 
 const (
-	clocksInterval   = 10 * time.Second
-	clocksRetryDelay = 100 * time.Millisecond // until most have answered; doubled up to clocksInterval
+	clocksInterval = 10 * time.Second
+	// first pause while no majority has answered; doubles up to clocksInterval
+	clocksRetryDelay = 100 * time.Millisecond
 	clocksTimeout    = 2 * time.Second
-	// firstClocksTimeout is how long a new leader waits for the others' clocks if its state has a time.
+	// firstClocksTimeout is how long a new leader waits for the other voters' clocks if its state
+	// already has a time.
 	firstClocksTimeout = time.Second
 	// maxSkew is how far a ready node's clock may be from the others'.
 	maxSkew = time.Second
@@ -32,14 +34,14 @@ const (
 type clocks struct {
 	peers *peers.Set
 	name  string
-	wall  func() time.Time // this machine's
+	wall  func() time.Time // reads this machine's wall clock
 	time  clusterTime
 	log   hclog.Logger
 	gauge prometheus.Gauge
 
 	mu    sync.Mutex
 	late  time.Duration // how far most clocks are ahead of this machine's
-	known bool          // most have answered
+	known bool          // a majority of voters has reported its clocks
 }
 
 // clusterTime receives the time on most voters' clocks, and knows how far the cluster is ahead of it.
@@ -107,9 +109,9 @@ func (c *clocks) run(ctx context.Context) error {
 	}
 }
 
-// awaitMajority returns once most voters have reported their clocks since this process began. Usually
-// that is at once; only the first leader after all nodes were down has to wait. If the state
-// has a time, await gives up after a moment.
+// awaitMajority returns once most voters have reported their clocks since this process began.
+// Usually that is at once; only the first leader after all nodes were down has to wait. Unless the
+// state is empty, and so has no time yet, awaitMajority gives up after firstClocksTimeout.
 func (c *clocks) awaitMajority(term context.Context, empty bool) {
 	begun := time.Now()
 	for !c.hasMajorityReported() && (empty || time.Since(begun) < firstClocksTimeout) && !c.compareWithVoters(term, firstClocksTimeout/2) {

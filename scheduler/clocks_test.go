@@ -24,13 +24,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/peers"
 )
 
-// What a cluster of so many voters takes from the clocks that answered, in seconds.
+// majorityTimeRange derives a range from the number of voters and the clocks that answered. Times
+// are in seconds.
 func TestMajority(t *testing.T) {
 	for name, c := range map[string]struct {
 		voters   int
 		told     []int64
 		from, to int64
-		too      bool // few
+		too      bool // too few voters have answered
 	}{
 		"one node takes its own":             {voters: 1, told: []int64{7}, from: 7, to: 7},
 		"three agree":                        {voters: 3, told: []int64{0, 0, 0}},
@@ -84,7 +85,7 @@ func (c otherClock) Status(context.Context, *pb.StatusRequest) (*pb.NodeStatus, 
 	return &pb.NodeStatus{NowMs: time.Now().Add(c.ahead).UnixMilli()}, nil
 }
 
-// serveClock serves such a node until the test ends, and returns its address.
+// serveClock serves an otherClock until the test ends, and returns its address.
 func serveClock(t *testing.T, id *mtls.Node, ahead time.Duration) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
@@ -110,7 +111,7 @@ func TestSkewIsMeasuredAndShown(t *testing.T) {
 		Cert: filepath.Join(s.cfg.TLSDir, certFile), Key: filepath.Join(s.cfg.TLSDir, keyFile), CA: filepath.Join(s.cfg.TLSDir, caFile),
 	}, hclog.NewNullLogger())
 	testenv.Must(t, err)
-	const ahead = 100 * time.Second // a slow machine is not
+	const ahead = 100 * time.Second // far more than the delays of a slow machine
 	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "n1", Name: "self", Address: "127.0.0.1:1"}, Voter: true}}
 	for _, name := range []string{"n2", "n3"} {
 		// Both serve with the same certificate, and peers check a member's name against it.

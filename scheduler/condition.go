@@ -39,7 +39,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	all = append(all, s.mux.DescriptorWarning())
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
-	if st.State == "leader" { // one node is enough to say it
+	if st.State == "leader" { // only the leader gives these cluster-wide warnings
 		all = append(all, staleBackupWarning(last, s.store.Now()), twinZonesWarning(s.recordedRoles()))
 	}
 	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
@@ -84,7 +84,7 @@ func staleBackupWarning(last *pb.Backup, now int64) string {
 	words := func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }
 	warning := fmt.Sprintf("the last backup is %s old, but 'weir snapshot agent' was set to store one every %s: "+
 		"look at its log, or start it again; set-up runs it as the service weir-backup", words(age), words(last.GetEveryMs()))
-	if last.To != "" && !backup.IsOnNode(last) { // anyone may read the status, so it does not name the place
+	if last.To != "" && !backup.IsOnNode(last) { // anyone may read the status, so the warning does not name last.To
 		warning += " (snapshots in " + backup.NodeDir + " do not count)"
 	}
 	return warning

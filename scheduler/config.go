@@ -24,7 +24,7 @@ import (
 
 // Config holds all settings of a node.
 type Config struct {
-	// Required.
+	// DataDir and TLSDir are required.
 	DataDir string
 	TLSDir  string
 
@@ -36,16 +36,16 @@ type Config struct {
 	Zone       string // empty: none
 	Standby    bool
 
-	// First boot only.
+	// These settings are for finding the other nodes at the first start.
 	BootstrapExpect int
 	Join            []string
 	Gossip          bool
-	GossipKeyFile   string // empty: the one in TLSDir, if there is one
+	GossipKeyFile   string // empty: gossip.key in TLSDir, if it exists
 	GossipListen    string
 
 	// Artifacts, uploaded sources and saved caches.
 	FilesBudget bytesize.Size // 0: a quarter of the disk
-	FilesBucket string        // empty: they are stored on the nodes
+	FilesBucket string        // empty: files are stored on the nodes
 	S3          s3.Options
 
 	// Tuning.
@@ -221,13 +221,14 @@ func (c *Config) checkTLS(bad problem) {
 	}
 }
 
-// checkCertificate refuses a certificate for another node or host, at the start and when it is to
-// replace the one in use.
+// checkCertificate rejects a certificate that was issued for another node or host. It is called at
+// startup, with a nil inUse, and before a new certificate replaces inUse.
 func (c *Config) checkCertificate(cert, inUse *x509.Certificate) error {
 	if name := mtls.NodeName(cert); inUse != nil && name != mtls.NodeName(inUse) {
 		return fmt.Errorf("the certificate in --tls-dir is for node %q, but this is node %q: copy this node's own files there", name, mtls.NodeName(inUse))
 	}
-	// A node on its own can be reached under another name, which its certificate has.
+	// A single node's certificate need not name the advertised host: clients can dial another name
+	// that the certificate has.
 	needsHost := len(c.Join) > 0 || c.BootstrapExpect > 1 || (inUse != nil && c.checkCertifiedHost(inUse) == nil)
 	if !needsHost {
 		return c.checkName(cert)
@@ -235,12 +236,12 @@ func (c *Config) checkCertificate(cert, inUse *x509.Certificate) error {
 	return errors.Join(c.checkName(cert), c.checkCertifiedHost(cert))
 }
 
-// checkCertifiedHost refuses a certificate that others would refuse when they dial the
-// advertised address.
+// checkCertifiedHost rejects a certificate that does not name the advertised host, because other
+// machines would reject it when they dial that address.
 func (c *Config) checkCertifiedHost(cert *x509.Certificate) error {
 	host, _, err := net.SplitHostPort(c.advertisedAddress())
 	if err != nil || host == "" || isUnspecifiedHost(host) {
-		return nil // told elsewhere
+		return nil // checkAddresses reports this
 	}
 	if err := cert.VerifyHostname(host); err != nil {
 		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'", c.advertisedAddress(), host, mtls.NodeName(cert))
@@ -333,7 +334,8 @@ func isDialable(address string) bool {
 	return err == nil && host != "" && port != "" && port != "0" && !isUnspecifiedHost(host) && !strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
 }
 
-// zoneHint says what is wrong with an address that has a zone, such as [fe80::1%eth0]:7000.
+// zoneHint returns an addition to an error message if address has an IPv6 zone, such as
+// [fe80::1%eth0]:7000, and otherwise "".
 func zoneHint(address string) string {
 	if strings.Contains(address, "%") {
 		return ", without a zone (%): other machines cannot use it, and no certificate can name it"
@@ -351,6 +353,6 @@ func (c *Config) NewLogger(w io.Writer) hclog.Logger {
 	return hclog.NewInterceptLogger(&hclog.LoggerOptions{
 		Name: "weir", Level: hclog.LevelFromString(c.LogLevel), JSONFormat: c.LogJSON, Output: w,
 		TimeFormat:        "2006-01-02T15:04:05.000Z07:00",
-		IndependentLevels: true, // the audit's is its own
+		IndependentLevels: true, // the audit logger keeps its own level
 	})
 }

@@ -39,7 +39,7 @@ func TestValidateFirstBoot(t *testing.T) {
 	testenv.Must(t, os.WriteFile(filepath.Join(used, "node-id"), nil, 0o600))
 	for name, c := range map[string]struct {
 		change func(*Config)
-		want   string // empty: fine
+		want   string // empty if the configuration is valid
 	}{
 		"single":               {func(c *Config) { c.BootstrapExpect = 1 }, ""},
 		"three":                {func(c *Config) { c.BootstrapExpect = 3; c.Join = []string{"a:1", "b:1"} }, ""},
@@ -81,7 +81,8 @@ func TestAuditIsLoggedAtEveryLevel(t *testing.T) {
 	}
 }
 
-// A node that others refuse when they dial it would drop out of its cluster.
+// The certificate must name the advertised host. Otherwise the other nodes could not dial this
+// node, and it would drop out of the cluster.
 func TestCertificateIsForTheAdvertisedHost(t *testing.T) {
 	ca, err := mtls.NewAuthority("test", time.Hour)
 	testenv.Must(t, err)
@@ -95,13 +96,14 @@ func TestCertificateIsForTheAdvertisedHost(t *testing.T) {
 		advertise string
 		join      []string
 		starts    bool
-		says      string // by --check; empty: complete
+		says      string // the error that --check gives; empty if there is none
 	}{
 		{"n1.example.org:7000", []string{"n2:7000"}, true, ""},
 		{"[::1]:7000", []string{"n2:7000"}, true, ""},
 		{"[::1%lo]:7000", []string{"n2:7000"}, false, "without a zone"},
 		{"n1:7000", []string{"n2:7000"}, false, "does not name host n1"},
-		{"n1:7000", nil, true, "does not name host n1"}, // alone, it can be dialled as n1.example.org
+		// a single node starts, since it can be dialled as n1.example.org
+		{"n1:7000", nil, true, "does not name host n1"},
 	} {
 		cfg := Default()
 		cfg.DataDir, cfg.TLSDir, cfg.Advertise, cfg.Join = filepath.Join(dir, "data"), dir, c.advertise, c.join

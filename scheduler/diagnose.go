@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	diagnosticLimit = 8 << 20 // bytes of one file; its beginning is kept
+	diagnosticLimit = 8 << 20 // maximum bytes of each file; the rest is cut off
 	diagnosticChunk = 256 << 10
 )
 

@@ -98,8 +98,8 @@ func (s *Server) nodeTargets() (groups []targetGroup) {
 	return groups
 }
 
-// scrapeAddresses returns where the pages of workers can be scraped: at every node, or only
-// here if the nodes serve HTTPS on loopback only.
+// scrapeAddresses returns the addresses at which workers' metrics can be scraped: those of all
+// nodes, or only here, the address that was asked, if the nodes serve HTTPS only on loopback.
 func scrapeAddresses(listen, here string, nodes []targetGroup) (all []string) {
 	if host, _, err := net.SplitHostPort(listen); err != nil || net.ParseIP(host).IsLoopback() || len(nodes) == 0 {
 		return []string{here}
@@ -127,7 +127,8 @@ func (s *Server) workerTargets(addresses []string, page string) (groups []target
 	return groups
 }
 
-// scrapeAddress spreads the workers over the addresses.
+// scrapeAddress picks one of the addresses by a hash of worker, which spreads the workers over the
+// nodes.
 func scrapeAddress(worker string, addresses []string) string {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(worker)) // never fails

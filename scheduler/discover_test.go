@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Whichever node is asked, a worker is scraped through the same one, and each node has
-// a share of the workers. Nodes that listen for their own machine only pass on all.
+// Every node's service discovery assigns a worker to the same node, and each node gets a share of
+// the workers. A node that listens only on loopback serves all workers itself.
 func TestEachWorkerIsScrapedOnce(t *testing.T) {
 	nodes := []targetGroup{{Targets: []string{"a:7001"}}, {Targets: []string{"b:7001"}}, {Targets: []string{"c:7001"}}}
 	reversed := slices.Clone(nodes)

@@ -15,15 +15,15 @@ import (
 const (
 	day                 = 24 * time.Hour
 	expiryCheckInterval = 10 * time.Minute
-	expirySoon          = 30 * day // or a third of the validity, if that is less
-	expiryUrgent        = 7 * day  // or a tenth
+	expirySoon          = 30 * day // warn this long before expiry, or a third of the validity if that is less
+	expiryUrgent        = 7 * day  // log an error this long before expiry, or a tenth of the validity if that is less
 	expiryRemedy        = "renew it with 'weir setup renew', or with 'weir tls cert create' and copy the files to the node's --tls-dir; it needs no restart"
 )
 
 // expiryMonitor warns before the node's certificate expires: without a valid one, no other node,
 // worker or client connects to this node.
 type expiryMonitor struct {
-	certificate func() *x509.Certificate // the one in use now, even if renewed
+	certificate func() *x509.Certificate // returns the current certificate, also after a renewal
 	log         hclog.Logger
 	warned      time.Time
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	levelsRetryDelay = 100 * time.Millisecond // doubled up to
+	levelsRetryDelay = 100 * time.Millisecond // first pause; doubles up to levelsInterval
 	levelsInterval   = 5 * time.Second
 	levelsTimeout    = 2 * time.Second
 )

@@ -10,7 +10,7 @@ import (
 
 // Limits that a node enforces on requests.
 const (
-	MaxTimeLimit = api.MaxTimeLimit // of an attempt, and of a job's wait
+	MaxTimeLimit = api.MaxTimeLimit // longest running time of an attempt, and longest wait of a job
 	MaxLogLimit  = api.MaxLogLimit  // bytes in the log of an attempt
 	MaxMessage   = api.MaxMessage   // bytes in a gRPC message
 )

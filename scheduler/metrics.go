@@ -16,7 +16,7 @@ func newRegistry() *prometheus.Registry {
 	return r
 }
 
-// watchBackup adds the time of the last backup.
+// watchBackup registers a gauge with the time of the last backup.
 func watchBackup(r prometheus.Registerer, store *state.Store) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_last_backup_seconds", Help: "When `weir snapshot agent` last stored a snapshot, in seconds since 1970; 0 if it never did.",

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// tlsDir has a certificate of node n1.
+// tlsDir returns a new TLS directory with a certificate for node n1.
 func tlsDir(t *testing.T, r mtls.Request) string {
 	t.Helper()
 	ca, err := mtls.NewAuthority("test", time.Hour)
@@ -37,8 +37,7 @@ func singleNodeConfig(t *testing.T) Config {
 	return c
 }
 
-// A node that cannot start says why, and leaves its port and its directory to
-// the next try.
+// A node that cannot start says why, and releases its port and its data directory for the next try.
 func TestOpenFails(t *testing.T) {
 	dir, good := t.TempDir(), singleNodeConfig(t)
 	expired := tlsDir(t, mtls.Request{NotBefore: time.Now().Add(-2 * time.Hour), Valid: time.Hour})

@@ -14,8 +14,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// Reset empties a stopped node and returns where its old data is. Its build logs go too: after a
-// recovery they may belong to attempts whose numbers were given again.
+// Reset empties a stopped node's data directory, and returns where it has moved the old data. It
+// moves the build logs too, since after a recovery their job and attempt numbers may have been
+// reused.
 func Reset(cfg Config, now time.Time) (kept string, err error) {
 	return raftnode.Reset(cfg.DataDir, now, logsDir)
 }

@@ -41,7 +41,7 @@ func CountOnlyCopies(ctx context.Context, cfg Config) (OnlyCopies, error) {
 		return OnlyCopies{}, err
 	}
 	own := raftnode.StoredClusterID(cfg.DataDir)
-	reports, _ := surveyOthers(ctx, cfg) // a node that cannot be asked has nothing, as far as is known
+	reports, _ := surveyOthers(ctx, cfg) // a node that cannot be asked counts as having no logs
 	for _, r := range reports {
 		if id := raftnode.ClusterID(r.Status.GetClusterId()); id != "" && (own == "" || id.Origin() == own.Origin()) {
 			forgetCopied(ctx, cfg, r, sizes)
@@ -126,5 +126,5 @@ func wantsLog(s *fsm.State, k store.Key) bool {
 			return !a.Log.GetExpired()
 		}
 	}
-	return s.KeepsDisplacedLogs() // undoing a restore may need it
+	return s.KeepsDisplacedLogs() // undoing a restore may need the log
 }

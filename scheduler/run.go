@@ -32,7 +32,7 @@ func (s *Server) Run(ctx context.Context) (err error) {
 		return func() { cancel(); done.Wait() }
 	}
 
-	// In the order of start; the deferred stops run in reverse.
+	// The parts start in this order, and the deferred calls stop them in reverse.
 	defer func() { err = errors.Join(err, s.closeSharedResources()) }()
 	defer part("port", base, s.mux.Run)()
 	defer part("log store", base, s.disk.Run)()
@@ -85,7 +85,7 @@ func (s *Server) runLeaderTerm(leadership context.Context) error {
 	g.Go(func() error { return s.files.KeepBudget(ctx, s.askStatuses) })
 	g.Go(func() error { return s.raiseLevel(ctx) })
 	g.Go(func() error { return s.api.Lead(ctx) })
-	g.Go(func() error { // the audit shows its changes as this node's
+	g.Go(func() error { // the audit attributes autopilot's changes to this node
 		return s.pilot.Lead(auth.With(ctx, auth.Identity{Kind: auth.Node, Node: s.cfg.Name, Remote: s.cfg.advertisedAddress()}))
 	})
 	g.Go(func() error { return noticeSetTime(ctx, set.Ready()) })
@@ -111,7 +111,8 @@ func (s *Server) noteRelease(ctx context.Context) error {
 			return nil
 		}
 	}
-	_ = dataformat.Note(s.cfg.DataDir, s.cfg.Version) // only a hint, for which a full disk may have no room
+	// the record is only a hint, and a full disk may have no room for it
+	_ = dataformat.Note(s.cfg.DataDir, s.cfg.Version)
 	return nil
 }
 

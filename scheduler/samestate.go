@@ -21,22 +21,23 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// stateComparer compares the state of this node with the state of the other voters, by hashes that all
-// take after the same log entry. A node that differs from most voters no longer serves or leads.
+// stateComparer compares this node's state with the other voters' states, using hashes that all
+// nodes take after the same log entry. A node whose state differs from the majority's no longer
+// serves or leads.
 type stateComparer struct {
 	peers    *peers.Set
 	store    *state.Store
 	name     string
-	outvoted func(why string) // ends what the node serves
+	outvoted func(why string) // ends the node's open streams when its state differs from the majority's
 	log      hclog.Logger
 	gauge    prometheus.Gauge
 
 	mu      sync.Mutex
-	warning string // two states differ, and most voters have neither
+	warning string // set if the states differ and no majority agrees on one
 }
 
 const (
-	compareRetryDelay = time.Second // until all voters have taken the hash
+	compareRetryDelay = time.Second // between comparisons, until all voters have taken the hash
 	compareTries      = 60
 )
 
@@ -73,7 +74,7 @@ func (c *stateComparer) run(ctx context.Context) error {
 func (c *stateComparer) compareHashes(ctx context.Context) (done bool) {
 	own := c.store.Hashes()[0]
 	members := slices.DeleteFunc(c.peers.Members(), func(m raftnode.Member) bool { return !m.Voter })
-	sums := make([][]byte, len(members)) // nil: none for this entry and build
+	sums := make([][]byte, len(members)) // nil for a voter without a hash for this entry from an identical binary
 	var asked sync.WaitGroup
 	for i, m := range members {
 		asked.Go(func() {
@@ -179,7 +180,7 @@ var build = sync.OnceValue(func() []byte {
 		_ = f.Close() // it was only read
 	}
 	if err != nil {
-		return fmt.Appendf(nil, "unknown %d", os.Getpid()) // equal to no other
+		return fmt.Appendf(nil, "unknown %d", os.Getpid()) // matches no other node's binary
 	}
 	return sum.Sum(nil)
 })

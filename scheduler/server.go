@@ -47,25 +47,25 @@ func Run(ctx context.Context, cfg Config, logger hclog.Logger) error {
 // Hooks let a test replace a node's connections, disk and clock. The zero value uses the real
 // ones.
 type Hooks struct {
-	Listen func(address string) (net.Listener, error) // the node's one port
-	Dial   raftnode.DialFunc                          // connections to other nodes
-	Faults *raftnode.Faults                           // of the disk
+	Listen func(address string) (net.Listener, error) // opens the node's port
+	Dial   raftnode.DialFunc                          // dials other nodes
+	Faults *raftnode.Faults                           // injects disk faults
 	Level  uint32                                     // the feature level of an older release that this node imitates; 0: its own
 	Wall   func() time.Time                           // this machine's wall clock
 	Now    func() time.Time                           // the clock that measures how long clients are away
 
-	HashEvery  time.Duration // between two hashes of the state, which the nodes compare
-	SweepEvery time.Duration // between two searches for stored files that have expired
+	HashEvery  time.Duration // interval of the state hashes that nodes compare
+	SweepEvery time.Duration // interval of the search for expired files
 
-	FilesDiskBytes int64 // the size of a disk that has only the stored files; 0: the real disk counts
+	FilesDiskBytes int64 // simulate a disk of this size with only the stored files; 0: use the real disk
 	LogBudgetBytes int64 // replaces --log-budget, and may be far below its minimum
 }
 
-// refillRate is how many bytes a second a node copies of the logs and files that it lacks, together. It
-// leaves room for Raft on a gigabit network.
+// refillRate limits the bytes per second at which a node copies missing logs and files, both
+// together. It leaves room for Raft on a gigabit network.
 const refillRate = 80 << 20
 
-// Server is one node. Open, then Run.
+// Server is one node of a cluster. Create it with Open, and then call Run.
 type Server struct {
 	cfg      Config
 	hooks    Hooks
@@ -78,7 +78,7 @@ type Server struct {
 	store  *state.Store
 	disk   *disk.Store
 	peers  *peers.Set
-	bulk   *peers.Set // for stored files
+	bulk   *peers.Set // separate connections for transferring stored files
 	guard  *auth.Guard
 	leader *leader.Leader
 	logs   *buildlog.Service
@@ -121,11 +121,11 @@ func Open(cfg Config, logger hclog.Logger, hooks Hooks) (*Server, error) {
 func (s *Server) openIdentity() (err error) {
 	if s.tls, err = mtls.LoadCheckedNode(s.cfg.tlsFiles(), s.log.Named("tls"), s.cfg.checkCertificate); err != nil {
 		if e, ok := errors.AsType[*mtls.Error](err); ok && (e.Problem == mtls.Expired || e.Problem == mtls.NotYetValid) {
-			return err // the clock may be corrected or the certificate renewed, without a change of the configuration
+			return err // Not a ConfigError: correcting the clock or renewing the certificate is enough.
 		}
 		return &raftnode.ConfigError{Err: err}
 	}
-	s.cfg.Name = mtls.NodeName(s.tls.Certificate()) // Validate has compared them
+	s.cfg.Name = mtls.NodeName(s.tls.Certificate()) // Validate has checked that a configured name is the same
 	if err := os.MkdirAll(s.cfg.DataDir, 0o700); err != nil {
 		return fmt.Errorf("make data directory: %w", err)
 	}
@@ -173,7 +173,7 @@ func (s *Server) openState() (err error) {
 	return err
 }
 
-// logsDir has the build logs, in the data directory.
+// logsDir is the subdirectory of the data directory that holds the build logs.
 const logsDir = "logs"
 
 // unreadableDataHandler returns the function to call when this program is too old for the node's data.
@@ -241,7 +241,8 @@ func (s *Server) wireServices() error {
 	return s.openWeb()
 }
 
-// FilesDir has the artifacts, uploaded sources and saved caches, in the data directory.
+// FilesDir is the subdirectory of the data directory that holds artifacts, uploaded sources and
+// saved caches.
 const FilesDir = "files"
 
 func (s *Server) wireFiles(refillLimit *pace.Limiter) error {

@@ -14,11 +14,11 @@ import (
 
 const (
 	spaceCheckInterval = 10 * time.Second
-	minFreeSpace       = 5 << 30 // or a twentieth of the disk, if that is less
+	minFreeSpace       = 5 << 30 // warn below this, or below a twentieth of the disk if that is less
 )
 
-// diskMonitor watches how much room the disk of the data directory has. Without any, the node stops
-// taking part in commits.
+// diskMonitor watches the free space on the data directory's disk. When the disk is full, the node
+// can no longer take part in commits.
 type diskMonitor struct {
 	dir string
 	log hclog.Logger

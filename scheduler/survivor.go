@@ -72,8 +72,8 @@ func (s *Survivor) countJobs() {
 	}
 }
 
-// CountLogs counts the complete build logs in the node's state, and those of them that it lists on none of these
-// members. A member may have a copy that the state does not list.
+// CountLogs counts the complete build logs in the node's state, and how many of them the state
+// lists on none of the named members. A member may still have a copy that the state does not list.
 func (s *Survivor) CountLogs(members ...string) (stored, missing int) {
 	isOnMember := func(id string) bool {
 		return slices.ContainsFunc(s.Members, func(m *pb.SurvivorMember) bool { return m.NodeId == id && slices.Contains(members, m.Name) })
@@ -93,7 +93,8 @@ func (s *Survivor) CountLogs(members ...string) (stored, missing int) {
 	return stored, missing
 }
 
-// askOthers asks the other members how far their logs are.
+// askOthers asks the other members for their state and the end of their Raft logs, and records the
+// answers in s.Members.
 func (s *Survivor) askOthers(ctx context.Context, cfg Config) {
 	var others []*pb.SurvivorMember
 	var addresses []string
@@ -117,7 +118,8 @@ func (s *Survivor) askOthers(ctx context.Context, cfg Config) {
 	}
 }
 
-// describeMember fills in what the reports say about a member, wherever it is now.
+// describeMember fills in m from the reports. It finds the member by id, even if its address has
+// changed.
 func describeMember(m *pb.SurvivorMember, reports []client.NodeReport) {
 	m.Error = "not asked"
 	for _, r := range reports {
@@ -141,8 +143,8 @@ func describeMember(m *pb.SurvivorMember, reports []client.NodeReport) {
 	}
 }
 
-// dropLogs drops the build logs of attempts that the node's state does not know: later attempts get
-// the numbers of the lost ones. Those that a recent restore has displaced stay.
+// dropLogs deletes the build logs of attempts that the node's state does not know, because later
+// attempts will reuse their numbers. It keeps the logs that undoing a recent restore would need.
 func (s *Survivor) dropLogs(ctx context.Context) error {
 	stored, err := disk.Open(disk.Options{Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: int64(s.cfg.LogBudget), Logger: s.log})
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 
 const (
 	zoneCheckTimeout = 6 * time.Second // within Prometheus's usual limit for a scrape
-	// An answer is used again for zoneAnswerFactor times as long as it took, up to maxZoneAnswerAge. So scrapes keep
-	// no large cluster busy.
+	// An answer is cached for zoneAnswerFactor times as long as it took to compute, up to
+	// maxZoneAnswerAge. This keeps scrapes from loading a large cluster.
 	zoneAnswerFactor = 20
 	maxZoneAnswerAge = 30 * time.Second
 )
@@ -50,7 +50,8 @@ func (z *zoneMetric) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// checkZones returns nil if there is no answer in time.
+// checkZones returns the cached or a new answer to which zones the cluster could lose, or nil if
+// the facts cannot be gathered in time.
 func (z *zoneMetric) checkZones() *pb.ZoneTolerance {
 	z.mu.Lock()
 	defer z.mu.Unlock()

@@ -36,7 +36,8 @@ type Loss struct{ Jobs, Logs, LogBytes int64 }
 func Compare(now, next *fsm.State) (lost Loss) {
 	for j := range now.AllJobs() {
 		kept, err := next.Job(j.ID)
-		same := err == nil && kept.Submitted == j.Submitted // another cluster has the same ids
+		// compare the time too: another cluster uses the same job ids
+		same := err == nil && kept.Submitted == j.Submitted
 		if !same {
 			lost.Jobs++
 		}

@@ -86,7 +86,7 @@ func Open(r io.Reader) (*Reader, error) {
 	}
 	if h.Format > format {
 		if _, err := io.Copy(io.Discard, file); err != nil {
-			return nil, err // the number may be damaged
+			return nil, err // the checksum failed, so the format number may be wrong too
 		}
 		return nil, fmt.Errorf("the file has format %d and this program reads format %d: use weir %s or later", h.Format, format, h.Version)
 	}
@@ -148,7 +148,7 @@ func (r *Reader) Close() { r.state.Close() }
 func (r *Reader) State() (*fsm.State, error) {
 	if h := r.Header; h.FeatureLevel > fsm.FeatureLevel {
 		if _, err := io.Copy(io.Discard, r.file); err != nil {
-			return nil, err // the number may be damaged
+			return nil, err // the checksum failed, so the feature level may be wrong too
 		}
 		return nil, fmt.Errorf("the snapshot has feature level %d and this program supports %d: use weir %s or later", h.FeatureLevel, fsm.FeatureLevel, h.Version)
 	}
@@ -166,7 +166,7 @@ func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.
 type checksumReader struct {
 	from *bufio.Reader
 	sum  hash.Hash
-	err  error // other than io.EOF
+	err  error // the first error other than io.EOF
 }
 
 func (s *checksumReader) Read(p []byte) (int, error) {

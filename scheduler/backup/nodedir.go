@@ -7,11 +7,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// NodeDir is where the snapshot agent that set-up runs beside a node keeps its snapshots, until the
-// operator names another place. They are lost with the node.
+// NodeDir is the default directory for the snapshots of the snapshot agent that set-up installs on
+// a node's machine. Snapshots kept there are lost if that machine is lost.
 const NodeDir = "/var/lib/weir-backups"
 
-// AgentLifetime is how long an agent that has stopped counts as one that should still run.
+// AgentLifetime is how long a snapshot agent that has stopped is still expected to be running.
 const AgentLifetime = 7 * 24 * time.Hour
 
 // IsOnNode reports whether a backup is in NodeDir.

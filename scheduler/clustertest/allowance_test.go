@@ -42,8 +42,8 @@ func TestWhatIsNewWaitsForEveryMember(t *testing.T) {
 	}
 }
 
-// A limit in one pool holds there, at once and for jobs that wait already, and the
-// pool shows the client's rate there.
+// A client's allowance for one pool applies to that pool at once, even to jobs that are already
+// queued. The pool's status shows the client's rate in that pool.
 func TestAClientMayHaveLessInOnePool(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	builds := NewBuilds()

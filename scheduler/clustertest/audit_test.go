@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// The audit has changes of the state and of the members, made through a follower,
-// with who made them and from where; it outlives the nodes' processes.
+// The audit records changes of the state and of the membership that were made through a follower,
+// with the caller and its address. The records survive a restart of the nodes.
 func TestAuditOfChanges(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -35,7 +35,7 @@ func TestLeaderDiesBetweenTwoCommits(t *testing.T) {
 	c.killBetween(func(st *fsm.State) bool { _, ok := st.Client("ci"); return ok }, clientHash, addClient)
 	c.killBetween(func(st *fsm.State) bool { _, ok := st.Pool("p"); return ok }, poolHash, createPool)
 
-	// Another token is another call: the name is taken.
+	// A call with a different token is not a repetition, so it finds the name taken.
 	_, other := newToken()
 	if _, err := addClient(c.Context(), other); client.Reason(err) != reason.Conflict {
 		t.Errorf("a second client of that name: %v", err)
@@ -46,8 +46,8 @@ func TestLeaderDiesBetweenTwoCommits(t *testing.T) {
 	c.CheckStates()
 }
 
-// killBetween makes a call whose first commit makes half true, and kills the leader
-// before the second. The capability must be made all the same, and once.
+// killBetween makes a call that needs two commits, and kills the leader between them. half reports
+// whether the first commit has been applied. The capability must still be created, exactly once.
 func (c *Cluster) killBetween(half func(*fsm.State) bool, hash []byte, call func(context.Context, []byte) (*pb.NewCapability, error)) {
 	c.t.Helper()
 	leader := c.Leader()
@@ -70,7 +70,7 @@ func (c *Cluster) killBetween(half func(*fsm.State) bool, hash []byte, call func
 	case <-ctx.Done():
 		c.t.Fatalf("the second commit was not tried: %v", context.Cause(ctx))
 	}
-	c.Net.Split([]string{leader.Name}, leader.otherParties()) // nobody hears what it writes from now on
+	c.Net.Split([]string{leader.Name}, leader.otherParties()) // no other party receives the leader's later writes
 	leader.Faults.Fail(nil)
 	leader.Crash()
 	c.Leader()

@@ -28,7 +28,7 @@ import (
 //
 // An OBuilder job writes its spec, and waits at each line "hold NAME" until Release(NAME).
 type Builds struct {
-	Resources *pb.WorkerResources // what its workers report; nil: nothing, like older releases
+	Resources *pb.WorkerResources // what the workers report; nil reports nothing, like older releases
 
 	mu       sync.Mutex
 	started  map[uint64]int

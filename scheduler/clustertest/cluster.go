@@ -31,18 +31,19 @@ const Timeout = 60 * time.Second
 // Options say what to run. The zero value is three nodes with the local profile.
 type Options struct {
 	Nodes  int
-	Change func(*scheduler.Config) // has the last word on every node's configuration
-	Level  hclog.Level             // of the log that a failed test prints; 0: info
-	Older  uint32                  // feature level of the last node, which passes for an older build; 0: it does not
-	Ahead  time.Duration           // of the test's are the clocks of all nodes
+	Change func(*scheduler.Config) // edits every node's configuration, after the defaults are set
+	Level  hclog.Level             // level of the log that a failed test prints; 0 means info
+	Older  uint32                  // if not 0, the last node poses as an older release with this feature level
+	Ahead  time.Duration           // how far all nodes' clocks are ahead of the test's clock
 
-	HashEvery  time.Duration // between two hashes of the state, which the nodes compare; 0: as always
-	SweepEvery time.Duration // between two searches for stored files that have expired; 0: as always
+	HashEvery  time.Duration // interval of the state hashes that nodes compare; 0 means the default
+	SweepEvery time.Duration // interval of the search for expired files; 0 means the default
 
-	// ChangeHooks has the last word on the hooks of a node, at each start; nil: they stay.
+	// ChangeHooks, if set, edits a node's hooks each time the node starts.
 	ChangeHooks func(node string, hooks *scheduler.Hooks)
 
-	// Route returns the address that one node dials instead of another one's; nil: they dial each other.
+	// Route, if set, returns the address that node from dials to reach node to. By default, nodes
+	// dial each other directly.
 	Route func(from, to, address string) string
 }
 
@@ -122,7 +123,7 @@ func (c *Cluster) must(err error) {
 	testenv.Must(c.t, err)
 }
 
-// Context ends with the test's timeout.
+// Context returns a context that ends with the test, or after Timeout.
 func (c *Cluster) Context() context.Context {
 	ctx, cancel := context.WithTimeout(c.t.Context(), Timeout)
 	c.t.Cleanup(cancel)
@@ -157,7 +158,8 @@ func (c *Cluster) Leader() *Node {
 	return leader
 }
 
-// Transfer makes a node the leader. One that is busy may not take it at once, or lose the election.
+// Transfer makes a node the leader. It retries, because a busy node may not take over at once, or
+// may lose the election.
 func (c *Cluster) Transfer(by *client.Client, to *Node) {
 	c.t.Helper()
 	c.Wait(to.Name+" to become the leader", func() bool {
@@ -187,7 +189,8 @@ func (c *Cluster) leaderAndFollowers() (leader *Node, followers []*Node) {
 	return leader, followers
 }
 
-// clientAddresses are those that clients and workers dial.
+// clientAddresses returns the addresses at which clients and workers dial the nodes, or all nodes
+// if none is given.
 func (c *Cluster) clientAddresses(nodes ...*Node) []string {
 	if len(nodes) == 0 {
 		nodes = c.Nodes

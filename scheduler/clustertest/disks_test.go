@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// All disks are replaced, one after the other, each as soon as the last node calls itself
-// ready: every job is there, with its log.
+// All disks are replaced one after the other, each as soon as the previous node reports that it is
+// ready. Every job and its log must survive.
 func TestDisksReplacedOneAfterTheOther(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})

@@ -18,14 +18,14 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// recording is what a reader of events hears.
+// recording collects the events that a reader receives.
 type recording struct {
 	cluster *Cluster
 	cancel  context.CancelFunc
 	done    sync.WaitGroup
 
 	mu     sync.Mutex
-	at     uint64 // everything before this index has been heard
+	at     uint64 // all events before this index have arrived
 	events []*pb.Event
 }
 
@@ -132,8 +132,8 @@ func TestEventsSurviveFailover(t *testing.T) {
 	}
 }
 
-// A node that was started again remembers events since its snapshot: a reader that
-// resumes there hears the others.
+// A restarted node has only the events since its snapshot. A reader that resumes at an earlier
+// index gets the events from the other nodes.
 func TestEventsThatANodeHasForgotten(t *testing.T) {
 	c := Start(t, Options{})
 	c.NewPool("p", nil)

@@ -22,8 +22,8 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// runWorkload submits jobs from some goroutines, each repeated until acknowledged,
-// while during does its worst; then everything is verified.
+// runWorkload submits jobs from several goroutines, repeating each submit until it is acknowledged,
+// while the function during injects faults. Then it verifies the cluster.
 func runWorkload(t *testing.T, c *Cluster, jobs int, during func()) *Ledger {
 	t.Helper()
 	worker := c.NewPool("p", nil)
@@ -106,7 +106,8 @@ func TestLeaderCrashes(t *testing.T) {
 	})
 }
 
-// A leader that is told to stop hands over: the next one leads before any follower has missed it.
+// A leader that is told to stop transfers its leadership, so the next leader takes over before any
+// follower times out.
 func TestLeaderStops(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
@@ -142,8 +143,8 @@ func TestLeaderIsCutOff(t *testing.T) {
 	})
 }
 
-// One node of three that was emptied comes back as a new one. Two wait, say for what, and
-// never make a second cluster.
+// If one node of three is wiped, it rejoins as a new member. If two are wiped, they wait, report
+// what they wait for, and never form a second cluster.
 func TestWipedNodes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -185,7 +186,7 @@ func TestWipedNodes(t *testing.T) {
 		if n.Leads() || survivor.Leads() {
 			t.Errorf("one node of three leads")
 		}
-		// It cannot authenticate the caller, and says why.
+		// A wiped node cannot authenticate the caller, and says why.
 		members := pb.NewMembershipClient(rawConn(t, c, c.Admin, n))
 		_ = awaitError(t, func() error {
 			return errorOf(members.Status(withBearerToken(c.Context(), c.Admin), &pb.StatusRequest{}))
@@ -207,8 +208,8 @@ func TestWipedNodes(t *testing.T) {
 	}
 }
 
-// awaitError repeats a call that must fail until its error has all the texts. A node
-// tells what the others have answered in time, and on a busy machine they may be late.
+// awaitError repeats a failing call until its error contains all the texts. A node's error reports
+// only the answers that other nodes gave in time, and on a busy machine they may be late.
 func awaitError(t *testing.T, call func() error, texts ...string) error {
 	t.Helper()
 	for deadline := time.Now().Add(Timeout); ; <-time.After(10 * time.Millisecond) {

@@ -23,8 +23,9 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// sendSigned has a request signed, and sends it with a body. Without a body it downloads. Like the client, it
-// tries again after a conflict: the server removes empty directories whenever the leader deletes its probe.
+// sendSigned gets a signed bucket request from the cluster, and sends it with body. Without a body
+// it downloads. Like the client, it retries after a conflict: the test's S3 server removes empty
+// directories whenever the leader deletes its probe object.
 func (c *fileCluster) sendSigned(with capability.Capability, ref *pb.PieceRef, body []byte) (status int, answer []byte) {
 	c.t.Helper()
 	for range 5 {
@@ -137,7 +138,8 @@ func TestFilesInABucket(t *testing.T) {
 
 	c.must(os.WriteFile(objectPath(c, b, 1), make([]byte, 100), 0o600))
 	c.checkRefused("a damaged object", errorOf(c.getPiece(c.ci, n1, b.ref(1, nil))), reason.Expired, "damaged")
-	c.awaitContent(objectPath(c, b, 1), make([]byte, 100)) // nobody could upload artifacts again
+	// the damaged object must stay, since nobody could upload artifacts again
+	c.awaitContent(objectPath(c, b, 1), make([]byte, 100))
 	if strings.Contains(c.Log(), "X-Amz-") {
 		t.Error("the nodes' log has a signed URL")
 	}

@@ -28,7 +28,7 @@ type testBundle struct {
 	id       string
 	pieces   [][]byte
 	manifest *pb.Manifest
-	proof    *pb.LeaseProof // of its sender
+	proof    *pb.LeaseProof // the lease proof of the worker that sends the bundle
 
 	cacheName, cacheScope string
 }
@@ -107,7 +107,7 @@ func (c *fileCluster) commitUpload(with capability.Capability, b *testBundle) (m
 	return reply.GetMissing(), err
 }
 
-// putPiece makes one try.
+// putPiece uploads a piece to a node, without retrying.
 func (c *fileCluster) putPiece(with capability.Capability, n *Node, ref *pb.PieceRef, data []byte) error {
 	stream, err := pb.NewFileServiceClient(rawConn(c.t.(*testing.T), c.Cluster, with, n)).PutPiece(withBearerToken(c.Context(), with))
 	if err != nil {
@@ -123,7 +123,7 @@ func (c *fileCluster) putPiece(with capability.Capability, n *Node, ref *pb.Piec
 	return err
 }
 
-// getPiece makes one try.
+// getPiece downloads a piece from a node, without retrying.
 func (c *fileCluster) getPiece(with capability.Capability, n *Node, ref *pb.PieceRef) (data []byte, err error) {
 	stream, err := pb.NewFileServiceClient(rawConn(c.t.(*testing.T), c.Cluster, with, n)).GetPiece(withBearerToken(c.Context(), with), &pb.GetPieceRequest{Ref: ref})
 	for err == nil {
@@ -137,7 +137,7 @@ func (c *fileCluster) getPiece(with capability.Capability, n *Node, ref *pb.Piec
 	return nil, err
 }
 
-// whileBusy repeats a call for as long as a client would.
+// whileBusy repeats a call while it fails with an error that a client would retry.
 func (c *fileCluster) whileBusy(call func() error) (err error) {
 	c.t.Helper()
 	c.Wait("an answer", func() bool {
@@ -164,7 +164,7 @@ func (c *fileCluster) upload(with capability.Capability, n *Node, b *testBundle,
 	return b
 }
 
-// makeArtifacts runs a job of ci whose artifacts go through one node.
+// makeArtifacts runs a job of the client ci, and uploads its artifacts through node n.
 func (c *fileCluster) makeArtifacts(n *Node) *testBundle {
 	c.t.Helper()
 	b := c.upload(c.worker, n, newTestBundle(c.startAttempt(c.ci)), pb.BundleKind_BUNDLE_ARTIFACTS)

@@ -154,7 +154,7 @@ func TestFilesAreSweptExceptAfterARestore(t *testing.T) {
 		c.must(os.Chtimes(left, time.Time{}, time.Now().Add(-time.Hour)))
 		c.awaitDeleted(left)
 	}
-	later := c.makeArtifacts(n) // no undo needs these
+	later := c.makeArtifacts(n) // undoing the restore would not need these artifacts
 	request := &pb.DeleteArtifactsRequest{Job: later.proof.Job}
 	c.checkRefused("deleting another client's artifacts", errorOf(c.filesOf(c.NewClient("rival")).DeleteArtifacts(c.Context(), request)), reason.Denied, "another client")
 	c.must(errorOf(c.filesOf(c.ci).DeleteArtifacts(c.Context(), request)))

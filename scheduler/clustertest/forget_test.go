@@ -46,8 +46,8 @@ func TestAConnectedWorkerIsNotForgotten(t *testing.T) {
 	}
 }
 
-// After an election workers look for the new leader: one that is not there yet would lose
-// its pause.
+// Right after an election, workers are still looking for the new leader. A worker that has not
+// reconnected yet must not be forgotten, because it would lose its paused state.
 func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 	c := Start(t, Options{})
 	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 60_000})
@@ -60,7 +60,7 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 		return ""
 	}
 	c.Wait("the worker to be ready", func() bool { return state() == "ready" })
-	c.must(w.Stop()) // as if it were still on its way
+	c.must(w.Stop()) // as if the worker had not found the new leader yet
 	c.Transfer(cl, c.Followers()[0])
 	c.Wait("the new leader to know of it", func() bool { return state() == leader.Awaited })
 	_, err := cl.Admin().ForgetWorker(c.Context(), &pb.ForgetWorkerRequest{Pool: "p", Name: "w1"})
@@ -73,7 +73,8 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 func TestASilentWorkerCanBeForgotten(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Nodes: 1})
-	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 10_000}) // it is silent after 5 s, and its session over after 10 s
+	// the worker counts as silent after 5 s, and its session ends after 10 s
+	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 10_000})
 	session, err := pb.NewWorkerServiceClient(rawConn(t, c, with, c.Nodes[0])).Session(withBearerToken(c.Context(), with))
 	c.must(err)
 	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{Pool: "p", Name: "w1", InstanceKey: bytes.Repeat([]byte("k"), 32), Slots: 1, BootId: "b"}}))

@@ -115,7 +115,7 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// A pool's setting goes back to its default, others stay.
+// Resetting one setting of a pool restores its default and leaves the other settings alone.
 func TestPoolSettingsAreReset(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	c.NewPool("p", &pb.PoolConfig{MaxQueued: 8, Attempts: 7, KeepJobs: 9})

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Ledger is what the outside world was promised: the jobs that were
-// acknowledged, by request key. Verify holds the cluster to it.
+// Ledger records the jobs that the cluster has acknowledged, by request key. Verify checks the
+// cluster against this record.
 type Ledger struct {
 	cluster *Cluster
 	builds  *Builds
@@ -31,8 +31,8 @@ func (c *Cluster) NewLedger(b *Builds) *Ledger {
 	return &Ledger{cluster: c, builds: b, jobs: map[string]uint64{}}
 }
 
-// Submit submits until the job is acknowledged, and notes it. The same key gives
-// the same job, or the cluster has broken a promise.
+// Submit repeats a submit until the job is acknowledged, and records the job. It fails if the same
+// request key gave a different job before.
 func (l *Ledger) Submit(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) (uint64, error) {
 	reply, err := cl.Submit(ctx, req)
 	if err != nil {
@@ -167,10 +167,10 @@ func ReadLog(ctx context.Context, cl *client.Client, job fsm.JobID, attempt fsm.
 	return text.String(), err
 }
 
-// CheckStates waits until every running node has applied the same and their
-// states are equal, then checks each. Raft counts an entry as applied when it
-// hands it to the machine, so the first does not prove the second: states that
-// do differ never become equal.
+// CheckStates waits until all running nodes have the same applied index and equal states, and then
+// checks each state's invariants. An equal index alone is not enough, because Raft counts an entry
+// as applied as soon as it hands it to the state machine. Waiting hides no fault: states that have
+// diverged never become equal.
 func (c *Cluster) CheckStates() {
 	c.t.Helper()
 	var hashes []string

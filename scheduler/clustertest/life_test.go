@@ -176,7 +176,7 @@ func TestCancelInEveryState(t *testing.T) {
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_CANCELLED || len(j.Attempts) != attempts {
 			t.Errorf("%s that was cancelled: %v", what, j)
 		}
-		c.must(cancel(id)) // again: the same answer
+		c.must(cancel(id)) // cancelling again gives the same answer
 	}
 
 	queued := begin("k1", "ok", "1")
@@ -189,7 +189,7 @@ func TestCancelInEveryState(t *testing.T) {
 	c.must(cancel(running))
 	isCancelled("a running job", running, 1)
 
-	resting := begin("k3", "no such verb", "") // the worker's fault: it is to be tried again
+	resting := begin("k3", "no such verb", "") // this fails as a fault of the worker, so the job will be retried
 	c.Wait("the job to be in back-off", func() bool { return job(resting).State == pb.JobState_JOB_STATE_BACKOFF })
 	c.must(cancel(resting))
 	isCancelled("a job in back-off", resting, 1)
@@ -212,8 +212,8 @@ func TestCancelInEveryState(t *testing.T) {
 	}
 }
 
-// Many jobs over one stream: each is answered, refusals one by one. What a leader
-// leaves unanswered is sent again.
+// Many jobs are submitted over one stream. Each gets its own reply or refusal. Requests that a
+// leader leaves unanswered are sent again.
 func TestSubmitStream(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -302,7 +302,7 @@ func TestWatchSettled(t *testing.T) {
 	ctx := c.Context()
 	watch, err := c.Client(mine, c.Followers()[0]).Jobs().WatchSettled(ctx, &pb.WatchSettledRequest{})
 	c.must(err)
-	_, err = watch.Header() // it has begun
+	_, err = watch.Header() // wait until the watch has begun
 	c.must(err)
 	want := map[uint64]bool{}
 	for i := range 5 {

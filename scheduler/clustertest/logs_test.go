@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A log is followed while the leader dies, twice: not a byte is lost or comes
-// twice, and what comes after a failover is what the build writes then.
+// The leader dies twice while a log is followed. No byte is lost or repeated, and after each
+// failover the reader receives the build's new output.
 func TestLogSurvivesLeaders(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -103,7 +103,7 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 	c.Wait("another leader", func() bool {
 		return slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n != leader && n.Leads() })
 	})
-	for len(pieces) > 0 { // from before the cut
+	for len(pieces) > 0 { // discard the pieces that arrived before the cut
 		<-pieces
 	}
 	<-pieces
@@ -134,7 +134,8 @@ func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
 	c.must(err)
 	c.Wait("the first attempt", func() bool { return len(builds.Started()) > 0 })
 	admin := c.Client(c.Admin, c.Leader()).Admin()
-	_, err = admin.PausePool(ctx, &pb.PausePoolRequest{Name: "p"}) // the second one waits for the test
+	// keep the second attempt from starting until the test is ready
+	_, err = admin.PausePool(ctx, &pb.PausePoolRequest{Name: "p"})
 	c.must(err)
 	late := c.Followers()[0]
 	attempts := func(n *Node) (all []fsm.Attempt) {

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A pool from before the upgrade ignores memory until it is switched, and a worker that was connected all
-// along then has its size. Reservations outlast the leader.
+// A pool created before the upgrade ignores memory until reserve_memory is turned on. The memory
+// size of a worker that stayed connected is then known. Reservations survive a change of leader.
 func TestMemoryAcrossAnUpgradeAndAFailover(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Older: fsm.MemoryLevel - 1})

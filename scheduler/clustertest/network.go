@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Outside is the party that clients and workers are to the network.
+// Outside is the name under which the Network knows all clients and workers.
 const Outside = "outside"
 
 // Network connects the parties: the nodes, by name, and Outside. A cut drops packets like a dead switch:
@@ -38,7 +38,7 @@ func (n *Network) lookUp(address string) (*proxy, bool) {
 	return p, ok
 }
 
-// Cut stops packets from one party to another; those of the other way pass.
+// Cut drops the packets from one party to another. Packets in the opposite direction still pass.
 func (n *Network) Cut(from, to string) { n.setCut(true, direction{from, to}) }
 
 // Split stops packets between every party of a and every one of b.
@@ -126,11 +126,11 @@ type conn struct {
 	close    context.CancelCauseFunc
 
 	mu    sync.Mutex
-	read  time.Time // deadlines
+	read  time.Time // read and write are the deadlines of the connection.
 	write time.Time
 }
 
-// Read returns what has come once packets pass from the other end.
+// Read reads from the connection, but holds the data back while the incoming direction is cut.
 func (c *conn) Read(p []byte) (int, error) {
 	read, err := c.Conn.Read(p)
 	if e := c.awaitOpenPath(c.to, c.from, &c.read); e != nil {
@@ -139,7 +139,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	return read, err
 }
 
-// Write sends once packets pass to the other end.
+// Write waits while the outgoing direction is cut, and then writes.
 func (c *conn) Write(p []byte) (int, error) {
 	if err := c.awaitOpenPath(c.from, c.to, &c.write); err != nil {
 		return 0, err

@@ -24,17 +24,17 @@ import (
 // Node is one node of a cluster; it may be down.
 type Node struct {
 	Name    string
-	Address string // that it advertises, for everyone
+	Address string // the address that the node advertises to everyone
 	Faults  *raftnode.Faults
-	Level   uint32            // the feature level of an older build that it passes for; 0: its own
-	Ahead   time.Duration     // of the test's is its machine's clock, from its next start on
+	Level   uint32            // if not 0, the node poses as an older release with this feature level
+	Ahead   time.Duration     // how far the node's clock is ahead of the test's, from its next start on
 	Server  *scheduler.Server // nil while it is down
 
-	Opened func(*scheduler.Server) // called at a start, before the node runs; nil: nothing
+	Opened func(*scheduler.Server) // if set, called at each start before the node runs
 
 	cluster *Cluster
-	later   atomic.Int64 // see PassTime
-	direct  string       // where it listens
+	later   atomic.Int64 // total time skipped by PassTime, in nanoseconds
+	direct  string       // the address that the node itself listens on, behind its proxy
 	dir     string
 	proxy   *proxy
 	cancel  context.CancelFunc
@@ -87,8 +87,8 @@ func (n *Node) serverConfig() scheduler.Config {
 	return c
 }
 
-// Start starts a node that is down, with what is on its disk. Its port may be taken
-// for a moment, by somebody's connection.
+// Start starts a stopped node with the data on its disk. It retries while the node's port is in
+// use, since another connection may hold the port for a moment.
 func (n *Node) Start() {
 	n.cluster.t.Helper()
 	var err error
@@ -99,7 +99,7 @@ func (n *Node) Start() {
 	n.cluster.must(err)
 }
 
-// TryStart is Start for a node that may not be able to.
+// TryStart is like Start, but tries only once and returns the error.
 func (n *Node) TryStart() error {
 	ahead := n.Ahead
 	hooks := scheduler.Hooks{
@@ -124,7 +124,8 @@ func (n *Node) TryStart() error {
 	return nil
 }
 
-// dialPeer reaches the other nodes past their proxies, which are for outsiders.
+// dialPeer dials another node directly. It bypasses that node's proxy, which is only for clients
+// and workers.
 func (n *Node) dialPeer(ctx context.Context, _, address string) (net.Conn, error) {
 	to, ok := n.cluster.Net.lookUp(address)
 	if !ok {
@@ -137,7 +138,7 @@ func (n *Node) dialPeer(ctx context.Context, _, address string) (net.Conn, error
 	return n.cluster.Net.dial(ctx, n.Name, to.node, address)
 }
 
-// PassTime makes every client that is away from the node now be away for so much longer.
+// PassTime advances the clock by which the node measures how long clients have been disconnected.
 func (n *Node) PassTime(d time.Duration) { n.later.Add(int64(d)) }
 
 // Runs reports whether the node is up.
@@ -162,8 +163,8 @@ func (n *Node) Stop() {
 	}
 }
 
-// Crash takes the node off the network before it stops, so that it can tell
-// nobody; the network is whole again afterwards.
+// Crash takes the node off the network before it stops, so that the others get no notice. It
+// reconnects the network afterwards.
 func (n *Node) Crash() {
 	n.cluster.t.Helper()
 	n.cluster.Net.Split([]string{n.Name}, n.otherParties())
@@ -174,7 +175,7 @@ func (n *Node) Crash() {
 	n.Stop()
 }
 
-// otherParties are all that the network connects the node with.
+// otherParties returns the names of the other nodes, and Outside.
 func (n *Node) otherParties() []string {
 	others := []string{Outside}
 	for _, o := range n.cluster.Nodes {
@@ -185,7 +186,7 @@ func (n *Node) otherParties() []string {
 	return others
 }
 
-// Wipe removes all that a node that is down has stored.
+// Wipe deletes the data directory of a stopped node.
 func (n *Node) Wipe() {
 	n.cluster.t.Helper()
 	n.cluster.must(os.RemoveAll(n.DataDir()))

@@ -29,7 +29,7 @@ func TestJobsOfClientsThatDieWithTheLeader(t *testing.T) {
 		c.must(err)
 		return r.Job
 	}
-	dies := job("dies", true) // while it runs; the others wait
+	dies := job("dies", true) // this job's client dies while the job runs; the other jobs are queued
 	c.Wait("the first job to run", func() bool { return len(builds.Started()) == 1 })
 	free, unseen, lives := job("free", false), job("unseen", true), job("lives", true)
 	follow := func(id uint64) (leave func() error) {
@@ -57,10 +57,10 @@ func TestJobsOfClientsThatDieWithTheLeader(t *testing.T) {
 	}
 	c.Leader().Crash()
 
-	// However many leaders follow, each waits for the clients anew. Time passes for them
-	// only while the client who lives is known to be with the leader.
+	// Each new leader waits for the clients again. The test advances a leader's clock only while
+	// the surviving client is known to be connected to that leader.
 	ctx := c.Context()
-	var with context.Context // the term in which it came
+	var with context.Context // the term in which the surviving client connected
 	c.Wait("the jobs whose clients are gone to end", func() bool {
 		leader := c.Leader()
 		term, ok := leader.Server.Store().Leading()

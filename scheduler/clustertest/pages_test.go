@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// Every node passes on the metrics of every worker, its machine's and those that
-// the worker names, and lists them all for Prometheus.
+// Every node serves every worker's metrics: the worker's own, its machine's, and those of the
+// exporters that the worker names. Every node also lists these pages for Prometheus.
 func TestWorkerMetricsThroughAnyNode(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -58,7 +58,7 @@ func TestWorkerMetricsThroughAnyNode(t *testing.T) {
 	}
 }
 
-// scrapeTargets are what a node tells Prometheus to scrape: job/instance and path.
+// scrapeTargets returns the targets that a node lists for Prometheus, as job/instance and path.
 func (c *Cluster) scrapeTargets(n *Node) (all []string) {
 	_, body := c.fetchPage(n, "/sd")
 	var groups []struct{ Labels map[string]string }

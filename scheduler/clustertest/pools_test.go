@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Operators change one pool at the same time, through every node, each another
-// choice: none is lost.
+// Operators change different settings of one pool at the same time, through every node. No change
+// is lost.
 func TestChangesOfOnePoolAtTheSameTime(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -62,8 +62,8 @@ func TestChangesOfOnePoolAtTheSameTime(t *testing.T) {
 	}
 }
 
-// The finished jobs of a deleted pool are listed to the last page, also an empty one. Only
-// a pool that is not there at all is refused.
+// The finished jobs of a deleted pool can be listed up to the last page, even if that page is
+// empty. A listing is refused only for a pool that is entirely unknown.
 func TestJobsOfADeletedPool(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	c.NewPool("p", &pb.PoolConfig{})
@@ -102,8 +102,8 @@ func TestPauseOfNoWorkers(t *testing.T) {
 	}
 }
 
-// What a pool has set as a limit is the most that a job may ask for. A repeated submit
-// finds its job all the same.
+// A job may not ask for more than a limit that its pool has set. A repeated submit from before the
+// limit still finds its job.
 func TestAJobAsksForNoMoreThanItsPoolAllows(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	c.NewPool("p", nil)
@@ -117,7 +117,7 @@ func TestAJobAsksForNoMoreThanItsPoolAllows(t *testing.T) {
 	long := func() *pb.JobSpec {
 		return &pb.JobSpec{TimeLimitMs: 30 * day, WaitLimitMs: 30 * day, LogLimitBytes: 16 << 30}
 	}
-	c.must(asks("early", long())) // the pool has set nothing
+	c.must(asks("early", long())) // the pool has no limits yet
 	_, err := admin.UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: "p", Config: &pb.PoolConfig{
 		TimeLimitMs: 2 * hour, WaitLimitMs: hour, LogLimitBytes: 1 << 30,
 	}})

@@ -14,7 +14,7 @@ import (
 type proxy struct {
 	net      *Network
 	node     string
-	address  string // of the node itself
+	address  string // the address that the node itself listens on
 	listener net.Listener
 
 	work  sync.WaitGroup
@@ -50,7 +50,7 @@ func (p *proxy) accept() {
 	}
 }
 
-// serve connects the caller to the node; while they are cut off, it stands still.
+// serve connects the caller to the node. It blocks while the network between them is cut.
 func (p *proxy) serve(caller net.Conn) {
 	defer p.untrackConn(caller)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -107,7 +107,7 @@ func (p *proxy) stop() {
 	p.mu.Lock()
 	p.ended = true
 	p.mu.Unlock()
-	p.net.Heal() // nothing waits any more
+	p.net.Heal() // release the connections that are blocked by a cut
 	p.breakAll()
 	p.work.Wait()
 }

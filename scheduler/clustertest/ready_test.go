@@ -27,7 +27,7 @@ func (c *Cluster) fetchPage(n *Node, path string) (int, string) {
 	return r.StatusCode, string(body)
 }
 
-// awaitReady waits until a node calls itself ready.
+// awaitReady waits until a node's /readyz reports that it is ready.
 func (c *Cluster) awaitReady(n *Node) {
 	c.t.Helper()
 	c.Wait(n.Name+" to be ready", func() bool {
@@ -36,7 +36,7 @@ func (c *Cluster) awaitReady(n *Node) {
 	})
 }
 
-// awaitUnready waits until a node says so, for that reason.
+// awaitUnready waits until a node's /readyz reports that it is not ready, with the reason why.
 func (c *Cluster) awaitUnready(n *Node, why string) {
 	c.t.Helper()
 	c.Wait(n.Name+" to be unready: "+why, func() bool {
@@ -69,8 +69,8 @@ func TestANodeWithAStalledDiskIsNotReady(t *testing.T) {
 	c.awaitReady(stalled)
 	stalled.Faults.Stall()
 	defer stalled.Faults.Resume()
-	c.NewPool("p", &pb.PoolConfig{}) // a disk is found out by what is written
-	// It names the log store, or the store of its vote if an election comes first.
+	c.NewPool("p", &pb.PoolConfig{}) // only a write reveals a stalled disk
+	// The reason names the log store, or the store for the node's vote if an election comes first.
 	c.awaitUnready(stalled, " store: ")
 	for _, n := range c.Nodes {
 		if n != stalled {

@@ -20,8 +20,8 @@ func loseReplies(c *Cluster) {
 	}
 }
 
-// crashLeader kills the leader with all that it and the others have not said, and
-// starts it again once another one leads.
+// crashLeader kills the leader and breaks all client connections, so that every pending reply is
+// lost. It restarts the node once another node leads.
 func crashLeader(c *Cluster) {
 	c.t.Helper()
 	old := c.Leader()
@@ -47,7 +47,7 @@ func TestLeaderDiesBetweenSubmitAndReply(t *testing.T) {
 	c.NewPool("p", nil)
 	cl := c.Client(c.NewClient("ci"))
 	ctx := c.Context()
-	first, err := cl.Submit(ctx, submit("p", "before", "ok", "1")) // from here on it is connected
+	first, err := cl.Submit(ctx, submit("p", "before", "ok", "1")) // this first call connects the client
 	c.must(err)
 
 	loseReplies(c)
@@ -88,7 +88,7 @@ func TestLeaderDiesBetweenFinishAndReply(t *testing.T) {
 	crashLeader(c)
 	ledger.Verify(c.Admin)
 	w.Drain()
-	c.must(awaitDrained(c.Context(), w)) // only once each end is acknowledged
+	c.must(awaitDrained(c.Context(), w)) // the worker exits only once all its results are acknowledged
 	after := jobAt(c, job)
 	if len(after.Attempts) != 1 || after.Settled != before.Settled || after.Attempts[0].Ended != before.Attempts[0].Ended ||
 		after.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {

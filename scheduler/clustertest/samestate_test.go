@@ -28,7 +28,7 @@ func TestANodeThatDiffersDoesNotServe(t *testing.T) {
 	pools := 0
 	c.Wait(odd.Name+" to notice", func() bool {
 		pools++
-		c.NewPool(fmt.Sprint("p", pools), nil) // the cluster's time passes with commands
+		c.NewPool(fmt.Sprint("p", pools), nil) // only commands advance the time in the state
 		return odd.Server.Store().Node().Unfit() != ""
 	})
 	odd.Opened = nil

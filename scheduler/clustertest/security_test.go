@@ -38,8 +38,8 @@ func withBearerToken(ctx context.Context, with capability.Capability) context.Co
 	return metadata.AppendToOutgoingContext(ctx, reason.MetaAuthorization, "Bearer "+with.Token().Reveal())
 }
 
-// A capability is revoked while its holder reads a log that grows, watches a job
-// and submits, through every node: all of it ends within a second.
+// A capability is revoked while its holder follows a log, watches a job and submits, through every
+// node. All these streams end within a second.
 func TestRevocationEndsStreamsEverywhere(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -53,8 +53,8 @@ func TestRevocationEndsStreamsEverywhere(t *testing.T) {
 	testenv.CheckFastestTry(t, "the end of all streams", time.Second, func() time.Duration { return revokeEverywhere(t, c, job) })
 }
 
-// revokeEverywhere revokes a capability of the client ci with streams through every
-// node, and says how long the last one went on.
+// revokeEverywhere revokes a capability of the client ci that has open streams on every node, and
+// returns how long the last stream took to end.
 func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.Duration) {
 	cap, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci"})
 	ctx := c.Context()
@@ -110,7 +110,8 @@ func TestRevokedWorker(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
-	good := c.NewPool("p", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 2 * Timeout.Milliseconds()}) // nothing moves for its silence
+	// long enough that no lease expires during the test
+	good := c.NewPool("p", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 2 * Timeout.Milliseconds()})
 	bad, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})
 	builds := NewBuilds()
 	first := c.StartWorker(bad, "p", "bad", 1, builds)
@@ -135,7 +136,7 @@ func TestRevokedWorker(t *testing.T) {
 	}
 }
 
-// What one client does, another does not see; operators make no capabilities.
+// A client cannot see another client's jobs, and an operator cannot create capabilities.
 func TestWhoSeesWhat(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	c.NewPool("p", nil)
@@ -247,7 +248,8 @@ func TestMonitoringPages(t *testing.T) {
 	}
 }
 
-// An operator of some pools operates these, and not the cluster.
+// An operator capability that is limited to some pools can operate those pools, but not the
+// cluster.
 func TestAnOperatorOfOnePool(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})

@@ -187,7 +187,8 @@ func testSharingKeepsPools(c *team, done *testBundle) {
 	}
 }
 
-// A job that looks into a shared one gets that job's upload and no other, and belongs to its own client.
+// A job that reopens a shared job may use that job's upload and no other upload. The new job
+// belongs to the client that submitted it.
 func testSharedSource(c *team, _ *testBundle) {
 	source, other := c.upload(c.ci, c.Nodes[0], newTestBundle(nil), sourceKind), c.upload(c.ci, c.Nodes[0], newTestBundle(nil), sourceKind)
 	old, err := c.submitSpec(c.ci, waitingJob(func(s *pb.JobSpec) { s.Upload = source.digest() }))
@@ -321,7 +322,8 @@ func TestSharingEndsWithEitherClient(t *testing.T) {
 	}
 }
 
-// Sharing waits for every member. Then all nodes enforce it, also after a change of leader and a restore.
+// Sharing jobs is refused until every member runs a release that supports it. Then all nodes
+// enforce it, also after a change of leader and a restore.
 func TestSharingIsReplicated(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := startFileCluster(t, Options{Older: fsm.SharedJobsLevel - 1}).newTeam("ada")
@@ -341,7 +343,8 @@ func TestSharingIsReplicated(t *testing.T) {
 	snapshot := c.saveSnapshot()
 	endings := c.openSharedStreams(c.Followers()[0], running.Job)
 	c.share(noAccess)
-	for _, what := range []string{"log", "watch"} { // a follower may hear of it after the download is over
+	for _, what := range []string{"log", "watch"} {
+		// not the download: it may finish before a follower learns of the change
 		c.checkRefused(what, endings[what](), reason.Denied, "does not share")
 	}
 	c.finishAttempt(running)

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// A pool from before the upgrade keeps OCluster's rule until it is switched. Later pools get the load
-// rule, and a worker that was connected all along gets its extra slots.
+// A pool created before the upgrade keeps OCluster's fair-share rule until an operator changes it.
+// Newer pools get the load rule, and a worker that stayed connected gets its extra slots.
 func TestSharesAndExtraSlotsAfterAnUpgrade(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Older: fsm.ShareRuleLevel - 1})

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// The leader stands still with calls in flight, its connections open: those that
-// were passed on to it go to the next one, and its own clients ask another node.
+// The leader goes silent with calls in flight, while its connections stay open. Calls that were
+// forwarded to it go to the next leader, and its direct clients switch to another node.
 func TestCallsOutliveASilentLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -62,8 +62,8 @@ func TestCallsOutliveASilentLeader(t *testing.T) {
 	c.CheckStates()
 }
 
-// A follower passes a stream on to a leader that it cannot connect to; the next
-// leader gets it.
+// A follower tries to forward a stream to a leader that it cannot reach. The stream goes to the
+// next leader.
 func TestAStreamOutlivesALeaderOutOfReach(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
@@ -75,7 +75,7 @@ func TestAStreamOutlivesALeaderOutOfReach(t *testing.T) {
 	job, err := c.Client(ci, leader).Submit(ctx, submit("p", "a", "ok", "1"))
 	c.must(err)
 	cl := c.Client(ci, follower)
-	c.Wait("the follower to know the capability", func() bool { // and the client to be connected
+	c.Wait("the follower to know the capability", func() bool { // this call also connects the client
 		_, err := cl.Members().Status(ctx, &pb.StatusRequest{})
 		return err == nil
 	})

@@ -28,7 +28,9 @@ type siteCluster struct {
 	*fileCluster
 	wan *wan
 
-	staysInSite bool // clients know only the nodes of their site, so that a busy machine cannot make them look far
+	// Clients know only the nodes in their own site. Otherwise a busy machine could make those
+	// nodes seem far away.
+	staysInSite bool
 }
 
 func startSiteCluster(t testing.TB, nodes int, voters uint32) *siteCluster {
@@ -105,7 +107,8 @@ func (c *siteCluster) storeFrom(site string, proof *pb.LeaseProof, kind pb.Bundl
 	return b
 }
 
-// countCopiesBetweenSites stores files in a site, reads them there, and waits until all nodes have them.
+// countCopiesBetweenSites stores files in a site, reads them there, and waits until all nodes have
+// them. It returns the traffic between the sites as a multiple of size.
 func (c *siteCluster) countCopiesBetweenSites(site string, kind pb.BundleKind, size int) float64 {
 	proof, packed := c.startAttempt(c.ci), c.packRandomFile(size)
 	return c.wan.countCopies(size, func() {

@@ -16,11 +16,12 @@ import (
 func (n *Node) countCallers() int {
 	n.proxy.mu.Lock()
 	defer n.proxy.mu.Unlock()
-	return len(n.proxy.open) / 2 // one to the caller, and one to the node
+	return len(n.proxy.open) / 2 // each caller has two: one to the caller, and one to the node
 }
 
-// In a large pool, each worker has a connection to each node. It keeps its lease when it returns on one
-// of those, and one that was opened before its capability was revoked gets it nowhere.
+// In a large pool, each worker keeps a spare connection to each node. A worker that reconnects over
+// a spare connection keeps its lease. A worker whose capability was revoked is refused, even on a
+// connection that was opened before the revocation.
 func TestLargePoolReturnsOnSpareConns(t *testing.T) {
 	testenv.Slow(t, "starts over a hundred workers")
 	const workers, busy = 105, 20

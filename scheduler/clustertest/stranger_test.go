@@ -73,8 +73,8 @@ func TestRevocationEndsRelayedStreams(t *testing.T) {
 	})
 }
 
-// revokeRelayed revokes the capability of a worker with relayed streams, and says how
-// long they went on.
+// revokeRelayed revokes the capability of a worker with relayed streams, and returns how long the
+// streams took to end.
 func revokeRelayed(t *testing.T, c *Cluster, name string) (took time.Duration) {
 	cap, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})
 	key := bytes.Repeat([]byte("k"), 32)
@@ -128,11 +128,11 @@ func TestDistrustIsAuditedAndPaced(t *testing.T) {
 		if err := tls.Client(conn, mtls.PinnedConfig([]mtls.Pin{mtls.Fingerprint(other.Cert)}, address, mtls.ProtoGRPC)).Handshake(); err == nil {
 			t.Fatal("the client trusts a node of another CA")
 		}
-		_, _ = io.Copy(io.Discard, conn) // until the node has heard why
+		_, _ = io.Copy(io.Discard, conn) // wait until the node has received the TLS alert
 		conn.Close()
 	}
 	c.Wait("the audit", func() bool { return strings.Count(c.Log(), "does not trust this node's certificate") >= written })
-	c.Nodes[0].Stop() // what was only counted is written in the end
+	c.Nodes[0].Stop() // stopping writes the summary of the suppressed audit lines
 	log := c.Log()
 	if lines := strings.Count(log, "audit: refused: "); lines != written {
 		t.Errorf("%d refusals have a line of their own, want %d", lines, written)
@@ -142,8 +142,8 @@ func TestDistrustIsAuditedAndPaced(t *testing.T) {
 	}
 }
 
-// A worker whose session is ended for its silence hears why, and that it may
-// come again: through the leader as through a follower.
+// When a session is ended because the worker was silent, the worker is told why, and that it may
+// reconnect. This holds for direct sessions and for those relayed by a follower.
 func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -160,7 +160,7 @@ func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
 	}
 	for name, session := range sessions {
 		var err error
-		for err == nil { // it says nothing any more
+		for err == nil { // the worker sends nothing more
 			_, err = session.Recv()
 		}
 		if status.Code(err) != codes.Unavailable || client.Reason(err) != reason.Interrupted || !strings.Contains(err.Error(), "the worker has been silent for ") {

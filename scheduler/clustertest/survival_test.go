@@ -27,7 +27,7 @@ var (
 
 const ampleBytes = 512 << 20
 
-// machine has the sizes of one node.
+// machine holds the disk size and the budgets of one node, in bytes.
 type machine struct{ disk, filesBudget, logBudget int64 }
 
 // chooseMachines returns three to five machines. The first is ample, and at most one has no room for the files.
@@ -56,7 +56,7 @@ type survivalCluster struct {
 	artifacts []*testBundle
 	caches    []*testBundle
 	logs      map[uint64]string // by job
-	evictions int               // of logs, before the last answer
+	evictions int               // logs that were evicted before the last call of askAtRest
 }
 
 // Whenever a cluster with unequal disks and budgets says that it survives the loss of a zone, it does.
@@ -140,7 +140,8 @@ func (c *survivalCluster) uploadCache(b *testBundle, name string) *testBundle {
 	return b
 }
 
-// askAtRest returns the cluster's answer once all nodes work. A no must name a machine that really is small.
+// askAtRest waits until the cluster has settled, and returns its answer to whether it survives the
+// loss of a zone. A negative answer must name a machine that really is small.
 func (c *survivalCluster) askAtRest() (answer *pb.ZoneTolerance) {
 	c.Wait("all logs to be complete", func() bool {
 		jobs := slices.Collect(c.Leader().Server.Store().Copy(nil).AllJobs())
@@ -193,7 +194,7 @@ func (c *survivalCluster) checkLossOf(zone string) {
 	for _, b := range c.artifacts {
 		c.checkReadable(c.Admin, through, b, nil)
 	}
-	if len(c.Nodes) == 3 && c.Leader() != through { // with more nodes, it may have no vote
+	if len(c.Nodes) == 3 && c.Leader() != through { // with more than three nodes, this node may not be a voter
 		c.Transfer(reader, through)
 	}
 	c.artifacts = append(c.artifacts, c.makeArtifacts(through))

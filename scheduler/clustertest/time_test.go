@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// submittedAt is when the cluster says that a new job was submitted.
+// submittedAt submits a job, and returns the submit time that the cluster recorded.
 func (c *Cluster) submittedAt(ci *client.Client, id string) time.Time {
 	c.t.Helper()
 	made, err := ci.Submit(c.Context(), submit("p", id, "ok", "1"))
@@ -27,8 +27,8 @@ func (c *Cluster) submittedAt(ci *client.Client, id string) time.Time {
 // near is how far the cluster's time may be from the nodes' clocks on a crowded machine.
 const near = 45 * time.Second
 
-// A node whose clock is a year ahead leads: the cluster goes by the others' clocks, so that
-// it takes submits, lets jobs wait and keeps its history. The node says what is wrong.
+// The leader's clock is a year ahead. The cluster follows the other nodes' clocks, so it accepts
+// submits, does not expire waiting jobs and keeps its history. The leader warns about its clock.
 func TestAClockThatIsAheadDoesNotCount(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -74,7 +74,7 @@ func (c *Cluster) awaitWarning(cl *client.Client, text string) {
 	})
 }
 
-// All nodes were down for a while: the first job after it has the right time.
+// After all nodes were down for a while, the first new job gets the right submit time.
 func TestTimeIsRightAfterAStopOfAllNodes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})

@@ -13,9 +13,9 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// The leader tries to transfer its leadership to a node that is cut off. Meanwhile nothing is
-// committed, and then its term goes on: every grant, result and log that was
-// turned away is taken up again, without an election.
+// The leader tries to transfer its leadership to a node that is cut off. Nothing is committed
+// during the attempt, and then the leader's term continues. Every grant, result and log that was
+// rejected meanwhile is retried, without an election.
 func TestTransferToUnreachableNode(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
@@ -44,8 +44,8 @@ func TestTransferToUnreachableNode(t *testing.T) {
 	}
 }
 
-// countSilences counts how often the leader and its followers have missed each other, as they do on a
-// busy machine. One node is left out.
+// countSilences counts the logged timeouts between the leader and its followers, which occur on a
+// busy machine. It ignores the log lines of the node but.
 func (c *Cluster) countSilences(but *Node) (n int) {
 	for line := range strings.Lines(c.Log()) {
 		if !strings.Contains(line, but.Name+".raft") && (strings.Contains(line, "heartbeat timeout reached") || strings.Contains(line, "failed to contact quorum")) {
@@ -55,8 +55,8 @@ func (c *Cluster) countSilences(but *Node) (n int) {
 	return n
 }
 
-// offerInVain has the leader offer its leadership, twice, to a node that is cut off and cannot
-// take it, while during runs.
+// offerInVain makes the leader try twice to transfer its leadership to a node that is cut off. The
+// function during runs meanwhile.
 func (c *Cluster) offerInVain(leader, away *Node, during func()) {
 	c.t.Helper()
 	others := slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(name string) bool { return name == away.Name })
@@ -64,7 +64,8 @@ func (c *Cluster) offerInVain(leader, away *Node, during func()) {
 	c.Net.Split([]string{away.Name}, others)
 	defer c.Net.Join([]string{away.Name}, others)
 	has := last(away)
-	c.Wait("it to miss something", func() bool { return last(leader) > has+1 }) // so that it is not told to stand
+	// Raft does not tell a lagging node to start an election
+	c.Wait("it to miss something", func() bool { return last(leader) > has+1 })
 	offered := make(chan error, 1)
 	go func() {
 		var err error

@@ -20,9 +20,9 @@ type wan struct {
 	running sync.WaitGroup
 
 	mu      sync.Mutex
-	proxies map[wanRoute]string // their addresses
+	proxies map[wanRoute]string // the address of each route's proxy
 	sent    map[string]int64    // bytes that have left each site
-	uplink  map[string]float64  // bytes a second that can leave a site; missing: any number
+	uplink  map[string]float64  // each site's outgoing limit in bytes per second; no entry means no limit
 	free    map[string]time.Time
 }
 
@@ -88,7 +88,8 @@ func (w *wan) carry(to, from net.Conn, site string) {
 			}
 			leaves := w.queue(site, n)
 			way <- packet{data[:n], leaves.Add(wanRoundTrip / 2)}
-			time.Sleep(time.Until(leaves) - wanRoundTrip) // the line's queue is short
+			// block the sender, so that the simulated link queues little data
+			time.Sleep(time.Until(leaves) - wanRoundTrip)
 		}
 	})
 	for p := range way {
@@ -100,7 +101,8 @@ func (w *wan) carry(to, from net.Conn, site string) {
 	to.Close()
 }
 
-// queue counts some bytes, and returns when they will have left a site.
+// queue adds bytes to a site's outgoing traffic, and returns the time at which they will have been
+// sent.
 func (w *wan) queue(site string, bytes int) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,7 +122,7 @@ func (w *wan) limitUplink(site string, bytesPerSecond float64) {
 	w.uplink[site] = bytesPerSecond
 }
 
-// countCopies returns how many times the size has left any site while do ran.
+// countCopies runs do, and returns the bytes sent between sites meanwhile, as a multiple of size.
 func (w *wan) countCopies(size int, do func()) float64 {
 	w.mu.Lock()
 	clear(w.sent)

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// Worker is a worker daemon of the cluster, with builds in place of programs.
+// Worker is a real worker daemon that runs the fake Builds instead of programs.
 type Worker struct {
 	daemon *workerd.Worker
 	ended  chan error
@@ -19,8 +19,8 @@ type Worker struct {
 	over   bool
 }
 
-// StartWorker starts a worker, which ends with the test. Started again under its
-// name, after it was stopped, it finds its state.
+// StartWorker starts a worker, which stops when the test ends. A worker that is restarted under the
+// same name reuses its state directory.
 func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slots int, builds *Builds, more ...func(*workerd.Config)) *Worker {
 	c.t.Helper()
 	cfg := workerd.Default()
@@ -43,13 +43,13 @@ func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slo
 	return w
 }
 
-// Stop kills what the worker runs and stops it; it returns what Run did.
+// Stop kills the worker's builds and stops the worker. It returns the error from the worker's Run.
 func (w *Worker) Stop() error {
 	w.daemon.Stop()
 	return w.Wait()
 }
 
-// Drain lets the worker end what it runs.
+// Drain tells the worker to finish its running builds and then exit.
 func (w *Worker) Drain() { w.daemon.Drain() }
 
 // Wait returns when the worker has ended, with what its Run returned.

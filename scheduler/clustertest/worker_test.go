@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// nodesOf names every node, for cuts.
+// nodesOf returns the names of all nodes, for Network.Split.
 func nodesOf(c *Cluster) []string {
 	var all []string
 	for _, n := range c.Nodes {
@@ -34,14 +34,13 @@ func jobAt(c *Cluster, id uint64) *fsm.Job {
 	return job
 }
 
-// leastHold is how long leases hold at least once all workers are silent: two times
-// to live of the local profile, but for the heartbeat that may have been due.
+// leastHold is the minimum time that leases last once all workers are silent: twice the local
+// profile's lease TTL, minus the time since the last heartbeat.
 const leastHold = 2*4*time.Second - 1200*time.Millisecond
 
-// Every worker is silent past its leases' time to live: the leader suspects
-// itself first, transfers its leadership, and the leases hold for one more time to
-// live. Then the jobs are lost and run again, and what the workers did meanwhile
-// counts for nothing.
+// All workers are silent for longer than the lease TTL. The leader first suspects its own network
+// and transfers its leadership, so the leases last for one more TTL. Then the attempts count as
+// lost and the jobs run again. The old attempts' results are ignored.
 func TestAllWorkersFallSilent(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -103,7 +102,7 @@ func TestShortCutRestartsNothing(t *testing.T) {
 	}
 	c.Wait("the jobs to run", func() bool { return len(builds.Started()) == 3 })
 	c.Net.Split([]string{Outside}, nodesOf(c))
-	<-time.After(5 * time.Second) // the cut that is promised to be harmless
+	<-time.After(5 * time.Second) // weir promises that an outage of this length is harmless
 	c.Net.Heal()
 	builds.Release("gate")
 	ledger.Verify(c.Admin)

@@ -18,10 +18,10 @@ import (
 type StopFacts struct {
 	Members   []*pb.Member
 	Quorum    bool                      // a leader has just reached a majority, and has listed the members
-	Statuses  map[string]*pb.NodeStatus // of the members that answer, by node id
-	Roles     []*pb.MemberRole          // as the leader has recorded them
-	Copies    *Copies                   // nil: they were not counted
-	VotesOnly bool                      // build logs and stored files do not matter
+	Statuses  map[string]*pb.NodeStatus // statuses of the members that answer, by node id
+	Roles     []*pb.MemberRole          // the members' roles as the leader has recorded them
+	Copies    *Copies                   // where logs and files are; nil if they were not counted
+	VotesOnly bool                      // check only the votes, and ignore build logs and stored files
 }
 
 // Copies says which members have the build logs and the stored files, by their own account.
@@ -37,17 +37,17 @@ type LogStage int
 // The stages of a log.
 const (
 	LogComplete   LogStage = iota
-	LogOnWorker            // it is incomplete, and a connected worker has all of it
-	LogUnfinished          // it is incomplete, and its worker is away
+	LogOnWorker            // the log is incomplete, and a connected worker has all of it
+	LogUnfinished          // the log is incomplete, and its worker is disconnected
 )
 
 // LogGroup counts build logs that are on the same members.
 type LogGroup struct {
 	Count    int
 	Stage    LogStage
-	Holders  []string // that have the logs; of unfinished logs, the most of them
-	Away     []string // that should have the logs, and do not answer
-	Evictors []string // that have removed the logs to stay within their log budget, and still have no room for them
+	Holders  []string // members that have the logs; for unfinished logs, those with the most bytes
+	Away     []string // members that should have the logs, but do not answer
+	Evictors []string // members that removed the logs to stay within their log budget, and still have no room for them
 }
 
 // FileCopies says where the artifacts and uploaded directories are. Its groups leave out lost files, and those in a bucket.
@@ -99,7 +99,7 @@ func (f StopFacts) roleOf(m *pb.Member) *pb.MemberRole {
 	return f.Roles[i]
 }
 
-// selectMembers returns the members for which isWanted is true, by name.
+// selectMembers returns the members for which isWanted is true, sorted by name.
 func (f StopFacts) selectMembers(isWanted func(*pb.Member) bool) []*pb.Member {
 	selected := slices.DeleteFunc(slices.Clone(f.Members), func(m *pb.Member) bool { return !isWanted(m) })
 	slices.SortFunc(selected, func(a, b *pb.Member) int { return cmp.Compare(a.Name, b.Name) })

@@ -9,31 +9,33 @@ import (
 )
 
 const (
-	// safeCopies is how many copies of a file should stay when a node goes: one of them may be damaged, unnoticed.
+	// safeCopies is how many copies of a file should remain when a node is lost. One is not enough,
+	// since it may be damaged without anyone knowing.
 	safeCopies = 2
-	// minRoomBytes is the least room that counts, while the cluster has only small files or none.
+	// minRoomBytes is the free space that a node needs to count as having room, even if the cluster
+	// has only small files or none.
 	minRoomBytes = 4 << 20
 )
 
 // loss is what happens to the cluster without some members.
 type loss struct {
-	votesLeft   int // of the voters that work
+	votesLeft   int // number of remaining voters that work
 	votesNeeded int
-	failedVotes []string // says why each of the other remaining voters does not count
+	failedVotes []string // why each remaining voter that does not work cannot be counted
 	brokenLink  string   // set if the votes suffice, but no majority of the voters reach each other
-	noRoom      []string // set if the votes suffice, but no majority can store a new file: why each voter cannot
+	noRoom      []string // if the votes suffice but no majority can store a new file: each full voter's reason
 
 	lastBucketUsers []string // names of the lost members, if files are in a bucket and no remaining member can use it
 
 	onlyLogs       int      // complete logs that no remaining member has
-	evictors       []string // names of the members that have removed some of those for want of budget
-	unfinishedLogs int      // logs without a worker, of which no remaining member has as much
-	arrivingLogs   int      // logs that the lost members receive, and that their workers still keep
+	evictors       []string // members that removed some of the onlyLogs to stay within their budget
+	unfinishedLogs int      // incomplete logs without a worker, whose longest copies are all on lost members
+	arrivingLogs   int      // logs being sent to the lost members, which their workers still have
 
 	onlyFiles    int              // artifacts and uploads with a piece that no remaining member has
-	scarceFiles  int              // those with a piece that keeps fewer than copiesNeeded
-	copiesNeeded int              // of each piece
-	scarceBytes  map[string]int64 // of those pieces, by the remaining member that lacks them
+	scarceFiles  int              // artifacts and uploads with a piece that has fewer than copiesNeeded left
+	copiesNeeded int              // copies that each piece should keep
+	scarceBytes  map[string]int64 // bytes of the scarce pieces that each remaining member lacks
 }
 
 func (l loss) keepsLeader() bool { return l.votesLeft >= l.votesNeeded && l.brokenLink == "" }
@@ -145,7 +147,8 @@ func (f StopFacts) findBrokenLink(voters []*pb.Member, needed int) (text string)
 	return text
 }
 
-// findLackOfRoom returns nil if enough of the voters can store a new file.
+// findLackOfRoom returns nil if enough of the voters can store a new file. Otherwise it says why
+// each full member cannot.
 func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSet) (reasons []string) {
 	lacksRoom := func(m *pb.Member) bool { return f.explainNoRoom(m, lost) != "" }
 	full := slices.DeleteFunc(slices.Clone(voters), func(m *pb.Member) bool { return !lacksRoom(m) })
@@ -153,7 +156,7 @@ func (f StopFacts) findLackOfRoom(voters []*pb.Member, needed int, lost memberSe
 	fullStandbys := f.selectMembers(func(m *pb.Member) bool {
 		return !isVoter(m) && !lost[m.NodeId] && !f.roleOf(m).GetDemoted() && f.isWorking(m) && lacksRoom(m)
 	})
-	if len(fullStandbys) >= 2 { // autopilot may give both a vote, and then a majority is one more
+	if len(fullStandbys) >= 2 { // autopilot may give two standbys a vote, and a majority then needs one more node
 		full = append(full, fullStandbys...)
 		needed++
 	}
@@ -208,9 +211,10 @@ func (f StopFacts) countLostLogs(l *loss, lost memberSet) {
 	}
 }
 
-// hasLargestLogBudget reports whether no running member is known or suspected to keep more logs than this one.
-// A log that such a member has removed has had its time. Counting it would forbid every loss in a cluster
-// whose budgets are used up, since the nodes never remove their oldest logs at the same moment.
+// hasLargestLogBudget reports whether no running member has a larger log budget than this one, or
+// an unknown budget. A log that such a member has removed counts as expired, not as at risk.
+// Otherwise no node could be stopped once the budgets are full, since nodes never remove their
+// oldest logs at the same moment.
 func (f StopFacts) hasLargestLogBudget(id string) bool {
 	own := f.Statuses[id].GetStorage().GetLogBudgetBytes()
 	for _, status := range f.Statuses {

@@ -132,7 +132,7 @@ func (f StopFacts) describeCopying(l loss) string {
 func (f StopFacts) ObjectToRemoval(nameOrID string) string {
 	m := f.findMember(nameOrID)
 	if m == nil || !slices.ContainsFunc(f.Members, func(other *pb.Member) bool { return other != m && isVoter(other) }) {
-		return "" // the removal itself is refused
+		return "" // raftnode refuses this removal anyway
 	}
 	const whileItRuns = "other nodes copy them while it runs, so start it if it is down, and try again in a moment"
 	switch l := f.assessLoss(setOf(m)); {
@@ -162,7 +162,8 @@ func (f StopFacts) CountSpareVoters() (spare int) {
 	return spare
 }
 
-// survivesLossOfAny reports whether the cluster survives the loss of some members, and of any n of the candidates with them.
+// survivesLossOfAny reports whether the cluster survives losing the members in lost together with
+// any n of the candidates.
 func (f StopFacts) survivesLossOfAny(n int, candidates, lost []*pb.Member) bool {
 	if n == 0 {
 		l := f.assessLoss(setOf(lost...))

@@ -51,7 +51,7 @@ func withBucket(letters string) func(*StopFacts) {
 func TestCheckStops(t *testing.T) {
 	evictedByN3 := withLogs(LogGroup{Count: 1, Holders: []string{"n1"}, Evictors: []string{"n3"}})
 	for _, c := range []struct {
-		members, answers, reason string // of n1
+		members, answers, reason string // reason is the one given for n1
 		change                   func(*StopFacts)
 	}{
 		{"vvv", "yes yes yes", "", nil},

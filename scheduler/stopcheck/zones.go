@@ -8,10 +8,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// MinSafeZones is the number of zones from which a cluster can survive the loss of any one.
+// MinSafeZones is the number of zones that a cluster needs in order to survive the loss of any one
+// zone.
 const MinSafeZones = 3
 
-// zoneOf prefers a member's own word to the record, which follows it some seconds later. Zones count once any is recorded.
+// zoneOf returns a member's zone. It prefers the member's own status to the leader's record, which
+// lags by some seconds. It returns "" until the leader has recorded any role.
 func (f StopFacts) zoneOf(m *pb.Member) string {
 	if status := f.Statuses[m.NodeId]; status != nil && len(f.Roles) > 0 {
 		return status.Zone
@@ -43,7 +45,7 @@ func (f StopFacts) CheckZones() *pb.ZoneTolerance {
 		return isVoter(m) && status != nil && status.Storage == nil
 	})
 	for _, zone := range zones {
-		// A member without a zone may be in any.
+		// A member without a zone may be in any zone, so count it as lost too.
 		lost := f.selectMembers(func(m *pb.Member) bool { return f.zoneOf(m) == zone || f.zoneOf(m) == "" })
 		l := f.assessLoss(setOf(lost...))
 		leavesOldVoter := slices.ContainsFunc(oldVoters, func(m *pb.Member) bool { return !slices.Contains(lost, m) })

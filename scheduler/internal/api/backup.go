@@ -61,8 +61,10 @@ func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingSe
 	return out.Flush()
 }
 
-// Note records when and where the state was backed up last. A snapshot that stays on its node does not
-// take the place of one elsewhere: it would hide that the backups which outlive the nodes have stopped.
+// Note records the time and place of the latest backup. A snapshot stored on a node does not
+// replace the record of a snapshot stored elsewhere, until that one is overdue by
+// backup.AgentLifetime. Otherwise nobody would notice that the backups which survive the nodes have
+// stopped.
 func (b backups) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply, error) {
 	var last *pb.Backup
 	b.server.Store.View(func(state *fsm.State) { last = state.LastBackup() })
@@ -71,14 +73,15 @@ func (b backups) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply,
 	case last != nil && !backup.IsOnNode(last) && backup.IsOnNode(req) && missedMs < backup.AgentLifetime.Milliseconds():
 		return &pb.NoteBackupReply{}, nil
 	case backup.IsOnNode(last) && !backup.IsOnNode(req) && req.SavedMs > 0:
-		// All agents save at the same time, and the state keeps only a later snapshot.
+		// All agents save at the same time, and the state records a backup only if it is later than
+		// the last. Make sure that the off-node backup wins.
 		req.SavedMs = max(req.SavedMs, last.SavedMs+1)
 	}
 	_, err := b.server.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: req}})
 	return &pb.NoteBackupReply{}, err
 }
 
-// pieces sends what is written to it.
+// pieces is an io.Writer that sends each write as one SnapshotPiece.
 type pieces struct {
 	to grpc.ServerStreamingServer[pb.SnapshotPiece]
 }

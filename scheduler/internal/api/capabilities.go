@@ -42,7 +42,7 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 	if req.Rate != nil {
 		rate = *req.Rate
 	}
-	if err := fsm.ValidateRate(rate); err != nil { // the state takes 0 for 1
+	if err := fsm.ValidateRate(rate); err != nil { // check here, because the state would treat a rate of 0 as 1
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("add client %q: %v", req.Name, err)}
 	}
 	if len(req.Pools) > 0 && len(req.TokenSha256) == 0 {
@@ -180,7 +180,8 @@ func (s *Server) localCapability(id string) (*pb.Capability, error) {
 	return found, nil
 }
 
-// checkSideToken checks the hash of a token that is part of another request, if there is one.
+// checkSideToken checks the optional token hash in a request that creates a capability along with a
+// client or a pool. The caller must be allowed to create capabilities.
 func (s *Server) checkSideToken(id auth.Identity, token []byte) error {
 	if len(token) == 0 {
 		return nil

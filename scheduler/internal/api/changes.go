@@ -50,8 +50,9 @@ func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*
 	return reply, err
 }
 
-// recordChange records in the audit a change that no command makes. The change has already
-// happened, so the caller has to report a failure to record it.
+// recordChange adds an audit record for a change that is not made by a state command, such as a
+// change of membership. If recording fails, the change still stands, so the caller has to report
+// the failure.
 func (s *Server) recordChange(ctx context.Context, c *pb.RecordChange) error {
 	level := uint32(0)
 	s.Store.View(func(st *fsm.State) { level = st.FeatureLevel() })

@@ -18,7 +18,7 @@ import (
 func checkMayAttach(id auth.Identity, req *pb.SubmitRequest) error {
 	switch {
 	case !req.GetSpec().GetStreams():
-	case req.About.GetRerunOf() != 0: // by a program that does not know streams
+	case req.About.GetRerunOf() != 0: // a rerun by an older client, which does not know about streams
 		return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("job %d had its client's input, which is not kept: run it again with weir exec", req.About.RerunOf)}
 	case id.Kind != auth.Submit:
 		return &fsm.Refusal{Kind: reason.Denied, Message: "only a job's own client gets its input and output: use a submit capability (weir client add)"}
@@ -42,7 +42,7 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 	if r == nil {
 		return nil, invalidError("a console's first message must say what to attach to")
 	}
-	job, err := s.findJobFor(r.Job, auth.From(ctx).MayAttach) // only submit capabilities get here
+	job, err := s.findJobFor(r.Job, auth.From(ctx).MayAttach) // only submit capabilities may call Attach
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,9 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 	if job.Lease == 0 || job.Lease != fsm.LeaseID(r.Lease) {
 		return nil, &fsm.Refusal{Kind: fsm.Fenced, Message: fmt.Sprintf("job %d is no longer running there", job.ID)}
 	}
-	if r.Resume || (r.Guest == nil && spec.Terminal == nil) { // the worker resumes only what has begun here
+	if r.Resume || (r.Guest == nil && spec.Terminal == nil) {
+		// A resumed console needs no new check or audit record: the worker resumes only consoles
+		// that were admitted here.
 		return job, nil
 	}
 	if err := s.checkTerminalsAllowed(job.Pool); err != nil {
@@ -65,7 +67,8 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 	return job, s.auditAttach(ctx, job, r.Guest)
 }
 
-// auditAttach leaves out the command, whose arguments may be confidential.
+// auditAttach records a new terminal, second process or port forward in the audit. It leaves out
+// the command, whose arguments may be confidential.
 func (s *Server) auditAttach(ctx context.Context, job *fsm.Job, guest *pb.GuestProcess) error {
 	change := &pb.RecordChange{Action: "job.terminal", Pool: job.Pool, Target: job.ID.String(), Detail: "worker=" + job.Last().Worker}
 	if ports := guest.GetForwardedPorts(); len(ports) > 0 {

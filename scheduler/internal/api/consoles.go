@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
-// answerTimeout is how long a client's stream waits for the worker's.
+// answerTimeout is how long a client's console stream waits for the worker to open its side.
 const answerTimeout = 4 * time.Second
 
 var errConsoleBroken = fmt.Errorf("the other side of the console has gone: %w", leader.ErrInterrupted)
@@ -28,7 +28,7 @@ type consoleStream interface {
 type waitingClient struct {
 	pool, worker string
 	stream       consoleStream
-	answer       chan consoleStream // buffer 1
+	answer       chan consoleStream // receives the worker's stream; has a buffer of 1
 }
 
 // consoleTickets holds the waiting clients. A ticket is a secret that only the worker's session learns.
@@ -48,7 +48,8 @@ func (t *consoleTickets) addClient(c *waitingClient) (ticket string) {
 	return ticket
 }
 
-// removeClient also ends a worker's stream that has come too late.
+// removeClient forgets a waiting client. If the worker's stream arrived after the client stopped
+// waiting, it ends that stream.
 func (t *consoleTickets) removeClient(ticket string, c *waitingClient) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,7 +61,8 @@ func (t *consoleTickets) removeClient(ticket string, c *waitingClient) {
 	}
 }
 
-// redeemTicket passes a worker's stream to the client that waits for it, and returns that client's; nil: there is none.
+// redeemTicket passes a worker's stream to the client that waits under the ticket in hello. It
+// returns the client's stream, or nil if no such client is waiting.
 func (t *consoleTickets) redeemTicket(hello *pb.ConsoleHello, worker consoleStream) consoleStream {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,7 +96,7 @@ func (s *Server) Attach(stream pb.ConsoleService_AttachServer) error {
 		passMessages(stream, worker)
 	}
 	if s.Guard.IsRevoked(auth.From(ctx).Capability) {
-		_ = worker.Send(&pb.ConsoleMessage{HangUp: true}) // otherwise the worker gives up on the client later
+		_ = worker.Send(&pb.ConsoleMessage{HangUp: true}) // if this fails, the worker gives up on the client later
 	}
 	return errConsoleBroken
 }
@@ -144,7 +146,7 @@ func (s *Server) Answer(stream pb.ConsoleService_AnswerServer) error {
 	if client := s.tickets.redeemTicket(hello, stream); client != nil {
 		passMessages(stream, client)
 		auth.End(client.Context(), errConsoleBroken)
-		<-ctx.Done() // Attach may have a last message, and then ends this stream
+		<-ctx.Done() // Attach may send one last message, and then ends this stream
 	}
 	return errConsoleBroken
 }

@@ -21,7 +21,7 @@ const (
 	// defaultDisconnectGrace is how long a job keeps running after its client has disconnected,
 	// unless the client asked for a different time.
 	defaultDisconnectGrace = 10 * time.Second
-	// maxDisconnectGrace is the longest time that a client can ask for.
+	// maxDisconnectGrace is the longest grace period that a client can ask for.
 	maxDisconnectGrace = 5 * time.Minute
 	// reconnectTimeout is how long clients have to reconnect to a new leader: a client may learn
 	// only from its keepalive that the old one is gone.
@@ -66,8 +66,8 @@ func disconnectGraceOf(req *pb.WatchRequest) time.Duration {
 	return min(time.Duration(req.AwayMs)*time.Millisecond, maxDisconnectGrace)
 }
 
-// markAllAway records at the beginning of a term that no client has connected yet, neither for
-// these jobs nor for those of an earlier term.
+// markAllAway is called at the start of a term. It marks the clients of ids as disconnected, and
+// gives them and all clients that were already away at least reconnectTimeout to connect.
 func (a *absences) markAllAway(ids []fsm.JobID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -83,7 +83,8 @@ func (a *absences) markAllAway(ids []fsm.JobID) {
 	chans.Wake(a.some)
 }
 
-// collectExpired removes the jobs whose clients are back, and returns those that must be cancelled now.
+// collectExpired forgets the jobs whose clients are back, as reported by kept. It returns the jobs
+// whose grace period is over, and whether any client is still away.
 func (a *absences) collectExpired(kept func(fsm.JobID) bool) (over []fsm.JobID, left bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -138,7 +139,7 @@ func (s *Server) cancelAbandonedJob(leadership context.Context, id fsm.JobID) {
 	}
 	if job, refusal := s.localJob(uint64(id)); refusal == nil && job.State != pb.JobState_JOB_STATE_SETTLED {
 		if spec := new(pb.JobSpec); job.Lease != 0 && proto.Unmarshal(job.Spec, spec) == nil && spec.Streams {
-			return // its worker ends it, and knows whether it is suspended
+			return // the worker ends a job with streams, since only it knows whether the job is suspended
 		}
 		_, err := s.Store.Propose(leadership, &pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{
 			Job: uint64(id), Reason: "its client disconnected and did not come back",
@@ -150,7 +151,7 @@ func (s *Server) cancelAbandonedJob(leadership context.Context, id fsm.JobID) {
 	s.absences.forgetJob(id)
 }
 
-// clientBound returns the unfinished jobs that were submitted to end with their clients.
+// clientBound returns the unfinished jobs that have cancel_on_disconnect set.
 func clientBound(st *fsm.State) (ids []fsm.JobID) {
 	add := func(j *fsm.Job) {
 		if endsWithClient(j.Spec) {
@@ -171,13 +172,13 @@ func clientBound(st *fsm.State) (ids []fsm.JobID) {
 	return ids
 }
 
-// cancelOnDisconnect is the number of that field of a JobSpec.
+// cancelOnDisconnect returns the protobuf field number of JobSpec.cancel_on_disconnect.
 var cancelOnDisconnect = sync.OnceValue(func() protowire.Number {
 	return (&pb.JobSpec{}).ProtoReflect().Descriptor().Fields().ByName("cancel_on_disconnect").Number()
 })
 
-// endsWithClient reads one field of a marshalled JobSpec without decoding the rest, since there
-// may be a million jobs.
+// endsWithClient reports whether a marshalled JobSpec has cancel_on_disconnect set. It does not
+// decode the other fields, since there may be a million jobs.
 func endsWithClient(spec []byte) bool {
 	for len(spec) > 0 {
 		number, kind, n := protowire.ConsumeTag(spec)
@@ -198,7 +199,8 @@ func endsWithClient(spec []byte) bool {
 	return false
 }
 
-// mayKeep refuses a caller that may not cancel the job that it watches.
+// mayKeep checks that a caller may watch a job with cancel_on_disconnect, which needs the right to
+// cancel jobs.
 func mayKeep(id auth.Identity) error {
 	if may, ok := auth.Allowed(pb.JobService_Cancel_FullMethodName); ok && may&id.Kind != 0 {
 		return nil

@@ -29,22 +29,23 @@ func TestAbsences(t *testing.T) {
 		here[1] = true
 		after(time.Second, 2)
 		here[1] = false
-		after(defaultDisconnectGrace, 2) // it was forgotten when its client came
+		after(defaultDisconnectGrace, 2) // job 1 was forgotten when its client reconnected
 		a.markAway(1)
 		after(defaultDisconnectGrace-time.Second, 2)
-		a.markAway(1) // it came and left again
+		a.markAway(1) // the client reconnects and leaves again
 		after(defaultDisconnectGrace-time.Second, 2)
 		after(time.Second, 1, 2)
 
 		a.forgetJob(1)
-		a.markAwayFor(1, disconnectGraceOf(&pb.WatchRequest{AwayMs: 45_000})) // it asked for more time
+		// the client asks for a longer grace period
+		a.markAwayFor(1, disconnectGraceOf(&pb.WatchRequest{AwayMs: 45_000}))
 		after(45*time.Second-time.Second, 2)
 		after(time.Second, 1, 2)
 		if most := disconnectGraceOf(&pb.WatchRequest{AwayMs: 1 << 31}); most != maxDisconnectGrace {
 			t.Errorf("a client may be away for %v", most)
 		}
 
-		a.markAllAway([]fsm.JobID{3}) // another term: nobody has come yet
+		a.markAllAway([]fsm.JobID{3}) // a new term begins, and no client has connected yet
 		after(reconnectTimeout - time.Second)
 		after(time.Second, 1, 2, 3)
 		for id := range fsm.JobID(3) {
@@ -65,7 +66,7 @@ func TestEndsWithClient(t *testing.T) {
 		if endsWithClient(text) != with {
 			t.Errorf("a job with cancel_on_disconnect = %v is taken for another", with)
 		}
-		for n := range text { // of a newer program, say
+		for n := range text { // a spec that cannot be parsed must not cause a panic
 			endsWithClient(text[:n])
 		}
 	}

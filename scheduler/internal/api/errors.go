@@ -37,8 +37,9 @@ var reasonCodes = map[string]codes.Code{
 	reason.Upgrade:         codes.FailedPrecondition,
 }
 
-// reasonsBelow maps errors of the lower layers to reasons. An unknown outcome comes first: it
-// wraps its cause, which alone may mean that nothing happened.
+// reasonsBelow maps errors of the lower layers to reasons; the first match wins. ErrUnknownOutcome
+// comes first because it wraps its cause, and the cause alone could wrongly suggest that nothing
+// happened.
 var reasonsBelow = []struct {
 	err    error
 	reason string
@@ -74,7 +75,7 @@ func reasonFor(err error) string {
 	return ""
 }
 
-// Status returns the gRPC status for err. No other code chooses one.
+// Status converts err to a gRPC status error. It is the only place that maps errors to gRPC codes.
 func Status(err error) error {
 	if err == nil {
 		return nil
@@ -99,7 +100,7 @@ func Status(err error) error {
 func withReason(code codes.Code, name, message string) error {
 	s := status.New(code, message)
 	detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: name, Domain: reason.Domain})
-	if err != nil { // only for the code OK
+	if err != nil { // WithDetails fails only for codes.OK
 		return s.Err()
 	}
 	return detailed.Err()

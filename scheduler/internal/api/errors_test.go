@@ -64,7 +64,7 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-// A reason that is added to the contract must be given a code here.
+// Every reason in package reason must have a gRPC code in reasonCodes.
 func TestEveryReasonHasACode(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "../../../proto/reason/reason.go", nil, 0)
 	testenv.Must(t, err)

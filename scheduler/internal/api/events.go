@@ -48,7 +48,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 		return err
 	}
 	tick := time.Tick(eventProgressInterval)
-	late := true // tell the reader at once where the stream begins
+	late := true // send a first batch at once, so that the reader learns where the stream begins
 	caughtUp := false
 	for {
 		found, next, wait, err := s.Store.Events(r.at, eventsBatch)
@@ -62,7 +62,9 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 				batch.Events = append(batch.Events, eventPB(&found[i]))
 			}
 		}
-		if wait != nil && !caughtUp { // a reader of earlier events waits to hear that it has them all
+		if wait != nil && !caughtUp {
+			// A reader of past events waits to be told that it has caught up, so send a batch even
+			// if it is empty.
 			caughtUp, late = true, true
 		}
 		if len(batch.Events) > 0 || late {
@@ -120,7 +122,7 @@ func (s *Server) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*
 	switch {
 	case req.From == 0:
 		r.at = end
-	case req.From > end.Index && s.Forwarder.Leads(): // another node may only lag behind
+	case req.From > end.Index && s.Forwarder.Leads(): // only the leader can tell; a follower may just be lagging
 		return nil, goneRefusal(&state.AheadError{Asked: req.From, Next: end.Index})
 	}
 	return r, nil

@@ -19,14 +19,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// Without a leader, a caller gets an error within five seconds: the node waits this
-// long for a leader, then asks the other nodes for their state in the time left.
+// Without a leader, a caller gets an error within five seconds. The node waits leaderWait for a
+// leader, and then asks the other nodes for their state for up to surveyWait.
 const (
 	leaderWait  = 2500 * time.Millisecond
 	surveyWait  = 800 * time.Millisecond
 	callTimeout = 4800 * time.Millisecond
 	leaderPoll  = 25 * time.Millisecond
-	replyMargin = 100 * time.Millisecond // for the answer to reach the caller
+	replyMargin = 100 * time.Millisecond // time left for the answer to reach the caller
 )
 
 // Peers provides connections to the other members.
@@ -37,11 +37,12 @@ type Peers interface {
 
 // Forwarder forwards calls to the leader.
 type Forwarder struct {
-	Name   string // this node's
+	Name   string // this node's name
 	Leads  func() bool
 	Status func() raftnode.Status
 	Leader func() (raftnode.Peer, bool)
-	// WhileLed binds a context to a leader: see raftnode.Node.
+	// WhileLed returns a context that ends when this node learns of a leader other than the given
+	// one. See raftnode.Node.WhileLed.
 	WhileLed func(ctx context.Context, leader raftnode.NodeID) (context.Context, context.CancelFunc)
 	Peers    Peers
 	Guard    *auth.Guard
@@ -100,8 +101,8 @@ func (f *Forwarder) tryCall(ctx context.Context, m *method, req any, info *grpc.
 	return reply, nil
 }
 
-// unlessDeposed returns the error of a call to a leader. If the call was given up because there
-// is another leader now, it returns that as the error.
+// unlessDeposed returns err, the error of a call to a leader. But if the call was cancelled because
+// the leader has changed, it returns an Unavailable error that says so.
 func unlessDeposed(led context.Context, err error) error {
 	if cause := context.Cause(led); status.Code(err) == codes.Canceled && errors.Is(cause, raftnode.ErrNotLeader) {
 		return status.Error(codes.Unavailable, cause.Error())
@@ -134,7 +135,7 @@ func (f *Forwarder) routeToLeader(ctx context.Context) (leaderRoute, error) {
 		return leaderRoute{}, fmt.Errorf("node %s was asked as the leader: %w", f.Name, raftnode.ErrNotLeader)
 	}
 	leader, ok := f.Leader()
-	if !ok || leader.Name == f.Name { // elected, but not leading yet
+	if !ok || leader.Name == f.Name { // this node is elected, but not leading yet
 		return leaderRoute{}, raftnode.ErrNotLeader
 	}
 	return f.routeTo(leader)
@@ -160,8 +161,9 @@ func (f *Forwarder) outgoingContext(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, metadata.Pairs(pairs...))
 }
 
-// fromLeader interprets the error of a call to the leader. It keeps the leader's own status. A
-// broken connection has changed nothing if the call is harmless or was never sent.
+// fromLeader converts the error of a call to the leader. An error from the leader itself is kept. A
+// broken connection becomes ErrNotLeader, which may be retried, if harmless is set: the call
+// changes nothing or was never sent. Otherwise it becomes ErrUnknownOutcome.
 func fromLeader(err error, harmless bool) error {
 	s := status.Convert(err)
 	if reasonFor(err) != "" || (s.Code() != codes.Unavailable && s.Code() != codes.DeadlineExceeded) {
@@ -244,7 +246,7 @@ func (f *Forwarder) proxyStream(ss grpc.ServerStream, to leaderRoute, out contex
 	go func() {
 		err := forwardReplies(ss, up, m)
 		ended <- err
-		auth.End(ss.Context(), err) // wakes the receiver below
+		auth.End(ss.Context(), err) // unblocks RecvMsg in forwardRequests
 	}()
 	if err := forwardRequests(ss, up, m, first); err != nil {
 		cancel()
@@ -302,8 +304,8 @@ func answerBy(ctx context.Context) time.Time {
 	return by
 }
 
-// giveUpAt returns how long to wait for a leader, so that there is time left to say why there
-// is none.
+// giveUpAt returns the time at which to stop waiting for a leader. It leaves enough time to find
+// out why there is no leader and to tell the caller.
 func giveUpAt(ctx context.Context) time.Time {
 	at := time.Now().Add(leaderWait)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-surveyWait-replyMargin).Before(at) {

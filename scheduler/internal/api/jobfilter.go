@@ -38,14 +38,16 @@ func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 const (
 	defaultPage = 50
 	scanBatch   = 2000                   // jobs that are taken from the state at a time
-	scanTimeout = 500 * time.Millisecond // then a listing returns what it has found
+	scanTimeout = 500 * time.Millisecond // after this time, a listing returns what it has found so far
 )
 
-// scanJobs returns a page of the jobs that match f and isWanted, and where the next page begins.
-// Commands wait during a view, so it takes the records in batches and examines them outside.
+// scanJobs returns a page of the jobs that match f and isWanted, and where the next page begins. A
+// view of the state blocks commands, so scanJobs copies the jobs in batches and filters them
+// outside the view.
 func scanJobs(view func(func(*fsm.State)), f fsm.Filter, isWanted func(*fsm.Job) bool) (page []*fsm.Job, next fsm.JobID) {
 	limit, deadline := cmp.Or(f.Limit, defaultPage), time.Now().Add(scanTimeout)
-	for f.Limit = limit + 1; ; f.Limit = scanBatch { // most listings want all of the first batch
+	for f.Limit = limit + 1; ; f.Limit = scanBatch {
+		// the first batch is small, since most listings accept all of its jobs
 		var batch []*fsm.Job
 		view(func(st *fsm.State) { batch, f.Before = st.Jobs(f) })
 		for _, j := range batch {

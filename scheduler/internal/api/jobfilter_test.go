@@ -39,7 +39,7 @@ func TestJobsAreFoundBySourceAndOutcome(t *testing.T) {
 			t.Errorf("%v: finds the build: %v, and a job without a source: %v", c.req, also(built), also(plain))
 		}
 	}
-	for n := range spec { // a damaged spec is no source, and no crash
+	for n := range spec { // a truncated spec must not cause a panic
 		hasCommit(spec[:n], []byte("aa"))
 	}
 }

@@ -21,8 +21,8 @@ const (
 	maxPageBytes = MaxMessage / 2
 )
 
-// readState shows the state: this node's own if the caller accepts a stale answer, otherwise the
-// leader's, which includes every acknowledged write.
+// readState calls f with the state. If stale is set, that is this node's state as it is. Otherwise
+// it is the leader's, which includes every acknowledged write.
 func (s *Server) readState(ctx context.Context, stale bool, f func(*fsm.State)) error {
 	if stale {
 		s.Store.View(f)
@@ -43,7 +43,8 @@ func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, er
 	return s.showJob(auth.From(ctx), job, true), nil
 }
 
-// findJobFor finds a job in this node's own state. check is a right of the caller, such as MaySee.
+// findJobFor finds a job in this node's own state, and calls check, such as Identity.MaySee, to
+// test the caller's access to it.
 func (s *Server) findJobFor(id uint64, check func(*fsm.State, *fsm.Job) error) (job *fsm.Job, err error) {
 	s.Store.View(func(st *fsm.State) {
 		if job, err = st.Job(fsm.JobID(id)); err == nil {
@@ -68,7 +69,8 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	known := true
 	var refused error
 	err = s.readState(ctx, req.Stale, func(st *fsm.State) {
-		// Between two pages a deleted pool may lose its last jobs: that is the end of the list.
+		// Check the pool only for the first page. A deleted pool may lose its last jobs between two
+		// pages, which just ends the list.
 		known = req.Pool == "" || req.Before > 0 || hasPool(st, req.Pool)
 		filter.Client, refused = id.ListsJobsOf(st, req.Client)
 		reply.SharedClients = id.SharedClients(st)
@@ -79,7 +81,8 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	case !known:
 		return nil, noPool(req.Pool)
 	case req.WithShared && req.Client == "" && len(reply.SharedClients) > 0:
-		filter.Client, reply.WithShared = "", true // jobSelector leaves out the jobs of all others
+		// jobSelector drops the jobs of clients that do not share with the caller
+		filter.Client, reply.WithShared = "", true
 	}
 	isWanted, err := s.jobSelector(ctx, req)
 	if err != nil {
@@ -105,12 +108,13 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 		}
 	}
 	if req.LastFinished {
-		reply.NextBefore = 0 // ids do not follow this order
+		reply.NextBefore = 0 // no paging, since this list is not ordered by id
 	}
 	return reply, nil
 }
 
-// jobSelector returns a function that reports whether the caller may see a job, and asks for it.
+// jobSelector returns a predicate for the jobs that match req's extra filters and that the caller
+// may see.
 func (s *Server) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (_ func(*fsm.Job) bool, err error) {
 	var unrunnable map[fsm.JobID]string
 	if req.Unrunnable {

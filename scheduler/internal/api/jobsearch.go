@@ -31,7 +31,8 @@ var (
 	// textPaths are searched as they are: the repository, both kinds of command, a sandbox's
 	// image, and the path and pushed name of a Dockerfile.
 	textPaths = []fieldPath{repositoryPath, {1, 1}, {3, 1, 1}, {3, 2}, {4, 2}, {4, 8}}
-	// Of filePaths only the first line is searched: an OBuilder spec, and a Dockerfile.
+	// filePaths are the fields of which only the first line is searched: an OBuilder spec, and a
+	// Dockerfile.
 	filePaths = []fieldPath{{2, 1}, {4, 1}}
 )
 
@@ -71,12 +72,12 @@ func hasCommit(spec, prefix []byte) bool {
 // jobSearch matches jobs against words, ignoring case. Only one goroutine may use it.
 type jobSearch struct {
 	words []searchWord
-	text  []byte // of the job at hand
+	text  []byte // buffer for the current job's text, reused between jobs
 }
 
 type searchWord struct {
 	text []byte
-	id   fsm.JobID // 0: it is no number
+	id   fsm.JobID // the word as a job id; 0 if it is not a number
 }
 
 func checkSearch(query string) error {
@@ -126,7 +127,8 @@ func (s *jobSearch) collectText(j *fsm.Job) []byte {
 	for _, part := range []string{j.About.GetName(), j.About.GetRef(), j.Hint} {
 		text = append(append(text, part...), ' ')
 	}
-	if kind := jobkind.OfBytes(j.Spec); kind != "command" && kind != "sandbox" { // lists name the other kinds
+	if kind := jobkind.OfBytes(j.Spec); kind != "command" && kind != "sandbox" {
+		// job lists show the name of these other kinds, so make it searchable
 		text = append(text, kind...)
 	}
 	s.text = text

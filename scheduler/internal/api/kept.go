@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// checkKept checks the fields with which a job keeps its directory, or looks into another job.
+// checkKept validates the spec's fields for keeping a failed job's directory, and for reopening
+// another job's directory.
 func checkKept(s *pb.JobSpec) error {
 	switch {
 	case s.KeepFailedMs == 0 && s.Reopens == 0 && s.KeptOn == "":
@@ -37,9 +38,10 @@ func checkKept(s *pb.JobSpec) error {
 	return nil
 }
 
-// checkKeptRights refuses kept directories to all but a job's own client, and a job that would wait for a
-// worker which takes none. The worker gives a directory only to the client whose job has left it, and a copy only
-// if the grant says so.
+// checkKeptRights allows only a submit capability to keep a directory or to use a kept one. It also
+// refuses a job whose kept directory is on a worker that takes no jobs now. The worker checks the
+// rest: it gives a directory only to the client whose job left it, and gives out a copy only if the
+// grant allows that.
 func (s *Server) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error {
 	switch name := req.Spec.KeptOn; {
 	case id.Kind != auth.Submit && (req.Spec.KeepFailedMs != 0 || name != ""):

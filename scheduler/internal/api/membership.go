@@ -13,9 +13,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-// LogCopies provides the node's knowledge of the copies of build logs.
+// LogCopies reports on the node's copies of build logs.
 type LogCopies interface {
-	// Incomplete says why the node lacks logs that it should have; empty: it has all.
+	// Incomplete says why the node lacks logs that it should have, or returns "" if it has all.
 	Incomplete() string
 }
 
@@ -28,9 +28,10 @@ type FileCopies interface {
 type Self interface {
 	// Describe adds to the node's status.
 	Describe(*pb.NodeStatus)
-	// GatherFacts asks the members for all that decides what the cluster would survive. The node leads.
+	// GatherFacts asks the members for the facts that decide which nodes may be stopped or lost. It
+	// must be called on the leader.
 	GatherFacts(ctx context.Context, votesOnly bool) (stopcheck.StopFacts, error)
-	// ReadLog sends the node's own log, from a level on.
+	// ReadLog sends the lines of the node's own log that have at least the given level.
 	ReadLog(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error
 	// Diagnose sends files for a support request.
 	Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error) error
@@ -137,7 +138,7 @@ func (m *membership) RemoveMember(ctx context.Context, req *pb.RemoveMemberReque
 // MembersChanged records a change of the members in the audit, with who asked for it: an
 // operator, or the node itself.
 func (s *Server) MembersChanged(ctx context.Context, c raftnode.MemberChange) error {
-	if auth.From(ctx).Kind == 0 { // the leader's own address has changed
+	if auth.From(ctx).Kind == 0 { // there is no caller: the leader has changed its own address
 		ctx = auth.With(ctx, auth.Identity{Kind: auth.Node, Node: c.Member.Name, Remote: c.Member.Address})
 	}
 	return unrecordedChangeError(s.recordChange(ctx, &pb.RecordChange{Action: "member." + c.Action, Target: c.Member.Name, Detail: c.Detail}))
@@ -156,7 +157,7 @@ func (m *membership) TransferLeadership(ctx context.Context, req *pb.TransferLea
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
-	if m.record != nil { // while this node still leads
+	if m.record != nil { // record the transfer first, while this node still leads
 		if err := m.record(ctx, &pb.RecordChange{Action: "leadership.transfer", Target: req.To, Detail: "asked for"}); err != nil {
 			return nil, err
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-// obedient is a Raft node whose members are changed at once.
+// obedient is a fake Raft node that accepts every change of membership at once.
 type obedient struct {
 	pb.UnimplementedMembershipServer
 }
@@ -25,8 +25,9 @@ func (obedient) RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.Remo
 	return &pb.RemoveMemberReply{}, nil
 }
 
-// The leader changes the members and leads no more before it has recorded that. The call
-// is not made again elsewhere: there the member would be unknown, or known already.
+// The leader changes the membership, but loses its leadership before it records the change in the
+// audit. The call must not be retried at the next leader, where the member would already be removed
+// or added.
 func TestChangeOfMembersThatIsNotRecorded(t *testing.T) {
 	if err := unrecordedChangeError(raftnode.ErrNotLeader); reasonFor(err) != reason.UnknownOutcome || mayRepeat(err) {
 		t.Errorf("the answer is %v", err)
@@ -36,7 +37,7 @@ func TestChangeOfMembersThatIsNotRecorded(t *testing.T) {
 	}
 }
 
-// soleHolder is a leader that finds the only copies of three logs on n1.
+// soleHolder is a fake leader that reports that n1 has the only copies of three logs.
 type soleHolder struct{ Self }
 
 func (soleHolder) GatherFacts(context.Context, bool) (stopcheck.StopFacts, error) {

@@ -117,7 +117,7 @@ func (m *method) isServedLocally(req any) bool {
 	if m.local {
 		return true
 	}
-	if list, ok := req.(*pb.ListJobsRequest); ok && list.Unrunnable { // only the leader knows
+	if list, ok := req.(*pb.ListJobsRequest); ok && list.Unrunnable { // only the leader knows which jobs are unrunnable
 		return false
 	}
 	s, ok := req.(interface{ GetStale() bool })

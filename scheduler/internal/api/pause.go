@@ -48,8 +48,8 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 	return &pb.PauseWorkersReply{Workers: names}, nil
 }
 
-// notPaused returns the workers that are not paused yet. An order without a reason must not
-// replace the reasons of the others.
+// notPaused returns the names of the workers that are not paused yet. A pause without a reason
+// applies only to these, so that it does not erase the reasons of workers that are already paused.
 func (s *Server) notPaused(ctx context.Context, pool string, names []string) (left []string, err error) {
 	err = s.readState(ctx, false, func(st *fsm.State) {
 		for _, name := range names {
@@ -83,7 +83,7 @@ func (s *Server) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.P
 		kept := false
 		err := s.readState(ctx, false, func(st *fsm.State) {
 			p, ok := st.Pool(req.Name)
-			kept = ok && p.Pause != nil // with its reason
+			kept = ok && p.Pause != nil // already paused: keep the existing reason
 		})
 		if err != nil {
 			return nil, err

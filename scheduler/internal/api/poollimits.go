@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// checkPoolLimits refuses a job that asks for more than its pool allows. It does not refuse a
-// repeated submit: that finds its job, which gets what the pool allows now.
+// checkPoolLimits refuses a job that asks for more than its pool allows. It accepts a repeated
+// submit, which only finds the existing job. The pool's current limits still apply to that job.
 func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err error) {
 	spec := req.Spec
 	if spec.TimeLimitMs == 0 && spec.WaitLimitMs == 0 && spec.LogLimitBytes == 0 {
@@ -28,13 +28,14 @@ func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err erro
 			checkAtMost(p.Name, "wait-limit", "waiting", durationFromMillis(spec.WaitLimitMs), durationFromMillis(l.GetWaitLimitMs())),
 			checkAtMost(p.Name, "log-limit", "log", bytesize.Size(spec.LogLimitBytes), bytesize.Size(l.GetLogLimitBytes())))
 		if err != nil && st.KnowsKey(client, req.Key.GetId()) {
-			err = nil // a repeat gets the answer that it had
+			err = nil // a repeated submit gets the same answer as the first
 		}
 	})
 	return err
 }
 
-// checkAtMost refuses a value above the limit that a pool has set with a flag.
+// checkAtMost refuses a job if asked exceeds most, the pool's limit; 0 means no limit. flag is the
+// option of "weir pool set" that changes the limit.
 func checkAtMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, most N) error {
 	if most == 0 || asked <= most {
 		return nil

@@ -110,7 +110,8 @@ func createLevel(config *pb.PoolConfig) uint32 {
 	return level
 }
 
-// checkRecipient checks that clients can encrypt secrets to a recipient.
+// checkRecipient checks that the pool's recipient, the public key to which clients encrypt secrets,
+// is valid if it is set.
 func checkRecipient(config *pb.PoolConfig) error {
 	if r := config.GetRecipient(); r != "" {
 		if err := seal.CheckRecipient(r); err != nil {
@@ -120,8 +121,9 @@ func checkRecipient(config *pb.PoolConfig) error {
 	return nil
 }
 
-// withExplicitDefaults writes out defaults that must not change the meaning of older log entries: a pool
-// learns, and its idle workers steal, unless it is told not to.
+// withExplicitDefaults returns a copy of config with the defaults for new pools filled in: learning
+// and stealing are on unless they are turned off. They are stored explicitly, because unset fields
+// in older log entries must keep their old meaning.
 func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 	spelled := &pb.PoolConfig{}
 	proto.Merge(spelled, config)
@@ -133,8 +135,9 @@ func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 	return spelled
 }
 
-// setGatedDefaults gives the chosen settings their default for new pools, if they have no value and all
-// nodes know them. Other pools keep their behaviour until the setting is set or reset.
+// setGatedDefaults fills in the defaults of settings that need a newer feature level. It sets a
+// setting only if isChosen selects it, it has no value, and all nodes support it. Existing pools
+// thus keep their behaviour until the setting is set or reset.
 func (s *Server) setGatedDefaults(config *pb.PoolConfig, isChosen func(field string) bool) {
 	for _, setting := range fsm.Settings {
 		if setting.Level > fsm.ShareRuleLevel && setting.Of(config) == 0 && isChosen(string(setting.Field)) && s.hasLevel(setting.Level) {
@@ -147,13 +150,14 @@ func (s *Server) setGatedDefaults(config *pb.PoolConfig, isChosen func(field str
 // up on a call soon after.
 const firstLevelTimeout = time.Second
 
-// chooseShareRule returns the rule to store for a pool that is created, or whose rule is set or reset.
-// Until all nodes are upgraded there is only OCluster's rule, which is then left unnamed.
+// chooseShareRule returns the fair-share rule to store for a pool that is created, or whose rule is
+// set or reset. Until all nodes are upgraded, only OCluster's rule exists, and it is stored as
+// unspecified.
 func (s *Server) chooseShareRule(ctx context.Context, asked pb.ShareRule) pb.ShareRule {
 	if !s.hasLevel(fsm.InitialLevel + 1) { // a new cluster is about to agree on its level
 		ctx, cancel := context.WithTimeout(ctx, firstLevelTimeout)
 		defer cancel()
-		_ = s.Store.AwaitLevel(ctx, fsm.ShareRuleLevel) // the next line tells how it went
+		_ = s.Store.AwaitLevel(ctx, fsm.ShareRuleLevel) // hasLevel below checks the result
 	}
 	if s.hasLevel(fsm.ShareRuleLevel) {
 		return cmp.Or(asked, pb.ShareRule_SHARE_RULE_LOAD)
@@ -164,8 +168,9 @@ func (s *Server) chooseShareRule(ctx context.Context, asked pb.ShareRule) pb.Sha
 	return asked
 }
 
-// isFromOlderImport recognises how releases up to 0.4.0 import a pool from OCluster, which names no rule.
-// No other command gives a pool a key for secrets without making a capability for its workers.
+// isFromOlderImport reports whether req comes from an import of an OCluster pool by a release up to
+// 0.4.0, which names no fair-share rule. Only that import gives a pool a key for secrets without
+// creating a worker capability.
 func isFromOlderImport(req *pb.CreatePoolRequest) bool {
 	recipient := req.Config.GetRecipient()
 	return recipient != "" && len(req.WorkerTokenSha256) == 0 && proto.Equal(req.Config, &pb.PoolConfig{Recipient: recipient})
@@ -263,11 +268,12 @@ func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
 	return shown
 }
 
-// releaseWithoutLayers is the only release whose workers run uploads, but not those in layers.
+// releaseWithoutLayers is the only release whose workers support uploads, but not layered uploads.
 const releaseWithoutLayers = "0.3.0"
 
-// takesFeature reports whether the cluster, and the workers that may get a job of a pool, have a feature. If all workers
-// are away, as just after an election, only their versions tell: releasesWithout are those that lack it.
+// takesFeature reports whether the cluster and all workers that may get a job of the pool support a
+// feature. If no worker is connected, as just after an election, it goes by their versions:
+// releasesWithout lists the releases that lack the feature.
 func (s *Server) takesFeature(pool string, workers []*pb.Worker, feature jobkind.Features, releasesWithout ...string) bool {
 	if !s.hasLevel(feature.Level()) || len(workers) == 0 {
 		return false
@@ -289,13 +295,16 @@ func (s *Server) addLive(p *pb.Pool) {
 	p.TakesEdits = s.takesFeature(p.Name, workers, jobkind.LiveEdits, "0.4.0")
 	p.TakesPrompts = s.takesFeature(p.Name, workers, jobkind.Prompts, "0.4.0", "0.5.0")
 	p.TakesPrepare = s.takesFeature(p.Name, workers, jobkind.Prepare, "0.3.0", "0.4.0", "0.5.0")
-	if len(workers) == 0 { // the job waits for the first one anyway, as in a pool that scales from zero
+	if len(workers) == 0 {
+		// Without workers, as in a pool that scales from zero, the job waits for the first worker
+		// anyway.
 		p.TakesPrepare = s.hasLevel(jobkind.Prepare.Level())
 	}
 	p.TakesSharing = s.takesFeature(p.Name, workers, jobkind.Sharing, "0.4.0", "0.5.0")
 	ready := map[string]bool{}
 	for _, w := range workers {
-		if w.Version == releaseWithoutLayers { // if it is away, it may come back as the only one that can take a job
+		if w.Version == releaseWithoutLayers {
+			// Count even a disconnected worker: it may return as the only one that can take a job.
 			p.TakesLayers = false
 		}
 		if w.Connected {
@@ -334,7 +343,7 @@ func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*
 		return nil, err
 	}
 	if s.Forwarder.Leads() {
-		if !req.Stale { // a worker that was just paused is listed as paused
+		if !req.Stale { // wait for the planner, so that a worker that was just paused is listed as paused
 			if err := s.Leader.AwaitPlanner(ctx); err != nil {
 				return nil, err
 			}

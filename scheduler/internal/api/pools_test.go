@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A new pool learns and steals, unless it is told not to; the request stays as it
-// was.
+// A new pool has learning and stealing turned on, unless the request turns them off. The request
+// itself is not modified.
 func TestPoolsLearnAndStealByDefault(t *testing.T) {
 	for _, c := range []struct {
 		given *pb.PoolConfig

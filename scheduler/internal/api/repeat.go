@@ -37,7 +37,8 @@ func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) erro
 		config.Shares = pb.ShareRule_SHARE_RULE_OCLUSTER
 	}
 	config.Shares = s.chooseShareRule(ctx, config.Shares)
-	if config.Shares == pb.ShareRule_SHARE_RULE_OCLUSTER && s.hasLevel(max(fsm.HoldBackLevel, fsm.MemoryLevel)) { // it is meant to decide as OCluster does
+	if config.Shares == pb.ShareRule_SHARE_RULE_OCLUSTER && s.hasLevel(max(fsm.HoldBackLevel, fsm.MemoryLevel)) {
+		// a pool with OCluster's rule should schedule as OCluster does
 		config.HoldBack = cmp.Or(config.HoldBack, pb.Switch_SWITCH_OFF)
 		config.ReserveMemory = cmp.Or(config.ReserveMemory, pb.Switch_SWITCH_OFF)
 	}

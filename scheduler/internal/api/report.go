@@ -20,7 +20,8 @@ const (
 	defaultReportAge    = 7 * 24 * time.Hour
 	maxReportAge        = 366 * 24 * time.Hour
 	maxUTCOffsetMinutes = 14 * 60
-	// Together, these are shorter than callTimeout.
+	// reportTurnTimeout limits the wait for other reports, and reportTimeout the computation.
+	// Together they are shorter than callTimeout.
 	reportTurnTimeout = time.Second
 	reportTimeout     = 3500 * time.Millisecond
 )

@@ -51,7 +51,8 @@ func (b backups) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnapshotReq
 	return stream.SendAndClose(&pb.RestoreSnapshotReply{Snapshot: file.Header})
 }
 
-// refusedFile returns the error of a file that was read to its end or to where it is damaged.
+// refusedFile converts an error from reading a snapshot file into an Invalid refusal. Errors that
+// already have a reason, and cancellations, are returned unchanged.
 func refusedFile(err error) error {
 	if reasonFor(err) != "" || errors.Is(err, context.Canceled) {
 		return err
@@ -64,7 +65,7 @@ type restore struct {
 	*Server
 	id    uint64
 	parts uint64
-	from  string // the snapshot's cluster, if it is another one
+	from  string // the snapshot's cluster id, if it differs from this cluster's
 }
 
 func (r *restore) run(ctx context.Context, file *backup.Reader) error {
@@ -72,7 +73,8 @@ func (r *restore) run(ctx context.Context, file *backup.Reader) error {
 	if err == nil {
 		err = r.replaceState(ctx, file.Header)
 	}
-	if err != nil && r.parts > 0 { // the state drops the parts by itself, but only later
+	if err != nil && r.parts > 0 {
+		// Discard the staged parts now. The state would also drop them by itself, but only later.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 		defer cancel()
 		_, _ = r.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
@@ -98,7 +100,7 @@ func (r *restore) stageSnapshot(ctx context.Context, file *backup.Reader) error 
 			}
 			r.parts++
 		}
-		if err != nil { // the end of a whole file
+		if err != nil { // the file has ended, and its checksum is valid
 			return nil
 		}
 	}
@@ -107,7 +109,7 @@ func (r *restore) stageSnapshot(ctx context.Context, file *backup.Reader) error 
 // replaceState makes the staged state the cluster's state.
 func (r *restore) replaceState(ctx context.Context, h *pb.SnapshotFile) error {
 	var skip, level uint32
-	if r.from != "" { // this cluster does not know which ids the other one gave after the snapshot
+	if r.from != "" { // Skip some job ids: the other cluster may have assigned them after the snapshot.
 		ageMs := r.Store.Now() - h.SavedMs
 		r.Store.View(func(st *fsm.State) { skip, level = st.JobsToSkipAfter(ageMs) })
 	}
@@ -126,7 +128,7 @@ func (r *restore) replaceState(ctx context.Context, h *pb.SnapshotFile) error {
 	wait, cancel := context.WithTimeout(ctx, restoreWait)
 	defer cancel()
 	if r.Store.WaitFor(wait, func(st *fsm.State) bool { return !st.Staged(r.id) }) == nil {
-		return nil // a large state takes longer than other commands
+		return nil // the restore was applied; it only took longer than other commands
 	}
 	return fmt.Errorf("restore snapshot: %w; weir audit shows whether it was restored", err)
 }

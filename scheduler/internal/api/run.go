@@ -52,7 +52,8 @@ func (w *watches) keepFresh(ctx context.Context) {
 	}
 }
 
-// refreshWhileWaiting refreshes until nobody waits.
+// refreshWhileWaiting wakes the watchers of waiting jobs every refreshInterval, until there are
+// none.
 func (w *watches) refreshWhileWaiting(ctx context.Context) {
 	tick := time.Tick(refreshInterval)
 	for {

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// checkSealed checks what can be checked without opening the secrets.
+// checkSealed validates a job's encrypted secrets as far as possible without decrypting them.
 func checkSealed(s *pb.JobSpec) error {
 	sealed := s.Sealed
 	switch {

@@ -40,8 +40,8 @@ func TestSealedSecrets(t *testing.T) {
 	}
 }
 
-// A submit that is repeated seals anew, to another key after a rotation, and is still
-// the same; with a secret more it is another one.
+// A repeated submit encrypts its secrets again, perhaps to a rotated key, and still counts as the
+// same submit. With an additional secret, it counts as a different submit.
 func TestRepeatedSealIsTheSameSubmit(t *testing.T) {
 	digest := func(secrets map[string][]byte) [32]byte {
 		t.Helper()

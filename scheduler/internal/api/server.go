@@ -56,8 +56,8 @@ type Files interface {
 
 // Config connects the services to the rest of the node.
 type Config struct {
-	Name       string // this node's
-	Version    string // of this program
+	Name       string // this node's name
+	Version    string // this program's version
 	Store      *state.Store
 	Leader     Leader
 	Logs       Logs
@@ -65,11 +65,11 @@ type Config struct {
 	Guard      *auth.Guard
 	Forwarder  *Forwarder
 	Membership pb.MembershipServer
-	LeaseTTL   func(*pb.PoolConfig) time.Duration // of a pool with such limits
-	Pins       func() []string                    // of the cluster's authorities, for new capabilities
+	LeaseTTL   func(*pb.PoolConfig) time.Duration // returns the lease TTL of a pool with the given limits
+	Pins       func() []string                    // returns the fingerprints of the cluster's CAs, for new capabilities
 	Registerer prometheus.Registerer              // nil: no metrics
 
-	// Now measures how long clients are away; nil: time.Now.
+	// Now is the clock that measures how long clients have been disconnected; nil means time.Now.
 	Now func() time.Time
 
 	// CompareClocks asks the voters for their clocks, and reports whether most have answered.
@@ -87,9 +87,9 @@ type Server struct {
 	watches  *watches
 	absences *absences
 	tickets  consoleTickets
-	hellos   *rate.Limiter // of workers
+	hellos   *rate.Limiter // limits the rate at which workers open sessions
 
-	reporting chan struct{} // full while a report is computed: reports take one processor at most
+	reporting chan struct{} // semaphore: one report at a time, so that reports use at most one processor
 }
 
 // New returns the services. Watch and WatchSettled send nothing unless Run is running.
@@ -104,7 +104,7 @@ func New(c Config) *Server {
 // Limits of the connections that clients and workers make.
 const (
 	MaxMessage     = 4 << 20
-	maxOpenStreams = 16_000                // open on one connection; more are refused
+	maxOpenStreams = 16_000                // open streams on one connection; more are refused
 	maxStreams     = maxOpenStreams + 1000 // calls on one connection; gRPC makes further ones wait without an error
 	pingInterval   = 10 * time.Second
 	pingTimeout    = 5 * time.Second
@@ -122,7 +122,7 @@ func (s *Server) Options() []grpc.ServerOption {
 		grpc.ChainStreamInterceptor(m.interceptStream, newStreamLimit(maxOpenStreams).interceptStream, guard.Stream, forwarder.Stream, guard.AuditStream),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.ReadBufferSize(0), // TLS has a buffer
+		grpc.ReadBufferSize(0), // TLS already buffers reads
 		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minClientPing, PermitWithoutStream: true}),

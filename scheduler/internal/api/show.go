@@ -51,7 +51,7 @@ func (s *Server) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb
 	return s.Leader.ShowWorker(req.Pool, req.Name, limit)
 }
 
-// evictions is how many jobs are evicted from a worker at a time.
+// evictions is the number of evictions that EvictJobs proposes concurrently.
 const evictions = 64
 
 // EvictJobs evicts running jobs from a worker: the named ones, or all. They are queued again.
@@ -74,7 +74,7 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 			}}
 			r, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.PauseLevel, Op: expire})
 			if r.Refusal != nil && r.Refusal.Kind == fsm.Fenced {
-				return nil // it has ended meanwhile
+				return nil // the attempt has ended meanwhile
 			}
 			done[i] = err == nil
 			return err

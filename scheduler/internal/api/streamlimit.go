@@ -16,12 +16,13 @@ type streamLimit struct {
 	most int
 
 	mu   sync.Mutex
-	open map[string]int // by the connection's remote address
+	open map[string]int // number of open streams, by the connection's remote address
 }
 
 func newStreamLimit(most int) *streamLimit { return &streamLimit{most: most, open: map[string]int{}} }
 
-// interceptStream is an interceptor.
+// interceptStream refuses a stream if its connection already has the maximum number of open
+// streams.
 func (c *streamLimit) interceptStream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	from, ok := peer.FromContext(ss.Context())
 	if !ok {

@@ -21,7 +21,7 @@ var marshal = proto.MarshalOptions{Deterministic: true}
 type submission struct {
 	command *pb.Command
 	release func(granted bool)
-	await   func(fsm.JobID) // nil: the job does not depend on its client
+	await   func(fsm.JobID) // starts the disconnect timer; nil unless the job has cancel_on_disconnect
 }
 
 // Submit makes one job.
@@ -40,7 +40,9 @@ func (s *Server) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitR
 
 // prepareSubmission checks a request and turns it into a command.
 func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
-	if err := checkMayAttach(id, req); err != nil { // first: naming a client would not help
+	if err := checkMayAttach(id, req); err != nil {
+		// Check this before the client's name. Otherwise the error would suggest --client, which
+		// does not help here.
 		return submission{}, err
 	}
 	client, err := id.SubmitsFor(req.Client)
@@ -145,9 +147,9 @@ func submitLevel(spec *pb.JobSpec) uint32 {
 	return 0
 }
 
-// digestOf returns the digest by which a repeated submit is recognised. It leaves out the
-// encrypted secrets, which differ each time, and their key, which may have been rotated
-// meanwhile. It also leaves out the layers in which the same files were uploaded.
+// digestOf returns the digest by which a repeated submit is recognised. It leaves out the encrypted
+// secrets, which differ each time, and their key, which may have been rotated meanwhile. It also
+// leaves out the upload's layers, since the same files may be uploaded in different layers.
 func digestOf(spec *pb.JobSpec, marshalled []byte) (sum [sha256.Size]byte, err error) {
 	if spec.Sealed != nil || spec.Layers != nil {
 		bare := proto.CloneOf(spec)

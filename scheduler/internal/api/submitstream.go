@@ -59,7 +59,7 @@ func (s *Server) receiveSubmissions(stream grpc.BidiStreamingServer[pb.SubmitReq
 			return err
 		}
 		if !replies.reserveSlot() {
-			return nil // the sender says why
+			return nil // sendReplies returns the error
 		}
 		sub, err := s.prepareSubmission(id, req)
 		if err != nil {
@@ -105,7 +105,8 @@ func newReplyQueue() *replyQueue {
 	return &replyQueue{room: make(chan struct{}, maxInFlight), failed: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
-// reserveSlot makes room for one more job. It returns false if a reply could not be sent.
+// reserveSlot waits until one more job may be in flight, and counts it. It returns false if sending
+// a reply has failed.
 func (q *replyQueue) reserveSlot() bool {
 	select {
 	case q.room <- struct{}{}:

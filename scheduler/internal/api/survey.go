@@ -17,9 +17,9 @@ import (
 // Survey explains why there is no leader: it asks every member for its state.
 // Callers that wait at the same time share one survey.
 type Survey struct {
-	Name  string        // this node's
-	Self  func() string // its state in a few words
-	Disk  func() string // what is wrong with its disk; empty: nothing
+	Name  string        // this node's name
+	Self  func() string // describes this node's state in a few words
+	Disk  func() string // says what is wrong with this node's disk, or returns ""
 	Peers Peers
 
 	mu   sync.Mutex
@@ -70,8 +70,8 @@ const (
 // electorate counts the voters and those that can vote now.
 type electorate struct {
 	voters, up int
-	emptied    []string // names
-	ailing     []string // likewise
+	emptied    []string // names of the voters that have lost their data
+	ailing     []string // names of the voters whose disks fail
 }
 
 func (s *Survey) countVoters(members []raftnode.Member, states map[string]nodeState) (e electorate) {

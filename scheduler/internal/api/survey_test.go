@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// Nodes that do not vote elect nobody, however many of them answer.
+// Non-voters do not count towards a majority, however many of them answer.
 func TestOnlyVotersMakeAMajority(t *testing.T) {
 	disk := ""
 	s := &Survey{Name: "n1", Disk: func() string { return disk }}

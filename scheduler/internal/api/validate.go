@@ -32,7 +32,7 @@ func validateSpec(s *pb.JobSpec) error {
 	return nil
 }
 
-// checkKind checks what the job does, and within which limits.
+// checkKind validates the fields that are specific to the job's kind.
 func checkKind(s *pb.JobSpec) error {
 	if err := kinds.Check(s); err != nil {
 		return invalidError("%v", err)
@@ -40,7 +40,8 @@ func checkKind(s *pb.JobSpec) error {
 	return nil
 }
 
-// checkGit also writes the commits in lower case, the only form that all workers accept.
+// checkGit validates the job's git source. It also converts the commits to lower case, the only
+// form that all workers accept.
 func checkGit(s *pb.JobSpec) error {
 	if s.Git == nil {
 		return nil

@@ -44,7 +44,9 @@ func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, st
 		return err
 	}
 	if job, refusal := s.localJob(uint64(w.id)); refusal == nil && job.Waiting() {
-		_ = s.Leader.AwaitPlanner(ctx) // otherwise the first event may lack the reason, which a later one brings
+		// Wait so that the first event can say why the job waits. If this fails, a later event says
+		// it.
+		_ = s.Leader.AwaitPlanner(ctx)
 	}
 	id := auth.From(ctx)
 	for since := time.Now(); ; since = s.watches.lastRefresh() {

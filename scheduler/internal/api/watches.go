@@ -22,26 +22,27 @@ const fullRefresh = 5
 type watches struct {
 	mu      sync.Mutex
 	jobs    map[fsm.JobID]map[*jobWatch]struct{}
-	waiting map[string]map[*jobWatch]struct{}      // by pool: watchers of jobs that wait
-	settled map[string]map[*finishedWatch]struct{} // by client; "" gets all
-	dirty   map[string]bool                        // pools in which something has happened
+	waiting map[string]map[*jobWatch]struct{} // by pool: watchers of jobs that wait
+	// WatchSettled calls, by client; those under "" get the jobs of all clients
+	settled map[string]map[*finishedWatch]struct{}
+	dirty   map[string]bool // pools in which something has happened
 	ticks   int
-	at      time.Time // of the last refresh
+	at      time.Time // time of the last refresh
 
-	some chan struct{} // wakes the refresher when the first watcher waits
+	some chan struct{} // wakes keepFresh when a watcher's job starts waiting
 }
 
-// jobWatch is one Watch.
+// jobWatch is the state of one Watch call.
 type jobWatch struct {
 	id   fsm.JobID
 	wake chan struct{}
 	seen jobView // what was sent last; only the handler uses it
-	pool string  // its key in waiting; empty: it is not there
+	pool string  // this watch's key in watches.waiting; empty if its job is not waiting
 
-	keeps bool // the job is cancelled after its last such watcher has left
+	keeps bool // set by cancel_on_disconnect: the job is cancelled after its last watcher with keeps has left
 }
 
-// finishedWatch is one WatchSettled.
+// finishedWatch is the state of one WatchSettled call.
 type finishedWatch struct {
 	id   auth.Identity
 	wake chan struct{}
@@ -196,8 +197,8 @@ func (w *watches) wakeWaitingWatchers() bool {
 	return len(w.waiting) > 0
 }
 
-// lastRefresh returns when waiting watchers were last woken. They share what they are shown,
-// which is no older than that.
+// lastRefresh returns when the watchers of waiting jobs were last woken. They share the planner's
+// explanations, which must be no older than this time.
 func (w *watches) lastRefresh() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -24,8 +24,9 @@ import (
 // helloTimeout is how long a worker's stream may take to say who the worker is.
 const helloTimeout = 10 * time.Second
 
-// newHelloLimit returns the limit for workers' hellos. After an election they come on spare
-// connections, and each costs about a tenth of a handshake.
+// newHelloLimit returns the rate limiter for the hello messages that open workers' sessions. After
+// an election, hellos arrive on spare connections that are already open, so each costs only about a
+// tenth of a TLS handshake.
 func newHelloLimit() *rate.Limiter {
 	const hellosPerHandshake = 10
 	handshakes := raftnode.NewAdmission()
@@ -100,7 +101,8 @@ func awaitHello[M any](ctx context.Context, receive func() (*M, error)) (*M, err
 	return receive()
 }
 
-// workerOf refuses a worker whose capability is for other pools.
+// workerOf validates a worker's pool and name, and checks that the caller's capability covers that
+// pool.
 func workerOf(ctx context.Context, pool, name string) error {
 	id := auth.From(ctx)
 	if id.Kind == auth.Unverified {
@@ -136,8 +138,8 @@ func (s *Server) confirmWorker(ctx context.Context, method, pool, name string) (
 // route says what happens to a worker's stream on this node.
 type route struct {
 	here     bool
-	relay    *raftnode.Peer // the leader: pass the stream on
-	redirect *pb.Redirect   // the worker must go there
+	relay    *raftnode.Peer // if set, relay the stream to this leader
+	redirect *pb.Redirect   // if set, send this redirect to the worker
 }
 
 // leadershipWait is how long a worker waits on a node that was elected but does not lead yet.
@@ -172,7 +174,7 @@ func (s *Server) routeWorker(ctx context.Context, wantsRelay bool) route {
 	if ok {
 		redirect.Leader, redirect.Why = leader.Address, fmt.Sprintf("node %s is the leader, not %s", leader.Name, s.Name)
 	}
-	if ok && wantsRelay && auth.From(ctx).RelayedBy == "" { // never twice
+	if ok && wantsRelay && auth.From(ctx).RelayedBy == "" { // never relay a stream twice
 		return route{relay: &leader}
 	}
 	return route{redirect: redirect}

@@ -8,7 +8,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// unfit is the health of a member that has the log, but reports a failing disk or does not answer calls.
+// unfit is the health of a member that keeps up with the Raft log, but reports a failing disk or
+// does not answer status calls.
 const unfit raftnode.Health = "unfit"
 
 // member is the leader's view of a member.
@@ -16,9 +17,9 @@ type member struct {
 	raftnode.Member
 	zone             string
 	standby, demoted bool
-	ready            bool          // it serves, by its own account
-	unreachable      []string      // ids of the members that it cannot reach, by its own account
-	lasted           time.Duration // how long it has had its health
+	ready            bool          // the member reports that it is ready to serve
+	unreachable      []string      // ids of the members that this member reports as unreachable
+	lasted           time.Duration // how long its health has been unchanged
 }
 
 func (m member) isHealthy() bool { return m.Health == raftnode.Healthy }
@@ -29,12 +30,12 @@ func (m member) isCandidate() bool { return m.zone != "" && !m.demoted }
 // cluster holds all inputs of a decision.
 type cluster struct {
 	members []member
-	led     time.Duration // by this leader
+	led     time.Duration // how long this leader has led
 	// hasJustShrunk is true for stableAfter after a member was removed.
 	hasJustShrunk bool
 
 	stableAfter     time.Duration
-	removeDeadAfter time.Duration // 0: never
+	removeDeadAfter time.Duration // how long a member must be silent to be removed; 0: never
 	minVoters       int
 	leaderZones     []string
 }
@@ -87,8 +88,9 @@ func (c cluster) isWorking(m member) bool {
 	return c.isStable(m)
 }
 
-// planRemoval removes nobody while several members are silent: that is more likely a fault of the network.
-// Nor does it remove a member without which the loss of a zone could no longer be survived.
+// planRemoval returns the step that removes a member which has been silent for removeDeadAfter. It
+// removes nobody while several members are silent, since a network fault is then more likely. It
+// also keeps a member that the cluster needs in order to survive the loss of a zone.
 func (c cluster) planRemoval() []step {
 	silent := filter(c.members, func(m member) bool { return m.Health == raftnode.Silent })
 	if c.removeDeadAfter == 0 || len(silent) != 1 {

@@ -68,7 +68,8 @@ func (c *cluster) apply(s step) {
 	}
 }
 
-// stepUntilStable takes steps until there are none, and checks that none costs too many working voters.
+// stepUntilStable applies the planned steps until there are none, and checks that no step leaves
+// too few working voters.
 func stepUntilStable(t *testing.T, c *cluster) string {
 	t.Helper()
 	var steps []string
@@ -146,8 +147,8 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// Any cluster comes to rest. Unless it waits for a member, it then keeps the zone rule, and each
-// zone with a stable candidate has a voter that works.
+// For any cluster, autopilot eventually plans no more steps. Unless it is waiting for a member, the
+// voters then satisfy keepsZoneRule, and each zone with a stable candidate has a working voter.
 func TestComesToRest(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for range testenv.Shrink(t, 5000, 1000) {

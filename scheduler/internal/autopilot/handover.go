@@ -26,7 +26,8 @@ func (c cluster) findSuccessor(chosen voters) (_ member, ok bool) {
 	return slices.MinFunc(fit, func(a, b member) int { return c.rankZone(a.zone) - c.rankZone(b.zone) }), true
 }
 
-// planHandoverTo makes way for a leader that keeps its vote.
+// planHandoverTo transfers the leadership to one of the chosen voters, because the current leader
+// is about to lose its vote.
 func (c cluster) planHandoverTo(chosen voters) []step {
 	next, ok := c.findSuccessor(chosen)
 	if !ok {
@@ -35,8 +36,9 @@ func (c cluster) planHandoverTo(chosen voters) []step {
 	return []step{{action: transfer, member: next.Peer, why: "this leader is to give up its vote"}}
 }
 
-// planHandover moves the leader to a zone that is preferred to its own. If the first zone has
-// failed, that explains the election, and the next zone need not wait for the tenure.
+// planHandover transfers the leadership to a zone that is preferred to the leader's own. A new
+// leader first waits for its tenure, unless the most preferred zone is down: that failure explains
+// the last election, so there is no reason to wait.
 func (c cluster) planHandover() []step {
 	next, ok := c.findSuccessor(c.chooseVoters())
 	if !ok || c.rankZone(next.zone) >= c.rankZone(c.leader().zone) {

@@ -20,9 +20,9 @@ type sites struct {
 	cluster
 	t      *testing.T
 	random *rand.Rand
-	down   map[string]bool // nodes by name, and links by their two zones, sorted
+	down   map[string]bool // failed nodes by name, and failed links by the sorted names of their two zones
 	events []string
-	steps  int // that were taken
+	steps  int // number of steps taken so far
 	// isInterrupted is true from a leader's death between two steps until the votes are balanced again.
 	isInterrupted bool
 }
@@ -88,7 +88,7 @@ func (s *sites) loseZone(zone string) {
 	}
 }
 
-// beginTerm makes a leader that knows nothing yet.
+// beginTerm makes a member the leader, with no history of the members' health.
 func (s *sites) beginTerm(leader member) {
 	s.apply(step{action: transfer, member: leader.Peer})
 	s.led = 0
@@ -192,7 +192,8 @@ func TestHistoriesKeepTheZoneRule(t *testing.T) {
 	}
 }
 
-// A zone's links fail one after another, and then the zone. The others always have a leader afterwards.
+// A zone's links fail one after another, and then the zone itself. The other zones must always have
+// a leader afterwards.
 func TestHistoriesSurviveAZoneThatFailsInSteps(t *testing.T) {
 	for seed := range testenv.Shrink(t, uint64(*histories), 5) {
 		s := newSites(t, seed)

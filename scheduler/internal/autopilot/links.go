@@ -9,11 +9,13 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// linkTimeout is longer than askTimeout, so that a full line does not count as broken.
+// linkTimeout is how long WatchLinks waits for a member. It is longer than askTimeout, so that a
+// saturated link does not count as broken.
 const linkTimeout = 5 * time.Second
 
-// WatchLinks calls the other members until ctx ends. Raft uses only the leader's links, but the
-// next leader needs others. So every node with a zone runs this, and reports the result in its status.
+// WatchLinks probes the other members until ctx ends. Raft uses only the links to and from the
+// leader, but the next leader will need the links between followers. So every node with a zone runs
+// WatchLinks, and reports the result in its status.
 func (p *Pilot) WatchLinks(ctx context.Context) error {
 	for {
 		unreachable := p.findUnreachable(ctx)

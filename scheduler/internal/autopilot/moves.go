@@ -16,7 +16,9 @@ func (c cluster) planMoves() []step {
 	if len(changing) == 0 || !c.mayMoveTo(chosen) {
 		return nil
 	}
-	if !chosen.has(c.leader()) { // the next leader can then take all steps without a pause
+	if !chosen.has(c.leader()) {
+		// Transfer the leadership first, so that the next leader can take all steps without a
+		// pause.
 		return c.planHandoverTo(chosen)
 	}
 	slices.Reverse(changing) // the least suitable voter loses its vote first
@@ -31,7 +33,7 @@ func (c cluster) planMoves() []step {
 	return steps
 }
 
-// toggle demotes a voter, or promotes another member.
+// toggle returns the set without m if m is in it, and otherwise with m.
 func (v voters) toggle(m member) voters {
 	if v.has(m) {
 		return v.without(m)
@@ -46,14 +48,17 @@ func (c cluster) mayMoveTo(chosen voters) bool {
 	case !chosen.hasMajority(member.isHealthy) || slices.ContainsFunc(chosen, c.isOnItsWay):
 		return false
 	case !c.spansEnoughZones() && (c.hasJustShrunk || slices.ContainsFunc(c.members, c.isNewcomer)):
-		return false // a third zone's node that returns with an empty disk is removed, and then joins as a new one
+		// Wait, because the third zone may be back soon: a node that returns with an empty disk is
+		// first removed, and then joins as a new member.
+		return false
 	case !c.keepsZoneRule(now) || chosen.count(c.isWorking) > now.count(c.isWorking):
 		return true
 	}
 	return c.isSettledOn(chosen)
 }
 
-// isOnItsWay reports whether a member without a vote is neither stable nor known to have failed.
+// isOnItsWay reports whether m is a non-voter whose health is still unsettled: it is neither stable
+// nor known to have failed.
 func (c cluster) isOnItsWay(m member) bool {
 	return !m.Voter && (m.lasted < c.stableAfter || m.Health == raftnode.CatchingUp)
 }
@@ -77,9 +82,11 @@ func (c cluster) isSettledOn(chosen voters) bool {
 	return true
 }
 
-// compareRisks orders two sets of voters on the way to the chosen ones, the safer first.
+// compareRisks compares two intermediate sets of voters on the way to the chosen set. It returns a
+// negative number if a is safer than b.
 func (c cluster) compareRisks(a, b, chosen voters) int {
-	// A failed voter that is to lose its vote counts as dead. Any other may be alive behind a broken link.
+	// A failed voter that is about to lose its vote counts as dead. A failed member that is chosen
+	// counts as alive, since it may only be behind a broken link.
 	survivesLossOf := func(v voters, zone string) bool {
 		return v.hasMajority(func(m member) bool { return m.zone != zone && (c.isWorking(m) || chosen.has(m)) })
 	}
@@ -94,7 +101,8 @@ func (c cluster) compareRisks(a, b, chosen voters) int {
 		countSurvived(b)-countSurvived(a))
 }
 
-// hasRulingZone reports whether one zone has a majority, and so can acknowledge what no other has.
+// hasRulingZone reports whether one zone has a majority of the votes. Such a zone can commit
+// entries that no other zone has.
 func (v voters) hasRulingZone() bool {
 	return slices.ContainsFunc(zonesOf(v), func(zone string) bool { return 2*v.countInZone(zone) > len(v) })
 }

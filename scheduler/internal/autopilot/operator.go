@@ -35,7 +35,7 @@ func (c cluster) memberHealth(m member) *pb.MemberHealth {
 	}
 }
 
-// Set changes the settings that change has, and returns all of them.
+// Set updates the settings that are present in change, and returns all settings.
 func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.AutopilotSettings, error) {
 	if err := p.Store.AwaitLevel(ctx, levelOf(change)); err != nil {
 		return nil, err
@@ -44,12 +44,13 @@ func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.Auto
 	defer p.changing.Unlock()
 	a := proto.CloneOf(p.storedRecord())
 	proto.Merge(a, &pb.Autopilot{Settings: change})
-	a.Settings.ProtoReflect().SetUnknown(nil) // nobody has checked them
+	a.Settings.ProtoReflect().SetUnknown(nil) // drop unknown fields, which this release has not validated
 	setLeaderZones(a.Settings, change)
 	return p.withDefaults(a.Settings), p.storeRecord(ctx, a)
 }
 
-// setLeaderZones replaces the preferred zones if a change names any. A single one is stored as every release stores it.
+// setLeaderZones replaces the preferred zones if change names any. A single zone is stored only in
+// LeaderZone, the field that older releases also use.
 func setLeaderZones(stored, change *pb.AutopilotSettings) {
 	if change.LeaderZone == nil && len(change.LeaderZones) == 0 {
 		return
@@ -63,8 +64,9 @@ func setLeaderZones(stored, change *pb.AutopilotSettings) {
 	}
 }
 
-// SetVote promotes or demotes a member for an operator. A member with a zone is not promoted here,
-// since the next step could undo that.
+// SetVote promotes or demotes a member on an operator's request. For a member with a zone, a
+// promotion only clears the demoted mark: autopilot decides about its vote, and could undo a direct
+// promotion at once.
 func (p *Pilot) SetVote(ctx context.Context, req *pb.SetVoteRequest) (*pb.MemberHealth, error) {
 	if err := p.Store.AwaitLevel(ctx, fsm.AutopilotLevel); err != nil {
 		return nil, err

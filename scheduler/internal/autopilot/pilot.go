@@ -18,18 +18,19 @@ import (
 
 const (
 	observeInterval = time.Second
-	statusInterval  = 10 * time.Second // a member that was ready when it last answered
+	statusInterval  = 10 * time.Second // between status calls to a member that was ready last time
 	askTimeout      = 2 * time.Second
-	retryDelay      = 10 * time.Second // a step that failed
+	retryDelay      = 10 * time.Second // before a failed step is tried again
 )
 
 // Config connects a Pilot to its node.
 type Config struct {
 	Store     *state.Store
-	Heartbeat time.Duration // of the profile
+	Heartbeat time.Duration // the Raft profile's heartbeat
 	// Status asks a member for its status.
 	Status func(context.Context, raftnode.Peer) (*pb.NodeStatus, error)
-	// ObjectToRemoval says why build logs or stored files still need a member; empty: they do not.
+	// ObjectToRemoval says why a member is still needed for its build logs or stored files, or
+	// returns "" if it is not.
 	ObjectToRemoval func(ctx context.Context, member string) (string, error)
 	Logger          hclog.Logger
 }
@@ -41,17 +42,17 @@ type Pilot struct {
 	changing sync.Mutex // held from a decision until its change is made
 
 	mu          sync.Mutex
-	begun       time.Time // this leadership
+	begun       time.Time // when this node became the leader
 	seen        map[raftnode.NodeID]observation
 	shrunk      time.Time // when a member was last removed
-	unreachable []string  // of WatchLinks
+	unreachable []string  // the last result of WatchLinks
 }
 
 // observation holds this leader's latest knowledge of a member.
 type observation struct {
 	health raftnode.Health
 	since  time.Time
-	status *pb.NodeStatus // nil: it does not answer
+	status *pb.NodeStatus // nil if the member does not answer
 	asked  time.Time
 }
 
@@ -96,7 +97,9 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 			s.status = nil
 		case !s.status.GetReady() || time.Since(s.asked) >= statusInterval:
 			s.status, s.asked = p.askForStatus(ctx, m), time.Now()
-		case len(s.status.Unreachable) > 0: // to notice soon that a link is back; one late answer does not make it unfit
+		case len(s.status.Unreachable) > 0:
+			// Ask again, to notice soon when a link is back. Keep the old status if the answer is
+			// late, so that the member does not become unfit.
 			s.status = cmp.Or(p.askForStatus(ctx, m), s.status)
 		}
 		if m.Health == raftnode.Healthy && (s.status == nil || s.status.Disk != "") {
@@ -114,7 +117,7 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 func (p *Pilot) askForStatus(ctx context.Context, m raftnode.Member) *pb.NodeStatus {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	status, _ := p.Status(ctx, m.Peer) // its health says so
+	status, _ := p.Status(ctx, m.Peer) // the failure shows in the member's health
 	return status
 }
 
@@ -137,7 +140,8 @@ func (p *Pilot) describeCluster() cluster {
 	for _, of := range members {
 		role := roleOf(stored, of.ID)
 		m := member{Member: of, zone: role.Zone, standby: role.Standby, demoted: role.Demoted}
-		if s := seen[m.ID]; s.health == m.Health || s.health == unfit { // otherwise it has just changed
+		if s := seen[m.ID]; s.health == m.Health || s.health == unfit {
+			// otherwise its health has just changed, and lasted stays 0
 			m.Health, m.lasted, m.ready = s.health, time.Since(s.since), s.status.GetReady()
 			m.unreachable = s.status.GetUnreachable()
 		}
@@ -152,11 +156,12 @@ type failure struct {
 	at time.Time
 }
 
-// reconcileMembers takes the next steps. Until all members understand roles, it leaves them alone.
+// reconcileMembers plans and takes the next steps. It does nothing until all members' releases
+// support autopilot's roles.
 func (p *Pilot) reconcileMembers(ctx context.Context, seen map[raftnode.NodeID]observation, failed *failure) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	if !p.supportsRoles() || p.noteZones(ctx, seen) != nil { // the next look tries again
+	if !p.supportsRoles() || p.noteZones(ctx, seen) != nil { // the next round tries again
 		return
 	}
 	for _, s := range p.describeCluster().planSteps() {
@@ -166,7 +171,8 @@ func (p *Pilot) reconcileMembers(ctx context.Context, seen map[raftnode.NodeID]o
 	}
 }
 
-// tryStep reports whether it has taken a step. It does not repeat one that has just failed.
+// tryStep takes a step, and reports whether it succeeded. It skips a step that has failed within
+// the last retryDelay.
 func (p *Pilot) tryStep(ctx context.Context, s step, failed *failure) bool {
 	again := s.action == failed.action && s.member == failed.member
 	if again && time.Since(failed.at) < retryDelay {
@@ -193,7 +199,8 @@ func (p *Pilot) applyStep(ctx context.Context, s step) error {
 	case promote:
 		return p.promoteMember(ctx, s)
 	case demote:
-		return p.node.Demote(ctx, s.member.ID, true) // the plan knows better whether a spare voter can be had
+		// force it: the plan has already considered whether a spare voter can be kept
+		return p.node.Demote(ctx, s.member.ID, true)
 	case transfer:
 		return p.node.Transfer(ctx, id)
 	}
@@ -205,8 +212,9 @@ func (p *Pilot) applyStep(ctx context.Context, s step) error {
 	return p.node.Remove(ctx, id, false)
 }
 
-// promoteMember first asks a member that is expected to work. One that has just died still counts as
-// healthy, and its vote could cost the quorum.
+// promoteMember gives a member a vote. Unless the member is known to be absent, it first checks
+// that the member answers. A member that has just died still counts as healthy, and promoting it
+// could cost the quorum.
 func (p *Pilot) promoteMember(ctx context.Context, s step) error {
 	if s.isAbsent {
 		return p.node.PromoteAbsent(ctx, s.member.ID)

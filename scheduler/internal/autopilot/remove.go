@@ -8,10 +8,10 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// RemoveWithStandby calls remove for an operator who does not force it. If the cluster would otherwise
-// have no spare voter, a standby that is ready gets its vote first.
+// RemoveWithStandby calls remove, for a removal without --force. If the removal would leave the
+// cluster without a spare voter, it first promotes a standby that is ready.
 func (p *Pilot) RemoveWithStandby(ctx context.Context, nameOrID string, remove func() error) error {
-	p.changing.Lock() // or the next step could take that vote back
+	p.changing.Lock() // otherwise autopilot could demote the standby again before the removal
 	defer p.changing.Unlock()
 	steps, err := p.describeCluster().planBeforeRemoval(nameOrID)
 	if err != nil {

@@ -17,7 +17,7 @@ func (p *Pilot) supportsRoles() (yes bool) {
 	return yes
 }
 
-// storedRecord returns the state's own record: do not change it.
+// storedRecord returns autopilot's record in the replicated state. The caller must not modify it.
 func (p *Pilot) storedRecord() (a *pb.Autopilot) {
 	p.Store.View(func(st *fsm.State) { a = st.Autopilot() })
 	return cmp.Or(a, &pb.Autopilot{})
@@ -76,7 +76,8 @@ func (p *Pilot) changeRoles(ctx context.Context, change func(raftnode.NodeID, *p
 	return p.storeRecord(ctx, a)
 }
 
-// noteZones stores what members say about themselves: the next leader cannot ask a dead one.
+// noteZones stores the zone and standby setting that each member reports. The next leader needs
+// them even for members that have died and cannot be asked.
 func (p *Pilot) noteZones(ctx context.Context, seen map[raftnode.NodeID]observation) error {
 	return p.changeRoles(ctx, func(id raftnode.NodeID, role *pb.MemberRole) {
 		if status := seen[id].status; status != nil {

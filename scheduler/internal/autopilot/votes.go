@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// minSafeZones is the number of zones from which a cluster can survive the loss of any one.
+// minSafeZones is the number of zones that a cluster needs in order to survive the loss of any one
+// zone.
 const minSafeZones = 3
 
 // voters is a set of members that vote, or would.
@@ -71,7 +72,8 @@ func (c cluster) rankCandidates() []member {
 	return all
 }
 
-// isPrepared reports whether a member could take the vote of one that works: it serves, and has links to all healthy voters.
+// isPrepared reports whether m is fit to replace a working voter: it is ready, and has links to all
+// healthy voters.
 func (c cluster) isPrepared(m member) bool {
 	isCutOff := func(o member) bool { return o.Voter && o.isHealthy() && !m.isLinkedTo(o) }
 	return m.ready && !slices.ContainsFunc(c.members, isCutOff)
@@ -97,7 +99,7 @@ func (c cluster) spansEnoughZones() bool {
 // keepsZoneRule reports whether no zone has half of these votes, or the cluster has too few zones to avoid that.
 func (c cluster) keepsZoneRule(v voters) bool { return v.isBalanced() || !c.spansEnoughZones() }
 
-// chooseVoters returns the members that should vote. They always keep the zone rule.
+// chooseVoters returns the members that should vote. The result always satisfies keepsZoneRule.
 func (c cluster) chooseVoters() voters {
 	chosen := c.addSpareVotes(c.chooseOneInEachZone())
 	for _, m := range c.rankCandidates() { // a failed voter stays until enough others work
@@ -109,8 +111,8 @@ func (c cluster) chooseVoters() voters {
 	return chosen
 }
 
-// chooseOneInEachZone returns the voters that autopilot leaves alone, and the best member of each zone.
-// A zone in which nobody works is left out if three others remain.
+// chooseOneInEachZone returns the voters that autopilot does not manage, and the best candidate of
+// each zone. A zone without a working member is left out if three other zones remain.
 func (c cluster) chooseOneInEachZone() voters {
 	chosen := voters(filter(c.currentVoters(), func(m member) bool { return !m.isCandidate() }))
 	var zones []string
@@ -124,13 +126,13 @@ func (c cluster) chooseOneInEachZone() voters {
 	return chosen
 }
 
-// addSpareVotes adds votes until min-voters work, or as many as the zone rule allows. A second vote in
-// one of three zones needs a second one in another.
+// addSpareVotes adds voters until minVoters of them work, as far as keepsZoneRule allows. With
+// three zones, a second voter in one zone requires a second voter in another zone.
 func (c cluster) addSpareVotes(chosen voters) voters {
 	spare := filter(c.rankCandidates(), func(m member) bool { return !chosen.has(m) && (m.Voter || c.isWorking(m)) })
 	for grown := chosen; chosen.count(c.isWorking) < c.minVoters; {
 		isUseful := c.isWorking
-		if !c.keepsZoneRule(grown) { // a failed voter can keep the balance too
+		if !c.keepsZoneRule(grown) { // a zone has half of the votes; even a failed voter elsewhere restores the balance
 			isUseful = func(m member) bool { return !grown.holdsHalf(m.zone) }
 		}
 		useful := filter(spare, func(m member) bool { return !grown.has(m) && isUseful(m) })

@@ -24,8 +24,9 @@ const (
 	missingPage = 50_000
 	// listTimeout limits the wait for a member's list of missing logs.
 	listTimeout = 2 * time.Second
-	// searchTimeout limits the search for further copies. Afterwards only the confirmed holders count, so an answer
-	// about very many logs comes in time, and errs on the safe side.
+	// searchTimeout limits the search for further copies of logs. After it, only the confirmed
+	// holders count. So the answer comes in time even for very many logs, and errs on the safe
+	// side.
 	searchTimeout = 2 * time.Second
 	// searchPagesAtOnce keeps the round trips between distant nodes from using up searchTimeout.
 	searchPagesAtOnce = 8
@@ -36,13 +37,14 @@ type locatedLog struct {
 	key     store.Key
 	log     *pb.LogInfo // nil: not complete
 	stage   stopcheck.LogStage
-	holders []raftnode.NodeID // listed in the state, and confirmed by themselves
+	holders []raftnode.NodeID // the holders that the state lists and that have confirmed their copy
 }
 
-// LocateLogs says which members have the build logs. It asks the members in running, since a node may have
-// removed or lost a log that the state lists for it. Only the leader knows the workers.
+// LocateLogs says which members have the build logs. It asks the members in running, since a node
+// may have removed or lost a log that the state lists for it. It must run on the leader, which
+// alone knows the connected workers.
 func (s *Service) LocateLogs(ctx context.Context, running []raftnode.NodeID) ([]stopcheck.LogGroup, error) {
-	select { // any capability may ask, and each count reads all jobs
+	select { // Run one count at a time: any capability may ask, and each count reads all jobs.
 	case s.counting <- struct{}{}:
 		defer func() { <-s.counting }()
 	case <-ctx.Done():
@@ -93,11 +95,12 @@ func (groups logGroups) add(g stopcheck.LogGroup) {
 	groups[key] = g
 }
 
-// sortOutLogs adds to groups the complete logs that their listed holders keep safe: on a majority of the
-// voters, and in two zones if the cluster should survive the loss of one. It returns the other logs.
+// sortOutLogs adds the safe logs to groups, and returns the others. A complete log is safe if its
+// confirmed holders are a majority of the voters, and span two zones if the cluster should survive
+// the loss of one.
 func (s *Service) sortOutLogs(st *fsm.State, missing missingLogs, groups logGroups) (exposed []locatedLog) {
 	layout, stageOf := s.readLayout(), s.newStageFinder()
-	safe := map[string]int{} // by the holders' ids, one after the other
+	safe := map[string]int{} // number of safe logs, keyed by the concatenated ids of their holders
 	holdersOf := map[string][]raftnode.NodeID{}
 	var holders []raftnode.NodeID
 	var ids []byte
@@ -134,7 +137,8 @@ func areEnough(holders []raftnode.NodeID, quorum int, zoneOf zones.Map) bool {
 	return len(holders) >= max(2, quorum) && (zoneOf.SpansTwo(holders) || !zoneOf.NeedsTwo())
 }
 
-// newStageFinder returns a function that asks the leader about each worker only once.
+// newStageFinder returns a function that finds the stage of an attempt's log. That function looks
+// up each worker's connection only once.
 func (s *Service) newStageFinder() func(*fsm.Job, *fsm.Attempt) stopcheck.LogStage {
 	connected, now := map[[2]string]bool{}, s.Store.Now()
 	return func(j *fsm.Job, a *fsm.Attempt) stopcheck.LogStage {
@@ -153,7 +157,8 @@ func (s *Service) newStageFinder() func(*fsm.Job, *fsm.Attempt) stopcheck.LogSta
 	}
 }
 
-// describeWith returns a group for the log alone. The log is number i in the answers.
+// describeWith returns a group that contains only this log. i is the log's index in each node's
+// answer.
 func (l locatedLog) describeWith(i int, answers statuses) stopcheck.LogGroup {
 	holders := findSources(l.log, 0, i, answers)
 	var away, evictors []raftnode.NodeID

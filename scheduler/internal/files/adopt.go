@@ -11,8 +11,9 @@ import (
 	"github.com/weirbuild/weir/internal/s3"
 )
 
-// completeBundles copies the pieces that the bucket's listing lacks from the prefixes of former clusters,
-// and notes its progress and the artifacts and sources that stay incomplete.
+// completeBundles copies the pieces that are missing from this cluster's prefix in the bucket from
+// the prefixes of former clusters. It records its progress, and which artifacts and sources remain
+// incomplete.
 func (s *Service) completeBundles(ctx context.Context, st *fsm.State, stored objectSizes, former []string) error {
 	lacking, progress := map[*fsm.Bundle][]uint32{}, adoption{isKnown: true}
 	for _, cluster := range former {
@@ -54,7 +55,8 @@ func (s *Service) completeBundles(ctx context.Context, st *fsm.State, stored obj
 	return nil
 }
 
-// completeBundle gives up at the first piece that it finds nowhere.
+// completeBundle copies a bundle's missing pieces from the former clusters. It gives up at the
+// first piece that it finds nowhere.
 func (s *Service) completeBundle(ctx context.Context, b *fsm.Bundle, missing []uint32, former []string) (isWhole bool, err error) {
 	isWhole = true
 	for _, i := range missing {
@@ -74,14 +76,15 @@ func (s *Service) completePiece(ctx context.Context, p pieceID, former []string)
 	if !errors.Is(err, errNoObject) {
 		return err == nil, err
 	}
-	size, err := s.bucket.measureObject(ctx, p) // the listing may lag behind
+	size, err := s.bucket.measureObject(ctx, p) // the object may exist after all, since the listing can lag behind
 	if errors.Is(err, errNoObject) {
 		return false, nil
 	}
 	return size == p.record().StoredBytes, err
 }
 
-// countPiece adds a piece to what is left to copy, or takes it away.
+// countPiece adds a piece to the count of what is left to copy if delta is +1, and removes it if
+// delta is -1.
 func (a *adoption) countPiece(p pieceID, delta int) {
 	if len(a.prefixes) > 0 {
 		a.leftPieces += delta

@@ -7,10 +7,12 @@ import (
 	"time"
 )
 
-// arrivalStallTimeout is how long a push may bring nothing before those who wait for the piece fetch it themselves.
+// arrivalStallTimeout is how long a push may make no progress before the callers that wait for the
+// piece fetch it themselves.
 const arrivalStallTimeout = 5 * time.Second
 
-// arrivals are the pieces that are on their way to this node. Whoever needs one waits for it, so it comes once.
+// arrivals tracks the pieces that are being transferred to this node. A caller that needs such a
+// piece waits for that transfer, so the piece is transferred only once.
 type arrivals struct {
 	mu     sync.Mutex
 	pieces map[arrivalKey]*arrival
@@ -26,7 +28,7 @@ type arrival struct {
 	all        *arrivals
 	key        arrivalKey
 	isPush     bool
-	progressAt atomic.Pointer[time.Time] // of a push
+	progressAt atomic.Pointer[time.Time] // when a push last made progress
 	ended      chan struct{}
 }
 
@@ -36,7 +38,8 @@ func (a *arrivals) newArrival(p pieceID, isPush bool) *arrival {
 	return r
 }
 
-// register records an arrival, unless the piece is on its way already. Then it returns that arrival.
+// register records r and returns nil. If another transfer of the same piece is in progress and has
+// not stalled, it returns that one instead.
 func (a *arrivals) register(r *arrival) (earlier *arrival) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -50,14 +53,16 @@ func (a *arrivals) register(r *arrival) (earlier *arrival) {
 	return nil
 }
 
-// beginPush never waits, since the bytes are travelling anyway.
+// beginPush records a push from another node. It does not wait for an earlier transfer, since the
+// bytes are already being sent.
 func (a *arrivals) beginPush(p pieceID) *arrival {
 	r := a.newArrival(p, true)
 	a.register(r)
 	return r
 }
 
-// beginFetch waits until the piece is not on its way any more. The caller looks at the disk again before it fetches.
+// beginFetch waits until no other transfer of the piece is in progress, and records a fetch. The
+// caller must check the disk again before it fetches.
 func (a *arrivals) beginFetch(ctx context.Context, p pieceID) (*arrival, error) {
 	r := a.newArrival(p, false)
 	for ctx.Err() == nil {
@@ -70,7 +75,8 @@ func (a *arrivals) beginFetch(ctx context.Context, p pieceID) (*arrival, error) 
 	return nil, context.Cause(ctx)
 }
 
-// awaitPush waits for no fetch, which may itself be waiting for the node that asks.
+// awaitPush waits for a push of the piece, if one is in progress. It does not wait for a fetch,
+// which could deadlock: the fetch may be waiting for the node that asks.
 func (a *arrivals) awaitPush(ctx context.Context, p pieceID) {
 	a.mu.Lock()
 	r := a.pieces[arrivalKey{p.bundle.Id, p.number}]
@@ -82,7 +88,8 @@ func (a *arrivals) awaitPush(ctx context.Context, p pieceID) {
 
 func (r *arrival) noteProgress() { r.progressAt.Store(new(time.Now())) }
 
-// isStalled is never true of a fetch, which ends by itself when it stalls.
+// isStalled reports whether a push has made no progress for arrivalStallTimeout. It is false for a
+// fetch, which ends by itself when it stalls.
 func (r *arrival) isStalled() bool {
 	return r.isPush && time.Since(*r.progressAt.Load()) > arrivalStallTimeout
 }

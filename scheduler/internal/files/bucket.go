@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// signatureTimeout is how long a signed request works.
+	// signatureTimeout is how long a presigned request is valid.
 	signatureTimeout = 10 * time.Minute
 	// conditionsInterval is how long a node remembers whether the server has conditional writes.
 	conditionsInterval = time.Minute
@@ -53,7 +53,8 @@ func newBucket(place *s3.Place, cluster func() string) *bucket {
 	return &bucket{Place: place, cluster: cluster, testing: semaphore.NewWeighted(1)}
 }
 
-// writeProbe stores a small object, and removes it. Only a failure to store it counts.
+// writeProbe stores a small object, and removes it again. It returns an error only if storing
+// fails.
 func (k *bucket) writeProbe(ctx context.Context, isConditional bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("no answer for %v", probeTimeout))
 	defer cancel()
@@ -64,7 +65,7 @@ func (k *bucket) writeProbe(ctx context.Context, isConditional bool) error {
 	if _, err := k.Client.PutObject(ctx, k.Bucket, key, strings.NewReader("weir\n"), 5, options); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	_ = k.Client.RemoveObject(ctx, k.Bucket, key, minio.RemoveObjectOptions{}) // a sweep reports that deleting fails
+	_ = k.Client.RemoveObject(ctx, k.Bucket, key, minio.RemoveObjectOptions{}) // the sweep reports failing deletions
 	return nil
 }
 
@@ -92,8 +93,9 @@ func (k *bucket) keyIn(cluster, bundle string, number uint32) string {
 
 func (k *bucket) key(p pieceID) string { return k.keyIn(k.cluster(), p.bundle.Id, p.number) }
 
-// signRequest returns a request that reads the piece, or that stores exactly its bytes and, if the server
-// can check that, replaces nothing.
+// signRequest returns a presigned request that downloads the piece, or uploads it if put is set. An
+// upload must have exactly the piece's bytes. If the server supports conditional writes, it cannot
+// overwrite an existing object.
 func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.SignedRequest, error) {
 	method, signed, headers := http.MethodGet, &pb.SignedRequest{}, http.Header{}
 	if put {
@@ -143,7 +145,8 @@ func translateNoSuchKey(err error) error {
 	return err
 }
 
-// adoptPiece copies a piece from the prefix of another cluster, which may still run and delete it.
+// adoptPiece copies a piece to this cluster's prefix from the first of clusters that has it. A copy
+// is needed because the other cluster may still be running, and delete its object.
 func (k *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) error {
 	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
 	defer cancel()
@@ -170,8 +173,9 @@ func (o objectSizes) findMissing(b *fsm.Bundle) []uint32 {
 	return selectPieces(b, func(p pieceID) bool { return o[b.Id][p.number] != p.record().StoredBytes })
 }
 
-// findObjects returns the stored pieces of a bundle. A listing may lag behind, so it also asks for the
-// pieces that are not listed. They are sent in order, so it stops at a run of absent ones.
+// findObjects returns the stored pieces of a bundle. A listing may lag behind, so it also checks
+// the unlisted pieces directly. Pieces are uploaded in order, so it stops at the first batch in
+// which all are absent.
 func (k *bucket) findObjects(ctx context.Context, b *fsm.Bundle) (objectSizes, error) {
 	stored, err := k.listObjects(ctx, b.Id+"/")
 	if err != nil {
@@ -233,7 +237,7 @@ func (k *bucket) listObjects(ctx context.Context, prefix string) (objectSizes, e
 		if sizes[match[1]] == nil {
 			sizes[match[1]] = map[uint32]int64{}
 		}
-		number, _ := strconv.ParseUint(match[2], 10, 32) // it has matched
+		number, _ := strconv.ParseUint(match[2], 10, 32) // the regular expression has checked the number
 		sizes[match[1]][uint32(number)] = object.Size
 	})
 	return sizes, err

@@ -50,7 +50,8 @@ func TestBucketWithoutConditionsGetsNone(t *testing.T) {
 		n := startNode(t, new(s3test.Fake))
 		n.fake.SetFaults(s3test.Faults{NoConditions: lacks})
 		var signed *pb.SignedRequest
-		testenv.WaitUntil(t, "the right headers", func() bool { // a slow answer counts as a yes
+		testenv.WaitUntil(t, "the right headers", func() bool {
+			// retry, since hasConditions assumes support if its probe is slow
 			var err error
 			n.bucket = newBucket(n.Bucket, n.clusterName)
 			signed, err = n.bucket.signRequest(t.Context(), unknownPiece("a"), true)

@@ -23,7 +23,8 @@ const (
 	probesPerSweep   = 4
 	probeTimeout     = 10 * time.Second
 	minProbeInterval = 100 * time.Millisecond
-	// failureTimeout is how long a failed transfer is reported. A small probe may fit into a full bucket.
+	// failureTimeout is how long a failed transfer is reported. A successful probe does not clear
+	// it, because the small probe may still fit into a full bucket.
 	failureTimeout = 30 * time.Second
 	// explainTimeout limits the wait for other nodes in the explanation of a job.
 	explainTimeout = time.Second
@@ -35,13 +36,13 @@ type bucketHealth struct {
 	transferAt  time.Time
 	accessErr   error // of the last listing by watchBucketAccess
 
-	// The rest is known only on the leader.
+	// The remaining fields are set only on the leader.
 	probeErr, sweepErr error
-	lost               map[string]bool // by the ids of bundles
+	lost               map[string]bool // ids of the bundles that have lost pieces
 	adoption           adoption
 }
 
-// forgetLoss follows the upload of a bundle.
+// forgetLoss removes a bundle from the lost ones, after it has been uploaded again.
 func (h *bucketHealth) forgetLoss(id string) {
 	if h.lost[id] {
 		h.lost = maps.Clone(h.lost)
@@ -52,10 +53,10 @@ func (h *bucketHealth) forgetLoss(id string) {
 // adoption is the progress of copying a restored state's pieces from the prefixes of former clusters.
 type adoption struct {
 	isKnown    bool
-	prefixes   []string // those that still exist
+	prefixes   []string // the former clusters' prefixes that still exist
 	leftPieces int
 	leftBytes  int64
-	hasCopied  bool // in this term
+	hasCopied  bool // this leader has had pieces to copy in this term
 }
 
 func (h *health) currentBucket() bucketHealth {
@@ -113,7 +114,7 @@ func (s *Service) probeBucket(ctx context.Context) {
 		interval := s.SweepInterval / probesPerSweep
 		if err != nil {
 			s.metrics.bucketFailures.Inc()
-			interval /= 5 // uploads are refused until a probe succeeds
+			interval /= 5 // probe more often, since uploads are refused until a probe succeeds
 		}
 		if err != nil && !failed {
 			s.Logger.Warn("the bucket for files does not work", "error", err)
@@ -161,7 +162,8 @@ func (s *Service) bucketWarnings() (all []string) {
 	return all
 }
 
-// describeAdoption says whether the prefix of a former cluster is still needed, or returns "".
+// describeAdoption returns a notice that says whether a former cluster's prefix in the bucket is
+// still needed after a restore, or "" if there is nothing to say.
 func (s *Service) describeAdoption() string {
 	var hasFormer, isRecent bool
 	s.Store.View(func(st *fsm.State) { hasFormer, isRecent = st.HasFormerCluster(), st.KeepsDisplacedLogs() })
@@ -178,7 +180,8 @@ func (s *Service) describeAdoption() string {
 	return ""
 }
 
-// ExplainJob says what is wrong with the artifacts of a finished job, or with the bucket that another needs.
+// ExplainJob reports that a finished job's artifacts are lost, or that an unfinished job needs the
+// bucket while the bucket does not work.
 func (s *Service) ExplainJob(ctx context.Context, job *pb.Job) []string {
 	spec := job.GetSpec()
 	if s.IsLost(job.GetArtifacts().GetBundle()) {
@@ -197,7 +200,8 @@ func (s *Service) ExplainJob(ctx context.Context, job *pb.Job) []string {
 	return []string{fmt.Sprintf("it needs the bucket for files, which does not work (%s)", text)}
 }
 
-// askForBucketError returns why another node cannot use the bucket, or "". Followers relay most pieces.
+// askForBucketError returns why another node cannot use the bucket, or "". The leader may not see
+// the failure itself, since followers relay most pieces.
 func (s *Service) askForBucketError(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
@@ -207,7 +211,8 @@ func (s *Service) askForBucketError(ctx context.Context) string {
 	for i, m := range members {
 		asking.Go(func() {
 			if conn, err := s.Peers.Conn(string(m.ID)); err == nil {
-				status, _ := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{}) // a silent node has no say
+				// ignore a node that does not answer
+				status, _ := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{})
 				texts[i] = status.GetBucketError()
 			}
 		})

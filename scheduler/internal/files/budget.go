@@ -13,7 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The pause between two looks at the members' budgets grows from the first to the second.
+// The pause between two polls of the members' budgets grows from minBudgetInterval to
+// maxBudgetInterval.
 const (
 	minBudgetInterval = 50 * time.Millisecond
 	maxBudgetInterval = 3 * time.Second
@@ -67,7 +68,8 @@ func (s *Service) KeepBudget(leadership context.Context, askStatuses func(contex
 	}
 }
 
-// updateBudget records the next budget. Until all members understand that record, the leader keeps it in memory.
+// updateBudget chooses the cluster's next budget and records it in the state. Until all members
+// support that command, the leader keeps the budget only in memory.
 func (s *Service) updateBudget(ctx context.Context, reports []*pb.NodeBudget) {
 	recorded := s.recordedBudget()
 	before := cmp.Or(recorded, s.unrecordedBudget.Load())
@@ -77,12 +79,13 @@ func (s *Service) updateBudget(ctx context.Context, reports []*pb.NodeBudget) {
 	}
 	s.unrecordedBudget.Store(next)
 	_, err := s.Store.Propose(ctx, &pb.Command{MinLevel: fsm.FilesBudgetLevel, Op: &pb.Command_SetFilesBudget{SetFilesBudget: next}})
-	if err == nil && next.Bytes != recorded.GetBytes() { // otherwise the next look tries again
+	if err == nil && next.Bytes != recorded.GetBytes() { // after an error, the next poll tries again
 		s.Logger.Info("set the cluster's budget for files", "budget", bytesize.Rounded(next.Bytes), "was", bytesize.Rounded(recorded.GetBytes()))
 	}
 }
 
-// isSameBudget ignores a change of a default, since some file systems change their size all the time.
+// isSameBudget reports whether two records are equivalent. It ignores changes of a node's default
+// budget, since some file systems change their size all the time.
 func isSameBudget(a, b *pb.FilesBudget) bool {
 	return a.Bytes == b.Bytes && slices.EqualFunc(a.Nodes, b.Nodes, func(m, n *pb.NodeBudget) bool {
 		return m.NodeId == n.NodeId && isSameSetting(m, n)
@@ -93,12 +96,14 @@ func isSameSetting(a, b *pb.NodeBudget) bool {
 	return a.Explicit == b.Explicit && (!a.Explicit || a.Bytes == b.Bytes)
 }
 
-// chooseBudget returns the cluster's next budget, given a report for each member. A report without bytes means that the
-// member has not told. The first budget is the largest of all members, so it is nil until all have told.
+// chooseBudget returns the cluster's next budget, given a report for each member. A report of 0
+// bytes means that the member has not answered. The first budget is the largest of all members'
+// budgets, so the result is nil until all have answered.
 //
-// The budget falls, to the largest of the members, only if an operator has lowered a member's --files-budget or has given all
-// the same. It rises to any --files-budget, and to a default that half of the members reach: one large disk must not
-// let caches fill all others.
+// The budget falls only if an operator has lowered a member's --files-budget, or has given all
+// members the same one. It then becomes the largest of the members' budgets. It rises to any
+// explicit --files-budget, but to a default budget only if half of the members have that much.
+// Otherwise one large disk would let caches fill all the others.
 func chooseBudget(before *pb.FilesBudget, reports []*pb.NodeBudget) *pb.FilesBudget {
 	next, wasLowered := &pb.FilesBudget{}, false
 	for _, now := range reports {
@@ -135,8 +140,8 @@ func chooseBudget(before *pb.FilesBudget, reports []*pb.NodeBudget) *pb.FilesBud
 	return next
 }
 
-// budgetWarning returns "" unless the stored files come near the cluster's budget, or exceed this node's own.
-// neededBytes are those of the artifacts and sources.
+// budgetWarning returns a warning if the stored files come near the cluster's budget, or exceed
+// this node's own budget. neededBytes is the size of the artifacts and sources.
 func (s *Service) budgetWarning(neededBytes int64) string {
 	own, cluster, stored := s.ownBudgetBytes(), s.clusterBudgetBytes(), s.nodeStorage().Bytes
 	switch budget := cmp.Or(cluster, own); {

@@ -28,7 +28,8 @@ const (
 	reserveBytes = 2 << 30
 	// troubleTimeout is how long a failed write is reported if no other write follows.
 	troubleTimeout = 10 * time.Minute
-	// spoolTimeout is the age from which a temporary file is abandoned. A disk that hung can leave some.
+	// spoolTimeout is the age at which a temporary file counts as abandoned. Such files can remain
+	// after a disk has hung.
 	spoolTimeout = callerStallTimeout + pieceTimeout
 )
 
@@ -46,15 +47,16 @@ type disk struct {
 	cluster  func() string
 	openedAt time.Time
 	watchdog *watchdog
-	space    atomic.Pointer[fsutil.Disk]  // of the file system when it was last measured; nil: unknown
-	failure  atomic.Pointer[writeFailure] // nil: the last piece was stored
-	onDamage func(pieceID, error)         // told of each damaged piece that was dropped
+	space    atomic.Pointer[fsutil.Disk]  // the file system's last measured size and free space; nil: unknown
+	failure  atomic.Pointer[writeFailure] // the last write's failure; nil if it succeeded
+	onDamage func(pieceID, error)         // called for each damaged piece that was dropped
 
 	imitatedBytes int64 // see Config.DiskBytes
 
-	mu      sync.Mutex
-	whole   map[string]bool            // bundles whose pieces were all there when they were last looked for
-	doubted map[string]map[uint32]bool // by bundle: pieces that count only once they have been read
+	mu    sync.Mutex
+	whole map[string]bool // bundles that had all their pieces at the last check
+	// by bundle: possibly damaged pieces, which count as stored only once their digest is verified
+	doubted map[string]map[uint32]bool
 }
 
 type writeFailure struct {
@@ -77,7 +79,8 @@ func (d *disk) pathIn(cluster string, p pieceID) string {
 
 func (d *disk) path(p pieceID) string { return d.pathIn(d.cluster(), p) }
 
-// watch measures the disk until ctx ends, which shows when it hangs. Then it probes the disk instead.
+// watch measures the disk periodically until ctx ends, which also detects a hanging disk. While the
+// disk hangs, it probes it with writes instead.
 func (d *disk) watch(ctx context.Context) error {
 	for {
 		interval := d.watchdog.timeout / 5
@@ -93,15 +96,17 @@ func (d *disk) watch(ctx context.Context) error {
 	}
 }
 
-// writeProbe returns once the disk has answered a write, even with an error. A frozen disk still answers reads.
+// writeProbe creates and removes a file, and so blocks until the disk answers a write, even with an
+// error. A read would not do, since a frozen disk still answers reads.
 func (d *disk) writeProbe() {
 	if f, err := os.CreateTemp(d.dir(), "incoming-"); err == nil {
 		f.Close()
-		_ = os.Remove(f.Name()) // otherwise a sweep removes it
+		_ = os.Remove(f.Name()) // if this fails, a sweep removes the file
 	}
 }
 
-// lastSpace returns zeros if the disk has not been measured yet.
+// lastSpace returns the disk's last measured size and free space, or zeros if it has not been
+// measured yet.
 func (d *disk) lastSpace() fsutil.Disk {
 	if space := d.space.Load(); space != nil {
 		return *space
@@ -112,7 +117,8 @@ func (d *disk) lastSpace() fsutil.Disk {
 // reserveOf returns how much of a disk stays free for Raft and the build logs.
 func reserveOf(space fsutil.Disk) int64 { return min(reserveBytes, space.Size/10) }
 
-// imitateSpace describes a disk that has only this cluster's files.
+// imitateSpace returns, for tests, the space of a simulated disk of imitatedBytes that holds only
+// this cluster's files.
 func (d *disk) imitateSpace() fsutil.Disk {
 	space := fsutil.Disk{Size: d.imitatedBytes, Free: d.imitatedBytes}
 	entries, _ := os.ReadDir(d.dir()) // the directory may not exist
@@ -124,7 +130,8 @@ func (d *disk) imitateSpace() fsutil.Disk {
 	return space
 }
 
-// measureSpace also works before the directory exists.
+// measureSpace returns the size and free space of the file system. It works even before d.root
+// exists.
 func (d *disk) measureSpace() (fsutil.Disk, error) {
 	if d.imitatedBytes > 0 {
 		return d.imitateSpace(), nil
@@ -183,7 +190,7 @@ func (d *disk) keepFile(f *watchedFile, p pieceID) error {
 func (d *disk) noteWrite(err error) error {
 	if err == nil {
 		d.failure.Store(nil)
-	} else if !errors.Is(err, errDiskHangs) { // the watchdog knows when that ends
+	} else if !errors.Is(err, errDiskHangs) { // the watchdog tracks a hanging disk, and knows when it recovers
 		d.failure.Store(&writeFailure{err, time.Now()})
 	}
 	return err
@@ -261,7 +268,7 @@ func (d *disk) findMissing(ctx context.Context, b *fsm.Bundle) (_ []uint32, err 
 	return missing, err
 }
 
-// recallMissing is findMissing, but does not look again at a bundle that was whole.
+// recallMissing is like findMissing, but skips a bundle that had all its pieces at the last check.
 func (d *disk) recallMissing(ctx context.Context, b *fsm.Bundle) ([]uint32, error) {
 	d.mu.Lock()
 	isWhole := d.whole[b.Id]

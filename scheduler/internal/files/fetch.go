@@ -21,13 +21,15 @@ const peerStallTimeout = 10 * time.Second
 // source is a node to ask for a piece.
 type source struct {
 	raftnode.Member
-	isInZone  bool              // this node's
-	fetchFrom []raftnode.NodeID // where it fetches the piece if it lacks it; nil: it does not
+	isInZone bool // the source is in this node's zone
+	// the nodes from which the source fetches the piece if it lacks it; nil: it does not fetch
+	fetchFrom []raftnode.NodeID
 }
 
-// orderSources says whom to ask for a piece, given the members that may have it: this site first, then the others,
-// with thin lines last. Of the nodes in a zone, the one with the lowest id fetches from other zones for all. Since
-// nodes ask only lower ids to fetch, they never wait for each other in a circle.
+// orderSources returns the nodes to ask for a piece, in order, given the members that may have it.
+// Nodes at this site come first, then those at other sites, with slow links last. In each zone, the
+// node with the lowest id fetches from other zones on behalf of the rest. A node asks only a lower
+// id to fetch for it, so nodes never wait for each other in a cycle.
 func (l layout) orderSources(holders []raftnode.NodeID, fetches *speeds, now time.Time) []source {
 	var near, mates, far, doubtful []source
 	for _, m := range l.members {
@@ -57,7 +59,8 @@ func (l layout) orderSources(holders []raftnode.NodeID, fetches *speeds, now tim
 	return slices.Concat(near, far, doubtful)
 }
 
-// appointFetcher lets the node that fetches for this zone do so once the others have been asked.
+// appointFetcher picks the node with the lowest id in this zone to fetch from the far sources, and
+// moves it to the end of near, so that it is asked last. If that is this node, near is unchanged.
 func (l layout) appointFetcher(near, far []source) []source {
 	fetcher := source{}
 	fetcher.ID = l.self
@@ -75,8 +78,8 @@ func (l layout) appointFetcher(near, far []source) []source {
 	return append(slices.DeleteFunc(near, func(src source) bool { return src.ID == fetcher.ID }), fetcher)
 }
 
-// fetchOnRequest fetches a piece for the node that took it from its sender. Once the fetch has its turn, it goes on
-// even if that node stops waiting.
+// fetchOnRequest fetches a piece from holders, at the request of the node that received the upload.
+// Once the fetch has a slot, it continues even if the requesting node stops waiting.
 func (s *Service) fetchOnRequest(ctx context.Context, p pieceID, holders []raftnode.NodeID) error {
 	release, err := s.fetches.acquire(ctx, "")
 	if err != nil {
@@ -95,7 +98,8 @@ func (s *Service) fetchOnRequest(ctx context.Context, p pieceID, holders []raftn
 	}
 }
 
-// fetchToDisk makes a piece durable on this node, unless it arrives by other means.
+// fetchToDisk fetches a piece and stores it durably on this node, unless another transfer has
+// already brought it.
 func (s *Service) fetchToDisk(ctx context.Context, p pieceID, holders []raftnode.NodeID) error {
 	fetch, err := s.arrivals.beginFetch(ctx, p)
 	if err != nil {
@@ -113,7 +117,8 @@ func (s *Service) fetchToDisk(ctx context.Context, p pieceID, holders []raftnode
 	return sp.keepOnDisk()
 }
 
-// fetchAndKeep gets a piece, and keeps it if the disk takes it.
+// fetchAndKeep fetches a piece from other nodes, and also stores it on this node's disk if
+// possible.
 func (s *Service) fetchAndKeep(ctx context.Context, p pieceID, holders []raftnode.NodeID) (sp *spool, away []string) {
 	sp, away = s.fetchFromHolders(ctx, p, holders, false)
 	if sp != nil {
@@ -122,7 +127,8 @@ func (s *Service) fetchAndKeep(ctx context.Context, p pieceID, holders []raftnod
 	return sp, away
 }
 
-// fetchFromHolders gets a piece. If no node sends it, it returns the nodes that may have it.
+// fetchFromHolders fetches a piece from the first node that can send it. If none does, it returns
+// the names of the nodes that failed to answer and so may still have it.
 func (s *Service) fetchFromHolders(ctx context.Context, p pieceID, holders []raftnode.NodeID, diskOnly bool) (_ *spool, away []string) {
 	for _, src := range s.readLayout().orderSources(holders, &s.fetchSpeeds, time.Now()) {
 		sp, err := s.fetchFromPeer(ctx, p, src, diskOnly)

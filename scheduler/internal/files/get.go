@@ -20,7 +20,8 @@ import (
 
 const keepAliveInterval = time.Second
 
-// GetPiece sends a piece whose digest it has checked. A node of another zone gets it only from this node's disk.
+// GetPiece verifies a piece's digest and sends the piece. For a node in another zone, it serves
+// only what is on this node's disk, and does not fetch it from elsewhere.
 func (s *Service) GetPiece(req *pb.GetPieceRequest, stream pb.FileService_GetPieceServer) error {
 	ctx := stream.Context()
 	c, err := s.identifyStream(ctx, pb.FileService_GetPiece_FullMethodName, req.Ref.GetProof())
@@ -96,8 +97,9 @@ func (s *Service) openAbsentPiece(ctx context.Context, c caller, p pieceID, req 
 	return nil, nil, cmp.Or(context.Cause(ctx), s.explainAbsence(c, p, away))
 }
 
-// keepReaderWaiting sends empty messages until stop is called, so that the reader does not give up on a piece that
-// comes over a slow line. A node that hears no other one sends none.
+// keepReaderWaiting sends empty messages until stop is called, so that the reader does not time out
+// while this node fetches the piece over a slow link. It sends none while this node receives no
+// bytes from any other node.
 func (s *Service) keepReaderWaiting(stream pb.FileService_GetPieceServer) (stop func()) {
 	ctx, cancel := context.WithCancel(stream.Context())
 	var sending sync.WaitGroup
@@ -134,7 +136,7 @@ func (s *Service) openStoredPiece(ctx context.Context, p pieceID) (*watchedFile,
 	case errors.Is(err, errDamaged):
 		s.disk.doubtBundle(p.bundle)
 	case errors.Is(err, fs.ErrNotExist):
-		s.disk.forgetBundle(p.bundle.Id) // somebody may have removed it
+		s.disk.forgetBundle(p.bundle.Id) // the file may have been deleted, so check the bundle again
 	case err != nil && ctx.Err() == nil && !errors.Is(err, errDiskHangs):
 		s.Logger.Warn("cannot read a stored file; asking the other nodes", "error", err)
 		s.disk.doubtBundle(p.bundle)
@@ -147,11 +149,12 @@ func (s *Service) reportDamage(p pieceID, err error) {
 	s.Logger.Warn("dropping a damaged file; another node's copy replaces it", "file", s.disk.path(p), "error", err)
 }
 
-// explainAbsence refuses a piece that no running node has. A job waits for files that may come back.
+// explainAbsence returns the error for a piece that no running node has. If the piece may come
+// back, a worker gets FilesAway, which makes its job wait.
 func (s *Service) explainAbsence(c caller, p pieceID, away []string) error {
 	isForJob, whyAwaited := c.Kind == auth.Worker, explainReturn(s.Store.Copy(nil), p.bundle, s.Store.Now())
 	switch isCache := p.bundle.Kind == cacheKind; {
-	case len(away) > 0 && isCache: // a build should not wait for it
+	case len(away) > 0 && isCache: // a build should not wait for a cache
 		return refusal(reason.Expired, "read %v: %s", p, describeAway(away))
 	case len(away) > 0 && isForJob:
 		return refusal(reason.FilesAway, "read %v: %s", p, describeAway(away))

@@ -11,16 +11,19 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// A piece counts as stored if it has the right size. This file decides when that is not enough, so that one
-// more upload heals all damaged pieces of a source, and not only the one that a job has stumbled over.
+// Normally a piece counts as stored if its size is right. The code in this file decides when to
+// verify its digest as well. Thus one repeated upload repairs all damaged pieces of a source, not
+// only the piece that a job failed to read.
 
-// recheckBytes is the size up to which a source is read whenever it is uploaded again. That covers the
-// details of an upload, whose damage would hide that of the directory.
+// recheckBytes is the size up to which a source's digests are verified whenever it is uploaded
+// again. This covers the small bundle with an upload's details, where damage would hide damage in
+// the directory itself.
 const recheckBytes = 1 << 20
 
 func isStoredSource(b *fsm.Bundle) bool { return b.Kind == sourceKind && b.Committed }
 
-// doubtBundle makes findMissing read the pieces of a bundle, each until that has succeeded.
+// doubtBundle marks all pieces of a bundle as possibly damaged. findMissing then verifies each
+// piece's digest, until that has succeeded once.
 func (d *disk) doubtBundle(b *fsm.Bundle) {
 	pieces := map[uint32]bool{}
 	for i := range uint32(len(b.Manifest.Pieces)) {
@@ -38,7 +41,8 @@ func (d *disk) forgetDoubts(id string) {
 	delete(d.doubted, id)
 }
 
-// hasUsablePiece is hasPiece, but reads a piece that is in doubt.
+// hasUsablePiece is like hasPiece, but also verifies the digest of a piece that doubtBundle has
+// marked.
 func (d *disk) hasUsablePiece(ctx context.Context, p pieceID) (bool, error) {
 	d.mu.Lock()
 	doubted := d.doubted[p.bundle.Id]
@@ -63,8 +67,9 @@ func (d *disk) hasUsablePiece(ctx context.Context, p pieceID) (bool, error) {
 	return true, nil
 }
 
-// markDamagedObjects reads the objects of a source that is small or incomplete, for as long as a caller can
-// wait, and gives the damaged ones a wrong size in stored.
+// markDamagedObjects verifies the bucket's objects of a source that is small or incomplete, for at
+// most half of askTimeout. It sets the size of each damaged object in stored to -1, so that the
+// piece counts as missing.
 func (s *Service) markDamagedObjects(ctx context.Context, b *fsm.Bundle, stored objectSizes) {
 	if b.Stored > recheckBytes && len(stored.findMissing(b)) == 0 {
 		return
@@ -83,7 +88,7 @@ func (s *Service) markDamagedObjects(ctx context.Context, b *fsm.Bundle, stored 
 			})
 		}
 	}
-	_ = reads.Wait() // none fails
+	_ = reads.Wait() // the goroutines return no errors
 	for _, i := range selectPieces(b, func(p pieceID) bool { return isDamaged[p.number] }) {
 		s.metrics.damaged.Inc()
 		stored[b.Id][i] = -1

@@ -18,7 +18,7 @@ type layout struct {
 	self    raftnode.NodeID
 	members []raftnode.Member
 	zones   zones.Map
-	far     map[raftnode.NodeID]bool // on another site
+	far     map[raftnode.NodeID]bool // the members that are at another site than this node
 }
 
 func (s *Service) readLayout() layout {
@@ -36,10 +36,11 @@ func (s *Service) readLayout() layout {
 type copyRule struct {
 	counted []raftnode.NodeID // the members whose copies count
 	needed  int
-	zones   zones.Map // nil: one zone is enough
+	zones   zones.Map // if set, the copies must span two of these zones
 }
 
-// ruleFor asks for a majority of the voters, or for one copy of a cache.
+// ruleFor returns the copyRule of a bundle: a copy on a majority of the voters, or on any one
+// member for a cache.
 func (l layout) ruleFor(b *fsm.Bundle) copyRule {
 	r := copyRule{needed: 1}
 	for _, m := range l.members {
@@ -68,10 +69,11 @@ func (r copyRule) hasEnoughCopies(holders []raftnode.NodeID) bool {
 	return copies >= r.needed
 }
 
-// judgeFailures returns the reason for refusing an upload that too few members have served, and what to do.
-// The reason tells a worker how long to wait: not at all for Full, five minutes for StoreBroken, and for as long as
-// its lease lasts for Busy. So Busy is wrong if enough members answer and only their disks fail: the cluster then
-// renews the lease for ever.
+// judgeFailures returns the reason for refusing an upload that too few members have stored, and
+// advice for the user. The reason tells a worker how long to retry: not at all for Full, five
+// minutes for StoreBroken, and as long as its lease lasts for Busy. So Busy must not be returned if
+// enough members answer and only their disks fail. The cluster would keep renewing the lease, and
+// the worker would retry for ever.
 func (r copyRule) judgeFailures(failures map[raftnode.NodeID]error) (why, advice string) {
 	var full, broken, away int
 	for _, id := range r.counted {
@@ -96,8 +98,9 @@ func (r copyRule) judgeFailures(failures map[raftnode.NodeID]error) (why, advice
 	return reason.Busy, "try again"
 }
 
-// lacksZone reports whether the loss of one zone could take all copies, in a cluster that should survive it.
-// A majority does not rule that out while votes move, or if one zone has most of them.
+// lacksZone reports whether all copies are in one zone, in a cluster that should survive the loss
+// of a zone. That can happen even with copies on a majority, while votes move or if one zone has
+// most of the votes.
 func (r copyRule) lacksZone(holders []raftnode.NodeID) bool {
 	return r.zones != nil && !r.zones.SpansTwo(holders)
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-// recountDelay lets the last copies of new bundles arrive, which follow the majority's.
+// recountDelay is how long LocateFiles waits before it counts again, so that the remaining copies
+// of new bundles can arrive. An upload is acknowledged once a majority has it.
 const recountDelay = 200 * time.Millisecond
 
 // LocateFiles asks the members in running which stored files they have.
@@ -21,7 +22,8 @@ func (s *Service) LocateFiles(ctx context.Context, running []raftnode.NodeID) (s
 	if st.NodeStorage().Bundles == 0 {
 		return stopcheck.FileCopies{SomeInBucket: usesBucket}, nil
 	}
-	if err := s.counting.Acquire(ctx, 1); err != nil { // any capability may ask, and each count reads all records
+	if err := s.counting.Acquire(ctx, 1); err != nil {
+		// Run one count at a time: any capability may ask, and each count reads all records.
 		return stopcheck.FileCopies{}, err
 	}
 	defer s.counting.Release(1)
@@ -65,8 +67,9 @@ func (v survey) lacksOnlyNewBundles(st *fsm.State) (lacks bool) {
 	return lacks
 }
 
-// locateBundles leaves out lost bundles: those of which no member has a piece, or had it when all last answered.
-// The bundles that are whole on all members that have answered share one group.
+// locateBundles says which members have which bundles. Bundles that are complete on all members
+// that answered share one group. It leaves out caches and lost bundles. A bundle is lost if no
+// member has one of its pieces, now or when all members last answered.
 func (v survey) locateBundles(bundles []*fsm.Bundle, members []raftnode.Member, lost map[string]bool) stopcheck.FileCopies {
 	copies := stopcheck.FileCopies{LackingBytes: map[string]int64{}}
 	whole := stopcheck.FileGroup{Pieces: make([]stopcheck.Piece, 1)}

@@ -17,10 +17,10 @@ import (
 func TestLocatedFilesKeepTwoCopies(t *testing.T) {
 	b := &fsm.Bundle{Stored: 120, Bundle: &pb.Bundle{Id: "b", Manifest: &pb.Manifest{Pieces: []*pb.Piece{{StoredBytes: 100}, {StoredBytes: 20}}}}}
 	for _, c := range []struct {
-		nodes   string // the pieces that each has; "?": it does not answer; "~": it has no vote
+		nodes   string // the pieces that each node has; "?": it does not answer; "~": it has no vote
 		wasLost bool
-		want    string // for each: it may stop, copies would be scarce, or it has the only one
-		copying string // without n1
+		want    string // for each node: it may stop, copies would be scarce, or it has the only copy
+		copying string // what is left to copy if n1 is lost
 	}{
 		{nodes: "01 01 01", want: "yes yes yes"},
 		{nodes: "01 01 0", want: "scarce scarce yes", copying: "two copies of some artifacts and uploaded directories yet (1): n3 still has 20"},

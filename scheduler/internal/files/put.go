@@ -18,14 +18,16 @@ const (
 	pieceTimeout       = 2 * time.Minute // for a whole piece to reach the bucket
 )
 
-// watchStall ends a stream unless the timer is reset or stopped in time.
+// watchStall returns a timer that ends the caller's stream after callerStallTimeout, unless it is
+// reset or stopped.
 func (s *Service) watchStall(ctx context.Context) *time.Timer {
 	return time.AfterFunc(callerStallTimeout, func() {
 		auth.End(ctx, refusal(reason.Busy, "node %s ended a transfer that made no progress for %v: try again", s.Name, callerStallTimeout))
 	})
 }
 
-// PutPiece stores a piece. Another node's piece is stored on this node only.
+// PutPiece stores a piece. A piece from a client or worker is replicated; a copy from another node
+// is stored only on this node.
 func (s *Service) PutPiece(stream pb.FileService_PutPieceServer) error {
 	ctx := stream.Context()
 	stall := s.watchStall(ctx)
@@ -53,7 +55,9 @@ func (s *Service) PutPiece(stream pb.FileService_PutPieceServer) error {
 		return stream.SendAndClose(&pb.PutPieceReply{})
 	}
 	noteArrival := func() {}
-	if isCopy { // nodes limit their copies themselves: they would deadlock if they waited for each other here
+	if isCopy {
+		// A copy takes no upload slot, since nodes that waited for each other's slots would
+		// deadlock. The sending node limits its copies itself.
 		push := s.arrivals.beginPush(p)
 		defer push.end()
 		noteArrival = push.noteProgress

@@ -33,7 +33,8 @@ func (s *Service) SignPiece(ctx context.Context, req *pb.SignPieceRequest) (*pb.
 	return signed, s.reportBucketError(ctx, err)
 }
 
-// checkBucket refuses a bundle in the bucket on a node that has none. Another node may have it.
+// checkBucket refuses a bundle that is stored in the bucket if this node has no bucket configured.
+// Another node may have one.
 func (s *Service) checkBucket(b *fsm.Bundle) error {
 	if b.InBucket && s.bucket == nil {
 		return refusal(reason.StoreBroken, "node %s has no --files-bucket, so it cannot reach %v: %s", s.Name, b, sameBucketAdvice)
@@ -44,7 +45,7 @@ func (s *Service) checkBucket(b *fsm.Bundle) error {
 // checkSameBucket refuses an upload whose pieces another node finds in its bucket, and this node does not.
 func (s *Service) checkSameBucket(ctx context.Context, b *fsm.Bundle) error {
 	answers := slices.Collect(s.askMembers(ctx, s.otherMembers(), &pb.MissingPiecesRequest{Bundle: b.Id}))
-	missing, err := s.findMissingHere(ctx, b) // after the others, since pieces may still arrive
+	missing, err := s.findMissingHere(ctx, b) // check here after asking the others, since pieces may still be arriving
 	for _, a := range answers {
 		if err == nil && slices.ContainsFunc(missing, func(i uint32) bool { return a.has(pieceID{b, i}) }) {
 			return refusal(reason.Refused, "store %v: nodes %s and %s use different buckets: %s", b, s.Name, a.member.Name, sameBucketAdvice)

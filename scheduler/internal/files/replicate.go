@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// stragglerTimeout is how long the other copies may wait for their turn once a piece is durable. A copy that
-	// has begun goes on, and the refill makes the rest.
+	// stragglerTimeout is how long the remaining copies may wait for a slot once a piece is
+	// durable. A copy that has started continues. The copies that never start are made later by
+	// refillDisk.
 	stragglerTimeout   = 2 * time.Second
 	hedgeCheckInterval = 100 * time.Millisecond
 )
@@ -43,7 +44,8 @@ func (s *Service) replicateSpool(ctx context.Context, sp *spool, l layout) error
 	}
 }
 
-// runSpread makes the copies that a plan asks for, and sends one verdict as soon as it can.
+// runSpread makes the copies that plan asks for. It sends exactly one value to verdict: as soon as
+// the piece is durable, or when it is clear that it will not be.
 func (s *Service) runSpread(queueing context.Context, sp *spool, plan *spread, verdict chan<- error) {
 	type result struct {
 		node raftnode.NodeID
@@ -81,8 +83,8 @@ func (s *Service) runSpread(queueing context.Context, sp *spool, plan *spread, v
 	}
 }
 
-// checkNotCutOff refuses a piece that has stayed in one zone because this node has lost the cluster. Another node
-// can do better then.
+// checkNotCutOff refuses a piece whose copies are all in one zone if this node is cut off from the
+// leader. Another node may then be able to reach a second zone.
 func (s *Service) checkNotCutOff(ctx context.Context, plan *spread) error {
 	if !plan.rule.lacksZone(plan.holders) {
 		return nil
@@ -133,7 +135,8 @@ func (s *Service) askToFetch(ctx context.Context, p pieceID, t transfer) error {
 	return s.putOnPeer(ctx, t.to.ID, func(stream pb.FileService_PutPieceClient) error { return stream.Send(first) })
 }
 
-// pushSpool sends a piece to a member. Once it has its turn, it goes on for as long as it makes progress.
+// pushSpool sends a piece to a member. queueing limits only the wait for a slot; the transfer then
+// continues as long as it makes progress.
 func (s *Service) pushSpool(queueing context.Context, sp *spool, to raftnode.NodeID) error {
 	release, err := s.pushes.acquire(queueing, string(to))
 	if err != nil {
@@ -167,7 +170,8 @@ func (s *Service) putOnPeer(ctx context.Context, to raftnode.NodeID, send func(p
 	if err != nil {
 		return err
 	}
-	if err = send(stream); err == nil || err == io.EOF { // the other node has ended the stream, and says why
+	if err = send(stream); err == nil || err == io.EOF {
+		// io.EOF means that the other node ended the stream; CloseAndRecv returns why
 		_, err = stream.CloseAndRecv()
 	}
 	return err

@@ -17,7 +17,8 @@ import (
 // lagTimeout is how long a node waits for a record or a lease before it asks the leader whether it lags.
 const lagTimeout = time.Second
 
-// caller is who calls, and for which attempt if it is a worker.
+// caller is the identity of a call's sender. For a worker, proof names the attempt for which it
+// calls.
 type caller struct {
 	auth.Identity
 	proof *pb.LeaseProof
@@ -35,7 +36,8 @@ func (s *Service) identifyStream(ctx context.Context, method string, proof *pb.L
 	return callerOf(ctx, proof), err
 }
 
-// slotKey tells callers apart. The workers of a pool share a capability.
+// slotKey returns the key under which the caller's concurrent transfers are limited. It includes a
+// worker's name, since the workers of a pool share one capability.
 func (c caller) slotKey() string {
 	if c.Kind == auth.Worker {
 		return c.Name() + "/" + c.proof.GetWorker()
@@ -43,7 +45,8 @@ func (c caller) slotKey() string {
 	return c.Name()
 }
 
-// holder returns the worker as commands name it, or nil for a client.
+// holder returns the calling worker in the form that state commands use, or nil if the caller is
+// not a worker.
 func (c caller) holder() *pb.Holder {
 	if c.Kind != auth.Worker {
 		return nil
@@ -92,7 +95,8 @@ func (c caller) sourceOwner(pool, asked string) (string, error) {
 	return c.SubmitsFor(asked)
 }
 
-// mayWrite refuses everyone but the sender of a bundle. The state decides whether it is still wanted.
+// mayWrite allows only the bundle's uploader, and other nodes, to store its pieces. It does not
+// check whether the bundle is still wanted: the state decides that.
 func (c caller) mayWrite(st *fsm.State, b *fsm.Bundle) error {
 	if c.Kind == auth.Node {
 		return nil
@@ -108,7 +112,8 @@ func (c caller) mayWrite(st *fsm.State, b *fsm.Bundle) error {
 	return err
 }
 
-// mayRead lets workers read what their jobs start from, and others the artifacts of the jobs that they may see.
+// mayRead checks that the caller may download a bundle. A worker may read its job's source, inputs
+// and caches. Clients and operators may read the artifacts of the jobs that they may see.
 func (c caller) mayRead(st *fsm.State, b *fsm.Bundle) error {
 	switch {
 	case c.Kind == auth.Node:
@@ -211,8 +216,8 @@ func (s *Service) awaitBundle(ctx context.Context, id string, check rightsCheck)
 	return b, err
 }
 
-// awaitReadablePiece is awaitPiece for a download. Before it refuses a client, it makes sure that this node knows
-// what is shared with it.
+// awaitReadablePiece is awaitPiece for a download. Before it refuses a client, it catches up with
+// the leader, in case the job has only just been shared with that client.
 func (s *Service) awaitReadablePiece(ctx context.Context, ref *pb.PieceRef, c caller) (pieceID, error) {
 	p, err := s.awaitPiece(ctx, ref, c.mayRead)
 	if r, ok := errors.AsType[*fsm.Refusal](err); ok && r.Kind == reason.Denied && c.Kind == auth.Submit && s.catchUp(ctx) == nil {

@@ -48,7 +48,9 @@ func (s *Service) scrubPiece(ctx context.Context, p pieceID) int64 {
 		f.close()
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, errDiskHangs):
 		return 0
-	case !errors.Is(err, errDamaged): // a damaged piece was dropped, and refillDisk copies it
+	case !errors.Is(err, errDamaged):
+		// The file cannot be read. A damaged piece needs nothing here: it was dropped, and
+		// refillDisk copies it again.
 		sp, _ := s.fetchAndKeep(ctx, p, s.otherIDs())
 		if sp == nil {
 			s.Logger.Warn("no other node can replace a file that cannot be read", "file", s.disk.path(p))

@@ -36,8 +36,8 @@ const (
 	sourceKind    = pb.BundleKind_BUNDLE_SOURCE
 	cacheKind     = pb.BundleKind_BUNDLE_CACHE
 
-	askTimeout   = 2500 * time.Millisecond // for a question to another node
-	pollInterval = 5 * time.Millisecond    // while this node's state catches up
+	askTimeout   = 2500 * time.Millisecond // limit for a query to another node
+	pollInterval = 5 * time.Millisecond    // between checks while this node's state catches up
 )
 
 // Peers provides connections to the other members.
@@ -48,20 +48,20 @@ type Peers interface {
 
 // Config connects the service to the rest of the node.
 type Config struct {
-	Name   string // this node's
-	Dir    string // made when the first piece arrives
-	Budget int64  // this node's, in bytes, see chooseBudget; 0: a quarter of the disk
+	Name   string // this node's name
+	Dir    string // directory for the pieces, created when the first one arrives
+	Budget int64  // this node's budget in bytes (see chooseBudget); 0: a quarter of the disk
 	Bucket *s3.Place
 	Store  *state.Store
-	Peers  Peers // for questions
-	Bulk   Peers // for pieces, so that they delay nothing else
+	Peers  Peers // connections for queries
+	Bulk   Peers // separate connections for pieces, so that they delay nothing else
 
 	// Confirm checks a token that this node did not know when the call began.
 	Confirm func(ctx context.Context, method string) (context.Context, error)
 
-	RefillLimit   *pace.Limiter // for copying pieces to this node
+	RefillLimit   *pace.Limiter // limits the rate at which this node copies missing pieces
 	SweepInterval time.Duration // 0: a minute
-	DiskBytes     int64         // for tests: the size of a disk that has only these files; 0: the real disk counts
+	DiskBytes     int64         // for tests: simulate a disk of this size with only these files; 0: use the real disk
 	Logger        hclog.Logger
 	Registerer    prometheus.Registerer
 }
@@ -74,23 +74,24 @@ type Service struct {
 
 	node    *raftnode.Node
 	disk    *disk
-	bucket  *bucket // nil: the node has none
+	bucket  *bucket // nil if the node has no bucket
 	metrics *metrics
 	health  health
 
-	unrecordedBudget atomic.Pointer[pb.FilesBudget] // the leader's, for as long as the state has none
+	// the budget that the leader has chosen, used until the state records one
+	unrecordedBudget atomic.Pointer[pb.FilesBudget]
 
-	uploads, downloads *slots              // by caller
-	pushes             *slots              // by peer
-	fetches            *slots              // that other nodes have asked for
-	memory             *semaphore.Weighted // for pieces that the disk does not take
+	uploads, downloads *slots              // limit the transfers of each caller
+	pushes             *slots              // limits the pushes to each peer
+	fetches            *slots              // limits the fetches that other nodes ask for
+	memory             *semaphore.Weighted // limits the bytes of pieces that are held in memory because the disk fails
 	counting           *semaphore.Weighted // held by LocateFiles
 
 	pushSpeeds, fetchSpeeds speeds
 	arrivals                arrivals
 
 	stragglers     sync.WaitGroup  // copies that go on after their caller has left
-	background     context.Context // theirs
+	background     context.Context // the context of the stragglers
 	stopBackground context.CancelFunc
 }
 
@@ -99,7 +100,8 @@ func New(c Config) *Service {
 	c.SweepInterval = cmp.Or(c.SweepInterval, time.Minute)
 	s := &Service{
 		Config: c, node: c.Store.Node(),
-		uploads:   &slots{total: 12, each: 6, maxWaiting: 12}, // one that waits holds up to 3 MiB
+		// few may wait, since each waiting upload holds up to 3 MiB
+		uploads:   &slots{total: 12, each: 6, maxWaiting: 12},
 		downloads: &slots{total: 16, each: 8, maxWaiting: 1000},
 		pushes:    &slots{total: 64, each: 4, maxWaiting: 1000},
 		fetches:   &slots{total: 8, each: 8, maxWaiting: 1000},
@@ -117,7 +119,8 @@ func New(c Config) *Service {
 	return s
 }
 
-// clusterName names this cluster's directory, and its prefix in the bucket. A recovery keeps it.
+// clusterName returns the name of this cluster's directory, and of its prefix in the bucket. The
+// name does not change when the cluster is recovered.
 func (s *Service) clusterName() string { return s.node.ClusterID().Origin() }
 
 // formerClusters returns those of the names that belong to other clusters whose state was restored here.

@@ -128,11 +128,12 @@ func TestWarningNamesTheJobsOfLostFiles(t *testing.T) {
 	n.awaitWarning("are lost (2), made by job 1, needed by job 2:")
 }
 
-// Raft counts an entry as applied once it is queued. A node that trusted that refused new bundles as unknown.
+// Raft counts an entry as applied as soon as it is queued for the state machine. awaitIndex must
+// wait for the state itself, or a node would refuse new bundles as unknown.
 func TestAwaitIndexWaitsForTheState(t *testing.T) {
 	n := startNode(t, nil)
 	applied := make(chan error, 1)
-	n.Store.View(func(*fsm.State) { // commands wait meanwhile
+	n.Store.View(func(*fsm.State) { // the view blocks commands until it returns
 		before := n.node.Status().Applied
 		n.Store.ProposeAsync(fsmtest.AddClient("other", 1), func(_ fsm.Result, err error) { applied <- err })
 		for tick := time.Tick(time.Millisecond); n.node.Status().Applied == before; {

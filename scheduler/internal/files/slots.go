@@ -7,7 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// slots limits the transfers that run at once, in all and for each party.
+// slots limits the number of concurrent transfers, in total and for each party, such as a caller or
+// a peer.
 type slots struct {
 	total, each, maxWaiting int
 
@@ -22,7 +23,8 @@ type slotRequest struct {
 	granted chan struct{}
 }
 
-// acquire waits for a slot. It refuses at once if too many wait already, or more than half as many of this party.
+// acquire waits for a slot. It refuses at once if maxWaiting requests are already waiting, or half
+// that many from this party.
 func (s *slots) acquire(ctx context.Context, party string) (release func(), err error) {
 	r := &slotRequest{party, make(chan struct{})}
 	if !s.enqueue(r) {

@@ -15,9 +15,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// Small pieces travel inside BeginUpload and FindBundle. That saves calls, a connection, and the wait for a
-// follower, which learns of a commit only with the next entry or after Raft's CommitTimeout. It is only a short cut:
-// whatever fails here is left to PutPiece and GetPiece, which explain it.
+// Small pieces are sent inside the BeginUpload and FindBundle calls. That saves calls and a
+// connection. It also avoids waiting for a follower, which learns of a commit only with the next
+// entry or after Raft's CommitTimeout. This is only an optimisation: after any failure here, the
+// caller uses PutPiece or GetPiece, which report the error.
 
 const (
 	maxSmallPieces   = 16
@@ -27,7 +28,8 @@ const (
 	smallPiecesTimeout = time.Second
 )
 
-// storeSmallPieces reports whether it has made all pieces of a bundle durable.
+// storeSmallPieces stores the pieces that came with BeginUpload, and reports whether the whole
+// bundle is now durable.
 func (s *Service) storeSmallPieces(ctx context.Context, b *fsm.Bundle, pieces [][]byte) bool {
 	isSmall := len(pieces) <= maxSmallPieces && b.Stored <= smallBundleBytes
 	if !isSmall || len(pieces) != len(b.Manifest.Pieces) || b.InBucket {
@@ -36,7 +38,7 @@ func (s *Service) storeSmallPieces(ctx context.Context, b *fsm.Bundle, pieces []
 	ctx, cancel := context.WithTimeout(ctx, smallPiecesTimeout)
 	defer cancel()
 	result := make(chan error, 1)
-	s.stragglers.Go(func() { // a disk that hangs does not notice the end of ctx
+	s.stragglers.Go(func() { // use a goroutine, since a call to a hanging disk ignores ctx
 		var stores errgroup.Group
 		for i, data := range pieces {
 			stores.Go(func() error { return s.storeSmallPiece(ctx, pieceID{b, uint32(i)}, data) })
@@ -63,7 +65,8 @@ func (s *Service) storeSmallPiece(ctx context.Context, p pieceID, data []byte) e
 	return s.storeSpool(ctx, sp, false)
 }
 
-// selectSmallRecord returns the record to send along with a copy of a piece, or nil if that is too large to repeat.
+// selectSmallRecord returns the bundle's record to send along with each copy of a piece, or nil if
+// the record is too large to send with every piece.
 func selectSmallRecord(b *fsm.Bundle) *pb.Bundle {
 	if len(b.Manifest.Pieces) > maxSmallPieces {
 		return nil
@@ -71,8 +74,9 @@ func selectSmallRecord(b *fsm.Bundle) *pb.Bundle {
 	return b.Bundle
 }
 
-// findPieceToStore takes another node's word for the record of a bundle. If the state never gets that record, a sweep
-// removes the piece.
+// findPieceToStore returns the piece that a PutPiece stream names. If another node sends the
+// bundle's record along, it trusts that record instead of waiting for its own state. If the state
+// never gets the record, a sweep removes the piece.
 func (s *Service) findPieceToStore(ctx context.Context, c caller, first *pb.PutPieceRequest) (pieceID, error) {
 	record, number := first.Record, first.Ref.GetPiece()
 	isUsable := c.Kind == auth.Node && record != nil && !record.InBucket &&

@@ -8,12 +8,15 @@ import (
 )
 
 const (
-	// smallPieceBytes is the size up to which a piece takes about a round trip, however thin the line is.
+	// smallPieceBytes is the size up to which sending a piece takes about one round trip, however
+	// slow the link is.
 	smallPieceBytes = 64 << 10
-	// assumedRate and thinRate are in bytes a second. The first stands in for a line that was not measured.
+	// assumedRate is the rate assumed for a link that has not been measured, and a link below
+	// thinRate counts as slow. Both are in bytes per second.
 	assumedRate = 25 << 20
 	thinRate    = 4 << 20
-	// sampleDecay is the weight that the earlier transfers keep when one more has ended.
+	// sampleDecay is the factor by which the weight of earlier transfers is multiplied each time a
+	// transfer ends.
 	sampleDecay   = 0.8
 	speedMemory   = 30 * time.Minute
 	failureMemory = 30 * time.Second
@@ -28,11 +31,11 @@ type speeds struct {
 
 // speed is the rate of all transfers with one peer together.
 type speed struct {
-	bytes, seconds float64 // of the transfers that have ended
+	bytes, seconds float64 // decaying sums over the finished transfers
 	measuredAt     time.Time
 	failedAt       time.Time
-	pending        int64     // bytes of the transfers that run
-	busySince      time.Time // since when they have run, and none has ended
+	pending        int64     // bytes of the running transfers
+	busySince      time.Time // when the link became busy, or the last transfer ended
 }
 
 func (s *speeds) of(id raftnode.NodeID) speed {
@@ -103,7 +106,8 @@ func (v speed) rate(now time.Time) float64 {
 	return v.bytes / v.seconds
 }
 
-// estimate returns how long one more piece would take. That is no less than the running ones have taken so far.
+// estimate returns how long one more piece would take to reach the peer. The result is at least the
+// time since busySince, if transfers are running.
 func (v speed) estimate(size int64, now time.Time) time.Duration {
 	d := time.Duration(float64(v.pending+size) / v.rate(now) * float64(time.Second))
 	if v.pending > 0 {

@@ -26,7 +26,7 @@ type spool struct {
 
 	file    *watchedFile
 	diskErr error  // why there is no file
-	buffer  []byte // not nil: it counts against Service.memory
+	buffer  []byte // holds the piece if the disk fails; counts against Service.memory
 }
 
 // writerFunc adapts a function to io.Writer.
@@ -34,8 +34,9 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// spoolPiece returns what fill writes, or errDamaged if that is not the piece. With diskOnly, a
-// failure of the disk is an error.
+// spoolPiece returns a spool with the bytes that fill writes, or errDamaged if they do not match
+// the piece's size and digest. If the disk fails, it keeps the bytes in memory, or returns the
+// error if diskOnly is set.
 func (s *Service) spoolPiece(ctx context.Context, p pieceID, diskOnly bool, fill func(io.Writer) error) (*spool, error) {
 	sp := &spool{service: s, piece: p, sum: sha256.New()}
 	sp.file, sp.diskErr = s.disk.createFile(p.record().StoredBytes)
@@ -112,7 +113,8 @@ func (sp *spool) keepOnDisk() error {
 
 func (sp *spool) close() {
 	if sp.file != nil {
-		sp.file.closeThen(func() { _ = os.Remove(sp.file.file.Name()) }) // it has another name if it was kept
+		// fails harmlessly if keepOnDisk has renamed the file
+		sp.file.closeThen(func() { _ = os.Remove(sp.file.file.Name()) })
 	}
 	if sp.buffer != nil {
 		sp.service.memory.Release(sp.piece.record().StoredBytes)
@@ -135,7 +137,7 @@ func (s *Service) diskRefusal(err error) error {
 // sendChunks sends a piece in messages.
 func sendChunks(from *io.SectionReader, send func([]byte) error) error {
 	for left := from.Size(); left > 0; left -= chunkBytes {
-		chunk := make([]byte, min(left, chunkBytes)) // gRPC may still use the last one
+		chunk := make([]byte, min(left, chunkBytes)) // allocate each chunk, since gRPC may still use the previous one
 		if _, err := io.ReadFull(from, chunk); err != nil {
 			return refusal(reason.Busy, "a node cannot read a piece from its disk (%v): ask another node", err)
 		}

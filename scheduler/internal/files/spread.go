@@ -9,8 +9,9 @@ import (
 )
 
 const (
-	// A push to another site is late after hedgeDelay and hedgeFactor times what the next best node would need.
-	// If this node's own line is the thin one, that node is no faster, and a second push would only slow the first.
+	// A push to another site is late, and a second push starts, after hedgeDelay plus hedgeFactor
+	// times the estimate for the next best node. If this node's own link is the bottleneck, that
+	// estimate is just as long, which avoids a second push that would only slow the first.
 	hedgeDelay  = 500 * time.Millisecond
 	hedgeFactor = 2
 	// quietTimeout is how long a node may send no byte during a push before it counts as away.
@@ -23,7 +24,7 @@ type spread struct {
 	layout
 	rule   copyRule
 	size   int64
-	speeds *speeds                         // of pushes
+	speeds *speeds                         // measured speeds of pushes
 	heard  func(raftnode.NodeID) time.Time // when bytes last arrived from a member
 
 	waiting []raftnode.Member
@@ -34,7 +35,7 @@ type spread struct {
 // transfer is a copy to one member.
 type transfer struct {
 	to        raftnode.Member
-	fetchFrom []raftnode.NodeID // the best first; nil: this node pushes the piece
+	fetchFrom []raftnode.NodeID // the nodes to fetch from, best first; nil: this node pushes the piece
 	begun     time.Time
 }
 
@@ -132,7 +133,8 @@ func (s *spread) needsPushTo(m raftnode.Member, now time.Time) bool {
 	return true
 }
 
-// orderHolders puts this site last, since its line still carries the rest of the upload.
+// orderHolders returns the nodes that have the piece, as sources for a fetch. Those at this site
+// come last, since this site's link is still carrying the rest of the upload.
 func (s *spread) orderHolders() []raftnode.NodeID {
 	var far, near []raftnode.NodeID
 	for _, id := range s.holders {

@@ -43,7 +43,8 @@ func beginAll(s *spread, now time.Time) (begun []raftnode.NodeID) {
 	}
 }
 
-// Whoever votes, and whichever zone hangs: a piece is acknowledged soon, in two zones, and enters no zone twice.
+// For any set of voters and any one hanging zone, a piece is acknowledged soon, is stored in two
+// zones, and is sent into no zone twice.
 func TestSpreadSurvivesAnyZone(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 0))

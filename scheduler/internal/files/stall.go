@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// maxPatience is how long a transfer may stand still while other bytes arrive from its peer.
+// maxPatience is how long a transfer may make no progress while other bytes still arrive from the
+// same peer.
 const maxPatience = 5 * time.Minute
 
 var errStalled = errors.New("the transfer has stalled")
@@ -46,7 +47,8 @@ func (w *peerWatch) stop() {
 	w.watching.Wait()
 }
 
-// isSending reports whether bytes have just arrived from a member. It allows for the repeat of a lost packet.
+// isSending reports whether bytes have recently arrived from a member. The period is long enough
+// for a lost packet to be retransmitted.
 func (s *Service) isSending(id raftnode.NodeID) bool {
 	return time.Since(s.Bulk.Line(string(id)).Heard) < 2*quietTimeout
 }

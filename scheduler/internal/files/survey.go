@@ -52,7 +52,7 @@ func (s *Service) MissingPieces(ctx context.Context, req *pb.MissingPiecesReques
 		}
 		missing, err := s.disk.recallMissing(ctx, b)
 		if err != nil {
-			return nil, s.diskRefusal(errDiskHangs) // or it is too slow for the caller
+			return nil, s.diskRefusal(errDiskHangs) // the disk hangs, or is too slow for the caller's deadline
 		}
 		add(b, missing)
 		if listed >= missingPage {
@@ -71,7 +71,7 @@ func (s *Service) findMissingHere(ctx context.Context, b *fsm.Bundle) ([]uint32,
 		}
 		missing, err := s.disk.findMissing(ctx, b)
 		if err != nil {
-			return nil, s.diskRefusal(errDiskHangs) // or it is too slow for the caller
+			return nil, s.diskRefusal(errDiskHangs) // the disk hangs, or is too slow for the caller's deadline
 		}
 		return missing, nil
 	}
@@ -90,7 +90,7 @@ func (s *Service) findObjects(ctx context.Context, b *fsm.Bundle) (objectSizes, 
 // answer says which pieces a member lacks.
 type answer struct {
 	member  raftnode.Member
-	missing map[string][]uint32 // by bundle, sorted
+	missing map[string][]uint32 // the sorted numbers of the missing pieces, by bundle id
 	err     error
 }
 
@@ -99,7 +99,8 @@ func (a answer) has(p pieceID) bool {
 	return a.err == nil && !lacks
 }
 
-// askMembers asks members at once, and yields their answers as they arrive. This node may be one of them.
+// askMembers asks the members concurrently, and yields their answers as they arrive. This node may
+// be one of them.
 func (s *Service) askMembers(ctx context.Context, members []raftnode.Member, req *pb.MissingPiecesRequest) iter.Seq[answer] {
 	return func(yield func(answer) bool) {
 		var asking sync.WaitGroup

@@ -19,7 +19,7 @@ func CountMissing(ctx context.Context, dir, cluster string, st *fsm.State) (stor
 		stored++
 		for i := range uint32(len(b.Manifest.Pieces)) {
 			if !slices.ContainsFunc(clusters, func(name string) bool { has, _ := d.hasPiece(ctx, name, pieceID{b, i}); return has }) {
-				missing++ // also if the disk hangs
+				missing++ // a piece on a hanging disk also counts as missing
 				break
 			}
 		}

@@ -61,7 +61,7 @@ func (s *Service) sweepDisk(ctx context.Context) error {
 	}
 }
 
-// Lead looks after the bucket until ctx ends.
+// Lead probes and sweeps the bucket until ctx ends. Only the leader runs it.
 func (s *Service) Lead(ctx context.Context) error {
 	if s.bucket == nil {
 		return nil
@@ -81,7 +81,8 @@ func (s *Service) Lead(ctx context.Context) error {
 		if err != nil {
 			s.Logger.Warn("cannot look after the bucket for files; trying again", "error", err)
 			interval = s.SweepInterval / probesPerSweep
-		} else if s.describeAdoption() != "" { // the notice ends when the old prefix is gone
+		} else if s.describeAdoption() != "" {
+			// sweep more often, so that the notice goes away soon after the old prefix is deleted
 			interval = s.SweepInterval
 		}
 		if retry.Sleep(ctx, interval) != nil {
@@ -93,7 +94,9 @@ func (s *Service) Lead(ctx context.Context) error {
 // sweepBucket copies the objects of a restored state from their former cluster's prefix, finds the
 // bundles that are lost, and deletes the objects of removed ones.
 func (s *Service) sweepBucket(ctx context.Context, last *suspects) error {
-	st := s.Store.Copy(nil) // before the listing, which then has the pieces of all its committed bundles
+	// Copy the state before listing, so that the listing includes the pieces of all bundles that
+	// are committed in the copy.
+	st := s.Store.Copy(nil)
 	clusters, err := s.bucket.listClusters(ctx)
 	if err != nil {
 		return err

@@ -17,7 +17,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// BeginUpload reserves room for a bundle, or finds the same one, and says which pieces it needs.
+// BeginUpload reserves room for a bundle, or finds an identical bundle, and says which pieces the
+// caller must send.
 func (s *Service) BeginUpload(ctx context.Context, req *pb.BeginUploadRequest) (*pb.BeginUploadReply, error) {
 	c := callerOf(ctx, req.Proof)
 	m, err := s.describeUpload(c, req)
@@ -33,7 +34,7 @@ func (s *Service) BeginUpload(ctx context.Context, req *pb.BeginUploadRequest) (
 		return nil, err
 	}
 	if err := s.health.currentBucket().probeErr; err != nil && b.InBucket && !b.Committed {
-		return nil, s.bucketRefusal(err) // transfers could take minutes to find that out
+		return nil, s.bucketRefusal(err) // fail early: the transfers could take minutes to notice the broken bucket
 	}
 	if !b.Committed && s.storeSmallPieces(ctx, b, req.Pieces) {
 		record, err := s.commitBundle(ctx, c, b)
@@ -75,12 +76,15 @@ func (s *Service) describeUpload(c caller, req *pb.BeginUploadRequest) (m *pb.Bu
 // CommitUpload makes a bundle readable if all its pieces are durable, and otherwise says which are not.
 func (s *Service) CommitUpload(ctx context.Context, req *pb.CommitUploadRequest) (*pb.CommitUploadReply, error) {
 	c := callerOf(ctx, req.Proof)
-	b, err := s.awaitBundle(ctx, req.Bundle, c.mayWrite) // this node may have lost the leadership without knowing
+	// wait for the record, since this node may have lost the leadership without knowing
+	b, err := s.awaitBundle(ctx, req.Bundle, c.mayWrite)
 	if err != nil {
 		return nil, err
 	}
 	rule := s.readLayout().ruleFor(b)
-	rule.zones = nil // PutPiece has waited for a second zone if one could take the piece, so sending it again would not help
+	// Do not require a second zone. PutPiece has already waited for one if any could take the
+	// piece, so sending the piece again would not help.
+	rule.zones = nil
 	missing, err := s.findUndurable(ctx, b, rule)
 	if err == nil && len(missing) > 0 && b.InBucket {
 		err = s.checkSameBucket(ctx, b)

@@ -13,7 +13,8 @@ import (
 const (
 	// hangTimeout is how long one system call may take before the disk counts as hanging.
 	hangTimeout = 5 * time.Second
-	// slowCallFactor extends it for syncs and listings, which take long on a busy disk too.
+	// slowCallFactor multiplies hangTimeout for syncs and listings, which are slow even on a disk
+	// that is only busy.
 	slowCallFactor = 12
 	// maxStuckCalls limits the threads that probes of a hanging disk occupy.
 	maxStuckCalls = 64
@@ -99,7 +100,8 @@ func (w *watchdog) isHanging() bool {
 	return chans.IsClosed(hung)
 }
 
-// startProbe lets calls through again if probe returns. A call can stay stuck after its disk was replaced.
+// startProbe runs probe in the background, and marks the disk as working if it returns. The stuck
+// calls alone cannot tell, since they may stay stuck after the disk was replaced.
 func (w *watchdog) startProbe(probe func()) {
 	if _, stuck := w.currentState(); stuck < maxStuckCalls {
 		w.startCall(w.timeout, func() { probe(); w.setHanging(false, 0) })
@@ -119,7 +121,7 @@ func (f *watchedFile) Write(data []byte) (int, error) {
 
 // ReadAt implements io.ReaderAt.
 func (f *watchedFile) ReadAt(into []byte, offset int64) (int, error) {
-	own := make([]byte, len(into)) // a call that is stuck fills it later
+	own := make([]byte, len(into)) // use a separate buffer: a stuck call may write to it after ReadAt has returned
 	n, err := callDisk(context.Background(), f.watchdog, f.watchdog.timeout, func() (int, error) { return f.file.ReadAt(own, offset) })
 	return copy(into, own[:n]), err
 }

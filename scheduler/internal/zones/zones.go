@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// survivableZones is the number of zones from which a cluster must survive the loss of any one.
+// survivableZones is the smallest number of zones with which a cluster must survive the loss of any
+// one zone.
 const survivableZones = 3
 
 // Map has the zones of the members that have one.
@@ -36,7 +37,8 @@ func (z Map) Together(a, b raftnode.NodeID) bool { return z[a] != "" && z[a] == 
 // Apart reports whether two members are known to be in different zones.
 func (z Map) Apart(a, b raftnode.NodeID) bool { return z[a] != "" && z[b] != "" && z[a] != z[b] }
 
-// NeedsTwo reports whether there are so many zones that what is acknowledged should be in two of them.
+// NeedsTwo reports whether the cluster has at least survivableZones zones, so that acknowledged
+// data should have copies in two zones.
 func (z Map) NeedsTwo() bool {
 	names := map[string]bool{}
 	for _, name := range z {
