@@ -14,7 +14,8 @@ import (
 // engineTimeout is how long an engine may take to start or stop.
 const engineTimeout = time.Minute
 
-// thriftyGo are the variables with which an engine's programs need the least processor time.
+// thriftyGo are environment variables that make an engine's Go programs use as little processor
+// time as possible.
 var thriftyGo = []string{"GOGC=400", "GOMAXPROCS=1"}
 
 // stopDaemon terminates a daemon, and waits for it to exit.

@@ -41,7 +41,7 @@ type Release string
 // The releases that tests run. A different docker that comes first in PATH may have no built-in builder.
 const (
 	Docker20 Release = "/"             // Debian 12's, with built-in BuildKit
-	Docker26 Release = "docker-trixie" // Debian 13's, which needs buildx for that, and keeps records of builds
+	Docker26 Release = "docker-trixie" // Debian 13's, which needs buildx to use BuildKit, and keeps build records
 )
 
 func (r Release) installDir(t testing.TB) string {
@@ -61,10 +61,11 @@ func (r Release) installDir(t testing.TB) string {
 // Buildx returns a DOCKER_CONFIG in which docker finds buildx.
 func Buildx(t testing.TB) (config string) {
 	t.Helper()
-	return configWithPlugin(t, filepath.Join(cachedEngineDir(t, "buildx-v0.34.1"), "buildx")) // as in .ci/tool
+	// the version that .ci/tool installs
+	return configWithPlugin(t, filepath.Join(cachedEngineDir(t, "buildx-v0.34.1"), "buildx"))
 }
 
-// OldBuildx is the same with buildx 0.13, which cannot remove records of builds.
+// OldBuildx is like Buildx, but with buildx 0.13, which cannot remove build records.
 func OldBuildx(t testing.TB) (config string) {
 	t.Helper()
 	return configWithPlugin(t, filepath.Join(Docker26.installDir(t), "usr/libexec/docker/cli-plugins/docker-buildx"))
@@ -95,7 +96,7 @@ func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *D
 	if err != nil {
 		t.Fatal(errors.Join(err, outside.Close()))
 	}
-	t.Cleanup(func() { _ = unix.Close(d.network) }) // it is open
+	t.Cleanup(func() { _ = unix.Close(d.network) }) // cannot fail: the descriptor is open
 	server := &http.Server{Handler: registry}
 	var served sync.WaitGroup
 	for _, listener := range []net.Listener{inside, outside} {
@@ -115,7 +116,8 @@ func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *D
 func (d *Docker) unmountNamespaces() {
 	left, _ := filepath.Glob(filepath.Join(d.root, "exec/netns/*")) // the pattern is valid
 	for _, path := range left {
-		_ = unix.Unmount(path, unix.MNT_DETACH) // some are not mounted; removing the directory reports the others
+		// Some are not mounted. A real failure shows when the test removes its directory.
+		_ = unix.Unmount(path, unix.MNT_DETACH)
 	}
 }
 

@@ -9,9 +9,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// People at terminals are told of an end that they can prepare for.
+// The code in this file warns users at terminals before their job ends for a known reason: its time
+// limit, or the worker's shutdown.
 
-// timeLimitWarning is how long before its time limit a job's terminals are warned, or half of a shorter limit.
+// timeLimitWarning is how long before a job's time limit its terminals are warned. If the limit is
+// shorter than twice this, the warning comes halfway.
 const timeLimitWarning = 5 * time.Minute
 
 // AnnounceShutdown shows a line on all terminals, and on those that are opened later.
@@ -49,7 +51,8 @@ func (j *Job) tellTerminals(line string) {
 	}
 }
 
-// announceTimeLimit tells a shell when it will end, and later warns all terminals. 0 is no limit.
+// announceTimeLimit tells the user of a shell when it will end, and schedules a warning on all
+// terminals. A limit of 0 means none.
 func (j *Job) announceTimeLimit(limit time.Duration) {
 	if limit <= 0 {
 		return
@@ -67,7 +70,7 @@ func (j *Job) announceTimeLimit(limit time.Duration) {
 	})
 }
 
-// greetGuest tells a new terminal what the others know. The job's lock is held.
+// greetGuest shows a new terminal the time left and any shutdown notice. The job's lock is held.
 func (j *Job) greetGuest(guest *process) {
 	if guest.hasTerminal && !j.deadline.IsZero() {
 		guest.showNotice(describeTimeLeft(time.Until(j.deadline)))
@@ -81,13 +84,13 @@ func describeTimeLeft(left time.Duration) string {
 	return fmt.Sprintf("the job reaches its time limit in %s, and this terminal ends then", formatDuration(left))
 }
 
-// formatDuration writes 1h for an hour, and 4m30s for less.
+// formatDuration formats d without trailing zero units, such as 1h or 4m30s.
 func formatDuration(d time.Duration) string {
 	text := max(d.Round(time.Second), time.Second).String()
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(text)
 }
 
-// IsShell reports whether a job is that of weir shell.
+// IsShell reports whether a job was submitted by "weir shell".
 func IsShell(spec *pb.JobSpec) bool {
 	return shellcmd.IsShell(spec.GetCommand().GetArgv()) || shellcmd.IsShell(spec.GetSandbox().GetCommand().GetArgv())
 }

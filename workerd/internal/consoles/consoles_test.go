@@ -32,7 +32,7 @@ func (s pipeStream) Recv() (*pb.ConsoleMessage, error) {
 	}
 }
 
-// fixture is an open job, whose test plays the executor and the leader.
+// fixture is an open job. The test acts as both its executor and the leader.
 type fixture struct {
 	t         *testing.T
 	hub       *Hub
@@ -111,7 +111,8 @@ func TestCommandWaitsForLeaveToStart(t *testing.T) {
 	})
 }
 
-// The worker does not rely on the nodes for this.
+// The worker itself withholds input from a job with secrets, unless the job allows a shell. It does
+// not rely on the nodes' check.
 func TestWorkerKeepsInputFromJobsWithSecrets(t *testing.T) {
 	for _, allowsShell := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -164,14 +165,15 @@ func TestSuspendedProcessWaitsLonger(t *testing.T) {
 		suspend := func() { f.task.Console.Terminal.Suspended(func() { resumes <- struct{}{} }) }
 		drop, _ := f.attach(client, &pb.AttachRequest{Id: "a"})
 		suspend()
-		suspend() // the client has yet to answer the first
+		suspend() // the client has not yet answered the first suspension
 		drop()
 		time.Sleep(console.SuspendedLimit - time.Second)
 		client.SetControl(func(c *console.Control) { c.Resumed++ })
 		drop, _ = f.attach(client, &pb.AttachRequest{Id: "a", Resume: true})
 		suspend()
 		drop()
-		drop, _ = f.attach(client, &pb.AttachRequest{Id: "a", Resume: true}) // which repeats the old answer
+		// reattaching repeats the client's old answer
+		drop, _ = f.attach(client, &pb.AttachRequest{Id: "a", Resume: true})
 		if len(resumes) != 1 || len(f.cancelled) > 0 {
 			t.Fatalf("continued %d times and cancelled %d times, want 1 and 0", len(resumes), len(f.cancelled))
 		}

@@ -12,17 +12,18 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
-// A client's edits have a console of their own. So they never wait behind input that nobody reads, and no key
-// waits behind a large file.
+// A client's edits travel on a console of their own. So edits never wait behind input that nobody
+// reads, and keystrokes never wait behind a large file.
 
-// serveEdits passes the edits to a job's workspace, and a shell's changes back, until closeEdits is called.
+// serveEdits applies the client's edits to the job's workspace, and sends a shell's changes back to
+// the client, until closeEdits is called.
 func (j *Job) serveEdits(t *executor.Task) {
 	files := t.Files
 	ctx, cancel := context.WithCancel(context.Background())
 	j.edits = newProcess(j.hub.awayLimit, false, func(*executor.CancelledError) {})
 	j.closeEdits = func() {
 		cancel()
-		j.edits.deliverEnd(nil, j.ended) // it does not wait: no edit has been applied since the command has ended
+		j.edits.deliverEnd(nil, j.ended) // need not wait: no edit has been applied since the command ended
 	}
 	toClient := &sharedWriter{to: j.edits.endpoint.Data()}
 	j.requests = &deliveryRequests{to: toClient, compare: files.CompareForGuest, answered: make(chan struct{})}
@@ -32,12 +33,14 @@ func (j *Job) serveEdits(t *executor.Task) {
 	}{&inputReader{from: j.edits.endpoint}, toClient}
 	hooks := jobfiles.EditHooks{NoteAnswer: j.requests.noteAnswer}
 	var prompts *promptWatcher
-	if w := t.Spec.Workspace; w.Shares == 0 || w.IsLive || w.HasPrompts { // the input of a plain command is mere data
+	if w := t.Spec.Workspace; w.Shares == 0 || w.IsLive || w.HasPrompts {
+		// do not watch a plain command's input, which is data and not command lines
 		prompts = newPromptWatcher(t.Console, func() { files.AnnounceChanges(toClient, prompts.hasNewLine, prompts.isShellAlone()) })
 		prompts.beginLines = files.BeginLines
 	}
 	if t.Spec.Workspace.HasPrompts {
-		j.command.noteResize = func() { prompts.noteInput(false) } // the shell draws its line again, as after a key
+		// the shell redraws its line after a resize, as it does after a keystroke
+		j.command.noteResize = func() { prompts.noteInput(false) }
 		hooks.IsStillAtPrompt = prompts.isStillAtPrompt
 		j.serving.Go(func() { prompts.watchShell(ctx) })
 	}
@@ -50,7 +53,7 @@ func (j *Job) serveEdits(t *executor.Task) {
 	})
 }
 
-// sharedWriter keeps each Write in one piece.
+// sharedWriter serialises concurrent writes, so that they do not interleave.
 type sharedWriter struct {
 	mu sync.Mutex
 	to io.Writer
@@ -62,7 +65,8 @@ func (w *sharedWriter) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
-// findEdits returns the console for edits to the client of the job's command. The job's lock is held.
+// findEdits returns the console for edits. Only the client that is attached to the job's command
+// may have it. The job's lock is held.
 func (j *Job) findEdits(r *pb.AttachRequest) (*process, error) {
 	if r.Id != j.commandID {
 		return nil, errors.New("only the program that is attached to the job's command may send edits")

@@ -11,24 +11,28 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Only the client of a job's command sends edits. So before a guest starts, and before each of its lines, the worker
-// asks that client to deliver what is saved.
+// A guest is a second process in a running job. Only the client of the job's main command sends
+// edits. So before a guest starts, and before each line of its input, the worker asks that client
+// to deliver the files that the user has saved.
 
 const (
-	// repeatWarningDelay is how long a guest is not shown the same warning again, unless it is a shell: its lines may be mere data.
+	// repeatWarningDelay is the minimum time before a guest is shown the same warning again, since
+	// its input lines may be plain data. A shell is warned at every line.
 	repeatWarningDelay = time.Minute
-	// maxWarningBytes limits all warnings to one guest, which the worker keeps until they are read. It lasts for weeks.
+	// maxWarningBytes limits the total size of the warnings to one guest, because the worker
+	// buffers them until they are read. It is enough for weeks of use.
 	maxWarningBytes = 8 << 20
 )
 
-// deliveryRequests are a job's requests to that client.
+// deliveryRequests asks the client of the job's main command to deliver its edits, and tracks the
+// answers.
 type deliveryRequests struct {
 	to      io.Writer
 	compare func() (warning string) // see jobfiles.Attempt.CompareForGuest
 
 	mu       sync.Mutex
 	count    uint64
-	answer   *pb.EditsDelivered // the latest; may be nil
+	answer   *pb.EditsDelivered // the latest answer; may be nil
 	answered chan struct{}      // closed and replaced with each answer
 }
 
@@ -40,15 +44,18 @@ func (d *deliveryRequests) noteAnswer(answer *pb.EditsDelivered) {
 	d.answered = make(chan struct{})
 }
 
-// requestDelivery returns the client's warnings once it has answered, or none when ctx ends.
+// requestDelivery asks the client to deliver its edits, and returns the warnings in its answer. It
+// returns nil if ctx ends first.
 func (d *deliveryRequests) requestDelivery(ctx context.Context) []string {
 	d.mu.Lock()
 	d.count++
 	request := d.count
-	hasEnded := d.answer.GetRequest() >= request // the stream, whose last answer stands for all
+	// the edit stream has ended, and its final answer covers all later requests
+	hasEnded := d.answer.GetRequest() >= request
 	d.mu.Unlock()
 	if !hasEnded {
-		_ = layers.SendReceipt(d.to, &pb.EditReceipt{Request: request}) // it fails only after the job, and then ctx ends
+		// fails only after the job has ended, and then ctx ends too
+		_ = layers.SendReceipt(d.to, &pb.EditReceipt{Request: request})
 	}
 	for {
 		d.mu.Lock()
@@ -65,14 +72,15 @@ func (d *deliveryRequests) requestDelivery(ctx context.Context) []string {
 	}
 }
 
-// editWaiter makes one guest wait for edits, and tells it of those that have not arrived.
+// editWaiter makes one guest wait for the client's edits, and warns it about edits that have not
+// arrived.
 type editWaiter struct {
 	guest    *process
 	requests *deliveryRequests
 	isShell  bool
 
 	mu         sync.Mutex
-	warnedAt   map[string]time.Time // by the warnings of the last answer
+	warnedAt   map[string]time.Time // when each warning of the last answer was last shown
 	shownBytes int
 }
 
@@ -97,7 +105,8 @@ func (w *editWaiter) awaitEdits(ctx context.Context) {
 	w.warnedAt = warnedAt
 }
 
-// awaitEditsBeforeStart reports whether the guest may start. Otherwise its client has left, or the job has ended.
+// awaitEditsBeforeStart waits for the client's edits, and reports whether the guest may start. It
+// returns false if the guest's client has left or the job has ended.
 func (w *editWaiter) awaitEditsBeforeStart(jobEnded <-chan struct{}) bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
@@ -117,8 +126,9 @@ func (w *editWaiter) awaitEditsBeforeStart(jobEnded <-chan struct{}) bool {
 	return ctx.Err() == nil
 }
 
-// holdLines returns the guest's input, whose lines wait for edits. ctx must last as long as the guest, which could
-// otherwise take the end of ctx for that of its input.
+// holdLines wraps the guest's input, so that each line waits until the edits are delivered. ctx
+// must last as long as the guest, which would otherwise mistake the end of ctx for the end of its
+// input.
 func (w *editWaiter) holdLines(ctx context.Context, input io.Reader) io.Reader {
 	gate := &console.LineGate{From: input, Context: ctx, Deliver: w.awaitEdits, HasKeys: w.guest.hasTerminal}
 	gate.Announce = func() { w.announceWait("the input", "") }

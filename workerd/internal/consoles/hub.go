@@ -48,7 +48,8 @@ func NewHub(dial Dial, log hclog.Logger) *Hub {
 	}
 }
 
-// QueueTicket takes the ticket of a client that waits at the leader. It never waits.
+// QueueTicket queues the ticket of a client that waits at the leader. It never blocks: if the queue
+// is full, it drops the ticket, and the client asks again.
 func (h *Hub) QueueTicket(ticket string) {
 	select {
 	case h.tickets <- ticket:
@@ -108,7 +109,8 @@ func sendRefusal(stream console.Stream, why error) {
 	}
 }
 
-// awaitJob returns the job of a lease. A client can be faster than the grant.
+// awaitJob waits until the job of a lease is open. A client's request can arrive before the worker
+// has received the grant.
 func (h *Hub) awaitJob(ctx context.Context, lease uint64) (*Job, error) {
 	for {
 		h.mu.Lock()

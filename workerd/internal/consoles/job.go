@@ -15,7 +15,7 @@ import (
 // maxGuests is how many second processes a job may have at a time.
 const maxGuests = 16
 
-// reattachLimit is how long a later attempt waits for its client.
+// reattachLimit is how long a job's second or later attempt waits for its client to attach.
 const reattachLimit = 15 * time.Second
 
 // Job holds the consoles of one attempt.
@@ -29,17 +29,17 @@ type Job struct {
 	ended   chan struct{} // closed when the executor has returned
 	serving sync.WaitGroup
 
-	edits      *process // nil: the job follows none
+	edits      *process // the console for live edits; nil if the job takes none
 	requests   *deliveryRequests
 	closeEdits func()
 
 	mu        sync.Mutex
-	commandID string              // of the client that has attached to the command
+	commandID string              // id of the client that has attached to the command
 	guests    map[string]*process // by id
-	lostIDs   map[string]bool     // of guests whose clients may not know that they have run
+	lostIDs   map[string]bool     // ids of ended guests whose clients may not know that they ran; they must not run again
 
-	deadline       time.Time   // of the time limit; zero: there is none
-	warning        *time.Timer // of the time limit; may be nil
+	deadline       time.Time   // when the time limit is reached; zero if there is none
+	warning        *time.Timer // fires the warning about the time limit; may be nil
 	shutdownNotice string
 }
 
@@ -59,7 +59,9 @@ func (h *Hub) Open(t *executor.Task, cancel func(*executor.CancelledError)) *Job
 		if t.Spec.JoinsErrors {
 			t.Console.Stderr = nil
 		}
-		if t.Attempt > 1 { // its client is either waiting for it, or has gone with an earlier attempt
+		if t.Attempt > 1 {
+			// Wait only briefly: the client is either ready to attach, or left during an earlier
+			// attempt.
 			j.command.away.Reset(min(h.awayLimit, reattachLimit))
 		}
 		if !jobkind.TakesInput(t.Spec) {

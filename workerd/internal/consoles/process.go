@@ -26,25 +26,26 @@ type process struct {
 	resized     chan executor.WindowSize // holds the latest size
 	noteResize  func()                   // may be nil
 
-	mayStart chan struct{} // closed when the client has said so
+	mayStart chan struct{} // closed when the client allows the command to start
 	hungUp   chan struct{} // closed when the client has left for good
 	stopping chan struct{} // closed when the process is being stopped
-	hurry    chan struct{} // closed when the client has asked for that
+	hurry    chan struct{} // closed when the client denies a stopping process any more time to clean up
 
 	mu        sync.Mutex
-	streams   int    // how many streams it has had
-	endStream func() // of the latest one
+	streams   int    // number of client streams so far
+	endStream func() // ends the latest stream
 	away      *time.Timer
 	grace     *time.Timer
-	hasExited bool // no frame may follow the last
+	hasExited bool // the final frame is being sent, so no notice may follow
 	isOver    bool
-	signal    syscall.Signal // that the client has sent with its hangup; 0: none
+	signal    syscall.Signal // the signal that the client sent with its hangup; 0: none
 
-	suspensions uint64 // how many the client was told of
-	resume      func() // nil: the process is not suspended
+	suspensions uint64 // number of suspensions reported to the client
+	resume      func() // continues the process; nil if it is not suspended
 }
 
-// newProcess begins to wait for the client. cancel is called if that hangs up or stays away.
+// newProcess returns a console that starts waiting for its client. cancel is called if the client
+// hangs up, or stays away for awayLimit.
 func newProcess(awayLimit time.Duration, hasTerminal bool, cancel func(*executor.CancelledError)) *process {
 	p := &process{
 		endpoint: console.New(), awayLimit: awayLimit, hasTerminal: hasTerminal, cancel: cancel, resized: make(chan executor.WindowSize, 1), endStream: func() {},
@@ -54,7 +55,7 @@ func newProcess(awayLimit time.Duration, hasTerminal bool, cancel func(*executor
 	return p
 }
 
-// newConsole returns the executor's side. terminal may be nil.
+// newConsole returns the executor's side of the console. terminal may be nil.
 func (p *process) newConsole(terminal *pb.Terminal) *executor.Console {
 	c := &executor.Console{
 		Stdin: &inputReader{from: p.endpoint}, Stdout: p.endpoint.Data(), Stderr: p.endpoint.ErrorData(),
@@ -75,7 +76,8 @@ func (p *process) showNotice(line string) {
 	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
 }
 
-// reportSignal lets the client end the input, which it must not do before the process has its signal.
+// reportSignal tells the client that the process has received its signal. The client must not close
+// the input before that.
 func (p *process) reportSignal() {
 	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Signalled{Signalled: true}})
 }
@@ -90,8 +92,8 @@ func windowSizeOf(s *pb.WindowSize) executor.WindowSize {
 	return executor.WindowSize{Rows: uint16(min(s.GetRows(), math.MaxUint16)), Columns: uint16(min(s.GetColumns(), math.MaxUint16))}
 }
 
-// awaitStart asks the client whether the command may start. It returns without leave only if the process is
-// being stopped.
+// awaitStart tells the client that the command is ready, and waits until the client allows it to
+// start or the process is being stopped.
 func (p *process) awaitStart(checkout string) {
 	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Ready{Ready: strings.ToValidUTF8(checkout, "?")}})
 	select {
@@ -100,7 +102,8 @@ func (p *process) awaitStart(checkout string) {
 	}
 }
 
-// reportSuspension tells the client that the process has stopped, unless it has yet to answer that.
+// reportSuspension tells the client that the process is suspended, unless the client has not
+// answered the previous report yet. resume is called when the client answers.
 func (p *process) reportSuspension(resume func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -183,7 +186,8 @@ func (p *process) hangUp(why string) {
 	p.beginStop()
 }
 
-// beginStop keeps a reader that is slow or away from delaying the process by more than stopGrace.
+// beginStop marks the process as stopping. From then on, a slow or absent client can delay the
+// process by at most stopGrace.
 func (p *process) beginStop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,9 +14,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
-// A shell's changes come back at its prompts, so the worker must know when the shell waits for input. After each line it
-// polls the shell's state in the kernel. A hook in the shell would not do: a shell on a pipe runs no hooks, and the user's
-// start-up files may replace them. Where the kernel cannot tell, a pause in the output counts as a prompt.
+// The files that a shell changes are sent back to the client at each prompt, so the worker must
+// know when the shell waits for input. After each input line it polls the shell's state in the
+// kernel. A hook in the shell would not work: a shell on a pipe runs no hooks, and the user's
+// start-up files may replace them. Where the kernel cannot tell, a pause in the output counts as a
+// prompt.
 
 const (
 	// firstPollDelay is the time from a line to the first poll. The delay doubles up to maxPollDelay.
@@ -39,9 +41,9 @@ type promptWatcher struct {
 
 	mu              sync.Mutex
 	shell           proclist.Shell
-	isHidden        bool                // the kernel has not told the shell's state at the last poll since a line
-	lastActive      time.Time           // of the last line or output
-	stateAtPrompt   proclist.ShellState // at the last poll; zero: the shell was busy
+	isHidden        bool                // the last poll since the latest line could not read the shell's state
+	lastActive      time.Time           // time of the last input line or output
+	stateAtPrompt   proclist.ShellState // the state at the last poll; zero if the shell was busy
 	stateAtLastLine proclist.ShellState
 	hasLine         bool // a line was entered since the last announced prompt
 	hasKeys         bool // any input has arrived since the last poll at a prompt
@@ -55,7 +57,7 @@ func newPromptWatcher(c *executor.Console, announce func()) *promptWatcher {
 		defer w.mu.Unlock()
 		w.shell = proclist.Shell{Ancestor: ancestor}
 		w.lastActive = time.Now()
-		chans.Wake(w.woken) // prepare may have changed files, which come back at the first prompt
+		chans.Wake(w.woken) // the job's prepare step may have changed files, which are sent back at the first prompt
 	}
 	c.Stdin = &watchedInput{from: c.Stdin, watcher: w}
 	c.Stdout = watchedOutput{c.Stdout, w}
@@ -122,8 +124,8 @@ func (w *promptWatcher) isStillAtPrompt() bool {
 	return false
 }
 
-// isAtUnusedPrompt is called for each chunk of lines. It reports whether the shell is at a prompt for which no earlier
-// line is on its way.
+// isAtUnusedPrompt is called for each chunk of input lines. It reports whether the shell is at a
+// prompt that no earlier line is about to consume.
 func (w *promptWatcher) isAtUnusedPrompt() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -146,8 +148,9 @@ func (w *promptWatcher) hasNewLine() bool {
 	return w.hasLine
 }
 
-// readState asks the kernel what the shell does. If the kernel cannot tell, a pause counts as a prompt, and each doubling
-// of the pause as another, since a quiet command may have changed more files. The lock is held.
+// readState asks the kernel what the shell is doing. If the kernel cannot tell, a pause in the
+// output counts as a prompt. Each doubling of the pause counts as a new prompt, since a quiet
+// command may have changed more files. The caller holds the lock.
 func (w *promptWatcher) readState() proclist.ShellState {
 	pause := time.Since(w.lastActive)
 	isPaused := pause >= promptPause
@@ -169,8 +172,9 @@ type watchedInput struct {
 	watcher *promptWatcher
 	hadLine bool // the last Read has returned a line end
 
-	// waitingLines may run only with the next line: bash and zsh keep a paste in their editor until Enter. The terminal
-	// ends such a paste with a mark, so its input goes on after the last line end.
+	// waitingLines counts lines that may run only together with the next line, because bash and zsh
+	// keep pasted text in their line editor until Enter. The terminal ends such a paste with a
+	// marker, so a paste is recognised by input that continues after the last line end.
 	waitingLines int
 }
 

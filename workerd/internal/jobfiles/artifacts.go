@@ -26,15 +26,16 @@ const maxUploadFaults = 5
 // Artifacts are the packed artifacts of an attempt. The caller must close them.
 type Artifacts struct {
 	*artifacts.Packed
-	Bundle string // its id, once Upload has stored any
-	// Refusal is a *jobfault.Failure if these are only the changes that fit into the pool's limits.
+	Bundle string // the id of the stored bundle, set by Upload if there was anything to store
+	// Refusal is a *jobfault.Failure if the artifacts exceeded the pool's limits, so that only the
+	// workspace changes that fit were packed.
 	Refusal error
 
 	attempt *Attempt
 }
 
-// PackArtifacts packs the files that the job's patterns match. None of its processes may be left. A
-// *jobfault.Failure says why the artifacts cannot be kept.
+// PackArtifacts packs the files that the job's patterns match. All of the job's processes must have
+// ended. A *jobfault.Failure says why the artifacts cannot be kept.
 func (a *Attempt) PackArtifacts(ctx context.Context, from Tree, disks *diskspace.Watch) (*Artifacts, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
 	request := a.describeArtifacts(from)
@@ -47,7 +48,7 @@ func (a *Attempt) PackArtifacts(ctx context.Context, from Tree, disks *diskspace
 	}
 	_, isOverLimit := errors.AsType[*bundle.LimitError](err)
 	err = a.explainLimit(err)
-	if syserr.IsDiskFull(err) { // another attempt would cost a whole build, and most likely end in the same way
+	if syserr.IsDiskFull(err) { // fail the job: a retry would cost a whole build, and most likely fill the disk again
 		return nil, NoRoomForArtifacts(err)
 	}
 	if ctx.Err() != nil || isMachineFault(err) {

@@ -17,17 +17,18 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
-// NoteFullDisk tells Close that the build has failed on a full disk, which may have room again.
+// NoteFullDisk records that the build failed on a full disk. Close needs to know, since the disk
+// may have room again by then.
 func (c *Caches) NoteFullDisk() {
 	if c != nil {
 		c.wasDiskFull = true
 	}
 }
 
-// Close takes the caches back, once none of the job's processes is left. outcome is nil if the program did
-// not end by itself.
+// Close takes the caches back from the job and returns them to the worker's store. All of the job's
+// processes must have ended. outcome is nil if the program did not end by itself.
 func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
-	if c == nil || c.attempt.HasWorkspace() { // which has got copies of its own
+	if c == nil || c.attempt.HasWorkspace() { // a workspace keeps its own copies of the caches
 		return
 	}
 	a, store := c.attempt, c.attempt.manager.store
@@ -40,7 +41,7 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		return
 	}
 	log = &afterOutput{to: log}
-	checkout, _ := c.place.Tree.OpenCheckout() // nil: the job has removed it
+	checkout, _ := c.place.Tree.OpenCheckout() // nil if the job has removed the checkout
 	sources, rewrites := c.place.Sources.Record(checkout)
 	if checkout != nil {
 		_ = checkout.Close() // it was only read
@@ -101,7 +102,8 @@ func (c *Caches) dropCopy(o *openCache) {
 	}
 }
 
-// updateCopy makes a copy what the job has left of it. An error says why it must not be used again.
+// updateCopy takes a cache back from the job, and updates the copy's metadata to match what the job
+// left. An error says why the copy must not be used again.
 func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
 	a, own := c.attempt, o.copy
 	o.before = own.Contents
@@ -138,12 +140,13 @@ func (o *openCache) hasBuilt() bool {
 	return o.copy.Contents.OutputFingerprint != o.before.OutputFingerprint
 }
 
-// updateRecord says in a copy what it was built from. wasSlowed means that the job has built again in a
-// warm cache of its own.
+// updateRecord stores with a copy the record of the sources that it was built from, and gives the
+// copy a more specific name if sharing it costs work. wasSlowed means that the job had to build
+// again in a warm cache of its own project.
 func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites []int64, wasSlowed bool) error {
 	a, own, store := c.attempt, o.copy, c.attempt.manager.store
 	isForeign, hasOutputs := c.isOfOtherProject(o), o.before.NewestOutput != 0
-	if o.isOld && !o.hasBuilt() { // nothing has shown yet that it works at this path
+	if o.isOld && !o.hasBuilt() { // keep the old name until a build shows that the cache works at this path
 		store.ChangeKey(own, a.ownKey(o.oldName))
 		own.Changed, o.isChanged = 0, false
 		return nil
@@ -156,9 +159,11 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 		store.ChangeKey(own, a.ownKey(o.names[1]))
 		o.isChanged = true
 	}
-	hasOthersOutputs := isForeign && hasOutputs && !mustFork // which need the record that they have
+	// another project's outputs must keep their existing record
+	hasOthersOutputs := isForeign && hasOutputs && !mustFork
 	if o.hasBuilt() || (sources != nil && !hasOthersOutputs) {
-		o.isChanged = o.isChanged || (len(o.sources) == 0 && hasOutputs) // other workers need the record
+		// save the cache again, since other workers need the record
+		o.isChanged = o.isChanged || (len(o.sources) == 0 && hasOutputs)
 		o.sources, own.Project, own.RewrittenBy = sources, a.describeBuild(c.place), ""
 		for _, at := range rewrites {
 			if first := own.Contents.FirstWrite; first != 0 && first < at && at <= own.Contents.NewestOutput {
@@ -174,7 +179,8 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 // checkMayKeepChanges returns an error if a job may have left half-written files that would pass for results.
 // Tools that keep a cache outside the checkout expect their builds to fail, but not to be killed.
 func (c *Caches) checkMayKeepChanges(o *openCache, outcome *pb.Outcome) error {
-	wasKilled := outcome.GetSignal() != "" || slices.Contains([]int32{128 + 9, 128 + 15}, outcome.GetExitCode()) // as shells report it
+	// shells report SIGKILL and SIGTERM as these exit codes
+	wasKilled := outcome.GetSignal() != "" || slices.Contains([]int32{128 + 9, 128 + 15}, outcome.GetExitCode())
 	switch kind := outcome.GetKind(); {
 	case kind == pb.OutcomeKind_OUTCOME_SUCCEEDED:
 		return nil
@@ -202,7 +208,7 @@ func (c *Caches) takeBack(open *openCache) error {
 		return err
 	}
 	allowed := copies.AllowChanges(dir.Path())
-	dir.Close() // Windows moves no open directory
+	dir.Close() // Windows cannot move an open directory
 	parent, err := helddir.Hold(c.place.Tree.Root, path.Dir(open.path), nil)
 	if err != nil {
 		return err

@@ -20,7 +20,8 @@ import (
 type Place struct {
 	Tree  Tree          // from CheckoutTree
 	Owner *bundle.Owner // nil: the worker's user
-	// JobUID is the worker's job user, whose caches pass from one Owner to the next; 0: Owner.
+	// JobUID identifies the worker's job user, whose caches are handed from one Owner to the next.
+	// 0 means that Owner's UID is used.
 	JobUID int
 	// Home is the job's home: on the host as a path below Tree.Root, in a container as the job sees it.
 	Home string
@@ -42,12 +43,12 @@ func (p Place) ignoresCase() bool {
 
 // cachePath is one of JobSpec.caches, resolved.
 type cachePath struct {
-	text       string // as given
+	text       string // the path as written in the spec
 	path       string // below Tree.Root or, if it is mounted, in the container
-	inCheckout string // its path there; "": it is elsewhere
+	inCheckout string // the path relative to the checkout; "" if it is outside the checkout
 	isMount    bool
-	// names are those under which it may be kept, the most specific first: see "Forks" in
-	// docs/design/caches.md. The last one is the usual one.
+	// names are the names under which the cache may be kept, the most specific first. The last is
+	// the usual name. See "Names" in docs/design/caches.md.
 	names []string
 	// oldName is the name that release 0.3.0 gave it, if that differs and such a cache may be used.
 	oldName string
@@ -55,7 +56,8 @@ type cachePath struct {
 
 func (p cachePath) usualName() string { return p.names[len(p.names)-1] }
 
-// rankName returns 0 for the most specific name, and more for the others.
+// rankName returns the position of name in p.names, so a lower rank is more specific. An unknown
+// name ranks last.
 func (p cachePath) rankName(name string) int {
 	if i := slices.Index(p.names, name); i >= 0 {
 		return i
@@ -68,7 +70,8 @@ func (a *Attempt) describeRepository() string {
 	return cmp.Or(withoutLogin(a.grant.Spec.GetGit().GetUrl()), a.grant.Spec.GetCacheHint())
 }
 
-// describeProject returns words for what a job builds and with which image, such as " of app in 1f3a".
+// describeProject returns the part of a cache's name that says what the job builds and in which
+// image, such as " of app in 1f3a".
 func (a *Attempt) describeProject(p Place) (words string) {
 	if repository := a.describeRepository(); repository != "" {
 		words = " of " + repository
@@ -90,7 +93,8 @@ func (a *Attempt) describeBuild(p Place) string {
 	return a.describeProject(p)
 }
 
-// hashCommand returns what the jobs of one kind have in common, such as those of one step in CI.
+// hashCommand returns a hash that is equal for jobs with the same project and command, such as all
+// runs of one CI step.
 func (a *Attempt) hashCommand() string {
 	s := a.grant.Spec
 	command := cmp.Or(s.GetCommand(), s.GetSandbox().GetCommand())
@@ -98,7 +102,7 @@ func (a *Attempt) hashCommand() string {
 		{a.describeRepository(), a.project, s.GetCacheHint(), s.GetSandbox().GetImage(), s.GetCustom().GetKind(), command.GetDir()}, command.GetArgv(), s.GetCaches()})))
 }
 
-// hashInvocation is hashCommand with the job's variables.
+// hashInvocation is like hashCommand, but also covers the job's environment variables.
 func (a *Attempt) hashInvocation() string {
 	sum := sha256.New()
 	for _, v := range cmp.Or(a.grant.Spec.GetCommand(), a.grant.Spec.GetSandbox().GetCommand()).GetEnv() {
@@ -107,12 +111,14 @@ func (a *Attempt) hashInvocation() string {
 	return fmt.Sprintf("%s %.6x", a.hashCommand(), sum.Sum(nil))
 }
 
-// listNames returns cachePath.names. what is the cache's path, with whatever keeps it apart.
+// listNames returns the value for cachePath.names. where is "host" or "container". what is the
+// cache's path, plus anything that distinguishes it from other caches at that path.
 func (a *Attempt) listNames(where, what string, p Place, mayForkByProject bool) []string {
 	if key := a.grant.Spec.GetCacheKey(); key != "" {
 		what += fmt.Sprintf(" key %q", key)
 	}
-	if user := a.grant.Spec.GetSandbox().GetUser(); user != "" { // who could not change the files of another
+	if user := a.grant.Spec.GetSandbox().GetUser(); user != "" {
+		// one user could not change the files of another, so each gets its own cache
 		what += " as " + user
 	}
 	names := []string{nameCache(where, what+" for command "+a.hashCommand())}
@@ -171,7 +177,8 @@ func (a *Attempt) resolveCachePath(text string, p Place) (cachePath, error) {
 	if p.Image == "" {
 		what += " at " + filepath.ToSlash(p.Checkout)
 	}
-	if p.Image == "" && a.grant.Spec.GetCacheKey() == "" { // in a container, it could be from any image
+	if p.Image == "" && a.grant.Spec.GetCacheKey() == "" {
+		// not in a container, where the old cache could be from any image
 		resolved.oldName = a.nameOldCache(inCheckout)
 	}
 	resolved.names = a.listNames(where, what, p, false)

@@ -35,20 +35,20 @@ type Mount struct{ Source, Target string }
 // openCache is one of a job's caches.
 type openCache struct {
 	cachePath
-	owner *bundle.Owner // of files that have none; nil: the worker's user
+	owner *bundle.Owner // owner for files without a recorded one; nil: the worker's user
 
 	copy    *copies.Copy
-	sources filetimes.Record // from which the copy was built
-	origin  string           // of the copy, for the log
-	label   string           // the same, for metrics
-	saved   *pb.Bundle       // the version in the job's own scope; nil: there is none, or nobody answered
+	sources filetimes.Record // the sources from which the copy was built
+	origin  string           // where the copy came from, in words for the job's log
+	label   string           // where the copy came from, as a metrics label
+	saved   *pb.Bundle       // the cluster's saved version in the job's own scope; nil if there is none or the lookup failed
 	laid    laidFiles
 
-	hadCopy   bool // this worker had an idle one
+	hadCopy   bool // this worker had an idle copy
 	isOld     bool // the copy had the name that release 0.3.0 gave it
-	isChanged bool // since it was last offered for saving
+	isChanged bool // the copy has changed since it was last offered for saving
 
-	before *copies.Contents // after the job: what the copy had at its start
+	before *copies.Contents // the copy's contents at the job's start; set after the job
 }
 
 // unusableError says why a job runs without one of its caches.
@@ -72,7 +72,8 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 		if !p.isMount {
 			a.cacheDirs = append(a.cacheDirs, p.path)
 		}
-		// A kept checkout still has its own. In a copy of one, outputs from other sources would pass for new.
+		// Skip caches inside a kept checkout, which still contains its own. Skip them in a copy of
+		// a kept checkout too, where outputs built from other sources would look up to date.
 		if (a.kept == nil && !a.hasKeptCopy) || p.inCheckout == "" {
 			paths = append(paths, p)
 		}
@@ -131,7 +132,8 @@ func (c *Caches) uid() int {
 	return cmp.Or(c.place.JobUID, c.place.Owner.UID)
 }
 
-// checkAndObtain gives a cache its copy, unless something else than a directory is at its path.
+// checkAndObtain gets a copy for a cache. It fails if something other than a directory is at the
+// cache's path.
 func (c *Caches) checkAndObtain(ctx context.Context, o *openCache) error {
 	if o.isMount {
 		if _, err := c.findInImage(o); err != nil {
@@ -147,7 +149,8 @@ func (c *Caches) checkAndObtain(ctx context.Context, o *openCache) error {
 	return c.obtainCopy(ctx, o)
 }
 
-// holdParent opens the directory above a cache that is not mounted, and reports whether the cache's own exists.
+// holdParent opens the parent directory of a cache that is not mounted, and reports whether the
+// cache's own directory exists.
 func (c *Caches) holdParent(o *openCache) (parent helddir.Dir, exists bool, err error) {
 	if parent, err = helddir.Hold(c.place.Tree.Root, path.Dir(o.path), &helddir.Create{Owner: c.place.Owner}); err != nil {
 		return parent, false, err
@@ -160,7 +163,8 @@ func (c *Caches) holdParent(o *openCache) (parent helddir.Dir, exists bool, err 
 	return parent, err == nil, nil
 }
 
-// placeAll makes the copies fit together, and puts them where the job finds them.
+// placeAll makes the copies consistent with each other and with the clock, and puts them where the
+// job expects them.
 func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 	if err := c.reconcileSets(ctx); err != nil {
 		return err
@@ -220,7 +224,8 @@ func (c *Caches) isOfOtherProject(o *openCache) bool {
 	return len(o.sources) > 0 && o.copy.Project != c.attempt.describeBuild(c.place)
 }
 
-// explainMissingRecord returns words for the log if a cache makes all sources count as changed.
+// explainMissingRecord returns a remark for the log if a cache has no usable record of sources,
+// which makes all sources count as changed.
 func (c *Caches) explainMissingRecord(o *openCache) string {
 	switch {
 	case o.copy.Contents.NewestOutput == 0 || c.place.Sources.IsEmpty():
@@ -233,7 +238,8 @@ func (c *Caches) explainMissingRecord(o *openCache) string {
 	return ""
 }
 
-// ForDating describes the caches to filetimes.Sources.Date.
+// ForDating describes the caches for filetimes.Sources.Date, which sets the sources' modification
+// times.
 func (c *Caches) ForDating() (caches []filetimes.Cache) {
 	if c == nil {
 		return nil

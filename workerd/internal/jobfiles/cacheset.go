@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// listSets groups the job's caches into those that are saved and restored together: the outputs in the checkout,
-// the outputs elsewhere, and each other cache by itself. The first two differ in what a failed job leaves.
+// listSets groups the job's caches into sets that are saved and restored together. Caches with
+// build outputs form two sets, one inside the checkout and one outside, because a failed job keeps
+// only the latter. Every other cache is a set of its own.
 func (c *Caches) listSets() (sets [][]*openCache) {
 	var inCheckout, elsewhere []*openCache
 	for _, o := range c.open {
@@ -25,7 +26,8 @@ func (c *Caches) listSets() (sets [][]*openCache) {
 	return slices.DeleteFunc(append(sets, inCheckout, elsewhere), func(set []*openCache) bool { return len(set) == 0 })
 }
 
-// findMismatch returns two of the job's caches that have never existed together, the first of them in a set.
+// findMismatch returns two of the job's caches whose versions have never existed together, with x
+// in set. It returns nil if there are none.
 func (c *Caches) findMismatch(set []*openCache) (x, y *openCache) {
 	for _, x := range set {
 		for _, y := range c.open {
@@ -63,7 +65,8 @@ func (c *Caches) reconcileSets(ctx context.Context) error {
 			continue
 		}
 		for _, o := range set {
-			mayBeComplete := time.Since(time.UnixMilli(o.saved.GetCreatedMs())) < saveTimeout // soon
+			// the saved set may soon be complete, if it is still being saved
+			mayBeComplete := time.Since(time.UnixMilli(o.saved.GetCreatedMs())) < saveTimeout
 			if err := c.startEmpty(o, fmt.Sprintf("the versions of %s and %s are from different builds", x.text, y.text), mayBeComplete); err != nil {
 				return err
 			}
@@ -75,8 +78,9 @@ func (c *Caches) reconcileSets(ctx context.Context) error {
 	return nil
 }
 
-// noteSiblings records in the caches of a set that a job has changed what the others were then. One that
-// cannot be saved is left out, or the others could never be restored.
+// noteSiblings records, in each cache of the set that this job has filled, the current versions of
+// the other caches in the set. It leaves out a cache that is too large to be saved, since the
+// others could otherwise never be restored.
 func (c *Caches) noteSiblings(set []*openCache) {
 	for _, o := range set {
 		if o.copy.Filled != c.attempt.grant.Proof.GetLease() {

@@ -17,12 +17,14 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
-// moveTimesBack moves the times of the job's outputs, and of their records, out of the future. They get
-// there on a worker whose clock is ahead, and no changed source could be newer. Their order stays.
+// moveTimesBack moves future modification times in the caches' outputs and source records back to
+// the past, keeping their order. Such times come from a worker whose clock is ahead. They would
+// make the outputs newer than any changed source.
 func (c *Caches) moveTimesBack(log io.Writer) error {
 	now, err := filetimes.Now(c.place.Tree.Root)
 	isAhead := func(o *openCache) bool {
-		return max(o.copy.Contents.Newest, o.sources.Newest()) > now+int64(time.Second) // less is waited for
+		// the job simply waits out a lead of up to a second
+		return max(o.copy.Contents.Newest, o.sources.Newest()) > now+int64(time.Second)
 	}
 	if err != nil || !slices.ContainsFunc(c.open, isAhead) {
 		return err
@@ -75,10 +77,11 @@ func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error 
 	return err
 }
 
-// hasFutureEntry reports whether ninja's log has a time after now. For some rules ninja trusts that more
-// than the output's own time; without the log, it builds everything again.
+// hasFutureEntry reports whether ninja's log contains a time after now. For some rules, ninja
+// trusts the log more than the output's own time. If the log is removed, ninja builds everything
+// again.
 func hasFutureEntry(ninjaLog string, now int64) bool {
-	if runtime.GOOS == "windows" { // whose ninja counts from another year
+	if runtime.GOOS == "windows" { // ninja on Windows uses a different epoch, so assume the worst
 		return true
 	}
 	f, err := os.Open(ninjaLog)

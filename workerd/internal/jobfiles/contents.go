@@ -19,8 +19,9 @@ import (
 // so that make does not take an empty node_modules for up to date.
 var emptyCacheTime = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-// storesByContent are the directories of tools that find their files by content or by version. They hold no
-// outputs, so they make no source count as changed, whichever job has filled them.
+// storesByContent are the cache directories of tools that look files up by content or version, not
+// by time. Their files do not count as build outputs, so they never make a source count as changed,
+// whichever job has filled them.
 var storesByContent = []string{
 	"go-build", "go/pkg/mod", "go/pkg/sumdb", ".npm", "_cacache", ".cache/yarn", "pnpm/store", ".cache/pip", ".cache/uv",
 	".cargo/registry", ".cargo/git", "cargo/registry", "cargo/git", ".m2/repository", ".m2/wrapper", ".gradle",
@@ -34,8 +35,9 @@ func isStoreByContent(dir string) bool {
 	return slices.ContainsFunc(storesByContent, func(store string) bool { return strings.Contains("/"+dir+"/", "/"+store+"/") })
 }
 
-// deliberateLead is how far ahead a file outside the checkout has to be dated to keep its time. Bazel dates its
-// own installation ten years ahead, and refuses to start if that has changed.
+// deliberateLead is how far in the future a file outside the checkout must be dated for that time
+// to count as deliberate and be left alone. Bazel dates its own installation ten years ahead, and
+// refuses to start if that time has changed.
 const deliberateLead = 5 * 365 * 24 * time.Hour
 
 // walkCache is tree.Walk for a copy of a cache. It also says whether each file is an output.
@@ -68,7 +70,9 @@ func scanContents(dir string, p cachePath, last *copies.Contents) (*copies.Conte
 	now, linked := time.Now().UnixNano(), map[uint64]bool{}
 	var line []byte
 	err := walkCache(dir, p, func(_ tree.Dir, name string, s tree.Stat, isOutput bool) error {
-		if s.Mode.IsDir() { // these change when it is moved, or when the job's own files are laid into it
+		if s.Mode.IsDir() {
+			// Ignore a directory's size and ctime, which change when it is moved or the job's own
+			// files are laid into it.
 			s.Size, s.Changed = 0, 0
 		}
 		c.Files++

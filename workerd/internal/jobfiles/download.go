@@ -25,7 +25,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
-// electionTimeout is how long a transfer goes on by itself while no node answers. It outlasts an election.
+// electionTimeout is how long a transfer keeps retrying while no node answers. It is longer than an
+// election.
 const electionTimeout = 20 * time.Second
 
 // ErrFilesAway means that the job's source or an input cannot be read now, but may come back. The worker
@@ -35,7 +36,8 @@ var ErrFilesAway = errors.New("the job must wait for its files")
 // HasUpload reports whether the job's source is an uploaded directory.
 func (a *Attempt) HasUpload() bool { return a != nil && a.grant.Files.GetSource() != "" }
 
-// HasUploadTimes reports whether the uploaded files get their times in the order that they had for the client.
+// HasUploadTimes reports whether the upload carries file times, so that the unpacked files can keep
+// the order of modification that they had on the client.
 func (a *Attempt) HasUploadTimes() bool {
 	return a.HasUpload() && (a.grant.Files.UploadDetails != "" || a.grant.Spec.GetLayers() != nil)
 }
@@ -60,7 +62,8 @@ type digestList map[string][]byte
 
 func (d digestList) addDigest(name string, sum [sha256.Size]byte) { d[name] = sum[:] }
 
-// describeEntry returns an entry that was unpacked into a directory of the checkout, as a source.
+// describeEntry returns the filetimes.Source for an entry that was unpacked into the directory dir
+// of the checkout.
 func (d digestList) describeEntry(e bundle.Entry, dir string, origin filetimes.Origin, order int64) filetimes.Source {
 	s := filetimes.Source{Name: path.Join(dir, e.Name), Mode: e.Mode, Digest: d[e.Name], Origin: origin, Order: order}
 	switch e.Type {
@@ -75,8 +78,9 @@ func (d digestList) describeEntry(e bundle.Entry, dir string, origin filetimes.O
 	return s
 }
 
-// UnpackInputs unpacks the job's inputs over its working directory. owner may be nil. If the job has caches,
-// it adds the files to sources. Otherwise they keep their times, of which it returns the latest that has passed.
+// UnpackInputs unpacks the job's inputs over its working directory. owner may be nil. If the job
+// has caches, it adds the files to sources, to be dated later. Otherwise the files keep their own
+// times, and newest is the latest of these times that is not in the future.
 func (a *Attempt) UnpackInputs(ctx context.Context, into Tree, owner *bundle.Owner, sources *filetimes.Sources, log io.Writer) (newest int64, err error) {
 	if !a.HasInputs() {
 		return 0, nil
@@ -153,7 +157,8 @@ func (a *Attempt) readAllNeeded(ctx context.Context, ids []string, what string, 
 		if err == nil {
 			err = read(ctx, readers)
 		}
-		if err == nil && (!a.HasWorkspace() || a.update.IsCold()) { // a kept workspace reads only a small part
+		if err == nil && (!a.HasWorkspace() || a.update.IsCold()) {
+			// do not count an update of a kept workspace, which reads only a small part
 			for _, record := range records {
 				countBytes(a.manager.metrics.downloaded, record)
 			}

@@ -21,18 +21,18 @@ var errNotRunning = errors.New("the command is not running")
 // editGate lets a client's edits into a workspace only while its commands run.
 type editGate struct {
 	mu        sync.Mutex    // held while an edit is applied, and during a scan
-	workspace openWorkspace // as the first command has opened it
+	workspace openWorkspace // the workspace as the first command opened it
 	update    *workspace.Update
 	tree      Tree
 	owner     *bundle.Owner
 	dir       string // for scratch files; "": the gate is closed
 
 	sessions         []*editSession
-	offeredTo        *editSession // which has fetched changes last
-	toldNotes        []string     // of the changes at all prompts so far
-	hasKilledCommand bool         // among those that have left
-	hasGuests        bool         // second processes, now or earlier
-	isUnchanged      bool         // the last prompt has found no difference, and no process has been able to make one since
+	offeredTo        *editSession // the session that fetched changes last
+	toldNotes        []string     // the notes about changes that the user got at all prompts so far
+	hasKilledCommand bool         // one of the commands that have left was killed
+	hasGuests        bool         // the job has or has had second processes
+	isUnchanged      bool         // the last prompt found no changes, and no process can have made any since
 }
 
 // editSession is one command's use of a gate, whose lock also guards these fields.
@@ -43,22 +43,24 @@ type editSession struct {
 	notice  func(line string)
 
 	hasPrompts        bool // the command is a shell whose changes come back at its prompts
-	hasUncheckedLines bool // the command has got a line that began without a check just before it
+	hasUncheckedLines bool // the command got an input line without a check for changes just before it
 
-	lastScan    *workspace.Changes // of all commands, after this one has ended before others
+	lastScan    *workspace.Changes // the changes of all commands, scanned when this one ended before others
 	isSettled   bool               // the write-back after the shell's last line is over, or there is none
-	hasEnded    bool               // before other commands
-	isLastFetch bool               // the client has asked for changes since then
-	hasLeft     bool               // its turn is over
-	fetched     chan error         // buffer 1: the client has got the changes of a command that has ended, or why not
+	hasEnded    bool               // the command has ended while other commands still run
+	isLastFetch bool               // the client has asked for changes since the command ended
+	hasLeft     bool               // the command no longer takes part in the shared workspace
+	fetched     chan error         // buffer 1: receives nil when the client has fetched an ended command's changes, or else why not
 }
 
-// admitEdits is called when the job's files are ready.
+// admitEdits opens the workspace to the client's edits. It is called when the job's files are
+// ready.
 func (a *Attempt) admitEdits(t Tree, owner *bundle.Owner) {
 	a.addSession(&editGate{workspace: *a.workspace, update: a.update, tree: t, owner: owner, dir: a.workspace.copy.Dir})
 }
 
-// addSession is called with the gate's lock held, unless the gate is new.
+// addSession registers this attempt's command with the gate. The caller holds the gate's lock,
+// unless the gate is new.
 func (a *Attempt) addSession(g *editGate) {
 	request := a.workspace.request
 	isLive := !request.HasPrompts && (request.Shares == 0 || request.IsLive)
@@ -90,8 +92,8 @@ type EditHooks struct {
 	IsStillAtPrompt func() bool
 }
 
-// ServeEdits applies the edits on a stream to the job's workspace, and answers each. It returns when the stream
-// ends, or has something else.
+// ServeEdits applies the edits on a stream to the job's workspace, and answers each. It returns
+// when the stream ends or carries an invalid message.
 func (a *Attempt) ServeEdits(ctx context.Context, stream io.ReadWriter, hooks EditHooks) error {
 	a.mu.Lock()
 	a.editStream = stream
@@ -131,10 +133,12 @@ func (a *Attempt) answerEdit(ctx context.Context, to io.Writer, header *pb.TreeE
 	return layers.SendReceipt(to, receipt)
 }
 
-// takeEdit holds the gate only once all of an edit is here, so a slow client cannot delay the job's end.
+// takeEdit receives and applies one edit. It locks the gate only after the whole edit has arrived,
+// so that a slow client cannot delay the job's end.
 func (a *Attempt) takeEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader) ([]*pb.RefusedEdit, error) {
 	limits := a.limits()
-	limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes // .git comes on top
+	// allow twice the limits, since .git comes in addition to the files
+	limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes
 	if err := limits.Check(header.Layer.Files, max(header.Layer.Bytes, bundle.StoredBytes(header.Layer))); err != nil {
 		return nil, err
 	}
@@ -172,6 +176,6 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = os.RemoveAll(scratchDir) }() // what stays goes with the workspace
+	defer func() { _ = os.RemoveAll(scratchDir) }() // anything left is removed with the workspace
 	return g.update.ApplyEdit(ctx, root, edit, scratchDir, g.owner)
 }

@@ -23,7 +23,8 @@ func isOutage(err error) bool {
 	return isDown || code == codes.Unavailable || code == codes.DeadlineExceeded
 }
 
-// isFromCluster reports whether an error comes from a call, and not from files.
+// isFromCluster reports whether an error comes from a call to the cluster, and not from local
+// files.
 func isFromCluster(err error) bool {
 	_, hasStatus := status.FromError(err)
 	return hasStatus || isOutage(err)

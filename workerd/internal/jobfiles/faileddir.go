@@ -16,18 +16,20 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
-// The directory of a job that has failed with --keep-failed is, like a workspace, a copy in the store of
-// caches, but one that expires. Its Project is the checkout's path for the job.
+// The directory of a job that failed with --keep-failed is stored as a copy in the cache store,
+// like a workspace, but with an expiry time. The copy's Project field holds the checkout's path as
+// the job saw it.
 
 // KeptPlace says where an attempt has its files.
 type KeptPlace struct {
-	Dir      string        // the attempt's
-	Checkout string        // its name in Dir
-	SeenAs   string        // the checkout's path for the job; "": it runs in a container
+	Dir      string        // the attempt's directory
+	Checkout string        // the checkout's name in Dir
+	SeenAs   string        // the checkout's path as the job sees it; "" if the job runs in a container
 	Owner    *bundle.Owner // nil: the worker's user
 }
 
-// listDirs returns the parts of an attempt's directory that are kept, as moveIn takes them.
+// listDirs returns the parts of an attempt's directory that are kept, in the form that Copy.MoveIn
+// and Copy.MoveOut take.
 func (p KeptPlace) listDirs() map[string]string {
 	if p.SeenAs == "" {
 		return map[string]string{CheckoutName: p.Checkout}
@@ -35,15 +37,19 @@ func (p KeptPlace) listDirs() map[string]string {
 	return map[string]string{CheckoutName: p.Checkout, "home": "home", "tmp": "tmp"}
 }
 
-// keptKey returns the key of a job's directory. Only the same client finds it (but see reopenedKey), and only for the same kind of
-// job: what root has made in a container, such as a device, must not reach a job on the host.
+// keptKey returns the store's key for a job's kept directory. The key includes the client, so other
+// clients do not find the directory (except through reopenedKey). It also includes the kind of job,
+// because files that root has made in a container, such as devices, must not reach a job on the
+// host.
 func (a *Attempt) keptKey(job uint64) copies.Key {
 	spec := a.grant.Spec
-	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@") // the job that opens it adds the digest
+	// drop the digest, which only the reopening job's spec adds
+	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@")
 	return a.ownKey(fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
 }
 
-// isReopening reports whether the job looks into a finished one. Nothing that it does to a cache is kept.
+// isReopening reports whether this job reopens a finished job, as "weir shell JOB" does. Its
+// changes to caches are never kept.
 func (a *Attempt) isReopening() bool { return a != nil && a.grant.Spec.GetReopens() != 0 }
 
 // FindKeptPath returns the path that the checkout had in the directory which the job opens, or "".
@@ -56,7 +62,8 @@ func (a *Attempt) FindKeptPath() string {
 	return record.Project
 }
 
-// IsPathKept reports whether a kept directory needs this path of a checkout when it is opened.
+// IsPathKept reports whether an unexpired kept directory had its checkout at this path, and so
+// needs the path when it is reopened.
 func (a *Attempt) IsPathKept(checkout string) bool {
 	if a == nil {
 		return false
@@ -87,7 +94,8 @@ func (c *Caches) LeaveInCheckout() {
 	})
 }
 
-// KeepDirectory keeps the directory of a job that has failed. None of its processes may be left.
+// KeepDirectory keeps the directory of a job that has failed. All of the job's processes must have
+// ended.
 func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 	job, keepFor := a.grant.Proof.GetJob(), time.Duration(a.grant.Spec.KeepFailedMs)*time.Millisecond
 	log = &afterOutput{to: log}
@@ -104,7 +112,8 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 	writeLine(log, "The job's directory is kept for %v: open it with weir shell %d", keepFor, job)
 }
 
-// putKept moves an attempt's files into a copy, and makes that idle. Otherwise it discards the copy.
+// putKept moves an attempt's files into the copy kept, and returns the copy to the store. If that
+// fails, it discards the copy.
 func (a *Attempt) putKept(kept *copies.Copy, p KeptPlace) error {
 	store := a.manager.store
 	err := cmp.Or(os.MkdirAll(kept.TreeDir(), 0o700), copies.AllowChanges(p.Dir))
@@ -129,8 +138,9 @@ func (a *Attempt) putKept(kept *copies.Copy, p KeptPlace) error {
 	return err
 }
 
-// OpenKept moves the directory that the job reopens into the attempt's, which only the worker may write yet,
-// and reports whether there is one. It tells the user either way. The caller must call CloseKept.
+// OpenKept moves the kept directory of the job being reopened into this attempt's directory, and
+// reports whether it existed. It tells the user in both cases. At this point, only the worker may
+// be able to write to the attempt's directory. The caller must call CloseKept.
 func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer) (isOpen bool, err error) {
 	if !a.isReopening() || a.grant.Spec.KeptOn == "" {
 		return false, nil
@@ -180,7 +190,8 @@ func (a *Attempt) explainMissingKept(key copies.Key, note string) string {
 	return fmt.Sprintf("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), a.grant.Spec.Reopens, why)
 }
 
-// describeDifferences says what is not as it was for the failed job.
+// describeDifferences tells the user how the reopened environment differs from that of the failed
+// job.
 func (a *Attempt) describeDifferences(tellUser keptTeller, p KeptPlace, oldPath string) {
 	if len(a.grant.Spec.GetServices()) > 0 {
 		tellUser("its services start again, without their earlier data")
@@ -190,7 +201,8 @@ func (a *Attempt) describeDifferences(tellUser keptTeller, p KeptPlace, oldPath 
 	}
 }
 
-// CloseKept puts a directory from OpenKept back, until it expires. None of the job's processes may be left.
+// CloseKept returns the directory from OpenKept to the store, where it stays until it expires. All
+// of the job's processes must have ended.
 func (a *Attempt) CloseKept(p KeptPlace) {
 	if a == nil || a.kept == nil {
 		return

@@ -18,13 +18,15 @@ import (
 // inputs. A job that did not succeed must not deliver them as its own.
 type ForeignFiles struct {
 	Caches *Caches
-	// Started is the file system's time when the program started. Nothing that it writes is as old.
+	// Started is the file system's time when the program started. Every file that the program
+	// writes is newer.
 	Started   int64
-	HasFailed bool // the program; a job also fails if it lacks required artifacts
+	HasFailed bool // the program has failed; a job also fails if it lacks required artifacts
 }
 
-// removeForeign takes the foreign files that the job has not touched out of a selection in its working
-// directory, and returns notes about them. Of a job that has succeeded, it takes only a cache's test reports.
+// removeForeign removes other jobs' files that this job has not touched from the selected
+// artifacts, and returns notes about them for the log. If the job succeeded, it removes only test
+// reports that came from a cache.
 func (a *Attempt) removeForeign(from Tree, root *os.Root, s *bundle.Selection, hasFailed bool) (notes []string) {
 	var cached, reports []string
 	removed, started := map[string]bool{}, from.Foreign.Started

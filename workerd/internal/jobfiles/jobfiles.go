@@ -34,8 +34,8 @@ type Config struct {
 	// Dir holds caches and scratch files. It is made when a job needs it, and must be on the file
 	// system of the checkouts.
 	Dir   string
-	Limit int64 // bytes of idle caches; 0: none
-	// Connect returns a connection whose calls bridge an outage of up to retryFor.
+	Limit int64 // maximum bytes of idle caches; 0: no limit
+	// Connect returns a connection whose calls keep retrying for up to retryFor during an outage.
 	Connect func(retryFor time.Duration) (Cluster, error)
 	Trash   *trash.Bin            // nil: jobs wait for deletions
 	Log     hclog.Logger          // nil: nothing is logged
@@ -88,7 +88,7 @@ func (m *Manager) Prune(ctx context.Context, unused time.Duration, enough func()
 
 // Grant is what the cluster has said about an attempt.
 type Grant struct {
-	Cluster    string // its id
+	Cluster    string // the cluster's id
 	Proof      *pb.LeaseProof
 	Spec       *pb.JobSpec
 	Files      *pb.GrantFiles
@@ -101,20 +101,20 @@ type Attempt struct {
 	manager     *Manager
 	grant       Grant
 	project     string            // after UnpackSource: see pb.UploadDetails
-	inputFiles  map[string]bool   // the XML files of its inputs, by their names in the checkout
-	update      *workspace.Update // of an upload in layers
+	inputFiles  map[string]bool   // the XML files among the inputs, by their names in the checkout
+	update      *workspace.Update // set if the job's upload has layers
 	workspace   *openWorkspace
-	edits       atomic.Pointer[editSession] // nil: it takes none, or not yet
-	kept        *copies.Copy                // the failed job's directory that it has opened
-	hasKeptCopy bool                        // it runs in a copy of another client's
+	edits       atomic.Pointer[editSession] // nil if the job takes no edits, or not yet
+	kept        *copies.Copy                // the failed job's directory that this attempt has reopened
+	hasKeptCopy bool                        // the attempt runs in a copy of another client's kept directory
 	cacheDirs   []string                    // the paths of its caches in the attempt's directory
 
 	mu            sync.Mutex
-	editStream    io.Writer      // to the client; see ServeEdits
-	saves         []*saveRequest // for Finish
+	editStream    io.Writer      // the stream to the client; see ServeEdits
+	saves         []*saveRequest // the saves that Finish starts
 	leftCache     string
-	isUnreachable bool // a saved cache could not be looked up, so the others are not tried
-	isSlow        bool // likewise for caches that this worker has
+	isUnreachable bool // looking up a saved cache has failed, so no others are looked up
+	isSlow        bool // a lookup has failed for a cache that this worker has, so others that it has are not looked up
 }
 
 // Begin begins an attempt. Finish ends it.
@@ -164,7 +164,8 @@ func (m *Manager) withCluster(retryFor time.Duration, use func(Cluster) error) e
 	return use(cluster)
 }
 
-// writeLine adds a line to a job's log. A log that is broken fails the attempt at its last line.
+// writeLine adds a line to a job's log. It ignores errors, since a broken log fails the attempt
+// when its last line is written.
 func writeLine(log io.Writer, format string, args ...any) {
 	_, _ = fmt.Fprintf(log, format+"\n", args...)
 }

@@ -15,14 +15,16 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// readLayers calls use with the tree of a job whose upload has layers. It may call it again if the cluster was away.
+// readLayers opens a layered upload and calls use with its tree. It may call use again after an
+// outage of the cluster.
 func (a *Attempt) readLayers(ctx context.Context, log io.Writer, use func(context.Context, *layers.Tree) error) error {
 	spec := a.grant.Spec.GetLayers()
 	a.project = spec.GetProject()
 	ids := append([]string{a.grant.Files.GetSource()}, a.grant.Files.GetMoreLayers()...)
 	return a.readAllNeeded(ctx, ids, "the uploaded directory", log, func(ctx context.Context, readers []*bundle.Reader) error {
 		limits := a.limits()
-		limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes // .git comes on top
+		// allow twice the limits, since .git comes in addition to the files
+		limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes
 		upload, err := layers.Open(ctx, spec, readers, limits)
 		if err != nil {
 			return err
@@ -49,7 +51,8 @@ func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetim
 	return err
 }
 
-// describeLackedObject returns the warning for a checkout whose git has missed something.
+// describeLackedObject returns the warning for a checkout in which git needed objects that were not
+// uploaded.
 func describeLackedObject(checkout *os.Root) string {
 	const warning, maxBytes = "git has lacked files that were not sent, so what has asked it may have checked nothing; ", 8 << 10
 	heldBack, err := tree.ReadFile(checkout, ".git/"+layers.HeldBack, maxBytes)
@@ -60,23 +63,25 @@ func describeLackedObject(checkout *os.Root) string {
 	return warning + strings.Replace(line, "weir: ", "weir has ", 1)
 }
 
-// warnOfLackedObject is WarnOfLackedObject for a workspace whose git has missed something.
+// warnOfLackedObject warns the user that git in the workspace needed objects that were not
+// uploaded.
 func (w *openWorkspace) warnOfLackedObject(log io.Writer) {
 	root, err := helddir.OpenRoot(w.Dir, w.dirName)
-	if err != nil { // it has just been scanned
+	if err != nil { // unlikely: the directory has just been scanned
 		return
 	}
 	defer root.Close()
 	w.tellUser(log, "%s", describeLackedObject(root))
 }
 
-// WarnOfLackedObject tells the user if the git of a clean build has missed something. The build may have hidden git's own message.
+// WarnOfLackedObject warns the user if git, in a job without a workspace, needed objects that were
+// not uploaded. The build may have hidden git's own message.
 func (a *Attempt) WarnOfLackedObject(t Tree, log io.Writer) {
 	if !a.HasUpload() || a.workspace != nil || len(a.grant.Spec.GetLayers().GetGit()) == 0 {
 		return
 	}
 	root, err := t.OpenCheckout()
-	if err != nil { // the job has removed it
+	if err != nil { // the job has removed the checkout
 		return
 	}
 	defer root.Close()

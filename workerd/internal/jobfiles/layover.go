@@ -15,8 +15,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
-// laidFiles are the files of a checkout or an image that lie in a cache while a job runs. They are by name
-// in the cache, each directory before its entries.
+// laidFiles are the files of a checkout or an image that have been moved into a cache for the
+// duration of a job. Their names are relative to the cache, and each directory comes before its
+// entries.
 type laidFiles []laidFile
 
 type laidFile struct {
@@ -24,7 +25,8 @@ type laidFile struct {
 	isDir bool
 }
 
-// layOver moves the files that are at a cache's path into its copy. bring must create the directory that has them.
+// layOver moves the files that already exist at a cache's path into the cache's copy. bring must
+// put those files into a new directory at dir.
 func (o *openCache) layOver(bring func(dir string) error) error {
 	aside := filepath.Join(o.copy.Dir, "existing")
 	if err := bring(aside); err != nil {
@@ -76,8 +78,8 @@ func (l *laidFiles) addTree(top, name string) error {
 	})
 }
 
-// removeFrom takes the files out of a private directory again, whatever the job has made of them. A
-// directory stays if the job has added files to it.
+// removeFrom removes the laid files from the private directory tree again, even if the job has
+// changed them. A directory stays if the job has added files to it.
 func (l laidFiles) removeFrom(tree string) error {
 	for _, f := range slices.Backward(l) {
 		parent, err := helddir.Hold(tree, path.Dir(f.name), nil)
@@ -86,7 +88,7 @@ func (l laidFiles) removeFrom(tree string) error {
 		} else if err != nil {
 			return err
 		}
-		parent.Close() // it has shown that no link is on the way
+		parent.Close() // opened only to check that no symbolic link is on the way
 		file := filepath.Join(tree, f.name)
 		if f.isDir && !(isDir(file) && isEmptyDir(file)) {
 			continue
@@ -99,7 +101,8 @@ func (l laidFiles) removeFrom(tree string) error {
 	return nil
 }
 
-// keepingDirTime changes the entries of a private directory, but not its time, which make may use as a stamp.
+// keepingDirTime calls change, which alters a private directory's entries, and then restores the
+// directory's modification time. make may use that time as a stamp.
 func keepingDirTime(dir string, change func() error) error {
 	before, err := os.Lstat(dir)
 	if err == nil {

@@ -22,7 +22,7 @@ type offer struct {
 	key   copies.Key
 	lease uint64
 	bytes int64
-	idle  *copies.Copy // a copy of the read scope on this worker; nil: it is in the cluster
+	idle  *copies.Copy // an idle copy on this worker; nil if the version is in the cluster
 }
 
 func (a *Attempt) offerSaved(b *pb.Bundle) offer {
@@ -70,7 +70,7 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 	a, m := c.attempt, c.attempt.manager
 	preferences := []func(*copies.Copy) bool{
-		func(idle *copies.Copy) bool { // it was used together with another of the job's caches
+		func(idle *copies.Copy) bool { // prefer a copy that was last used together with another of this job's caches
 			return slices.ContainsFunc(c.open, func(other *openCache) bool { return other.label == fromWorker && other.copy.UsedBy == idle.UsedBy })
 		},
 		func(idle *copies.Copy) bool { return idle.Command == a.hashCommand() },
@@ -86,18 +86,18 @@ func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 			o.copy = m.store.TakeCopy(func(idle *copies.Copy) bool { return idle.Key == key && !idle.IsRetired && isPreferred(idle) })
 			if o.copy != nil {
 				o.origin, o.label, o.hadCopy, o.isChanged = "kept on this worker", fromWorker, true, isPending
-				o.sources, _ = os.ReadFile(o.copy.SourcesFile()) // without it, all sources count as changed
+				o.sources, _ = os.ReadFile(o.copy.SourcesFile()) // without the record, all sources count as changed
 				return
 			}
 		}
 	}
 }
 
-// listOffers returns the versions that are better than the job's own copy, if it has one: the newest first.
-// A large one is not worth its transfer while that copy is recent.
+// listOffers returns the versions of a cache that are better than the job's own copy, if it has
+// one, newest first. A large version is not worth transferring while the own copy is recent.
 func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) {
 	a, own := c.attempt, o.copy
-	if a.HasWorkspace() { // it leaves this worker's copy to other jobs
+	if a.HasWorkspace() { // a workspace clones this worker's copy, which stays available to other jobs
 		offers = c.listIdle(o, a.grant.CacheScope)
 	}
 	if saved := a.offerSaved(o.saved); o.saved != nil && (own == nil || o.prefersSaved(saved)) {
@@ -172,7 +172,8 @@ func (c *Caches) newEmptyCopy(o *openCache) (*copies.Copy, error) {
 	return made, nil
 }
 
-// replaceCopy makes a new copy the job's own. The one that it had goes, unless other jobs use its name.
+// replaceCopy makes made the job's copy. The previous copy is discarded if it has the same key or
+// the old release's name. Otherwise it goes back to the store, since other jobs use its name.
 func (c *Caches) replaceCopy(o *openCache, made *copies.Copy) {
 	store := c.attempt.manager.store
 	if old := o.copy; old != nil && (old.Key == made.Key || old.Key.Name == o.oldName || store.PutCopy(old) != nil) {
@@ -223,14 +224,15 @@ func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) erro
 func cloneIdle(ctx context.Context, s *copies.Store, idle *copies.Copy, dir string) (state copies.State, sources filetimes.Record, err error) {
 	err = s.ReadCopy(ctx, func(other *copies.Copy) bool { return other == idle }, func(ctx context.Context, from string) error {
 		state = idle.State
-		sources, _ = os.ReadFile(idle.SourcesFile()) // without it, all sources count as changed
+		sources, _ = os.ReadFile(idle.SourcesFile()) // without the record, all sources count as changed
 		return tree.Copy(from, dir, func(string, string) error { return context.Cause(ctx) })
 	})
 	return state, sources, err
 }
 
-// startEmpty replaces the job's copy, if it has one, with an empty one. Unless that is partial, it may
-// replace the saved version in turn.
+// startEmpty replaces the job's copy, if it has one, with an empty copy. isPartial means that a
+// saved version may exist but could not be restored. Otherwise the new copy may later replace the
+// saved version.
 func (c *Caches) startEmpty(o *openCache, why string, isPartial bool) error {
 	made, err := c.newEmptyCopy(o)
 	if err != nil {

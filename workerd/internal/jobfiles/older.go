@@ -9,14 +9,17 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
-// Release 0.3.0 kept no record of a cache's sources, and gave a cache in the checkout a name without its path.
+// This file handles caches from release 0.3.0. That release kept no record of a cache's sources,
+// and did not put the checkout's path into the name of a cache in the checkout.
 
-// nameOldCache returns the name that it gave to a cache in the checkout of a job on the host.
+// nameOldCache returns the name that release 0.3.0 gave to a cache in the checkout of a job on the
+// host.
 func (a *Attempt) nameOldCache(inCheckout string) string {
 	return nameCache("host", strings.TrimSuffix("./"+inCheckout+" of "+a.describeRepository(), " of "))
 }
 
-// listOldOffers returns the saved versions with that name, unless a job has failed with one on this worker.
+// listOldOffers returns the saved versions of a cache under its name from release 0.3.0, unless a
+// job on this worker has failed with such a version.
 func (c *Caches) listOldOffers(ctx context.Context, o *openCache) (offers []offer) {
 	a := c.attempt
 	retired, _ := a.manager.store.FindIdle(func(idle *copies.Copy) bool { return idle.IsRetired && idle.Key == a.ownKey(o.oldName) })
@@ -31,7 +34,8 @@ func (c *Caches) listOldOffers(ctx context.Context, o *openCache) (offers []offe
 	return offers
 }
 
-// upgradeOldCopy does nothing unless the job's copy is from that release, which has never scanned its contents.
+// upgradeOldCopy converts a copy from release 0.3.0, and does nothing for other copies. An old copy
+// is recognised by its old name, or by its contents never having been scanned.
 func (c *Caches) upgradeOldCopy(o *openCache, hasKnownContents bool) error {
 	own := o.copy
 	if own.Key.Name == o.oldName {
@@ -46,7 +50,8 @@ func (c *Caches) upgradeOldCopy(o *openCache, hasKnownContents bool) error {
 	return os.RemoveAll(filepath.Join(own.TreeDir(), stateFile))
 }
 
-// retireOldCache keeps this worker from restoring a cache with the old name again: it may be from another path.
+// retireOldCache keeps this worker from restoring a cache under its name from release 0.3.0 again,
+// since that cache may have been built at another path.
 func (c *Caches) retireOldCache(o *openCache) {
 	store := c.attempt.manager.store
 	key := c.attempt.ownKey(o.oldName)

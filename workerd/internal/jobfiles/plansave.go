@@ -18,7 +18,8 @@ import (
 
 // checkLimits returns an error if a copy is over the pool's limits.
 func (a *Attempt) checkLimits(o *openCache) error {
-	return a.explainLimit(a.limits().Check(o.copy.Contents.Files+1, o.copy.Contents.Bytes)) // with its stateFile
+	// the extra file is the stateFile
+	return a.explainLimit(a.limits().Check(o.copy.Contents.Files+1, o.copy.Contents.Bytes))
 }
 
 // isUnsaved reports whether a copy has changes that the cluster lacks.
@@ -29,8 +30,9 @@ func (o *openCache) hasRival() bool {
 	return o.saved != nil && o.rankName(o.saved.CacheName) <= o.rankName(o.copy.Key.Name) && !slices.Contains(o.copy.Ancestors, o.saved.Lease)
 }
 
-// planSaving has a set of caches saved if the attempt succeeds, or logs why not. It runs before the result,
-// since only a running job may look caches up.
+// planSaving arranges for a set of caches to be saved if the attempt succeeds, or logs why they
+// will not be. It runs before the job's result is reported, since only a running job may look
+// caches up.
 func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 	a, lease := c.attempt, c.attempt.grant.Proof.GetLease()
 	explain := func(o *openCache, format string, args ...any) {
@@ -53,7 +55,9 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 		explain(o, "%s", why)
 		return
 	}
-	if !slices.ContainsFunc(set, (*openCache).hasRival) { // else the others would not match
+	if !slices.ContainsFunc(set, (*openCache).hasRival) {
+		// Save only the changed caches, unless there is a rival version: its other caches would not
+		// match ours.
 		set = slices.DeleteFunc(set, func(o *openCache) bool { return !o.isUnsaved() })
 	}
 	if len(set) == 0 {
@@ -65,7 +69,8 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 		}
 		return
 	}
-	// The largest goes first, so that the cluster has only a part of the set for a short time.
+	// Save the largest first, so that the cluster has an incomplete set for as short a time as
+	// possible.
 	slices.SortFunc(set, func(x, y *openCache) int { return cmp.Compare(y.copy.CountBytes(), x.copy.CountBytes()) })
 	var parts []savePart
 	for _, o := range set {
@@ -81,11 +86,12 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 	a.planSave(parts...)
 }
 
-// chooseNames looks at what the cluster has now. If a job of another kind has saved one of the caches
-// meanwhile, the set gets names of its own, so that neither job loses its work. If the set must not be
-// saved, chooseNames returns one of its caches and the reason.
+// chooseNames looks up the cluster's current versions, and chooses the names under which to save
+// the set. If a job with another command has saved one of the caches meanwhile, the set gets more
+// specific names, so that neither job loses its work. If the set must not be saved, chooseNames
+// returns one of its caches and the reason.
 func (c *Caches) chooseNames(set []*openCache) (*openCache, string) {
-	a, ctx := c.attempt, context.Background() // the job's own has its time limit
+	a, ctx := c.attempt, context.Background() // not the job's context, which ends at the job's time limit
 	mustFork := false
 	for _, o := range set {
 		saved, err := a.findFirstSaved(ctx, a.grant.CacheScope, o.names, true)
@@ -113,7 +119,9 @@ func (c *Caches) chooseNames(set []*openCache) (*openCache, string) {
 			a.manager.store.ChangeKey(o.copy, a.ownKey(name))
 		}
 		if o.saved.GetCacheName() != name {
-			o.saved, o.isChanged = nil, true // also one that was only read from another scope: a set is saved whole
+			// Save it under the new name, even if it was only read from another scope: a set is
+			// saved whole.
+			o.saved, o.isChanged = nil, true
 		}
 	}
 	for _, o := range set {

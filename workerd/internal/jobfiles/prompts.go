@@ -15,10 +15,12 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// A shell's changes come back at its prompts, on the stream of edits. The worker only announces them. The client
-// fetches them between two of its edits, so that both sides agree on the version that each change was made to.
+// The files that a shell changes are sent back to the client at each prompt, on the stream of
+// edits. The worker only announces them. The client fetches them between two of its own edits, so
+// that both sides agree on the version that each change was based on.
 
-// maxScans is how often the worker looks at a directory in which a process in the background keeps replacing files.
+// maxScans is how many times the worker tries to scan a directory while a background process keeps
+// replacing files in it.
 const maxScans = 3
 
 // AnnounceChanges tells the client of a shell at its prompt that there are changes to fetch, or new notes. hasNewLine reports
@@ -38,7 +40,9 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	prompt := &pb.Prompt{}
-	if s.hasEnded || hasNewLine() { // a scan in the middle of git stash pop would keep that change from coming back
+	if s.hasEnded || hasNewLine() {
+		// Do not scan while a command runs: in the middle of "git stash pop", a scan would keep
+		// that change from being sent back.
 		return prompt
 	}
 	s.command.IsIdle = false // the shell may have changed files, even if it has got no line
@@ -63,10 +67,12 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 	return prompt
 }
 
-// BeginLines is called before a command gets some lines of input. It warns a shell whose sources are not the user's.
+// BeginLines is called before a command gets count lines of input. It warns a shell's user if the
+// workspace's sources differ from the user's files.
 //
-// No check can come between lines that were pasted or typed ahead: bash and zsh take a whole paste as one input, and a
-// line that the worker held back might be meant for the running program. So the worker judges such lines afterwards.
+// No check is possible between lines that were pasted or typed ahead: bash and zsh take a whole
+// paste as one input, and a line that the worker held back might be meant for the running program.
+// So the worker checks such lines afterwards.
 func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 	s := a.edits.Load()
 	if s == nil {
@@ -78,7 +84,8 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 		return
 	}
 	isAtPrompt = isAtPrompt || s.command.IsIdle
-	isScript := s.hasPrompts && a.grant.Spec.Terminal == nil // its next line may arrive just before the shell reads again
+	// check every line of a script, since one may arrive just before the shell reads again
+	isScript := s.hasPrompts && a.grant.Spec.Terminal == nil
 	if (isAtPrompt || isScript) && !s.isUnchanged {
 		s.checkBeforeLine(isAtPrompt)
 	}
@@ -101,7 +108,8 @@ func (s *editSession) checkBeforeLine(isAtPrompt bool) {
 	s.warnOfDifference(all)
 }
 
-// warnOfDifference leaves out the shell's own changes until the client has had its turn to fetch them.
+// warnOfDifference warns if the workspace's sources differ from the user's files. It ignores the
+// shell's own changes until the client has had a chance to fetch them.
 func (s *editSession) warnOfDifference(all *workspace.Changes) {
 	returning := s.update.SelectOwn(all, s.command)
 	if !s.hasPrompts || s.isSettled || !mayComeBack(returning) {
@@ -113,8 +121,9 @@ func (s *editSession) warnOfDifference(all *workspace.Changes) {
 	}
 }
 
-// warnOfUncheckedLines names the sources that such lines may have changed and changed back. If there are none, the
-// next prompt is checked too: the worker may have seen the old prompt while the lines were on their way to the shell.
+// warnOfUncheckedLines names the sources that pasted or typed-ahead lines may have changed and then
+// restored. If there are none, the next prompt is checked too: the worker may have seen the old
+// prompt while the lines were still on their way to the shell.
 func (s *editSession) warnOfUncheckedLines(all *workspace.Changes) {
 	line := all.DescribeRewritten()
 	if s.hasUncheckedLines && line != "" {
@@ -123,7 +132,8 @@ func (s *editSession) warnOfUncheckedLines(all *workspace.Changes) {
 	}
 }
 
-// CompareForGuest returns the line that tells a second process which of the user's files it lacks, or "".
+// CompareForGuest returns a warning for a second process in the job that says which files differ
+// from the user's, or "".
 func (a *Attempt) CompareForGuest() string {
 	s := a.edits.Load()
 	if s == nil {
@@ -146,7 +156,7 @@ func describeScanError(err error) string {
 	return "warning: the worker cannot compare its files with your tree, so nothing comes back: " + err.Error()
 }
 
-// selectNewNotes returns those of a scan's notes that the user has not been told.
+// selectNewNotes returns the notes that the user has not been shown yet, and records them as shown.
 func (g *editGate) selectNewNotes(notes []string) []string {
 	notes = slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(g.toldNotes, note) })
 	g.toldNotes = append(g.toldNotes, notes...)
@@ -203,13 +213,16 @@ func (a *Attempt) sendChanges(ctx context.Context, to io.Writer, isStillAtPrompt
 	return layers.SendChanges(ctx, to, packed.Content)
 }
 
-// packChanges returns nil if there is nothing to send now.
+// packChanges packs the command's changes for the client. It returns nil if there is nothing to
+// send now.
 func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) (*artifacts.Packed, error) {
 	s := a.edits.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	isResting := func() bool { return s.hasEnded || (isStillAtPrompt != nil && isStillAtPrompt()) }
-	if s.hasLeft || !isResting() { // a line that ends during the packing would pass the check after it
+	if s.hasLeft || !isResting() {
+		// Check before packing too: a command that ends during the packing would pass the later
+		// check.
 		return nil, nil
 	}
 	s.isLastFetch = s.hasEnded
@@ -221,7 +234,7 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 	if !mayComeBack(changes) || !s.update.HasNews(changes) {
 		return nil, nil
 	}
-	changes.Commits = nil // they are stored at the end
+	changes.Commits = nil // commits are stored when the job ends
 	checkout, _, _ := strings.Cut(s.tree.Dir, "/")
 	packed, err := artifacts.Pack(ctx, artifacts.Request{
 		Limits: a.limits(), Store: a.manager.store,
@@ -233,7 +246,7 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 	if err != nil {
 		return nil, err
 	}
-	if !isResting() { // the changes may include half of the next command's
+	if !isResting() { // the shell has started the next command, so the changes may include half of its work
 		packed.Close()
 		return nil, nil
 	}

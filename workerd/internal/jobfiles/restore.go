@@ -20,7 +20,7 @@ import (
 const (
 	// lookupTimeout is how long a job waits to learn whether a cache was saved.
 	lookupTimeout = 10 * time.Second
-	// warmLookupTimeout is the same for a job that has a copy already.
+	// warmLookupTimeout replaces lookupTimeout for a job that already has a copy of the cache.
 	warmLookupTimeout = 2 * time.Second
 	// restoreStallTimeout is how long a job waits for the next bytes of a saved cache.
 	restoreStallTimeout = 30 * time.Second
@@ -84,8 +84,8 @@ type cacheFill struct {
 	keepsOwners bool // files get the owners that they had, if those were saved
 }
 
-// findFirstSaved returns the newest saved version of the first of some names that has one, or nil. A job
-// that is warm anyway waits only briefly for the answer.
+// findFirstSaved tries names in order, and returns the newest saved version of the first that has
+// one, or nil. If isWarm is set, the job already has a copy, and waits only briefly for the answer.
 func (a *Attempt) findFirstSaved(ctx context.Context, scope string, names []string, isWarm bool) (record *pb.Bundle, err error) {
 	if scope == "" || !a.sharesCaches() {
 		return nil, nil
@@ -160,7 +160,7 @@ func (a *Attempt) restoreSaved(ctx context.Context, key copies.Key, f cacheFill)
 	return how, state, err
 }
 
-// findSaved looks a cache up, which also puts off its expiry.
+// findSaved looks up a saved cache in the cluster. The lookup also postpones the cache's expiry.
 func (a *Attempt) findSaved(ctx context.Context, cluster Cluster, key copies.Key) (*bundle.Reader, *pb.Bundle, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, lookupTimeout, errUnreachable)
 	defer cancel()

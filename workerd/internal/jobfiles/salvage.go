@@ -14,13 +14,16 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// The next command undoes changes that have not come back. So a core dump or a directory of packages that is over the
-// pool's limits must not take with it what the user has typed.
+// The next command in a workspace undoes the changes that were not sent back to the user. So when
+// something large, such as a core dump or a directory of packages, exceeds the pool's limits, the
+// code in this file still saves the edits that the user typed.
 
-// salvageChanges packs as many of the changes as fit, for weir job download only. refusal is why not all was packed.
+// salvageChanges packs as many of the changes as fit into the limits. They are not written back,
+// and are available only through "weir job download". refusal says why not everything was packed.
 func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request, refusal error) (*Artifacts, error) {
 	deleted := request.Changes.Deleted
-	if request.Limits.Check(0, 2*int64(len(deleted))) != nil { // the files matter more
+	if request.Limits.Check(0, 2*int64(len(deleted))) != nil {
+		// drop a large list of deletions, since the written files matter more
 		deleted = nil
 	}
 	var exceptions []string
@@ -68,8 +71,9 @@ func measureCommits(commits []workspace.Commits) (files, bytes int64) {
 	return int64(len(names)), bytes
 }
 
-// chooseFitting prefers what looks typed by hand: files in the top directories with the fewest changes, and small ones.
-// files and bytes are taken already.
+// chooseFitting selects the written files that fit into the limits, of which files and bytes are
+// already used. It prefers files that look hand-written: first those in the top-level directories
+// with the fewest changes, and then small ones.
 func chooseFitting(written []bundle.Entry, files, bytes int64, limits bundle.Limits) (kept []bundle.Entry, leftOut []string) {
 	topOf := func(e bundle.Entry) string {
 		top, _, _ := strings.Cut(e.Name, "/")
@@ -83,7 +87,7 @@ func chooseFitting(written []bundle.Entry, files, bytes int64, limits bundle.Lim
 	for _, e := range slices.SortedStableFunc(slices.Values(written), func(a, b bundle.Entry) int {
 		return cmp.Or(cmp.Compare(changesIn[topOf(a)], changesIn[topOf(b)]), cmp.Compare(a.Size, b.Size))
 	}) {
-		withDirs := int64(strings.Count(e.Name, "/") + 1) // at most
+		withDirs := int64(strings.Count(e.Name, "/") + 1) // an upper bound: the file and all its parent directories
 		if limits.Check(files+withDirs, bytes+e.Size) != nil {
 			leftOut = append(leftOut, e.Name)
 			continue

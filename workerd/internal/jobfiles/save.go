@@ -22,12 +22,13 @@ const (
 	// in resaveInterval.
 	smallCacheBytes = 64 << 20
 	resaveInterval  = time.Hour
-	// When jobs have interrupted the saving of a cache for overdueTimeout, the next one waits up to
-	// packWaitTimeout for it to be packed. Otherwise a worker that is never idle would never save it.
+	// If jobs have kept interrupting the saving of a cache for overdueTimeout, the next job waits
+	// up to packWaitTimeout for the cache to be packed. Otherwise a worker that is never idle would
+	// never save it.
 	overdueTimeout  = 10 * time.Minute
 	packWaitTimeout = 30 * time.Second
-	// shortPackWait is how long a job waits for a small cache in the checkout to be packed. If the job
-	// failed, the work of the one before it would be lost too.
+	// shortPackWait is how long a job waits for a small cache in the checkout to be packed. A
+	// failed job discards its copy, which would otherwise lose the previous job's unsaved work too.
 	shortPackWait = 2 * time.Second
 )
 
@@ -42,7 +43,8 @@ type saveRequest struct {
 type savePart struct {
 	key      copies.Key
 	snapshot Snapshot
-	// addState is nil for the cache of an OBuilder step, of which only the saver can tell whether it has changed.
+	// addState adds the stateFile to the cache's files. It is nil for the cache of an OBuilder
+	// step, where only the saver can tell whether the cache has changed.
 	addState func(*os.Root, *bundle.Selection) error
 	bytes    int64
 }
@@ -51,7 +53,7 @@ func (r *saveRequest) hasKey(key copies.Key) bool {
 	return slices.ContainsFunc(r.parts, func(p savePart) bool { return p.key == key })
 }
 
-// savedVersion is what this worker last knew the cluster to have of a cache.
+// savedVersion describes the cluster's version of a cache, as far as this worker knows it.
 type savedVersion struct {
 	fingerprint string
 	bytes       int64
@@ -70,16 +72,16 @@ type saver struct {
 	wake    chan struct{} // buffer 1: the queue has grown
 
 	mu       sync.Mutex
-	queue    []*saveRequest              // the first is being saved
-	versions map[copies.Key]savedVersion // of the caches of OBuilder steps
-	dueSince map[copies.Key]time.Time    // while jobs keep the saver from reading the cache
+	queue    []*saveRequest              // the first request is being saved
+	versions map[copies.Key]savedVersion // the known saved versions of OBuilder steps' caches
+	dueSince map[copies.Key]time.Time    // since when each cache has waited to be saved, while jobs keep taking it
 }
 
 func newSaver(m *Manager) *saver {
 	return &saver{manager: m, wake: make(chan struct{}, 1), versions: map[copies.Key]savedVersion{}, dueSince: map[copies.Key]time.Time{}}
 }
 
-// planSave has a set of caches saved if the attempt succeeds.
+// planSave arranges for a set of caches to be saved if the attempt succeeds.
 func (a *Attempt) planSave(parts ...savePart) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -88,7 +90,7 @@ func (a *Attempt) planSave(parts ...savePart) {
 	}
 }
 
-// enqueueSave adds a request, in place of one for the same cache that still waits.
+// enqueueSave queues a request. It replaces a request for the same cache that has not started yet.
 func (s *saver) enqueueSave(r *saveRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,7 +157,8 @@ func (s *saver) awaitPacking(ctx context.Context, key copies.Key, isInCheckout b
 	}
 }
 
-// recordRestored notes that a directory holds nothing that needs saving.
+// recordRestored records that dir was just restored, so that the cache is not saved again unless it
+// changes.
 func (s *saver) recordRestored(key copies.Key, dir string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -217,7 +220,8 @@ type packedPart struct {
 	version savedVersion
 }
 
-// saveCaches packs all caches of a request before it sends any, so that a job which takes one stops them all.
+// saveCaches saves the caches of a request. It packs all of them before it uploads any, so that
+// nothing is uploaded if a job takes one of them meanwhile.
 func (s *saver) saveCaches(ctx context.Context, r *saveRequest) (result string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
 	defer cancel()
@@ -253,7 +257,8 @@ func (s *saver) saveCaches(ctx context.Context, r *saveRequest) (result string, 
 	return saveDone, nil
 }
 
-// packPart packs a cache's directory, unless there is no need.
+// packPart packs a cache's directory into a scratch file. It skips a step cache that is empty or
+// has not changed enough.
 func (s *saver) packPart(ctx context.Context, a *Attempt, p *packedPart, dir string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

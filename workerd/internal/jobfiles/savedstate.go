@@ -27,10 +27,11 @@ const (
 	maxStateBytes = 256 << 20
 )
 
-// savedState is what a bundle's entries do not say about a cache.
+// savedState is the metadata of a saved cache that the bundle's entries cannot hold.
 type savedState struct {
 	Format int `json:"format"`
-	// Entries is the hashEntries of the other files, which tells whether the rest is about them.
+	// Entries is the hashEntries of the cache's other files. If it does not match, this state
+	// describes different files and is ignored.
 	Entries string `json:"entries"`
 	copies.State
 	Sources filetimes.Record `json:"sources,omitempty"`
@@ -59,7 +60,8 @@ const setIDBits = fs.ModeSetuid | fs.ModeSetgid
 func hashEntries(entries []bundle.Entry) string {
 	sum := sha256.New()
 	for _, e := range entries {
-		_, _ = fmt.Fprintf(sum, "%s\x00%s\x00%d %d %d %d\n", e.Name, e.Link, e.Type, e.Size, e.Mode, e.ModTime.UnixNano()) // a hash takes everything
+		// writing to a hash cannot fail
+		_, _ = fmt.Fprintf(sum, "%s\x00%s\x00%d %d %d %d\n", e.Name, e.Link, e.Type, e.Size, e.Mode, e.ModTime.UnixNano())
 	}
 	return fmt.Sprintf("%x", sum.Sum(nil))
 }
@@ -76,7 +78,8 @@ func addStateFile(root *os.Root, all *bundle.Selection, state copies.State, sour
 	err := tree.Walk(root, func(_ tree.Dir, name string, s tree.Stat) error {
 		if name == "." {
 			saved.Top = topDir{s.Mode &^ fs.ModeDir, s.Modified}
-		} else if next == len(all.Entries) || name != all.Entries[next].Name { // such as a socket
+		} else if next == len(all.Entries) || name != all.Entries[next].Name {
+			// skip files that are not in the bundle, such as sockets
 			return nil
 		}
 		if run := (ownerRun{last.First, s.UID, s.GID, s.Mode & setIDBits}); run != last || next < 0 {
@@ -115,8 +118,9 @@ func readSavedState(ctx context.Context, reader *bundle.Reader) (*savedState, []
 	return &saved, entries, nil
 }
 
-// restoreAttributes gives the unpacked entries what unpacking drops. Only the files of a container get
-// their owners: on the host, all belong to the job's user.
+// restoreAttributes restores what unpacking drops: owners, set-id bits, and the top directory's
+// mode and time. Owners are restored only for a container. On the host, all files belong to the
+// job's user.
 func (s *savedState) restoreAttributes(root *os.Root, entries []bundle.Entry, keepsOwners bool) error {
 	runs, run := s.Owners, ownerRun{}
 	for i, e := range slices.Concat([]bundle.Entry{{Name: ".", Type: bundle.Dir, Mode: s.Top.Mode}}, entries) {

@@ -15,8 +15,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
-// A client may share the kept directories of its jobs. Another client's job then gets a copy without the
-// caches, which ends with that job. The directory itself stays as it is.
+// A client may share the kept directories of its failed jobs. Another client's job then gets a copy
+// without the caches, and that copy is deleted when the job ends. The kept directory itself is not
+// changed.
 
 // CopiesKept reports whether the job gets a copy of the directory that another client's job has kept.
 func (a *Attempt) CopiesKept() bool { return a.isReopening() && a.grant.Files.GetKeptOwner() != nil }
@@ -31,7 +32,8 @@ func (a *Attempt) reopenedKey() copies.Key {
 	return (&Attempt{grant: g}).keptKey(g.Spec.Reopens)
 }
 
-// updateShareable returns what others may get of a kept directory after this job has run in it, or nil for nothing.
+// updateShareable returns which parts of a kept directory other clients may copy after this job has
+// run in it. It returns nil, meaning none, once a job with secrets has run there.
 func (a *Attempt) updateShareable(before *copies.Shareable) *copies.Shareable {
 	if before == nil || a.grant.Spec.GetSealed() != nil {
 		return nil
@@ -41,7 +43,8 @@ func (a *Attempt) updateShareable(before *copies.Shareable) *copies.Shareable {
 	return &copies.Shareable{Caches: slices.Compact(caches)}
 }
 
-// CopyKept is OpenKept for a job that CopiesKept. There is nothing to close.
+// CopyKept replaces OpenKept for a job for which CopiesKept is true. The caller need not call
+// CloseKept.
 func (a *Attempt) CopyKept(ctx context.Context, p KeptPlace, notice func(line string), log io.Writer) (isCopied bool, err error) {
 	tellUser := newKeptTeller(notice, log)
 	store, job, key := a.manager.store, a.grant.Spec.Reopens, a.reopenedKey()
@@ -83,8 +86,9 @@ func (a *Attempt) CopyKept(ctx context.Context, p KeptPlace, notice func(line st
 	return true, nil
 }
 
-// copyWithoutCaches copies the tree of a kept directory. It knows caches by their directories, since a file
-// system may have several spellings for a path.
+// copyWithoutCaches copies the tree of a kept directory, except for its caches. It recognises
+// caches by file identity and not by name, since a file system may accept several spellings of a
+// path.
 func copyWithoutCaches(ctx context.Context, from, to string, caches []string) error {
 	var cacheDirs []fs.FileInfo
 	for _, name := range caches {

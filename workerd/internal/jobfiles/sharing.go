@@ -14,11 +14,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// The commands that share a workspace share its editGate. The last one to end scans and keeps the workspace, as a single
-// command does. The changes of the others come back as those of a shell at its prompt do.
+// Commands that run in the same workspace share its editGate. The last command to end scans and
+// keeps the workspace, as a single command does. The other commands' changes are sent back in the
+// same way as a shell's changes at its prompt.
 
-// CheckJoining is called on the first attempt in a workspace before another joins it. It gives the changes so far to the
-// commands that were busy. It says why the other must not join, or else what its user should know.
+// CheckJoining is called on the first attempt in a workspace before a job with spec joins it. Its
+// scan attributes the changes so far to the commands that were busy. It returns why the job must
+// not join, or else warnings for the job's user.
 func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []string) {
 	g := a.edits.Load().editGate
 	g.mu.Lock()
@@ -26,7 +28,8 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 	if g.dir == "" { // the last command has ended, which the caller finds out
 		return "", nil
 	}
-	if spec.Prepare != "" && !g.update.IsPrepared(spec.Prepare) { // it would run before the user's latest edits have arrived
+	if spec.Prepare != "" && !g.update.IsPrepared(spec.Prepare) {
+		// prepare cannot run now, since the user's latest edits have not arrived yet
 		return "its prepare has not run there", nil
 	}
 	all, err := g.findChanges()
@@ -54,13 +57,14 @@ func (a *Attempt) JoinWorkspace(first *Attempt, notice func(line string)) {
 	w := g.workspace
 	w.request, w.Notice = a.grant.Spec.Workspace, notice
 	a.workspace, a.update = &w, g.update
-	if len(g.sessions) == 0 { // the others have just left
+	if len(g.sessions) == 0 { // the other commands have just left
 		a.manager.workspaceJobs.Store(w.key.ID(), a.Job())
 	}
 	a.addSession(g)
 }
 
-// describeDoubts tells a command of the changes that may be its own, and do not come back with them.
+// describeDoubts returns notes for a command about the changes that it may have made, but that are
+// not sent back with its own.
 func describeDoubts(u *workspace.Update, all *workspace.Changes, c *workspace.Command) (lines []string) {
 	waiting, withheld, byGit := u.SelectDoubtful(all, c)
 	if waiting.HasFiles() {
@@ -81,7 +85,7 @@ func (s *editSession) scanBeforeLeaving() (*workspace.Changes, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasEnded = true
-	s.command.IsIdle = false // a shell may have got its last lines at once
+	s.command.IsIdle = false // count the shell as busy for this scan: it may have got its last lines all at once
 	all, err := s.findChanges()
 	s.command.IsIdle = true
 	if err != nil {
@@ -97,7 +101,8 @@ func (s *editSession) scanBeforeLeaving() (*workspace.Changes, error) {
 	return changes, nil
 }
 
-// withholdFromOthers keeps the changes of a command that has ended from coming back with those of others, and returns them.
+// withholdFromOthers keeps the changes of a command that has ended from being sent back with other
+// commands' changes. It returns the withheld changes.
 func (s *editSession) withholdFromOthers() *workspace.Changes {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,7 +139,8 @@ func (a *Attempt) returnChanges(ctx context.Context, changes *workspace.Changes,
 
 var errNotFetched = errors.New("its client has not fetched them")
 
-// lastCommandPatience is how long the end of a workspace's last command waits for another's client that says nothing.
+// lastCommandPatience is how long the workspace's last command, once it has ended, waits for
+// another command's client to start fetching its changes.
 const lastCommandPatience = 5 * time.Second
 
 func (s *editSession) awaitFetch(ctx context.Context, lastHasEnded <-chan struct{}) error {
@@ -176,7 +182,7 @@ func (a *Attempt) leaveWorkspace(end WorkspaceEnd) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.leftCache = a.workspace.key.ID()
-	if len(s.sessions) > 0 { // otherwise one is about to join
+	if len(s.sessions) > 0 { // if no session is left, another command is about to join
 		a.manager.workspaceJobs.CompareAndSwap(a.leftCache, s.job, s.sessions[0].job)
 	}
 }

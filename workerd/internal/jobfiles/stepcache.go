@@ -30,7 +30,8 @@ func (a *Attempt) StepScope(name string) string {
 	return stepScope(a.ownKey(nameCache("obuilder", name)))
 }
 
-// stepScope changes when the caches are cleared. The engine prunes the old ones like any unused cache.
+// stepScope returns the engine's scope for a cache key. The scope changes when the caches are
+// cleared, and the engine then prunes the old caches like any unused ones.
 func stepScope(k copies.Key) string {
 	if k.Cleared == 0 {
 		return k.Scope
@@ -38,8 +39,8 @@ func stepScope(k copies.Key) string {
 	return fmt.Sprintf("%s cleared at %d", k.Scope, k.Cleared)
 }
 
-// PrepareStepCache fills a step's cache if it is empty and can be had elsewhere. If the pool shares such
-// caches, it is saved after a successful build.
+// PrepareStepCache fills an empty step cache from another source, if there is one. If the pool
+// shares step caches, the cache is saved after a successful build.
 func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writer) error {
 	name, isShared := nameCache("obuilder", c.Name), a.grant.Files.GetShareCaches() == pb.CacheSharing_CACHE_SHARING_ALL
 	if !isShared && a.grant.Files.GetReadScope() == "" {
@@ -51,7 +52,8 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 	if !isEmptyDir(c.Dir) {
 		a.manager.metrics.cacheStarts.WithLabelValues(fromWorker).Inc()
 		if isShared {
-			_, _ = a.findFirstSaved(ctx, a.grant.CacheScope, []string{name}, true) // which puts off its expiry
+			// the lookup postpones the saved version's expiry
+			_, _ = a.findFirstSaved(ctx, a.grant.CacheScope, []string{name}, true)
 		}
 		writeLine(log, "Cache %s: kept on this worker%s", c.Name, a.manager.store.TakeNote(a.ownKey(name)))
 		return nil

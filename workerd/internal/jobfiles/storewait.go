@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
-// brokenStoreTimeout is how long an upload may make no progress because of a broken store. The attempt
-// has then given up its slot within five minutes.
+// brokenStoreTimeout is how long an upload may make no progress because of a broken store. It is
+// chosen so that the attempt frees its slot within five minutes.
 const brokenStoreTimeout = outage.DefaultLimit - 15*time.Second
 
 // storeWait ends an upload that waits too long for a broken bucket, or broken disks. Time in which the
@@ -21,10 +21,10 @@ type storeWait struct {
 	giveUp context.CancelCauseFunc
 
 	mu        sync.Mutex
-	since     time.Time // of the last progress, or the last outage of the cluster
-	mostSent  int64     // in any try
+	since     time.Time // time of the last progress, or of the last outage of the cluster
+	mostSent  int64     // the most bytes that any try has sent
 	isSending bool      // the cluster has accepted the current try
-	wasAway   bool      // it did not accept the last one
+	wasAway   bool      // the cluster did not accept the previous try
 	timer     *time.Timer
 }
 
@@ -50,7 +50,9 @@ func (w *storeWait) noteTry(err error) {
 		w.stopLocked()
 		cause := &outage.Error{Service: "the cluster's store for artifacts", Err: errors.New(client.Message(err)), After: brokenStoreTimeout}
 		w.timer = time.AfterFunc(brokenStoreTimeout-time.Since(w.since), func() { w.giveUp(cause) })
-	case isAway && w.wasAway: // a try reports only its last answer, which an election may have caused
+	case isAway && w.wasAway:
+		// Require two failed tries: a try reports only its last error, which a brief election may
+		// have caused.
 		w.since = time.Now()
 		w.stopLocked()
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
-// failingCluster takes as long as a client does to fail an upload.
+// failingCluster is a fake cluster whose uploads take as long to fail as those of a real client.
 type failingCluster struct {
 	Cluster
 	// try returns the reason of the failure, or "" for success, and the bytes sent before it.

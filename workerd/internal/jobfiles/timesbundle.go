@@ -11,9 +11,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
-// An upload without layers is one bundle without times. A second one, the times bundle, may have them.
+// An upload without layers is a single bundle that has no file times. The times may come in a
+// second bundle, which holds the pb.UploadDetails.
 
-// unpackSingleBundle is UnpackSource for such an upload.
+// unpackSingleBundle implements UnpackSource for an upload without layers.
 func (a *Attempt) unpackSingleBundle(ctx context.Context, dir string, sources *filetimes.Sources, log io.Writer) error {
 	details, err := a.readDetails(ctx, log)
 	if err != nil {
@@ -41,10 +42,11 @@ func (a *Attempt) unpackSingleBundle(ctx context.Context, dir string, sources *f
 	return nil
 }
 
-// maxDetailsBytes is enough for the times of bundle.MaxFiles.
+// maxDetailsBytes is enough for the times of bundle.MaxFiles files.
 const maxDetailsBytes = 32 << 20
 
-// readDetails returns what the client has said about its uploaded directory. Older ones say nothing.
+// readDetails returns the client's details about its uploaded directory, such as file times. They
+// are empty for older clients.
 func (a *Attempt) readDetails(ctx context.Context, log io.Writer) (*pb.UploadDetails, error) {
 	details := &pb.UploadDetails{}
 	if a.grant.Files.UploadDetails == "" {

@@ -14,7 +14,8 @@ import (
 type Tree struct {
 	Root string // a path that no job can change; absolute patterns begin there
 	Dir  string // the working directory below Root; no link in it is followed
-	// Foreign, if not nil, says which files in a checkout are no artifacts of this job.
+	// Foreign, if not nil, identifies the files in the checkout that other jobs made, and that are
+	// not this job's artifacts.
 	Foreign *ForeignFiles
 }
 
@@ -48,7 +49,7 @@ func (t Tree) workingDir() string {
 	return path.Clean(below)
 }
 
-// cutDir returns a clean path as seen from dir, and reports whether it is dir or in dir.
+// cutDir returns the clean path name relative to dir, and reports whether name is dir or below it.
 func cutDir(name, dir string) (below string, ok bool) {
 	below, ok = strings.CutPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 	return path.Clean(below), ok

@@ -10,9 +10,12 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// Work that does not come back may be typed by hand. So it is stored with the job, but not for write-back.
+// Changes that are not written back to the user's tree may still have been typed by hand. So they
+// are stored with the job, for "weir job download".
 
-// withholdChanges stores the files that a job has written, and the names of those that it has deleted. It returns words that say so.
+// withholdChanges stores the files that a job has written, and the names of those that it has
+// deleted, for download only. It returns the end of a message that says where they are, or "" if
+// nothing was stored.
 func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) string {
 	if len(changes.Written)+len(changes.Deleted) == 0 || !a.workspace.storeForDownload(changes, end) {
 		return ""
@@ -24,7 +27,8 @@ func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) 
 	return fmt.Sprintf("; weir job download %d has them in %s", a.grant.Proof.GetJob(), dir)
 }
 
-// withholdCommits stores the commits and stashes that a person has made. Those of a script are dropped.
+// withholdCommits stores the git commits and stashes that a user made interactively, for download
+// only. Those made by a script are dropped.
 func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, log io.Writer) {
 	w, spec := a.workspace, a.grant.Spec
 	isByHand := spec.GetTerminal() != nil || w.request.GetFollowsEdits()
@@ -33,7 +37,8 @@ func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, 
 		return
 	}
 	hasFiles := slices.ContainsFunc(changes.Commits, func(c workspace.Commits) bool { return len(c.Files) > 0 })
-	// If nothing else is stored, the other changes are none or must not be.
+	// If w.changes is nil, the other changes are empty or must not be stored, so store only the
+	// commits.
 	canStore := hasFiles && (w.changes != nil || w.storeForDownload(&workspace.Changes{Commits: changes.Commits}, end))
 	for _, commits := range changes.Commits {
 		if canStore && len(commits.Files) > 0 {
@@ -44,7 +49,8 @@ func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, 
 	}
 }
 
-// storeForDownload reports whether a job that has ended in this way can still store anything.
+// storeForDownload marks changes to be stored for download only. It reports false if the way in
+// which the job ended allows nothing to be stored.
 func (w *openWorkspace) storeForDownload(changes *workspace.Changes, end WorkspaceEnd) bool {
 	kind := end.Outcome.GetKind()
 	hasResult := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT

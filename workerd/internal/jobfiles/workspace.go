@@ -25,17 +25,18 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// A workspace is a copy in the store of caches. Its tree has the checkout and the home, which a job has in its own
-// directory instead, and the directories of workspacemounts.go.
+// A workspace is stored as a copy in the cache store. The copy's tree holds the checkout and the
+// home, which move into the attempt's directory while a job runs. It also holds the mounted
+// directories of workspacemounts.go.
 
 // CheckoutName is the name of the checkout in an attempt's directory, unless a workspace has another.
 const CheckoutName = "checkout"
 
 // WorkspacePlace says where a job uses its workspace.
 type WorkspacePlace struct {
-	Dir        string        // the attempt's, which only the worker may write yet; it has an empty home
-	SeenAs     string        // the checkout's path for the job
-	WorkingDir string        // in the checkout; it is made if it is missing, as an ignored one is
+	Dir        string        // the attempt's directory, with an empty home; only the worker may write to it so far
+	SeenAs     string        // the checkout's path as the job sees it
+	WorkingDir string        // relative to the checkout; created if missing, as it is when git ignores it
 	Owner      *bundle.Owner // nil: the worker's user
 	Notice     func(line string)
 }
@@ -46,30 +47,32 @@ type openWorkspace struct {
 	request    *pb.Workspace
 	key        copies.Key
 	copy       *copies.Copy
-	dirName    string // of the checkout, in Dir
+	dirName    string // the checkout's name in Dir
 	isReowned  bool
-	isSpare    bool               // another command is using another one of the same working tree
-	changes    *workspace.Changes // after the job; nil: none are stored
-	isWithheld bool               // they are stored only for the user to look at
-	isRescued  bool               // and without the artifacts
+	isSpare    bool               // another command is using another workspace of the same working tree
+	changes    *workspace.Changes // the changes to store after the job; nil: none
+	isWithheld bool               // the changes are stored only for download, not for write-back
+	isRescued  bool               // the changes are stored without the job's artifacts
 }
 
 // HasWorkspace reports whether the job runs in a directory that this worker keeps.
 func (a *Attempt) HasWorkspace() bool { return a != nil && a.grant.Spec.GetWorkspace() != nil }
 
-// listDirs returns the names that the workspace's directories have in the attempt's, by their names in the store.
+// listDirs maps the names of the workspace's directories in the store to their names in the
+// attempt's directory.
 func (w *openWorkspace) listDirs() map[string]string {
 	return map[string]string{CheckoutName: w.dirName, "home": "home"}
 }
 
-// OpenWorkspace makes the job's checkout and home: from the kept ones if there are any. Of a new checkout, it adds
-// the files to sources. It returns the checkout's name. After a success the caller must call CloseWorkspace.
+// OpenWorkspace sets up the job's checkout and home, from the kept workspace if there is one. For a
+// new checkout, it adds the files to sources. It returns the checkout's name. After a success the
+// caller must call CloseWorkspace.
 func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *filetimes.Sources, log io.Writer) (dirName string, _ error) {
 	spec := a.grant.Spec
-	// Clients in a cache group have one scope.
+	// The name includes the client, because the clients in a cache group share one scope.
 	name := fmt.Sprintf("workspace %s of %s in %q as %q", spec.Workspace.Id, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser())
 	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: a.ownKey(name), dirName: CheckoutName}
-	var why string // it is cold
+	var why string // why the job gets a new workspace
 	err := a.readLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) error {
 		var last *workspace.Record
 		if w.copy == nil {
@@ -100,7 +103,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	if a.update.IsCold() {
 		a.update.AddSources(sources)
 	}
-	if w.isSpare { // it misses whatever the running command installs
+	if w.isSpare { // a spare workspace lacks whatever the running command installs, so prepare must run again
 		a.update.Prepared = nil
 	}
 	a.describeStart(w, why, log)
@@ -111,7 +114,8 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspace.Record, why string) {
 	store := a.manager.store
 	a.discardCleared()
-	// There are several after two commands ran at once. The oldest since --fresh has seen the most.
+	// There are several copies after two commands ran at once. Take the oldest since the last
+	// --fresh, which has seen the most commands.
 	idle := store.RemoveIdle(func(c *copies.Copy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
 	slices.SortFunc(idle, func(x, y *copies.Copy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
 	if len(idle) > 0 && !w.request.Fresh {
@@ -138,7 +142,8 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 	return last, ""
 }
 
-// refreshRecord must come before the files get another owner, which changes all their stamps.
+// refreshRecord updates the record from the files of the kept checkout. It must run before the
+// files get another owner, which changes all their stamps.
 func refreshRecord(last *workspace.Record, kept *copies.Copy) error {
 	root, err := helddir.OpenRoot(kept.TreeDir(), CheckoutName)
 	if err != nil {
@@ -201,11 +206,14 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 	return a.updateWorkspace(ctx, w, &workspace.Record{State: workspace.State{DirName: w.dirName}}, upload)
 }
 
-// takenNames are the other entries of an attempt's directory on the host, apart from scratch-*.
+// takenNames are the names that a checkout cannot have, because an attempt's directory on the host
+// uses them for other things. Names that start with "scratch-" are taken too.
 var takenNames = []string{"home", "tmp", "isolation", "output"}
 
-// chooseDirName returns the name of a new checkout. It is that of the user's directory where possible, since tools
-// name things after it. A container has its checkout at a fixed path, and a cache in the checkout belongs to the usual one.
+// chooseDirName returns the name for a new checkout. Where possible it is users, the name of the
+// user's own directory, since tools name things after it. It is CheckoutName in a container, where
+// the checkout has a fixed path, and for a job that starts from a cache in the checkout, since that
+// cache was built under the usual name.
 func (a *Attempt) chooseDirName(w *openWorkspace, users string) string {
 	const maxNameBytes = 100
 	folded := strings.ToLower(users)
@@ -230,7 +238,8 @@ func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *w
 	if err != nil {
 		return err
 	}
-	if dir, err := helddir.Hold(w.Dir, path.Join(w.dirName, w.WorkingDir), &helddir.Create{Owner: w.Owner}); err == nil { // a later check reports what else it is
+	if dir, err := helddir.Hold(w.Dir, path.Join(w.dirName, w.WorkingDir), &helddir.Create{Owner: w.Owner}); err == nil {
+		// a later check reports it if the path is not a directory
 		dir.Close()
 	}
 	if a.update.IsCold() {
@@ -271,15 +280,16 @@ func (w *openWorkspace) tellUser(log io.Writer, format string, args ...any) {
 type WorkspaceEnd struct {
 	HasStarted  bool
 	Outcome     *pb.Outcome // nil: the worker has failed
-	IsRescuable bool        // it was stopped from outside, and its lease still holds
-	WasKilled   bool        // it was stopped, and did not end within its grace period
+	IsRescuable bool        // the job was stopped from outside, and its lease still holds
+	WasKilled   bool        // the job was stopped, and did not end within its grace period
 
-	OthersGoOn   bool            // in the same workspace
-	HasClient    bool            // which has heard of the command's start
-	LastHasEnded <-chan struct{} // is closed when the last of the others has ended
+	OthersGoOn   bool            // other commands still run in the same workspace
+	HasClient    bool            // a client is attached, and knows that the command has started
+	LastHasEnded <-chan struct{} // closed when the last of the other commands has ended
 }
 
-// ScanWorkspace finds out what the job has changed. None of its processes may be left. Call it before the artifacts are packed.
+// ScanWorkspace finds out what the job has changed. All of the job's processes must have ended.
+// Call it before the artifacts are packed.
 func (a *Attempt) ScanWorkspace(ctx context.Context, end WorkspaceEnd, log io.Writer) error {
 	if a == nil || a.workspace == nil || !end.HasStarted {
 		return nil
@@ -301,7 +311,7 @@ func (a *Attempt) ScanWorkspace(ctx context.Context, end WorkspaceEnd, log io.Wr
 		if end.OthersGoOn {
 			changes = a.edits.Load().withholdFromOthers()
 		}
-		if changes.HasFiles() { // new times and empty directories stay here
+		if changes.HasFiles() { // say nothing about mere new times and empty directories
 			w.tellUser(log, "%s changes to %s do not come back%s", refusal, describeChanges(changes), a.withholdChanges(changes, end))
 		}
 	default:
@@ -324,7 +334,8 @@ func (end WorkspaceEnd) hasExited() bool {
 	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
 }
 
-// describeRefusal returns the words before "changes do not come back", or "" if they do.
+// describeRefusal returns "" if the changes may be written back. Otherwise it returns the reason,
+// as the start of a message that ends with "changes do not come back".
 func describeRefusal(changes *workspace.Changes, end WorkspaceEnd) string {
 	switch {
 	case jobkind.HasPrepareFailed(end.Outcome):
@@ -365,12 +376,14 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
 	if err != nil || s == nil {
 		return all, err
 	}
-	if s.hasPrompts || !w.request.WriteBack { // a shell with --no-write-back has no prompts; other input is mere data
+	if s.hasPrompts || !w.request.WriteBack {
+		// Warn only for shells; other commands' input is data. A shell with --no-write-back has no
+		// prompts.
 		s.warnOfUncheckedLines(all)
 	}
 	own := a.update.SelectOwn(all, s.command)
 	if _, _, byGit := a.update.SelectDoubtful(all, s.command); byGit.HasFiles() && own.IsEmpty() {
-		byGit.HasMovedHead = true // so they are stored, since some may be typed by hand
+		byGit.HasMovedHead = true // this gets the changes stored for download, since some may be typed by hand
 		return byGit, nil
 	}
 	own.Notes = append(own.Notes, describeDoubts(a.update, all, s.command)...)

@@ -37,7 +37,7 @@ func (c *Caches) openWorkspaceCaches(ctx context.Context, paths []cachePath, log
 	}
 	a.update.ImageDigest = c.place.ImageDigest
 	home, err := a.resolveCachePath(path.Join("/", c.place.Home), c.place)
-	if err == nil { // otherwise it is / or the checkout
+	if err == nil { // an error means that the home is / or the checkout
 		paths = append([]cachePath{home}, paths...)
 	}
 	for _, p := range paths {
@@ -47,7 +47,7 @@ func (c *Caches) openWorkspaceCaches(ctx context.Context, paths []cachePath, log
 			}
 		}
 	}
-	slices.Sort(a.update.Mounts) // the outer ones first
+	slices.Sort(a.update.Mounts) // mount outer directories first
 	c.Mounts = nil
 	for _, target := range a.update.Mounts {
 		c.Mounts = append(c.Mounts, Mount{Source: w.mountDir(target), Target: target})
@@ -55,7 +55,8 @@ func (c *Caches) openWorkspaceCaches(ctx context.Context, paths []cachePath, log
 	return nil
 }
 
-// addMount begins to keep a directory of the container, with the files that the image has there.
+// addMount makes a directory of the container part of the workspace, starting with the files that
+// the image has there.
 func (c *Caches) addMount(p cachePath, log io.Writer) (err error) {
 	store := c.attempt.manager.store
 	o := &openCache{cachePath: p, owner: c.place.Owner}
@@ -71,7 +72,8 @@ func (c *Caches) addMount(p cachePath, log io.Writer) (err error) {
 	return c.adoptCopy(o)
 }
 
-// adoptCopy makes the files of a cache that is in its place the workspace's, so that they never go back.
+// adoptCopy hands the files of a cache that is already in place over to the workspace. They are
+// never returned to the cache.
 func (c *Caches) adoptCopy(o *openCache) error {
 	a := c.attempt
 	defer a.manager.store.DiscardCopies(o.copy)
@@ -80,7 +82,7 @@ func (c *Caches) adoptCopy(o *openCache) error {
 	}
 	dir := a.workspace.mountDir(o.path)
 	a.update.Mounts = append(a.update.Mounts, o.path)
-	if err := owndir.RemoveAll(dir); err != nil { // of an earlier image
+	if err := owndir.RemoveAll(dir); err != nil { // remove the directory of an earlier image
 		return err
 	}
 	return os.Rename(o.copy.TreeDir(), dir)

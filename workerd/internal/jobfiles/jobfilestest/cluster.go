@@ -27,11 +27,11 @@ import (
 
 // Cluster keeps bundles in memory. Its zero value is ready for use.
 type Cluster struct {
-	CacheLimit int64 // of the workers that are made from now on
+	CacheLimit int64 // the cache limit for workers that are created from now on
 
 	mu      sync.Mutex
 	bundles []*stored
-	scopes  []string // of the leases, which count from 1
+	scopes  []string // the cache scope of each lease; lease n is at index n-1
 	faults  []error
 }
 
@@ -155,7 +155,7 @@ func (c *Cluster) storeFiles(t testing.TB, req *pb.BeginUploadRequest, files map
 	return record.Id
 }
 
-// ForgetCaches removes the saved caches that "weir cache clear" means by a name.
+// ForgetCaches removes the saved caches that match name, as "weir cache clear" does.
 func (c *Cluster) ForgetCaches(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -21,7 +21,8 @@ type Stack struct {
 	files []tree.File
 }
 
-// UploadLayer adds to a stack what has changed in a directory, apart from .git. JobSpec.upload is the first of the result's files.
+// UploadLayer uploads what has changed in dir, apart from .git, as a new layer of the stack. Set
+// JobSpec.upload to the first of the result's Files.
 func (c *Cluster) UploadLayer(t testing.TB, s *Stack, dir string) *pb.UploadLayers {
 	t.Helper()
 	root, err := os.OpenRoot(dir)

@@ -64,7 +64,8 @@ func (w *Worker) Run(spec *pb.JobSpec) Result {
 	return w.RunUntil(spec, "", nil)
 }
 
-// RunUntil is like Run, and calls then when the job has printed a line. then can stop the job.
+// RunUntil is like Run, but calls the function then once the job has printed line. That function
+// can stop the job.
 func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.CancelCauseFunc)) Result {
 	w.t.Helper()
 	ctx, stop := context.WithCancelCause(w.t.Context())
@@ -114,10 +115,10 @@ func (r Result) Want(kind pb.OutcomeKind, artifacts string, logged ...string) Re
 	return r
 }
 
-// watchedLog calls then once it has a line.
+// watchedLog is a log that calls the function then, once, when line has been written to it.
 type watchedLog struct {
 	text strings.Builder
-	line string // "": never
+	line string // "": never call then
 	then func()
 }
 

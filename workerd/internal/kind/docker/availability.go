@@ -38,7 +38,8 @@ type availability struct {
 const (
 	// probeInterval is how often Watch probes an unreachable engine or registry.
 	probeInterval = 5 * time.Second
-	// engineOnlyProbeInterval is how often it probes the registries that only the engine seems to reach.
+	// engineOnlyProbeInterval is how often Watch probes the registries that only the engine seems
+	// to reach.
 	engineOnlyProbeInterval = time.Minute
 	// registryPauseDuration is how long a worker takes no jobs because of an unreachable registry. After
 	// that, a job that uses another registry may show that only this one is down.

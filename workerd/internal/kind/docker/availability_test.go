@@ -55,7 +55,7 @@ func TestAvailabilityTracksUnreachableRegistries(t *testing.T) {
 	ready(false)
 	silent(image(two), false)
 	ready(true)
-	silent(image(one), true) // now known to be the only one that is down
+	silent(image(one), true) // this registry is now known to be the only one that is down
 	ready(true)
 
 	r.recordUsedImages([]string{image(one)}) // the engine reaches it by another route

@@ -20,7 +20,7 @@ import (
 // classic builder, the output of steps can mislead it.
 type baseImageScanner struct {
 	line   []byte // an unfinished line
-	step   string // the classic builder's latest
+	step   string // the classic builder's latest "Step" line
 	from   string // the base image in a step of the classic builder, until its digest is printed
 	pinned []string
 	local  []localImage
@@ -28,7 +28,7 @@ type baseImageScanner struct {
 
 // localImage is a base image that the daemon already had, or whose digest it does not print.
 type localImage struct {
-	id   string // or its name, if the daemon knows it by its name
+	id   string // the image's id, or its name if the daemon knows it by name
 	name string // as written in the Dockerfile
 }
 

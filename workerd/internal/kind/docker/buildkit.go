@@ -167,12 +167,15 @@ func (b *BuildKit) buildCommandLine(r Request) []string {
 	return args
 }
 
-// fewerCollections saves a tenth of buildctl's processor time in a transfer of many small files, for about 12 MB of memory.
+// fewerCollections makes buildctl collect garbage less often. That saves a tenth of its processor
+// time when it transfers many small files, and costs about 12 MB of memory.
 const fewerCollections = "GOGC=400"
 
 func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *outputParser) (err error) {
 	mark := b.history.buildMark(r)
-	if len(r.Secrets) > 0 { // otherwise PlanRemoval includes the records
+	if len(r.Secrets) > 0 {
+		// Remove the build records now, since they may show secrets. Without secrets, PlanRemoval
+		// removes them later.
 		defer func() { err = withCleanupError(err, b.history.removeRecords(ctx, mark)) }()
 	}
 	env := slices.Concat(basicEnv(), r.passedEnv(), []string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch, fewerCollections})
@@ -220,8 +223,8 @@ func basicEnv() []string {
 	return []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"}
 }
 
-// Prefixes of buildctl's own errors and of a failed build's error. Without the latter, buildctl could not
-// run the build at all.
+// programError prefixes buildctl's own errors, and solveError the error of a failed build. An error
+// without solveError means that buildctl could not run the build at all.
 const (
 	programError = "error: "
 	solveError   = programError + "failed to solve: "

@@ -63,7 +63,7 @@ func TestBuildKit(t *testing.T) {
 	b.runWithSharedExecutor(subtests{
 		"killed": testKilledClient, "secrets": testSecrets, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
 		"subdirectory": testContextSubdirectory, "phases": testPhases, "logins": testWorkerLogins,
-		// These need the context of their last build.
+		// These subtests rely on the daemon still holding the context of their previous build.
 		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, "directory modes": testDirectoryModes,
 	})
 	t.Run("history", func(t *testing.T) { testBuildKitHistory(b.forSubtest(t), daemon) })
@@ -165,7 +165,7 @@ func testMissingRegistryCache(b *fixture) {
 	for _, cache := range []string{b.registry.host + "/app:nosuch", unreachableAddr + "/app:cache"} {
 		job := inlineJob("FROM busybox\nRUN echo without " + cache + "\n")
 		job.CacheFrom = []string{cache}
-		if b.engineRetries { // BuildKit reports it itself
+		if b.engineRetries { // BuildKit reports the missing cache itself
 			b.mustBuild(nil, job, "\n---> continuing without this cache: ")
 		}
 		b.mustBuild(nil, job, "without "+cache)

@@ -21,8 +21,9 @@ import (
 // maxDockerfile is the size in bytes of the largest Dockerfile that BuildKit reads.
 const maxDockerfile = 16 << 20
 
-// findBuildKitNeed returns the first thing in a request that Docker's classic builder would skip, misread
-// or refuse; "" if there is none. If cautious is set, things that might go wrong count too.
+// findBuildKitNeed returns why a request needs BuildKit: the first thing in it that Docker's
+// classic builder would skip, misread or refuse. It returns "" if there is none. If cautious is
+// set, things that might go wrong count too.
 func findBuildKitNeed(r Request, cautious bool) (string, error) {
 	if need := findOptionNeed(r); need != "" {
 		return need, nil
@@ -42,7 +43,7 @@ func findBuildKitNeed(r Request, cautious bool) (string, error) {
 	return findDockerfileNeed(string(text), r.Job.GetBuildArgs(), cautious), nil
 }
 
-// findOptionNeed checks everything but the Dockerfile's text.
+// findOptionNeed is the part of findBuildKitNeed that checks everything but the Dockerfile's text.
 func findOptionNeed(r Request) string {
 	switch {
 	case r.Job.GetBuildkit():
@@ -101,10 +102,10 @@ type dockerfileScan struct {
 	globalValues map[string]bool     // the arguments that had a value before the first stage; nil until then
 	gitVariable  bool                // some variable holds the address of a git repository
 	stage        string              // the name of the current stage
-	volumes      map[string][]string // by stage
+	volumes      map[string][]string // the declared volumes, by stage name
 }
 
-// findDockerfileNeed checks a Dockerfile's text.
+// findDockerfileNeed returns the first thing in a Dockerfile's text that needs BuildKit, or "".
 func findDockerfileNeed(text string, args []*pb.EnvVar, cautious bool) string {
 	text = strings.TrimPrefix(text, "\ufeff")
 	lines := strings.Split(text, "\n")
@@ -151,7 +152,7 @@ func readDirectives(lines []string) (escape, need string) {
 
 // instruction is an instruction of a Dockerfile, with the lines that continue it.
 type instruction struct {
-	line int // where it begins, from 1
+	line int // the number of its first line, counted from 1
 	text string
 }
 
@@ -221,7 +222,7 @@ func (s *dockerfileScan) declareArgs(args []string) string {
 	for _, arg := range args {
 		name, value, hasValue := strings.Cut(arg, "=")
 		if !hasValue {
-			value = "$" + name // it takes the value from outside the stage
+			value = "$" + name // an ARG without a value inherits it from outside the stage
 		}
 		if need := s.findUnsetArg(value); need != "" {
 			return need
@@ -241,7 +242,7 @@ func (s *dockerfileScan) findUnsetArg(text string) string {
 	return ""
 }
 
-// checkStep checks RUN, COPY or ADD.
+// checkStep returns what in a RUN, COPY or ADD instruction needs BuildKit, or "".
 func (s *dockerfileScan) checkStep(name string, args []string, rest string) string {
 	for _, arg := range args {
 		flag, _, _ := strings.Cut(arg, "=")

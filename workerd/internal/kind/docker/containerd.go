@@ -30,7 +30,7 @@ const containerdTimeout = 10 * time.Second
 // ownContainerdSocket is how the socket's path ends if Docker has started its own containerd.
 const ownContainerdSocket = "/docker/containerd/containerd.sock"
 
-// GuessedDirWarning tells the operator what to do if IsDirGuessed.
+// GuessedDirWarning is the warning for the operator when IsDirGuessed is true.
 const GuessedDirWarning = "cannot find out which disk holds Docker's layers, and watches the likeliest directory: " +
 	"use Docker 27 or later and let the worker open containerd's socket, or keep containerd's root on that directory's disk"
 
@@ -46,7 +46,7 @@ func (p *Program) findContainerdLayers(ctx context.Context, snapshotter string) 
 		return p.root, false
 	}
 	socket, ok, err := p.queryDocker(ctx, "info", "--format", "{{.Containerd.Address}}")
-	if err != nil || !ok { // Docker tells it since release 27
+	if err != nil || !ok { // Docker reports containerd's address only since release 27
 		if _, err := os.Stat(systemContainerdSocket); err != nil {
 			return p.root, true
 		}
@@ -56,13 +56,13 @@ func (p *Program) findContainerdLayers(ctx context.Context, snapshotter string) 
 		return dir, false
 	}
 	if strings.TrimPrefix(socket, "/var") == systemContainerdSocket {
-		return readSystemContainerdRoot(), true // imports, --root and root_path override that setting
+		return readSystemContainerdRoot(), true // only a guess: imports, --root and root_path can override that setting
 	}
 	return p.root, !strings.HasSuffix(socket, ownContainerdSocket)
 }
 
 func readSystemContainerdRoot() string {
-	config, _ := os.ReadFile(systemContainerdConfig) // containerd needs none
+	config, _ := os.ReadFile(systemContainerdConfig) // the file is optional
 	return cmp.Or(parseContainerdRoot(string(config)), systemContainerdRoot)
 }
 
@@ -91,7 +91,7 @@ func askSnapshotterRoot(ctx context.Context, socket, snapshotter string) string 
 		return ""
 	}
 	defer conn.Close()
-	var reply emptypb.Empty // it keeps all fields as unknown ones, which saves the dependency on containerd's API
+	var reply emptypb.Empty // Empty keeps all fields as unknown fields, which avoids a dependency on containerd's API.
 	if conn.Invoke(ctx, "/containerd.services.introspection.v1.Introspection/Plugins", &emptypb.Empty{}, &reply) != nil {
 		return ""
 	}

@@ -37,8 +37,8 @@ func testSameSizeAndTime(b *fixture) {
 	}
 }
 
-// A job takes no COPY from the cache that was made of files without the worker's mark, as by release 0.6.0.
-// It takes that of another job.
+// A job does not reuse a cached COPY of files that lacked the worker's mark, as with release 0.6.0.
+// It does reuse the cached COPY of another job.
 func testUnmarkedCopy(b *fixture) {
 	const dockerfile = "FROM busybox\nCOPY unmarked /\nARG BUILD\nRUN stat -c 'copied at %y' /unmarked\n"
 	findTime := regexp.MustCompile(`copied at \d.*`).FindString

@@ -17,9 +17,9 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// fileClock has the differences between file times that a file system keeps.
+// fileClock holds the steps between file times, chosen so that a file system can store them.
 type fileClock struct {
-	twinStep  time.Duration // separates twins; all times are multiples of it
+	twinStep  time.Duration // separates twins (see contexttimes.go); all times are multiples of it
 	orderStep time.Duration // separates the times of an upload's files
 }
 
@@ -30,7 +30,8 @@ var (
 	secondClock = fileClock{twinStep: time.Second, orderStep: time.Second}
 )
 
-// maxSecondsSpan limits how long a build with secondClock keeps other builds waiting.
+// maxSecondsSpan limits the span of time that a build may reserve with secondClock, since other
+// builds wait for it.
 const maxSecondsSpan = 10 * time.Minute
 
 const (
@@ -38,7 +39,8 @@ const (
 	moveAdvice  = "move it to a file system that keeps nanoseconds, such as XFS, or ext4 with inodes of 256 bytes"
 )
 
-// probeClock returns the finest clock whose times the file system of root keeps.
+// probeClock returns the finest fileClock whose times the file system of root stores without
+// rounding.
 func probeClock(root *os.Root) (fileClock, error) {
 	for _, clock := range []fileClock{nanosecondClock, secondClock} {
 		step := int64(clock.twinStep)
@@ -54,10 +56,13 @@ func probeClock(root *os.Root) (fileClock, error) {
 	return fileClock{}, fmt.Errorf("%s to more than a second, so the image could get wrong files: %s", roundsTimes, moveAdvice)
 }
 
-// reserve returns the end of a span of time that no other build on the engine gets. The span begins after the call,
-// and has passed when the call returns. So a file is neither older than an earlier output nor from the future.
+// reserve reserves a span of time that no other build on the engine gets, and returns its end. The
+// span begins after the call starts, and is over when the call returns. So a file time within the
+// span is newer than all earlier outputs, and is not in the future.
 func (c fileClock) reserve(ctx context.Context, span time.Duration, buildkitAddr string, log io.Writer) (end time.Time, err error) {
-	if c == nanosecondClock { // another worker gets the same nanosecond only by a coincidence that no job controls
+	if c == nanosecondClock {
+		// No lock is needed: another worker gets the same nanosecond only by a coincidence that no
+		// job controls.
 		return c.reserveInProcess(ctx, span)
 	}
 	if span > maxSecondsSpan {
@@ -77,10 +82,11 @@ func (c fileClock) reserve(ctx context.Context, span time.Duration, buildkitAddr
 	return c.reserveInProcess(ctx, span)
 }
 
-// reserving has an element while a build of this process reserves times. Unlike with a mutex, a job that waits can be cancelled.
+// reserving is a lock that a build of this process holds while it reserves times. It is a channel,
+// so that a waiting job can be cancelled.
 var reserving = make(chan struct{}, 1)
 
-// reserveInProcess is like reserve, but knows only the builds of this process.
+// reserveInProcess is like reserve, but excludes only the other builds of this process.
 func (c fileClock) reserveInProcess(ctx context.Context, span time.Duration) (end time.Time, err error) {
 	select {
 	case reserving <- struct{}{}:

@@ -19,8 +19,8 @@ type contextFile struct {
 	name   string
 	mode   fs.FileMode
 	size   int64
-	order  int64         // its time on disk if the context keeps its order; otherwise 0
-	digest tree.Digest   // of its content, if it may be a twin
+	order  int64         // the file's time on disk if Request.KeepsOrder is set; otherwise 0
+	digest tree.Digest   // of the content; set only if the file may be a twin (see contexttimes.go)
 	age    time.Duration // how much older than the context's newest file it will be
 }
 

@@ -18,17 +18,18 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// markAttributes are the names of the extended attribute that marks a context's files, by preference. Before
-// Linux 6.6, tmpfs has only the second kind, which needs root.
+// markAttributes are the possible names of the extended attribute that marks a context's files, in
+// order of preference. Before Linux 6.6, tmpfs supports only trusted.* attributes, which need root.
 var markAttributes = []string{"user.weir.cache", "trusted.weir.cache"}
 
 // cacheGeneration is part of the cache key of every step. A new value makes workers ignore all that earlier
 // releases have cached, here or in a registry.
 const cacheGeneration = "2"
 
-// markContext gives the files of a request's context the attribute that holds cacheGeneration. Nothing else that a
-// client controls is part of the cache key of COPY without being part of the image. If the file system has no
-// extended attributes, the request is built without a cache.
+// markContext sets an extended attribute with cacheGeneration on the files of a request's context.
+// Extended attributes are the only thing under the builder's control that is part of the cache key
+// of COPY but not of the image. If the file system has no extended attributes, the request is built
+// without a cache.
 func markContext(r *Request, log io.Writer) error {
 	root, err := os.OpenRoot(r.Context)
 	if err != nil {
@@ -64,9 +65,9 @@ func markFiles(root *os.Root, files []*contextFile, attribute string) error {
 	})
 }
 
-// chooseMark returns the attribute's value. It also stands for the directories that have another mode than in a
-// checkout: BuildKit does not update its checksum of a directory that it has received before, and would reuse a COPY
-// with the old mode.
+// chooseMark returns the attribute's value: cacheGeneration, plus a digest of the directories whose
+// mode is not a checkout's usual 0755. BuildKit does not update its checksum of a directory that it
+// has received before, and would otherwise reuse a COPY with the old mode.
 func chooseMark(files []*contextFile) string {
 	var unusual strings.Builder
 	for _, f := range files {
@@ -93,7 +94,7 @@ func markFile(path, attribute, value string) error {
 	if err := mark(); !errors.Is(err, unix.EACCES) {
 		return err
 	}
-	// Only root may mark a read-only file.
+	// Only root may set attributes on a read-only file, so make the file writable for a moment.
 	changingMode.Lock()
 	defer changingMode.Unlock()
 	info, err := os.Lstat(path)

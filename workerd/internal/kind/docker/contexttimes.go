@@ -54,7 +54,7 @@ func (r Request) renewFileTimes(ctx context.Context, buildkitAddr string, log io
 	}
 	for _, f := range files {
 		f.order -= f.order % int64(clock.twinStep) // the clock cannot keep a finer order
-		f.age = 0                                  // an earlier try of the build has set it
+		f.age = 0                                  // reset the age from an earlier try of the build
 	}
 	if err := separateTwins(root, files, clock.twinStep); err != nil {
 		return err
@@ -73,7 +73,8 @@ func (r Request) renewFileTimes(ctx context.Context, buildkitAddr string, log io
 	return os.Chtimes(r.Dockerfile, time.Time{}, newest)
 }
 
-// appearance is what twins have in common.
+// appearance is the key by which twins are found: files with different content but the same type,
+// size and time.
 type appearance struct {
 	kind        fs.FileMode
 	size, order int64
@@ -81,9 +82,10 @@ type appearance struct {
 
 func (f *contextFile) appearance() appearance { return appearance{f.mode.Type(), f.size, f.order} }
 
-// separateTwins applies rule 4. Among files of one appearance, the first content by name has the age 0, and each
-// further content is a step older. Older is safer than newer: make then acts only if the twin is a generated file,
-// and far more twins are sources.
+// separateTwins gives different ages to files that have the same appearance but different content
+// (rule 4 above). The first content by name gets the age 0, and each further content is a step
+// older. Older is safer than newer: make then reacts only if the twin is a generated file, and far
+// more twins are sources.
 func separateTwins(root *os.Root, files []*contextFile, step time.Duration) error {
 	counts := map[appearance]int{}
 	for _, f := range files {
@@ -119,8 +121,9 @@ func readDigest(disk *tree.Cursor, f *contextFile) error {
 	return err
 }
 
-// separateByOrder applies rule 3. It adds to the ages of files until each is at least a step older than all files
-// of a later order, and returns the greatest age.
+// separateByOrder keeps the order of an upload's file times (rule 3 above). It increases the files'
+// ages until each file is at least a step older than all files with a later order, and returns the
+// greatest age.
 func separateByOrder(files []*contextFile, step time.Duration) (oldest time.Duration) {
 	newestFirst := slices.SortedFunc(slices.Values(files), func(a, b *contextFile) int { return cmp.Compare(b.order, a.order) })
 	var added time.Duration

@@ -137,7 +137,7 @@ func TestWholeSecondsWaitForOtherWorkersOfBuildKit(t *testing.T) {
 
 func TestFileTimesOfManyTwins(t *testing.T) {
 	t.Parallel()
-	const count = 600 // for several goroutines
+	const count = 600 // enough files for forEachFile to use several goroutines
 	dir := t.TempDir()
 	for i := range count {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), fmt.Appendf(nil, "%03d", i), 0o644))

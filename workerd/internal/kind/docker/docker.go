@@ -34,8 +34,8 @@ type Config struct {
 	Metrics   *Metrics      // nil: none
 	CacheKey  []byte        // a secret shared by the pool's workers that makes cache names unguessable; nil: clients can guess them
 
-	WorkerLoginDir   string // has the config.json with the worker's registry logins; "": it has none
-	AreLoginsLimited bool   // only some clients may use them
+	WorkerLoginDir   string // directory of the config.json with the worker's registry logins; "": none
+	AreLoginsLimited bool   // only some clients may use the worker's logins
 }
 
 // Executor runs Docker jobs.
@@ -44,7 +44,7 @@ type Executor struct {
 	area      *jobdir.Area
 	allowed   []string
 	available availability
-	removals  chan func(context.Context) // for RemoveImages
+	removals  chan func(context.Context) // queues work for RemoveImages
 
 	mu           sync.Mutex
 	prunedBefore time.Time // the caches of jobs that finished before this are gone
@@ -81,7 +81,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		output, err := e.runJob(ctx, a, func(image string) { bases = append(bases, image) }, out)
 		t.Disks.NoteUse(e.cfg.Engine.Dir())
 		if failure, ok := errors.AsType[*jobfault.Failure](err); ok {
-			own, _ := logins.Of(t.Secrets) // if they are invalid, the failure says so
+			own, _ := logins.Of(t.Secrets) // if the job's logins are invalid, the failure already says so
 			return nil, &jobfault.Failure{Text: addLoginAdvice(err, failure, own, e.explainWithheldLogins(job)), ExitCode: failure.ExitCode}
 		} else if err != nil {
 			return nil, err
@@ -124,7 +124,8 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	log := mask.New(out, hide...)
 	output, err := e.buildAndPush(ctx, r, log)
 	reportCache(t)
-	e.removeImage(ctx, t.Job, r, err == nil && r.StageFile == "") // artifacts may still fail the job
+	// a job with artifacts may still fail, so it does not count as succeeded yet
+	e.removeImage(ctx, t.Job, r, err == nil && r.StageFile == "")
 	if err := log.Flush(); err != nil {
 		return "", err
 	}
@@ -133,7 +134,8 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	case err == nil:
 		err = collectArtifacts(a, t, r.StageFile)
 	default:
-		_, _ = fmt.Fprintln(out, "A Dockerfile's artifacts come from its built stage, and there is none, since the build has not succeeded") // the last line reports a broken log
+		// a broken log is reported when its last line is written
+		_, _ = fmt.Fprintln(out, "A Dockerfile's artifacts come from its built stage, and there is none, since the build has not succeeded")
 	}
 	return output, maskError(err, hide)
 }
