@@ -159,7 +159,7 @@ func (w *Workspace) applyEdit(ctx context.Context, header *pb.TreeEdit, pieces i
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = os.RemoveAll(scratchDir) }() // it goes with w.Dir
+	defer func() { _ = os.RemoveAll(scratchDir) }() // anything left is removed with w.Dir
 	scratch, err := os.Create(filepath.Join(scratchDir, "pieces"))
 	if err != nil {
 		return nil, err
@@ -180,7 +180,8 @@ func (w *Workspace) applyEdit(ctx context.Context, header *pb.TreeEdit, pieces i
 // HasChangedFiles reports whether the command that has ended has written or removed a source.
 func (w *Workspace) HasChangedFiles() bool { return w.update.HasChanges }
 
-// End ends a command. It packs its changes into scratch, or returns nil if none come back.
+// End ends a command. It packs the command's changes into scratch, or returns nil if there are none
+// to write back.
 func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, scratch *os.File) (*bundle.Packed, error) {
 	root, err := os.OpenRoot(w.Checkout())
 	if err != nil {

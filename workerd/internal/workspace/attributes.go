@@ -10,14 +10,15 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// converter does to the files of one repository what git add does to line ends and to $Id$, see gitattributes(5).
+// converter converts line ends and $Id$ in the files of one repository, as git add does. See
+// gitattributes(5).
 type converter struct {
 	files  []tree.File
 	read   readFunc
-	prefix string // of the names in its working tree
+	prefix string // path prefix of the names in the repository's working tree
 
 	convertsAll bool                       // core.autocrlf
-	lines       map[string][]attributeLine // by the name of their file
+	lines       map[string][]attributeLine // parsed attributes files, by file name
 	macros      map[string][]string
 }
 
@@ -27,7 +28,7 @@ type attributeLine struct {
 }
 
 func newConverter(files []tree.File, prefix string, read readFunc) *converter {
-	config, _ := read(prefix + ".git/config") // without it, git converts only by attributes
+	config, _ := read(prefix + ".git/config") // without the config, git converts only by attributes
 	return &converter{
 		files: files, read: read, prefix: prefix, convertsAll: bytes.Contains(config, []byte("autocrlf = input")),
 		lines: map[string][]attributeLine{}, macros: map[string][]string{"binary": {"-text"}},
@@ -100,7 +101,7 @@ func (c *converter) readLines(file, prefix string) []attributeLine {
 	if f := tree.Find(c.files, file); isKnown || f == nil || f.Type != tree.Regular {
 		return lines
 	}
-	text, _ := c.read(file) // git then compares the content itself
+	text, _ := c.read(file) // if it cannot be read, git later compares the files' content itself
 	for line := range strings.Lines(string(text)) {
 		pattern, settings := splitAttributeLine(line)
 		settings = c.expandMacros(settings)
@@ -114,7 +115,8 @@ func (c *converter) readLines(file, prefix string) []attributeLine {
 	return lines
 }
 
-// expandMacros keeps the last of the settings for each attribute that converts, so the result is short.
+// expandMacros expands the macros in settings. To keep the result short, it returns only the last
+// setting of each attribute that affects conversion.
 func (c *converter) expandMacros(settings []string) (expanded []string) {
 	last := map[string]string{}
 	for _, setting := range settings {
@@ -134,7 +136,7 @@ func (c *converter) expandMacros(settings []string) (expanded []string) {
 func splitAttributeLine(line string) (pattern string, settings []string) {
 	line = strings.TrimSpace(line)
 	if quoted, err := strconv.QuotedPrefix(line); err == nil && line[0] == '"' {
-		pattern, _ = strconv.Unquote(quoted) // it has just been checked
+		pattern, _ = strconv.Unquote(quoted) // QuotedPrefix has just validated it
 		return pattern, strings.Fields(line[len(quoted):])
 	}
 	if line == "" {

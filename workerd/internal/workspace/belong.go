@@ -19,7 +19,8 @@ func readFromDisk(root *os.Root) readFunc {
 	return func(name string) ([]byte, error) { return tree.ReadFile(root, name, maxSmallFileBytes) }
 }
 
-// preferTexts reads only the names that are not among some texts.
+// preferTexts returns a readFunc that takes a file's content from texts if it is there, and
+// otherwise calls read.
 func preferTexts(texts map[string][]byte, read readFunc) readFunc {
 	return func(name string) ([]byte, error) {
 		if text, ok := texts[name]; ok {
@@ -29,17 +30,17 @@ func preferTexts(texts map[string][]byte, read readFunc) readFunc {
 	}
 }
 
-// gitView is the worker's one answer to which files belong to a working tree: those that git tracks or would add.
-// The worker cannot ask git, since a job may have configured it to run any program. If the user's git
-// disagrees, the client's report says so.
+// gitView alone decides on the worker which files belong to a working tree: those that git tracks
+// or would add. The worker cannot ask git, since a job may have configured it to run any program.
+// If the user's git disagrees, the client's report says so.
 type gitView struct {
-	files   []tree.File // which say where the repositories are
+	files   []tree.File // the recorded files, which show where the repositories are
 	read    readFunc
 	rules   map[string]*tree.IgnoreRules // by directory
 	tracked []string                     // sorted; nil until it is needed
 
 	isHeld   map[string]bool // see State.Held; may be nil
-	heldBack []string        // the files of which belongs has said no for that reason alone
+	heldBack []string        // files that belongs has rejected only because they are held
 }
 
 // openView returns a view of the recorded directory.
@@ -53,18 +54,18 @@ func newGitView(files []tree.File, read readFunc) *gitView {
 	return &gitView{files: files, read: read, rules: map[string]*tree.IgnoreRules{}}
 }
 
-// belongs reports whether a name belongs to the tree. All that is in the .git of an uploaded repository does, so
-// that the next update undoes what a job has added there.
+// belongs reports whether a name belongs to the tree. Everything in the .git of an uploaded
+// repository belongs, so that the next update undoes what a job has added there.
 func (v *gitView) belongs(name string, t tree.Type) bool {
 	switch {
-	case path.Base(name) == ".git": // a repository that a job has made does not come back
+	case path.Base(name) == ".git": // a repository that a job has created is not sent back
 		return name == ".git" || tree.Find(v.files, name) != nil
 	case tree.IsInGit(name):
-		return t != tree.Regular || !strings.HasSuffix("/"+name, "/.git/index") // which the worker writes
+		return t != tree.Regular || !strings.HasSuffix("/"+name, "/.git/index") // the worker writes the index itself
 	}
 	isDir := t == tree.Directory
 	isIgnored := v.isIgnored(name, t)
-	isHeld := v.isHeld[name] && !isDir // the user may add files to such a directory
+	isHeld := v.isHeld[name] && !isDir // never exclude a directory, since the user may add files to it
 	if (!isIgnored && !isHeld) || v.isTracked(name, isDir) {
 		return true
 	}
@@ -78,7 +79,8 @@ func (v *gitView) isIgnored(name string, t tree.Type) bool {
 	return v.findRules(path.Dir(name)).IsIgnored(name, t == tree.Directory)
 }
 
-// freezeRules reads all rules among some files. From then on, isIgnored answers by the rules that the view has read.
+// freezeRules reads all ignore rules among files, and returns a view that keeps answering by those
+// rules, even if the files change later.
 func (v *gitView) freezeRules(files []tree.File) *gitView {
 	for i := range files {
 		if base := path.Base(files[i].Name); base == ".gitignore" || base == ".git" {
@@ -127,7 +129,7 @@ func listTracked(files []tree.File, read readFunc) []string {
 	names := []string{}
 	for _, prefix := range listRepositories(files) {
 		index, err := readSentIndex(files, prefix, read)
-		if err != nil { // the job has removed it
+		if err != nil { // the job has removed the sent index
 			continue
 		}
 		for i := range index.Entries {

@@ -19,35 +19,38 @@ import (
 
 // Changes are what a job has done to the files that git tracks or would add.
 type Changes struct {
-	Written []bundle.Entry // files and links, in order
-	Removed []string       // in order, with directories
-	Deleted []string       // the files and links among those that nothing has replaced
+	Written []bundle.Entry // files and links, sorted by name
+	Removed []string       // sorted by name, including directories
+	Deleted []string       // the files and links in Removed that no file or link has replaced
 	Commits []Commits
-	// Notes tell the user of changes that cannot come back.
+	// Notes tell the user about changes that cannot be written back.
 	Notes []string
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
 	// belong to another state of the repository than the user's.
 	HasMovedHead bool
-	// HasLackedObject means that git has needed an older file, a filter or a file in LFS, none of which were sent.
+	// HasLackedObject means that git needed something that was not uploaded: an older file, a
+	// filter or a file in LFS.
 	HasLackedObject bool
-	// HasMissedHistory means that this may be why files are gone or shorter, or HEAD has moved.
+	// HasMissedHistory means that HasLackedObject may be the cause of other changes: files are gone
+	// or shorter, or HEAD has moved.
 	HasMissedHistory bool
 	// HasStaged means that git's index has content which the user's lacks.
 	HasStaged bool
 
-	details pb.WorkspaceChanges // all but Removed
-	files   []tree.File         // the record with the changes
+	details pb.WorkspaceChanges // the list for the client, except for Removed
+	files   []tree.File         // the record's files with the changes applied
 
-	hasOtherHead      bool     // HasMovedHead, and not only for the stash
+	hasOtherHead      bool     // HEAD itself has moved, and not only the stash
 	shortened         []string // the files that are gone or shorter
 	rewritten         []string // see listRewritten
 	lackedObjectMarks []string
 }
 
-// HasFiles reports whether a file was written or removed. Only such changes are undone if they do not come back.
+// HasFiles reports whether a file was written or removed. Only such changes are undone if they are
+// not written back.
 func (c *Changes) HasFiles() bool { return len(c.Written)+len(c.Removed) > 0 }
 
-// IsEmpty reports whether there is nothing to bring back.
+// IsEmpty reports whether there is nothing to write back.
 func (c *Changes) IsEmpty() bool {
 	return !c.HasFiles() && len(c.details.Touched)+len(c.details.MadeDirs) == 0
 }
@@ -61,7 +64,8 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	var unsentGitDirs []string
 	files, err := scanFiles(root, u.files, func(name string, t tree.Type) bool {
 		wasIgnored := u.lastRules != nil && u.lastRules.isIgnored(name, t)
-		isInHeldDir := u.isHeld[path.Dir(name)] && !u.Has(path.Dir(name)) // or half of a node_modules would come back
+		// otherwise part of a held node_modules would be written back
+		isInHeldDir := u.isHeld[path.Dir(name)] && !u.Has(path.Dir(name))
 		if (wasIgnored || isInHeldDir) && !tree.IsInGit(name) && !view.isIgnored(name, t) {
 			u.isHeld[name] = true
 		}
@@ -83,7 +87,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		const note = "git no longer ignores %s in the workspace; such files stay there until git tracks them, and --artifact fetches them"
 		changes.Notes = append(changes.Notes, fmt.Sprintf(note, describeNames(held[0], len(held))))
 	}
-	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 has no report, and takes only files
+	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 sends no report, and accepts only files as changes
 	if takesDetails {
 		changes.details.MadeDirs = u.markMadeDirs(disk, files)
 	}
@@ -125,14 +129,16 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	for _, gitDir := range unsentGitDirs {
 		if err := commits.addUnsentRepository(root, gitDir, u.startedAt); err != nil {
-			changes.Commits = append(changes.Commits, Commits{GitDir: gitDir}) // the user hears that they are not stored
+			// an entry without files tells the user that the commits are not stored
+			changes.Commits = append(changes.Commits, Commits{GitDir: gitDir})
 		}
 	}
 	changes.Commits = append(changes.Commits, commits.findCommits(disk, readFromDisk(root))...)
 	changes.HasLackedObject = len(changes.lackedObjectMarks) > 0
 	changes.HasMissedHistory = changes.HasLackedObject && (len(changes.shortened) > 0 || changes.HasMovedHead)
 	changes.HasStaged = commits.hasStaged(u.files, readFromDisk(root))
-	if changes.HasFiles() && changes.HasStaged { // in a pre-commit hook, the commit would silently lack the changes
+	if changes.HasFiles() && changes.HasStaged {
+		// warn, since in a pre-commit hook the commit would silently lack the changes
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
 	}
 	changes.notePermissions(u.files, files)
@@ -151,7 +157,8 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	return changes, err
 }
 
-// isMarkOfLackedObject reports whether a new file in a .git is weir's mark, or the log of an error of Git LFS.
+// isMarkOfLackedObject reports whether a new file in a .git shows that git needed something that
+// was not uploaded. That is weir's own marker file, or an error log of Git LFS.
 func isMarkOfLackedObject(name string) bool {
 	return path.Base(name) == layers.MissedHistory || strings.HasSuffix(path.Dir(name), ".git/lfs/logs")
 }
@@ -159,7 +166,7 @@ func isMarkOfLackedObject(name string) bool {
 func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {
 	stat, err := disk.Stat(f.Name)
 	e := bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type), Mode: stat.Mode.Perm(), Size: f.Size, ModTime: time.Unix(0, f.Time)}
-	if f.IsExecutable && e.Mode&0o100 == 0 { // on Windows
+	if f.IsExecutable && e.Mode&0o100 == 0 { // Windows has no executable bit on disk
 		e.Mode |= 0o111
 	}
 	if err == nil && f.Type == tree.Symlink {
@@ -233,7 +240,8 @@ func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]b
 	return names
 }
 
-// isJobsWork reports whether the job may have made a directory, or moved it with one above it. The worker makes some too, for caches.
+// isJobsWork reports whether the job may have created a directory, or moved it along with a parent.
+// The worker also creates directories, for caches.
 func (u *Update) isJobsWork(disk *tree.Cursor, name string) bool {
 	for dir := name; dir != "."; dir = path.Dir(dir) {
 		if stat, err := disk.Stat(dir); err == nil && stat.Changed >= u.startedAt {
@@ -243,10 +251,11 @@ func (u *Update) isJobsWork(disk *tree.Cursor, name string) bool {
 	return false
 }
 
-// dropOutputDirs takes out the directories that a job has made, unless they or something in them comes back.
-// One such as __pycache__, which has only outputs, is an output itself.
+// dropOutputDirs removes from files the directories that a job has created, unless they or
+// something in them is written back. A directory that holds only outputs, such as __pycache__, is
+// an output itself.
 func dropOutputDirs(files []tree.File) []tree.File {
-	next := "" // the name after f that stays
+	next := "" // the nearest name after f that is kept
 	for i := range slices.Backward(files) {
 		f := &files[i]
 		if !isMadeDir(f) || f.Flags&byLastCommand != 0 || tree.IsWithin(next, f.Name) {

@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// Commits and stashes do not come back, and the next command removes them. Their objects and refs can be stored instead.
+// Git commits and stashes that a job makes are not written back, and the next command removes them.
+// Their objects and refs can be stored with the job's artifacts instead.
 
 // Limits on the files of the commits that are stored. They are generous for work done by hand.
 const (
@@ -36,8 +37,8 @@ var (
 
 // Commits are the commits and stashes that a job has made in one repository.
 type Commits struct {
-	GitDir string         // in the checkout
-	Files  []bundle.Entry // by their names in the checkout; none if they are too many
+	GitDir string         // relative to the checkout
+	Files  []bundle.Entry // named relative to the checkout; empty if they exceed the limits
 }
 
 // StoredDir returns the directory that has the files in the job's artifacts.
@@ -45,7 +46,8 @@ func (c Commits) StoredDir() string {
 	if inTop, isInTop := strings.CutPrefix(c.GitDir+"/", ".git/"); isInTop {
 		return path.Join(layers.ChangedGit, inTop)
 	}
-	// The suffix keeps a submodule called logs or refs apart from those of the one that contains it.
+	// The ".git" suffix keeps a submodule named logs or refs apart from the logs and refs of the
+	// repository that contains it.
 	return path.Join(layers.ChangedGit, "modules", strings.Replace(c.GitDir+"/", "/.git/", ".git/", 1))
 }
 
@@ -60,12 +62,12 @@ type gitChanges map[string]*commitFiles
 // commitFiles are the changes in one repository.
 type commitFiles struct {
 	gitDir               string
-	isNew                bool // a job has made, cloned or moved it, so that all of its files count as written
+	isNew                bool // a job has created, cloned or moved the repository, so all its files count as written
 	objects, packs, refs []*tree.File
-	newIDs               []string // of loose objects
+	newIDs               []string // ids of the new loose objects
 }
 
-// addChange takes two versions of a file in any .git. Either may be nil.
+// addChange records the change of a file in any .git, from old to f. Either may be nil.
 func (g gitChanges) addChange(old, f *tree.File) {
 	if f == nil || f.Type != tree.Regular {
 		return
@@ -92,8 +94,9 @@ func (g gitChanges) addChange(old, f *tree.File) {
 	}
 }
 
-// addUnsentRepository takes all files of a repository that this job or an earlier one has made, if its HEAD or
-// stash has moved since a time. Such a .git is an output, so no scan lists it.
+// addUnsentRepository adds all files of a repository that this job or an earlier one has created,
+// if its HEAD or stash has moved after the time since. Such a .git counts as an output, so no scan
+// lists it.
 func (g gitChanges) addUnsentRepository(root *os.Root, gitDir string, since int64) error {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
@@ -115,8 +118,9 @@ func (g gitChanges) addUnsentRepository(root *os.Root, gitDir string, since int6
 	})
 }
 
-// findCommits returns the repositories in which the job may have made commits. They share the limits.
-// git gc moves commits into a pack, which may be too large because of all else that it holds.
+// findCommits returns the repositories in which the job may have made commits, with the files to
+// store. The limits apply to all repositories together. git gc moves commits into a pack, which may
+// be too large because of everything else in it.
 func (g gitChanges) findCommits(disk *tree.Cursor, read readFunc) (found []Commits) {
 	room := &commitRoom{files: maxCommitFiles, bytes: maxCommitBytes}
 	for _, gitDir := range slices.Sorted(maps.Keys(g)) {
@@ -140,14 +144,16 @@ func (g gitChanges) findCommits(disk *tree.Cursor, read readFunc) (found []Commi
 	return found
 }
 
-// hasLoggedCommits reports whether a repository has seen more than a clone and checkouts.
+// hasLoggedCommits reports whether a repository's reflogs show a commit or a stash, and not only a
+// clone and checkouts.
 func (c *commitFiles) hasLoggedCommits(read readFunc) bool {
 	stashes, _ := read(c.gitDir + "/logs/refs/stash") // either log may be missing
 	moves, _ := read(c.gitDir + "/logs/HEAD")
 	return len(stashes) > 0 || commitInLog.Match(moves)
 }
 
-// hasLooseCommits reports whether a ref or its log names a new loose object. None does after git stash pop.
+// hasLooseCommits reports whether a ref or its log names a new loose object. After git stash pop,
+// the objects remain but nothing names them.
 func (c *commitFiles) hasLooseCommits(read readFunc) bool {
 	ids := slices.Sorted(slices.Values(c.newIDs))
 	isNew := func(word string) bool {
@@ -160,7 +166,8 @@ func (c *commitFiles) hasLooseCommits(read readFunc) bool {
 	})
 }
 
-// hasStaged reports whether an index has a new object that the user's lacks. Every version of that format has the ids as plain bytes.
+// hasStaged reports whether a git index refers to a new object that the user's index lacks. It
+// searches the raw file, since every version of the index format stores ids as plain bytes.
 func (g gitChanges) hasStaged(sent []tree.File, read readFunc) bool {
 	const prefixBytes = 8
 	for gitDir, c := range g {
@@ -190,7 +197,7 @@ func (g gitChanges) hasStaged(sent []tree.File, read readFunc) bool {
 func listSentIndexWords(sent []tree.File, gitDir string, read readFunc) map[string]bool {
 	words := map[string]bool{}
 	for _, part := range tree.Below(sent, gitDir+"/"+layers.IndexDir) {
-		text, _ := read(part.Name) // without it, more counts as staged
+		text, _ := read(part.Name) // if a part cannot be read, more objects count as staged
 		for word := range strings.FieldsSeq(string(text)) {
 			words[word] = true
 		}
@@ -204,7 +211,8 @@ type commitRoom struct {
 	bytes int64
 }
 
-// admitFiles takes room for all files, or returns none.
+// admitFiles returns the entries for files and deducts them from the limits, if all fit. Otherwise
+// it returns nil.
 func (r *commitRoom) admitFiles(disk *tree.Cursor, files []*tree.File) (entries []bundle.Entry) {
 	var bytes int64
 	for _, f := range files {

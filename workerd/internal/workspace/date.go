@@ -39,11 +39,12 @@ func describeSource(f *tree.File) filetimes.Source {
 	return s
 }
 
-// arrival is a file or link that needs a time, since it was written or the user has touched it.
+// arrival is a file or link that needs a new modification time, because the update has written it
+// or the user has touched it.
 type arrival struct {
 	name            string
-	isReplacement   bool // of other content, from which outputs may have been built
-	isBackUnchanged bool // even in its time, after commands that did not have it
+	isReplacement   bool // it replaces other content, from which outputs may have been built
+	isBackUnchanged bool // it returns with the same content and time, after commands that did not have it
 }
 
 // isComparedByMake reports whether the order of a file's time matters.
@@ -51,11 +52,12 @@ func isComparedByMake(f *tree.File) bool {
 	return f.Type == tree.Regular && f.Flags&onlyHere == 0 && !tree.IsInGit(f.Name)
 }
 
-// DateChanges gives the arrivals in a kept directory their times, by rule 3: sources have the order that they
-// have for the user, and other content is newer than all outputs.
+// DateChanges sets the times of the files that have arrived in a kept directory. Sources get the
+// same order of times that they have for the user, and new content is newer than all outputs (rule
+// 3).
 func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string) error {
 	isRenewed := map[*tree.File]bool{}
-	var movable []*tree.File // those that may be older than the outputs
+	var movable []*tree.File // files that may be dated older than the outputs
 	for _, a := range u.arrivals {
 		f := tree.Find(u.files, a.name)
 		f.Flags &^= hasOldTime
@@ -80,8 +82,9 @@ func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string
 	return u.renewFiles(ctx, root, clockDir, isRenewed)
 }
 
-// placeOldFiles gives each movable file that is older than an unchanged source its place among those, and takes
-// it out of isRenewed.
+// placeOldFiles handles the movable files that are older, for the user, than some unchanged source.
+// It gives each a time that keeps its order among the unchanged sources, and removes it from
+// isRenewed.
 func (u *Update) placeOldFiles(root *os.Root, movable []*tree.File, isRenewed map[*tree.File]bool) error {
 	if len(movable) == 0 {
 		return nil
@@ -95,7 +98,7 @@ func (u *Update) placeOldFiles(root *os.Root, movable []*tree.File, isRenewed ma
 			newest = max(newest, f.Time)
 		}
 	}
-	// What is newer than a replacement must be renewed with it.
+	// A file that is newer than a replacement must get a new time along with it.
 	for _, a := range u.arrivals {
 		if f := tree.Find(u.files, a.name); a.isReplacement && isComparedByMake(f) {
 			newest = min(newest, f.Time)
@@ -134,7 +137,8 @@ func (u *Update) placeOldFiles(root *os.Root, movable []*tree.File, isRenewed ma
 	return nil
 }
 
-// explainReturns tells of the files that are renewed although a local make would take them for old.
+// explainReturns adds a note about the files that have returned unchanged but get a new time,
+// although a local make would treat them as old.
 func (u *Update) explainReturns(isRenewed map[*tree.File]bool) {
 	var names []string
 	for _, a := range u.arrivals {
@@ -148,8 +152,9 @@ func (u *Update) explainReturns(isRenewed map[*tree.File]bool) {
 	}
 }
 
-// addFollowers keeps the user's order when an old file has to be renewed: it may be generated, and would otherwise
-// look newer than what it is made from.
+// addFollowers also renews the sources that are newer, for the user, than the oldest renewed file.
+// That keeps the user's order. The old file may be generated, and would otherwise look newer than
+// its inputs.
 func (u *Update) addFollowers(isRenewed map[*tree.File]bool) {
 	var oldest *tree.File
 	for f := range isRenewed {
@@ -167,7 +172,8 @@ func (u *Update) addFollowers(isRenewed map[*tree.File]bool) {
 			followers = append(followers, f)
 		}
 	}
-	// What a command has moved only looks new to the user.
+	// A file that a command has moved only looks new on the user's disk, so such files alone are no
+	// reason.
 	if !slices.ContainsFunc(followers, func(f *tree.File) bool { return f.Flags&hasOldTime == 0 }) {
 		return
 	}
@@ -191,7 +197,8 @@ func (u *Update) renewFiles(ctx context.Context, root *os.Root, clockDir string,
 		sources.Add(describeSource(f))
 	}
 	sources.LeaveDirs(".")
-	// Python sees only the size and the second of a source, and the make of macOS only seconds.
+	// Renewed files may need a later second than the outputs. Python compares only a source's size
+	// and whole seconds, and the make of macOS only whole seconds.
 	outputs := filetimes.Cache{Newest: u.Ended, NewestOutput: min(u.overwritten, u.Ended)}
 	if runtime.GOOS == "darwin" {
 		outputs.NewestOutput = u.Ended

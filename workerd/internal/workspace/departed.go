@@ -7,16 +7,17 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// A source may leave with one command and return with a later one, while what was built from it stays. If it has
-// other content by then, it is a replacement, however old its time is.
+// A source may be missing from one command's upload and return in a later one, while the outputs
+// built from it stay. If it returns with other content, it must count as changed, however old its
+// time is.
 
-// maxDepartures limits the size of a record.
+// maxDepartures limits how many departed sources a record remembers.
 const maxDepartures = 10_000
 
 // departures remembers the sources that have left a directory.
 type departures struct {
 	Files        map[uint64]departedFile `json:"files,omitempty"`      // by the hashes of their names
-	IsIncomplete bool                    `json:"incomplete,omitempty"` // there were too many
+	IsIncomplete bool                    `json:"incomplete,omitempty"` // more than maxDepartures sources have left
 }
 
 type departedFile struct {
@@ -44,7 +45,8 @@ func (d *departures) noteDeparture(old, next *tree.File) {
 	d.Files[hashName(old.Name)] = departedFile{Content: shortenDigest(old.Digest), Time: old.Time}
 }
 
-// noteReturn forgets the name of a file that has arrived, and notes in the arrival how it compares with what has left.
+// noteReturn forgets the departure of a file that has arrived again, and records in a whether the
+// file differs from the one that left.
 func (d *departures) noteReturn(a *arrival, f *tree.File) {
 	key := hashName(f.Name)
 	departed, hasDeparted := d.Files[key]

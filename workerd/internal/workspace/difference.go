@@ -7,10 +7,12 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// The record is the user's tree as the client has delivered it. So one scan tells whether the worker has the user's files.
+// The record describes the user's tree as the client has delivered it. So one scan against the
+// record shows whether the worker's files differ from the user's.
 
-// DescribeDifference returns the line that names the sources which differ from the user's, or "". all is a scan.
-// returning are the changes that are on their way back just now; it may be nil.
+// DescribeDifference returns a warning that names the sources which differ from the user's, or "".
+// all is the result of FindChanges. returning holds the changes that are being written back now,
+// which are left out; it may be nil.
 func (u *Update) DescribeDifference(all, returning *Changes) string {
 	names := slices.Clone(all.Deleted)
 	for _, e := range all.Written {
@@ -25,7 +27,7 @@ func (u *Update) DescribeDifference(all, returning *Changes) string {
 		})
 	}
 	for i := range all.files {
-		if all.files[i].Flags&onlyHere != 0 { // by rule 4
+		if all.files[i].Flags&onlyHere != 0 { // a change that the user's tree has refused (rule 4)
 			names = append(names, all.files[i].Name)
 		}
 	}
@@ -48,7 +50,7 @@ func listFirstNames(names []string) string {
 	return shown
 }
 
-// adviseOnDifference says why a name differs, and how to end that.
+// adviseOnDifference says why a file differs from the user's, and how to resolve the difference.
 func (u *Update) adviseOnDifference(all *Changes, name string) string {
 	const undoThere = "undo the change there"
 	replace := "save yours to replace it"
@@ -91,7 +93,8 @@ func listRewritten(recorded, scanned []tree.File) (names []string) {
 	return names
 }
 
-// DescribeRewritten returns the warning for lines that have run without a check between them, or "" if no source was rewritten.
+// DescribeRewritten returns the warning for shell lines that ran without a check between them, or
+// "" if no source was rewritten meanwhile.
 func (c *Changes) DescribeRewritten() string {
 	if len(c.rewritten) == 0 {
 		return ""

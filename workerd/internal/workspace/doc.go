@@ -1,9 +1,12 @@
-// Package workspace makes a directory equal to an upload in layers by writing only what differs, and finds out
-// afterwards what a job has changed in it. A job without a workspace does the first with an empty directory.
+// Package workspace makes a directory equal to a layered upload by writing only what differs, and
+// finds out afterwards what a job has changed in it. A job without a workspace uses only the first
+// part, with an empty directory.
 //
-// A command's way is Refresh, Apply, DateChanges, BeginJob and EndJob. No process of a job may be running
-// during these calls; only ApplyEdit and the calls for a shell's prompts are for the time between the last two.
-// The package knows nothing of the cluster, nor of where directories are kept.
+// For each command, call Refresh, Apply, DateChanges, BeginJob and EndJob, in that order. No
+// process of a job may be running during these calls. Only ApplyEdit and the calls for a shell's
+// prompts are made while the job runs, between BeginJob and EndJob. The package knows nothing of
+// the cluster, nor of where directories are kept.
 //
-// The rules that comments name by their numbers are in docs/design/workspaces.md.
+// Sources are the files that git tracks or would add; all other files are outputs. The rules that
+// comments cite by number are in docs/design/workspaces.md.
 package workspace

@@ -19,17 +19,20 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// An edit arrives while the job runs. The job can change any name at any moment, so each file is prepared out of its
-// reach, and then renamed into a directory that was opened without following a link. The record gets what has
-// arrived, so EndJob takes only the job's own work for changes.
+// An edit from the client arrives while the job runs. The job can change any path at any moment, so
+// each file is prepared out of the job's reach, and then renamed into a directory that was opened
+// without following links. The record is updated with the edit, so EndJob reports only the job's
+// own work as changes.
 
 // editLayer is the layer of a file that has come with an edit. No later upload has that layer.
 const editLayer = noLayer - 1
 
-// maxOfferedBytes limits the versions of the job's in one receipt.
+// maxOfferedBytes limits the total size of the job's conflicting file versions that one receipt
+// carries back to the client.
 const maxOfferedBytes = 64 << 20
 
-// Why an edit is refused. The advice of the first two is for clients of 0.6.0, whose saves do not win.
+// These errors say why an edit is refused. The advice in the first two is for clients of 0.6.0,
+// whose edits never overwrite the job's changes.
 var (
 	errChangedByJob = errors.New("the command has changed it too; to get yours, delete it there; to get its version, undo yours")
 	errDeletedByJob = errors.New("the command has moved or deleted it; restore it there, or delete yours")
@@ -45,7 +48,7 @@ type editor struct {
 	edit    *layers.Edit
 	root    *os.Root
 	disk    *tree.Cursor
-	changed map[string]tree.File // for the record
+	changed map[string]tree.File // the changes to apply to the record
 	refused []*pb.RefusedEdit
 
 	offeredBytes int64
@@ -72,7 +75,7 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range slices.Backward(edit.Removed) { // a directory after its files
+	for _, name := range slices.Backward(edit.Removed) { // in reverse, so that a directory comes after its files
 		e.noteRefusal(name, e.removeName(name))
 	}
 	for i := range edit.Written {
@@ -93,8 +96,8 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 			e.editedAt[name] = editTime{saved: edit.SavedAt, arrived: now}
 		}
 	}
-	if hasNewRules { // what the job writes from now on follows them
-		_, _ = u.FindChanges(root, scratchDir) // otherwise the next scan holds the outputs
+	if hasNewRules { // Scan now, so that the new ignore rules apply to what the job writes from here on.
+		_, _ = u.FindChanges(root, scratchDir) // Without this scan, the next one would treat the job's outputs as held.
 	}
 	return e.refused, nil
 }
@@ -111,7 +114,7 @@ func (u *Update) CountWith(edit *layers.Edit) (names, bytes int64) {
 func (e *editor) noteRefusal(name string, why error) {
 	if why == nil {
 		delete(e.conflicts, name)
-		delete(e.declined, name) // the user's tree may take it now
+		delete(e.declined, name) // the user's tree may accept the job's change now
 		return
 	}
 	if pathErr, ok := errors.AsType[*fs.PathError](why); ok {
@@ -127,7 +130,8 @@ func (e *editor) noteRefusal(name string, why error) {
 	e.refused = append(e.refused, refusal)
 }
 
-// readVersion returns what the job has left under a name, or nil if the client can get no copy of that.
+// readVersion returns the job's version of a file, for the client to keep a copy. It returns nil if
+// the file is a directory, is over maxBytes or cannot be read.
 func (e *editor) readVersion(name string, maxBytes int64) *pb.FileVersion {
 	stat, err := e.disk.Stat(name)
 	v := &pb.FileVersion{Type: uint32(tree.TypeOf(stat.Mode)), IsExecutable: stat.Mode&0o100 != 0}
@@ -151,7 +155,8 @@ func (e *editor) readVersion(name string, maxBytes int64) *pb.FileVersion {
 	return v
 }
 
-// isOnDisk reports whether a name has the content of a file. For nil, it must not exist.
+// isOnDisk reports whether name on disk has the type and content of f. If f is nil, it reports
+// whether name does not exist.
 func (e *editor) isOnDisk(name string, f *tree.File) bool {
 	stat, err := e.disk.Stat(name)
 	switch {
@@ -170,7 +175,9 @@ func (e *editor) isOnDisk(name string, f *tree.File) bool {
 	return err == nil && now.HasSameContent(f) && after == described
 }
 
-// mayReplace reports whether a name has nothing of the job's work, or the client has a copy of that. What the job does in .git never comes back.
+// mayReplace reports whether an edit may overwrite name: the job has not changed it, or the client
+// has a copy of the job's version. Files in .git may always be overwritten, since the job's changes
+// there are never written back.
 func (e *editor) mayReplace(name string) bool {
 	if e.edit.IsGit || e.isOnDisk(name, tree.Find(e.files, name)) || e.hasWithheldVersion(name) {
 		return true
@@ -221,10 +228,12 @@ func (e *editor) removeEntry(name string) error {
 	return err
 }
 
-// writeName lets a staged file take its name, with a time.
+// writeName moves the staged file for f into place, with the time t, unless that conflicts with a
+// change by the job.
 func (e *editor) writeName(f *tree.File, t int64) error {
 	old := tree.Find(e.files, f.Name)
-	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory { // it is in the layer for its files
+	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory {
+		// the directory is in the edit only because it contains edited files
 		mayRestore := e.edit.SaveWins || e.edit.IsGit || e.hasDeclinedRemoval(f.Name) // git gc removes directories of refs
 		if !mayRestore || e.isOnDisk(f.Name, old) {
 			return nil
@@ -239,9 +248,10 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 	case e.isOnDisk(f.Name, f): // the job has made the same change
 	case e.mayReplace(f.Name), isGone && (e.edit.SaveWins || f.Type == tree.Directory):
 		err = e.replaceEntry(f, t)
-	case !e.edit.SaveWins && old != nil && old.HasSameContent(f): // the user has undone an edit, so the job's change can come back
+	case !e.edit.SaveWins && old != nil && old.HasSameContent(f):
+		// the user has undone an edit, so the job's change can be written back
 		return e.touchFile(*f, t)
-	case f.Type == tree.Regular && e.hasOnlyNewMode(old): // which stays, and comes back at the end
+	case f.Type == tree.Regular && e.hasOnlyNewMode(old): // keep the job's new mode, which is written back at the end
 		if err := os.Chmod(e.paths[f.Name], chooseMode(!old.IsExecutable)); err != nil {
 			return err
 		}
@@ -251,7 +261,7 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 		return errChangedByJob
 	case !e.conflicts[f.Name]:
 		return errDeletedByJob
-	default: // the user has followed the advice
+	default: // the user has deleted the job's version, as errChangedByJob advises
 		err = e.replaceEntry(f, t)
 	}
 	if err != nil {
@@ -308,7 +318,8 @@ func (e *editor) touchFile(touched tree.File, t int64) error {
 	return nil
 }
 
-// recordArrival records no stamp, since the job could change the file within the same tick of the clock.
+// recordArrival adds a file from an edit to the changes for the record. It records no stamp, since
+// the job could change the file within the same tick of the clock.
 func (e *editor) recordArrival(f tree.File) {
 	stat, _ := e.disk.Stat(f.Name) // if the job has removed it already, EndJob finds that
 	f.OnDisk = stat.Attributes()
@@ -316,7 +327,8 @@ func (e *editor) recordArrival(f tree.File) {
 	e.changed[f.Name] = f
 }
 
-// patchRecord notes some names as the user's tree now has them. A removed one has the type tree.Absent.
+// patchRecord updates the record with the files as the user's tree now has them. A removed file has
+// the type tree.Absent.
 func (u *Update) patchRecord(changed map[string]tree.File) {
 	for _, f := range slices.Collect(maps.Values(changed)) {
 		old := tree.Find(u.files, f.Name)
@@ -348,12 +360,12 @@ func (e *editor) followHeads() error {
 	for _, prefix := range moved {
 		jobs, users := readHead(readFromDisk(e.root), prefix), readHead(preferTexts(e.settings, e.readAsSent), prefix)
 		if jobs.commit != users.commit || users == readHead(e.readAsSent, prefix) {
-			e.isGitBehind = e.edit.SaveWins // an older client does not try again
+			e.isGitBehind = e.edit.SaveWins // only for newer clients, since an older one does not try again
 			return errMovedHead
 		}
 	}
 	if len(moved) > 0 || e.isGitBehind {
-		if _, err := e.FindChanges(e.root, e.dir); err != nil { // which marks what git has done so far
+		if _, err := e.FindChanges(e.root, e.dir); err != nil { // this scan marks the changes that git has made so far
 			return err
 		}
 		e.hadOtherHead = false

@@ -11,17 +11,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A file that comes back is usually dated now, so that it is newer than all that the user has built from its old
-// content. But one that the job wrote before an edit may be generated from what that edit has replaced.
+// A file that is written back usually gets the current time, so that it is newer than everything
+// the user has built from its old content. But a file that the job wrote before an edit arrived may
+// be generated from the content that the edit replaced, so it must stay older than that edit.
 
 // editTime is when an edit was made.
 type editTime struct {
-	saved   int64 // by the user's clock
-	arrived int64 // by ours; what the job had written by then is older
+	saved   int64 // when the user saved the edit, by the user's clock
+	arrived int64 // when the edit arrived, by the worker's clock; all that the job had written is older
 }
 
-// dateFilesBeforeEdits gives some of the job's files the latest times of the user's that are before all edits which
-// arrived after them. They keep their order. It leaves out those that no edit has followed.
+// dateFilesBeforeEdits chooses times on the user's clock for the files that the job wrote before an
+// edit arrived. Each file gets the latest time that precedes the saving of all edits that arrived
+// after it. The files keep their order. Files that no edit has followed are left out.
 func (u *Update) dateFilesBeforeEdits(files []*tree.File) (dated []*pb.FileTime) {
 	slices.SortFunc(files, func(a, b *tree.File) int { return cmp.Compare(b.OnDisk.Modified, a.OnDisk.Modified) })
 	edits := slices.SortedFunc(maps.Values(u.editedAt), func(a, b editTime) int { return cmp.Compare(b.arrived, a.arrived) })

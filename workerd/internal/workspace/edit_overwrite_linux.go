@@ -11,12 +11,14 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// maxOverwrittenBytes limits how long the job's programs wait for a lease.
+// maxOverwrittenBytes is the largest file that overwriteFile overwrites in place. It limits how
+// long the file lease blocks the job's programs.
 const maxOverwrittenBytes = 4 << 20
 
-// overwriteFile copies a staged file into the one that has its name, since node --watch and others watch only that
-// inode. A lease ensures that nobody sees half of it: the kernel grants one only if nobody else has the file open, and
-// then delays those who open it. It reports whether it has succeeded; if not, the file must be replaced.
+// overwriteFile copies a staged file into the existing file of that name, since "node --watch" and
+// others watch only that inode. A file lease ensures that nobody sees a half-written file: the
+// kernel grants the lease only if nobody else has the file open, and then blocks those who open it.
+// It reports whether it has succeeded; if not, the file must be replaced by a rename.
 func overwriteFile(dir tree.Dir, base, stagedPath string, modified time.Time) bool {
 	staged, err := os.Open(stagedPath)
 	if err != nil {
@@ -35,7 +37,8 @@ func overwriteFile(dir tree.Dir, base, stagedPath string, modified time.Time) bo
 	return err == nil && file.Truncate(size) == nil && os.Chtimes(formatOpenPath(file), time.Time{}, modified) == nil
 }
 
-// openForOverwrite refuses a file with another name, which may be outside the workspace.
+// openForOverwrite opens the existing file for writing, if it is safe to overwrite in place. It
+// refuses a file with other hard links, which may be outside the workspace.
 func openForOverwrite(dir tree.Dir, base string, staged *os.File) (*os.File, error) {
 	found, err := dir.Open(base)
 	if err != nil {
@@ -49,5 +52,6 @@ func openForOverwrite(dir tree.Dir, base string, staged *os.File) (*os.File, err
 	if has.Nlink != 1 || has.Uid != wants.Uid || has.Mode != wants.Mode || wants.Size > maxOverwrittenBytes {
 		return nil, errors.ErrUnsupported
 	}
-	return os.OpenFile(formatOpenPath(found), os.O_WRONLY|unix.O_NONBLOCK, 0) // without waiting for a lease of the job's
+	// O_NONBLOCK: do not wait if the job holds a lease on the file
+	return os.OpenFile(formatOpenPath(found), os.O_WRONLY|unix.O_NONBLOCK, 0)
 }

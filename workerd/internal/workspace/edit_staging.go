@@ -29,8 +29,8 @@ type staging struct {
 	owner *bundle.Owner // nil: the worker's user
 	count int
 
-	paths    map[string]string // by the files' names in the edit
-	settings map[string][]byte // the content of those that isKeptAsSent accepts
+	paths    map[string]string // the staged paths, by the files' names in the edit
+	settings map[string][]byte // the content of the files that isKeptAsSent accepts
 }
 
 func (s *staging) newPath() string {
@@ -102,7 +102,8 @@ func (s *staging) setOwner(path string) error {
 	return os.Lchown(path, s.owner.UID, s.owner.GID)
 }
 
-// moveInto lets a staged file take its name in one step. A regular one gets a time.
+// moveInto puts a staged file in its place in one step. A regular file gets the modification time
+// t.
 func (s *staging) moveInto(dir tree.Dir, base string, f *tree.File, t int64) error {
 	path := s.paths[f.Name]
 	if f.Type != tree.Regular {
@@ -128,15 +129,16 @@ func (s *staging) moveInto(dir tree.Dir, base string, f *tree.File, t int64) err
 	if err := dir.MoveIn(path, base); err != nil {
 		return err
 	}
-	_ = os.Chtimes(formatOpenPath(file), time.Time{}, modified) // it has that time already
+	_ = os.Chtimes(formatOpenPath(file), time.Time{}, modified) // only for the event: the file already has this time
 	return nil
 }
 
 // formatOpenPath returns a path for an open file on Linux, whatever has become of its name.
 func formatOpenPath(file *os.File) string { return fmt.Sprint("/proc/self/fd/", file.Fd()) }
 
-// chooseTimes maps the user's times in an edit to those that its files get here. They keep their order, and are
-// later than all that the job has built so far, as is now.
+// chooseTimes maps the user's times in an edit to the times that its files get on the worker. The
+// files keep their order. The new times, and the returned now, are later than everything that the
+// job has built so far.
 func (e *editor) chooseTimes(ctx context.Context) (times map[int64]int64, now int64, err error) {
 	now, err = filetimes.Now(e.dir)
 	if err != nil {
@@ -157,8 +159,9 @@ func (e *editor) chooseTimes(ctx context.Context) (times map[int64]int64, now in
 	return times, now, err
 }
 
-// findEarliestTime returns the next second if a file would keep both its size and its second, although the user's
-// versions are further apart. Python sees nothing finer. Otherwise it returns 0.
+// findEarliestTime returns the start of the next second if an edited file would otherwise keep both
+// its size and its time in whole seconds, although the user's two versions are at least a second
+// apart. Python would miss such a change. In all other cases it returns 0.
 func (e *editor) findEarliestTime(f *tree.File, now int64) int64 {
 	const second = int64(time.Second)
 	old := tree.Find(e.files, f.Name)

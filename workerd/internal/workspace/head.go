@@ -11,7 +11,8 @@ import (
 // head is what a repository has checked out.
 type head struct{ branch, commit string }
 
-// readHead takes what it cannot read for empty, as the commit of a new branch is.
+// readHead returns the branch and commit that a repository has checked out. What it cannot read is
+// left empty, like the commit of a new branch.
 func readHead(read readFunc, prefix string) head {
 	text, _ := read(prefix + ".git/HEAD")
 	branch, isBranch := strings.CutPrefix(strings.TrimSpace(string(text)), "ref: ")
@@ -21,7 +22,7 @@ func readHead(read readFunc, prefix string) head {
 	if commit, err := read(prefix + ".git/" + branch); err == nil {
 		return head{branch, strings.TrimSpace(string(commit))}
 	}
-	packed, _ := read(prefix + ".git/packed-refs") // after git gc
+	packed, _ := read(prefix + ".git/packed-refs") // git gc moves refs there
 	for line := range strings.Lines(string(packed)) {
 		if commit, isListed := strings.CutSuffix(line, " "+branch+"\n"); isListed {
 			return head{branch, commit}
@@ -30,7 +31,8 @@ func readHead(read readFunc, prefix string) head {
 	return head{branch: branch}
 }
 
-// isKeptAsSent reports whether a name is that of a small file in .git whose sent content Update.gitSettings has.
+// isKeptAsSent reports whether name is one of the small files in .git whose uploaded content is
+// kept in Update.gitSettings.
 func isKeptAsSent(name string) bool {
 	return tree.IsInGit(name) && (strings.HasSuffix(name, ".git/HEAD") || strings.Contains(name, ".git/refs/heads/") || isGitSetting(name))
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 )
 
-// A file that has come back, and that git then begins to ignore, stays as an output: it is hidden. Unlike other
-// outputs, the user has had it. So if it is missing from the upload when git stops ignoring it, the user has deleted it.
+// A file is "hidden" if it was written back to the user's tree and git then began to ignore it. It
+// stays in the workspace as an output. Unlike other outputs, the user has had it. So if it is
+// missing from the upload when git stops ignoring it, the user has deleted it.
 
 // hideName remembers a name that becomes an output, or the outermost ignored directory above it.
 func (p *planner) hideName(name string) {
@@ -21,7 +22,9 @@ func (p *planner) hideName(name string) {
 	}
 }
 
-// planHidden decides about the names that earlier commands have hidden, by rules 2 and 6.
+// planHidden decides whether each name in State.Hidden stays or is removed. A name goes if git no
+// longer ignores it and the user no longer has it (rule 2). If the worker cannot tell, it returns a
+// *DoubtError (rule 6).
 func (p *planner) planHidden(disk *tree.Cursor, hasNewRules bool) error {
 	for _, hidden := range p.last.Hidden {
 		name := string(hidden)
@@ -37,7 +40,8 @@ func (p *planner) planHidden(disk *tree.Cursor, hasNewRules bool) error {
 			p.hidden = append(p.hidden, hidden)
 		case p.isIgnored[name] || p.isIgnored[name+"/"] || p.isEdited[name] || p.last.isHeld[name]: // the user still has it
 			p.hidden = append(p.hidden, hidden)
-		case p.before.belongs(name, f.Type): // a command has changed the rules, and it has come back then
+		case p.before.belongs(name, f.Type):
+			// a command has changed the ignore rules, and the file was written back then
 		case sent == nil:
 			p.planRemoval(f)
 		case sent.Type == tree.Directory:

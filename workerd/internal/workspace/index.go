@@ -16,7 +16,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/gitindex"
 )
 
-// The client sends the entries of git's index as text. The worker writes the file, with its own times.
+// The client sends the entries of git's index as text. The worker writes the index file from them,
+// with the times that the files have on the worker.
 
 // listRepositories returns the prefix of the names in each repository whose index was sent.
 func listRepositories(files []tree.File) (prefixes []string) {
@@ -34,7 +35,7 @@ func isIndexPart(name string) bool {
 }
 
 func readSentIndex(files []tree.File, prefix string, read readFunc) (*gitindex.Index, error) {
-	config, _ := read(prefix + ".git/config") // without it, git takes ids for SHA-1 too
+	config, _ := read(prefix + ".git/config") // without the config, git also assumes SHA-1
 	index := &gitindex.Index{IsSHA256: bytes.Contains(config, []byte("objectformat = sha256"))}
 	for _, part := range tree.Below(files, prefix+".git/"+layers.IndexDir) {
 		text, err := read(part.Name)
@@ -48,7 +49,8 @@ func readSentIndex(files []tree.File, prefix string, read readFunc) (*gitindex.I
 	return index, nil
 }
 
-// writeIndexes writes the index of each repository, unless it would say nothing new.
+// writeIndexes writes the git index of each repository, unless the existing one is still up to
+// date.
 func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, isReowned bool) error {
 	isStale := u.IsCold() || u.IsIndexStale || isReowned
 	if !isStale && len(u.redated) == 0 {
@@ -72,14 +74,15 @@ func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, isReowned bool
 type indexWriter struct {
 	*gitindex.Index
 	disk   *tree.Cursor
-	prefix string // of the names in its working tree
+	prefix string // path prefix of the names in the repository's working tree
 
 	converter *converter
-	// isAsRecorded is needed while a job runs, which may have changed a file. It may be nil.
+	// isAsRecorded, if set, reports whether a file on disk still matches the record. It is needed
+	// while a job runs, since the job may have changed the file.
 	isAsRecorded func(*tree.File) bool
 }
 
-// hasCleanFile reports whether one of some files is as the index has it.
+// hasCleanFile reports whether any of files has the same content as its entry in the index.
 func (w *indexWriter) hasCleanFile(files []*tree.File) bool {
 	byName := map[string]*tree.File{}
 	for _, f := range files {
@@ -112,7 +115,8 @@ func (w *indexWriter) isClean(f *tree.File, e *gitindex.Entry) bool {
 	return ok && w.identifyBlob(bytes.NewReader(converted), int64(len(converted))) == tree.GitID(e.ID)
 }
 
-// identifyFile returns zeros for a file that it cannot read. git then looks for itself.
+// identifyFile returns the start of a file's git object id, or zeros if it cannot read the file.
+// git then compares the file itself.
 func (w *indexWriter) identifyFile(f *tree.File) tree.GitID {
 	if f.Type == tree.Symlink {
 		target, err := w.disk.Readlink(f.Name)
@@ -131,16 +135,18 @@ func (w *indexWriter) identifyFile(f *tree.File) tree.GitID {
 
 func (w *indexWriter) identifyBlob(content io.Reader, size int64) tree.GitID {
 	sum := w.NewHash()
-	_, _ = fmt.Fprintf(sum, "blob %d\x00", size) // a hash takes everything
+	_, _ = fmt.Fprintf(sum, "blob %d\x00", size) // writing to a hash cannot fail
 	if _, err := io.CopyN(sum, content, size); err != nil {
 		return tree.GitID{}
 	}
 	return tree.GitID(sum.Sum(nil))
 }
 
-// encodeIndex returns the index, with the times of those of some files that are clean.
+// encodeIndex returns the encoded index. Entries whose file in files is unmodified get that file's
+// stat data, so that git need not read it.
 func (w *indexWriter) encodeIndex(files []tree.File) []byte {
-	// The parts have the entries in no useful order, and the cursor is fast only in that of names.
+	// Sort the entries: the client sends them in no useful order, and the cursor is fast only in
+	// order of names.
 	slices.SortFunc(w.Entries, func(a, b gitindex.Entry) int { return strings.Compare(a.Name, b.Name) })
 	for i := range w.Entries {
 		e := &w.Entries[i]

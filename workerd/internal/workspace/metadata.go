@@ -8,8 +8,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
-// describeTimes lets the user's tree get the order of times that a job has left, by rule 3. It lists the files that
-// the job has touched, and dates those that it has left with an old time, as mv, chmod and tar do, or before an edit.
+// describeTimes adds to list what the client needs to give the user's files the order of times that
+// the job has left (rule 3). It lists the files that the job has only touched. It also chooses
+// times for the files that the job left with an old time, as mv, chmod and tar do, and for those
+// that it wrote before an edit.
 func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
 	var oldFiles, newFiles []*tree.File
 	for before, f := range tree.Pair(u.files, files) {
@@ -35,8 +37,9 @@ func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
 	}
 }
 
-// dateOldFiles gives files the user's time of the source whose time they have here, or else their place among the
-// sources. It leaves out those that are newer than all sources.
+// dateOldFiles chooses the user's times for files that the job left with an old time. A file with
+// the same time on the worker as a source gets the user's time of that source. Another file gets a
+// time that keeps its order among the sources. Files that are newer than all sources are left out.
 func (u *Update) dateOldFiles(oldFiles []*tree.File) (dated []*pb.FileTime) {
 	sourceAt := map[int64]*tree.File{}
 	var marks []filetimes.Mark
@@ -73,7 +76,9 @@ func (u *Update) dateOldFiles(oldFiles []*tree.File) (dated []*pb.FileTime) {
 
 // notePermissions tells the user if a job has changed who may read or write a source.
 func (c *Changes) notePermissions(before, after []tree.File) {
-	const watchedBits = 0o644 // the other write permissions change with the umask of whatever replaces a file
+	// Ignore the group's and others' write bits, which depend on the umask of the program that
+	// replaces a file.
+	const watchedBits = 0o644
 	var names []string
 	for old, f := range tree.Pair(before, after) {
 		isComparable := old != nil && f != nil && old.Type == f.Type && f.Type != tree.Symlink

@@ -49,7 +49,8 @@ func (u *Update) findIgnoredMoves(root *os.Root, files []tree.File) (moves []*pb
 	return moves, err
 }
 
-// listVanished returns the files and links that have lost their names, unless as many with their content have arrived.
+// listVanished returns the removed files and links whose content has not reappeared under new
+// source names, as it would after a rename.
 func listVanished(before, after []tree.File) (vanished []*tree.File) {
 	var removed []*tree.File
 	missing := map[tree.Digest]int{}

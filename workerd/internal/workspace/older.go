@@ -2,8 +2,8 @@ package workspace
 
 import "github.com/weirbuild/weir/internal/tree"
 
-// upgradeRecord converts a record of 0.4.0, in which every directory has a stamp, and a flag says what
-// tree.Scan says with the stamp.
+// upgradeRecord converts a record of release 0.4.0. There, every directory has a stamp, and a flag
+// says whether all its entries are listed. Now the presence of the stamp says that (see tree.Scan).
 func upgradeRecord(r *Record) {
 	if r.Version > 0 {
 		return

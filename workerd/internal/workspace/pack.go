@@ -21,9 +21,9 @@ import (
 // OpenFunc is bundle.PackOptions.Open.
 type OpenFunc = func(*bundle.Entry) (io.ReadCloser, error)
 
-// AddToArtifacts returns a selection with a job's artifacts and its changes, and the function with which
-// bundle.Pack finds the latter. openChanged opens a file by its name in the checkout. Without forWriteBack, the
-// changes are only there for the user to look at.
+// AddToArtifacts returns a selection with a job's artifacts and its changes, and the function with
+// which bundle.Pack opens the changes. openChanged opens a file by its name in the checkout. If
+// forWriteBack is false, the changes are stored only for the user to download.
 func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool, openChanged func(name string) (io.ReadCloser, error)) (*bundle.Selection, OpenFunc, error) {
 	list := proto.CloneOf(&c.details)
 	for _, name := range c.Removed {

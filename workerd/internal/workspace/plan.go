@@ -16,26 +16,26 @@ import (
 // DoubtError means that the worker cannot know which files a command would find in the user's own directory. By
 // rule 6, the command then needs an empty workspace.
 type DoubtError struct {
-	Why string // it follows "since"
+	Why string // the reason, worded to follow "since" in a message
 }
 
 func (e *DoubtError) Error() string { return e.Why }
 
 // plan is how a directory gets from its record to an upload. Making it changes nothing on disk.
 type plan struct {
-	written []*tree.File // of the upload
-	touched []*tree.File // of the upload: as they are on disk, but the user has given them another time
-	removed []string     // with all that is in them
-	emptied []string     // directories that go unless something stays in them
-	staying []tree.File  // recorded files that stay in place of the upload's, or beside them
+	written []*tree.File // files of the upload that must be written
+	touched []*tree.File // files of the upload that match the disk, but to which the user has given another time
+	removed []string     // names to remove, with everything in them
+	emptied []string     // directories to remove unless something stays in them
+	staying []tree.File  // recorded files that stay, in place of the upload's version or in addition to its files
 
 	overrides      []layers.Refusal
 	hidden         [][]byte // see State.Hidden
-	clearedDirs    []string // those of removed that have outputs
+	clearedDirs    []string // the directories in removed that contain outputs
 	hasLostChanges bool     // see Update.hasLostChanges
 }
 
-// planner has what the decisions depend on.
+// planner holds the inputs from which a plan is made.
 type planner struct {
 	plan
 	last    *Record
@@ -43,17 +43,18 @@ type planner struct {
 	request *pb.Workspace
 
 	isWrittenBack bool              // the last command has had a write-back
-	hasArrived    bool              // the files that it has changed, if any, have reached the user's tree
-	refused       map[string]string // the version of the upload that each refused change was made to
+	hasArrived    bool              // the last command's changes, if any, have reached the user's tree
+	refused       map[string]string // for each refused change, the version of the uploaded file that it was based on
 	isIgnored     map[string]bool   // see layers.Report.Ignored
 	isEdited      map[string]bool   // see layers.Report.Edited
 	isKept        map[string]bool   // see layers.Report.Kept
-	before        *gitView          // of the directory as it is
-	shared        *gitView          // the same, without the rules that the user's tree has never had
-	after         *gitView          // of the upload
+	before        *gitView          // view of the directory as it is now
+	shared        *gitView          // like before, but without the ignore rules that the user's tree has never had
+	after         *gitView          // view of the upload
 }
 
-// makePlan also copies what is known of the unchanged files into the upload's list.
+// makePlan plans how to make the directory that last describes equal to upload. It also copies what
+// is known of the unchanged files into the upload's list.
 func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace) (*plan, error) {
 	p := &planner{last: last, upload: upload, request: request}
 	if err := digestDoubtful(ctx, last, upload); err != nil {
@@ -136,7 +137,8 @@ func (p *planner) addRefusals(refusals []layers.Refusal) {
 // isLost reports whether a recorded file is a change that has not reached the user's tree, nor was refused by it.
 func (p *planner) isLost(old *tree.File) bool { return old.Flags&byLastCommand != 0 && !p.hasArrived }
 
-// isRefused reports whether a recorded file stays by rule 4. sent is what the upload has in its place, or nil.
+// isRefused reports whether a recorded file is a change that the user's tree has refused, and so
+// stays in the workspace (rule 4). sent is the upload's version of the file, or nil.
 func (p *planner) isRefused(old, sent *tree.File) bool {
 	if old.Flags&(byLastCommand|onlyHere) == 0 || p.isLost(old) {
 		return false
@@ -145,7 +147,8 @@ func (p *planner) isRefused(old, sent *tree.File) bool {
 	return (isListed || old.Flags&onlyHere != 0) && version == layers.IdentifyVersion(sent)
 }
 
-// compareFiles plans for the names of the upload. It returns the recorded files that it lacks, or has with another type.
+// compareFiles plans what to do with each file of the upload. It returns the recorded files that
+// the upload lacks, or has with another type.
 func (p *planner) compareFiles() (leaving []*tree.File, err error) {
 	for old, f := range tree.Pair(p.last.files, p.upload.Files) {
 		switch {
@@ -153,7 +156,8 @@ func (p *planner) compareFiles() (leaving []*tree.File, err error) {
 			p.written = append(p.written, f)
 		case f != nil && f.HasSameContent(old):
 			p.keepUnchanged(old, f)
-		case p.isLost(old) && isIgnoreFile(old.Name): // what those rules have hidden would pass for the next command's work
+		case p.isLost(old) && isIgnoreFile(old.Name):
+			// files that the lost ignore rules have hidden would look like the next command's work
 			return nil, &DoubtError{fmt.Sprintf("the last command has changed %q, and that did not reach your tree", old.Name)}
 		case f == nil:
 			leaving = append(leaving, old)
@@ -222,9 +226,9 @@ func (p *planner) openViews(ctx context.Context, disk readFunc) error {
 type fate int
 
 const (
-	remove       fate = iota // with all that is in it
-	becomeOutput             // it stays, unrecorded
-	stayOnlyHere             // it stays in the record
+	remove       fate = iota // it is removed, with everything in it
+	becomeOutput             // it stays on disk, but leaves the record
+	stayOnlyHere             // it stays in the record, with the flag onlyHere
 	stayAsSent               // it stays in the record, so that it goes when the user edits or deletes their copy
 	lookInside               // it is a directory whose files have fates of their own
 	unknown
@@ -265,8 +269,9 @@ func (p *planner) planLeaving(leaving []*tree.File) error {
 	return nil
 }
 
-// chooseFate decides by rules 2, 4 and 6. A name leaves the upload when the user deletes it or git begins to
-// ignore it, or it has never reached the user's tree.
+// chooseFate decides what becomes of a recorded name that the upload lacks (rules 2, 4 and 6). A
+// name is missing from the upload if the user has deleted it, if git now ignores it, or if it has
+// never reached the user's tree.
 func (p *planner) chooseFate(old *tree.File) fate {
 	if tree.IsInGit(old.Name) || tree.Find(p.upload.Files, old.Name) != nil {
 		return remove
@@ -279,7 +284,7 @@ func (p *planner) chooseFate(old *tree.File) fate {
 	mayStay := isVouchedFor || p.isRefused(old, nil)
 	wasIncluded := p.refused[old.Name] != "" && !p.before.belongs(old.Name, old.Type)
 	switch {
-	case wasIncluded: // by --include, which this command lacks
+	case wasIncluded: // it was sent because of --include, which this command lacks
 		return remove
 	case p.isKept[old.Name] && !mayStay && old.Flags&byCommand == 0:
 		return stayAsSent
@@ -300,13 +305,14 @@ func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
 	wasInUsersTree := p.wasDirInUsersTree(dir)
 	hasCommandsWork := p.hasOutputs(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return f.Flags&byCommand != 0 })
 	switch {
-	case !wasInUsersTree && dir.Flags&byLastCommand != 0 && !p.hasLostChanges: // it is empty, and there is nothing else to undo
+	case !wasInUsersTree && dir.Flags&byLastCommand != 0 && !p.hasLostChanges:
+		// the directory is empty, and there is nothing else to undo
 		return becomeOutput
 	case !wasInUsersTree || p.isIgnored[dir.Name+"/"]:
 		return lookInside
 	case belongs || !hasCommandsWork:
 		return remove
-	case !p.shared.belongs(dir.Name, dir.Type): // it was sent only for a file of --include
+	case !p.shared.belongs(dir.Name, dir.Type): // the directory was sent only because it holds a file of --include
 		return lookInside
 	}
 	return unknown

@@ -22,8 +22,9 @@ func (u *Update) IsPrepared(text string) bool {
 	return u.Prepared[dir] == digestScript(script)
 }
 
-// BeginPrepare reports whether a JobSpec.prepare has to run. If so, it forgets the earlier one of that directory, whose
-// work even a failing one may undo.
+// BeginPrepare reports whether a JobSpec.prepare script has to run. If so, it forgets the script
+// that last succeeded in the same directory, since even a failing new script may undo that one's
+// work.
 func (u *Update) BeginPrepare(text string) bool {
 	if u.IsPrepared(text) {
 		return false
@@ -45,7 +46,8 @@ func (u *Update) EndPrepare(root *os.Root, text string) {
 	}
 }
 
-// hasChangedSources reports whether the job has changed a file that would come back. In doubt, it has.
+// hasChangedSources reports whether the job has changed a file that would be written back. It
+// returns true if the scan fails.
 func (u *Update) hasChangedSources(root *os.Root) bool {
 	view := u.openView(preferTexts(u.gitSettings, readFromDisk(root)))
 	files, err := tree.Scan(root, u.files, view.belongs)
@@ -60,7 +62,8 @@ func (u *Update) hasChangedSources(root *os.Root) bool {
 	return false
 }
 
-// forgetUndonePrepare forgets each JobSpec.prepare whose work a plan removes, by rule 2 or 5.
+// forgetUndonePrepare forgets each JobSpec.prepare whose work the plan removes, because the user
+// has deleted its directory (rule 2) or its changes never reached the user's tree (rule 5).
 func (u *Update) forgetUndonePrepare(p *plan) {
 	u.Prepared = maps.Clone(u.Prepared) // the last record may be needed for another try
 	maps.DeleteFunc(u.Prepared, func(dir, _ string) bool {

@@ -9,16 +9,16 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
-// A shell's changes come back whenever it is at its prompt: FindChanges, OfferChanges, and NoteWriteBack with the
-// client's answer. Only that answer changes the record, so what the user's tree has not taken is still a change at the
-// job's end.
+// A shell's changes are written back whenever it is at its prompt. The worker calls FindChanges,
+// then OfferChanges, and then NoteWriteBack with the client's answer. Only that answer updates the
+// record, so whatever the user's tree has not accepted still counts as a change when the job ends.
 
 // version tells one state of a changed name from another. The zero value stands for a removed name.
 type version struct {
 	fileType     tree.Type
 	isExecutable bool
 	digest       tree.Digest
-	modified     int64 // of a file that was only touched
+	modified     int64 // the modification time, for a file that was only touched
 }
 
 // FindChanges returns what a running job has changed so far.
@@ -41,8 +41,9 @@ func (u *Update) FindChanges(root *os.Root, clockDir string) (*Changes, error) {
 	return changes, nil
 }
 
-// keepStamps saves the next scan from reading the unchanged files again, such as those that have come with edits. It
-// leaves out a file that the job could still change without changing its stamp.
+// keepStamps copies the stamps of unchanged files from a scan into the record, so that the next
+// scan need not read them again. That helps with files that came with edits. It skips a file that
+// the job could still change without changing its stamp.
 func (u *Update) keepStamps(root *os.Root, scanned []tree.File, scannedAt int64) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
@@ -56,7 +57,7 @@ func (u *Update) keepStamps(root *os.Root, scanned []tree.File, scannedAt int64)
 	}
 }
 
-// listVersions returns all names that would come back.
+// listVersions returns the version of each name that would be written back.
 func (c *Changes) listVersions() map[string]version {
 	versions := map[string]version{}
 	for _, name := range c.Removed {
@@ -75,7 +76,7 @@ func (c *Changes) listVersions() map[string]version {
 	return versions
 }
 
-// HasNews reports whether there is a change that the user's tree has not declined already.
+// HasNews reports whether there is a change that the user's tree has not already declined.
 func (u *Update) HasNews(changes *Changes) bool {
 	for name, now := range changes.listVersions() {
 		if earlier, isDeclined := u.declined[name]; !isDeclined || now != earlier {
@@ -94,7 +95,8 @@ func (u *Update) hasDeclinedRemoval(name string) bool {
 // OfferChanges notes that the client is about to get the result of FindChanges.
 func (u *Update) OfferChanges(changes *Changes) { u.offered = changes }
 
-// NoteWriteBack records the offered changes that the user's tree has taken, as if they had come from there.
+// NoteWriteBack records the offered changes that the user's tree has accepted, as if they had been
+// uploaded from there.
 func (u *Update) NoteWriteBack(answer *pb.WrittenBack) {
 	offered := u.offered
 	if offered == nil {
@@ -119,7 +121,7 @@ func describeTaken(scanned *tree.File, taken *pb.TakenChange) tree.File {
 	}
 	f := *scanned
 	f.Time = taken.TimeNs
-	f.Stamp = 0 // see recordArrival
+	f.Stamp = 0 // no stamp, since the job could change the file within the same tick of the clock
 	f.Flags &^= touchedByLastCommand
 	isOnlyTouched := f.Type == tree.Regular && f.Flags&byLastCommand == 0
 	if isOnlyTouched {
@@ -127,12 +129,14 @@ func describeTaken(scanned *tree.File, taken *pb.TakenChange) tree.File {
 	}
 	f.Layer = editLayer
 	f.Flags &= byCommand | hasOldTime
-	copy(f.Digest[:], taken.Digest) // the job may have written to the file between the scan and its packing
+	// use the client's digest: the job may have changed the file between the scan and the packing
+	copy(f.Digest[:], taken.Digest)
 	return f
 }
 
-// doubtOffered is for a job that ends before the client's answer. The user's tree may have either version of the
-// offered files, so the record gets a content that no file has, and each of them comes back once more.
+// doubtOffered handles a job that ends before the client has answered an offer. The user's tree may
+// have either version of the offered files. So the record gets a digest that matches no file, which
+// makes each of them be written back once more.
 func (u *Update) doubtOffered() {
 	if u.offered == nil {
 		return

@@ -11,7 +11,7 @@ import (
 // there is an output. It must be kept out of the job's reach. The zero value stands for an empty directory.
 type Record struct {
 	State
-	files  []tree.File     // their times are the user's
+	files  []tree.File     // with the times that they have on the user's disk
 	isHeld map[string]bool // State.Held, while the record is in memory
 }
 
@@ -19,20 +19,21 @@ type Record struct {
 type State struct {
 	Version int      `json:"version"`
 	Layers  []string `json:"layers"`
-	DirName string   `json:"dir_name"` // of the checkout, while a job has it; "": the usual one
+	DirName string   `json:"dir_name"` // the checkout's name while a job uses it; "": the default name
 
-	// Of the last command that has started here:
+	// The next four fields describe the last command that has started here.
 	Command    uint64 `json:"command"` // see pb.Workspace
 	Job        uint64 `json:"job"`
-	Ended      int64  `json:"ended"` // by the file system's clock; no file is newer
+	Ended      int64  `json:"ended"` // when it ended, by the file system's clock; no file is newer
 	HasChanges bool   `json:"has_changes"`
 
-	// Of the commands that have shared the directory with that one:
+	// The next two fields describe the commands that shared the directory with the last command.
 	LatestCommand      uint64 `json:"latest_command,omitempty"`
 	HasWithheldChanges bool   `json:"has_withheld_changes,omitempty"`
 
-	IsIndexStale bool `json:"index_stale"` // git's
-	// Overrides are the files of the upload in whose place the directory has a refused change.
+	IsIndexStale bool `json:"index_stale"` // git's index must be written again
+	// Overrides are the files of the upload for which the directory instead keeps a change that the
+	// user's tree has refused.
 	Overrides []layers.Refusal `json:"overrides"`
 	Departed  departures       `json:"departed"`
 	// Hidden are the outputs that the user's tree has had, before git began to ignore them.
@@ -42,10 +43,10 @@ type State struct {
 
 	// Prepared has the digest of the JobSpec.prepare that has succeeded, for each directory.
 	Prepared map[string]string `json:"prepared,omitempty"`
-	// PreparedWithChanges is the directory of the one that has changed sources in the last job.
+	// PreparedWithChanges is the directory whose JobSpec.prepare changed sources in the last job.
 	PreparedWithChanges string `json:"prepared_with_changes,omitempty"`
 
-	// In a container:
+	// ImageDigest and Mounts are set only for a workspace in a container.
 	ImageDigest string   `json:"image_digest"`
 	Mounts      []string `json:"mounts"` // the directories outside the checkout that are kept
 }
@@ -53,21 +54,23 @@ type State struct {
 // recordVersion is 0 in the records of 0.4.0, see upgradeRecord.
 const recordVersion = 1
 
-// The flags of a record's files. 0.4.0 has another use for 4.
+// The flags of a record's files. The value 4 is skipped, because release 0.4.0 used it for
+// something else.
 const (
-	byCommand     = 1  // a command has written its content
-	byLastCommand = 2  // the last one has
-	onlyHere      = 8  // it stays although the upload does not have it, by rule 4
-	hasOldTime    = 16 // a command has given it an old time that no source had, so it is older here than for the user
-	replacesSent  = 32 // it has taken the place of a file of the upload
+	byCommand     = 1  // a command has written the file's content
+	byLastCommand = 2  // the last command has written it
+	onlyHere      = 8  // the file stays although the upload lacks it, as a refused change does (rule 4)
+	hasOldTime    = 16 // a command gave it an old time that no source had, so it is older here than for the user
+	replacesSent  = 32 // it has replaced a file of the upload
 
-	touchedByLastCommand = 64 // it has given it only a new time
+	touchedByLastCommand = 64 // the last command changed only its time
 )
 
 // noLayer is the layer of a file that does not come from an upload.
 const noLayer = 0xff
 
-// ReadRecord reads a record that Write has stored. To save memory, it shares the names of the next job's files.
+// ReadRecord reads a record that Write has stored. To save memory, it reuses the name strings of
+// next, the files of the next upload.
 func ReadRecord(file string, next []tree.File) (*Record, error) {
 	r := &Record{isHeld: map[string]bool{}}
 	err := layers.WalkList(file, &r.State, func(f *tree.File, left int) {

@@ -8,15 +8,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Several commands can run in one directory, and a scan cannot tell which command has written a file. So the worker scans
-// whenever a command becomes busy or idle, and each new change is claimed by all commands that were busy since the scan
-// before. The change comes back with the command that became busy last. Commands with --live rank after all others,
-// since they are always busy.
+// Several commands can run in one directory, and a scan cannot tell which command has written a
+// file. So the worker scans whenever a command becomes busy or idle, and each new change is claimed
+// by all commands that were busy since the previous scan. The change is written back with the
+// command that became busy last. Commands with --live rank after all others, since they are always
+// busy.
 
 // Command is one of the commands in a directory.
 type Command struct {
 	IsIdle bool // the command is a shell at its prompt, or has ended
-	IsLive bool // the command has --live, and is no shell
+	IsLive bool // the command has --live, and is not a shell
 
 	busyOrder       int  // higher for a command that has become busy later
 	hasLackedObject bool // see Changes.HasLackedObject
@@ -27,7 +28,9 @@ type claim struct {
 	version    version
 	commands   []*Command // the likeliest author first; empty: any command may bring the change back
 	isWithheld bool       // one of the commands was stopped, so the file may be half written
-	mayBeByGit bool       // a scan has seen the change while HEAD or the stash had moved, so it may undo the user's work
+	// a scan saw the change while HEAD or the stash had moved, so writing it back could undo the
+	// user's work
+	mayBeByGit bool
 }
 
 // staysOnWorker reports whether the change must never reach the user's tree.
@@ -91,8 +94,9 @@ func (u *Update) claimChanges(root *os.Root, all *Changes) {
 	}
 }
 
-// SelectOwn returns the changes of a scan that belong to one command. It includes changes that git may have made only
-// while HasMovedHead is set: nothing comes back then, and the caller stores the changes for download.
+// SelectOwn returns the changes of a scan that belong to one command. It includes changes that git
+// may have made only if HasMovedHead is set. In that case nothing is written back, and the caller
+// stores the changes for download.
 func (u *Update) SelectOwn(all *Changes, c *Command) *Changes {
 	own := all.selectNames(func(name string) bool {
 		claim := u.claims[name]
@@ -110,8 +114,9 @@ func (claim claim) hasLikelierThan(c *Command) bool {
 	return slices.ContainsFunc(likelier, func(other *Command) bool { return !other.IsIdle })
 }
 
-// SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out. waiting come back with
-// another command, withheld may be those of a stopped command, and byGit may be those of a checkout or a stash.
+// SelectDoubtful returns the changes that a command may have made, but that SelectOwn leaves out.
+// The changes in waiting are written back with another command. Those in withheld may be from a
+// stopped command, and those in byGit from a checkout or a stash.
 func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, byGit *Changes) {
 	claimed := all.selectNames(func(name string) bool { return slices.Contains(u.claims[name].commands, c) })
 	waiting = claimed.selectNames(func(name string) bool { return !u.claims[name].staysOnWorker() && u.claims[name].hasLikelierThan(c) })
@@ -119,9 +124,10 @@ func (u *Update) SelectDoubtful(all *Changes, c *Command) (waiting, withheld, by
 	return waiting, withheld, claimed.selectNames(func(name string) bool { return u.claims[name].mayBeByGit && !u.claims[name].isWithheld })
 }
 
-// WithholdChanges marks all changes that a stopped command may have made, so that no other command brings them back, and
-// returns them. A --live command leaves out the changes that have a likelier author: stopping a development server must
-// not discard the work of a formatter that runs beside it.
+// WithholdChanges marks all changes that a stopped command may have made, so that no other command
+// writes them back, and returns them. For a --live command it skips the changes that have a
+// likelier author: stopping a development server must not discard the work of a formatter that runs
+// beside it.
 func (u *Update) WithholdChanges(all *Changes, c *Command) *Changes {
 	isNew := map[string]bool{}
 	for name, claim := range u.claims {
@@ -156,8 +162,9 @@ func (u *Update) EndLastCommand(root *os.Root, clockDir string) (all *Changes, e
 	return all, nil
 }
 
-// hasWithheldVersion reports whether a name is still as a stopped command has left it. Only clients of 0.6.0 need this:
-// their saves do not win otherwise, but they do replace such a version.
+// hasWithheldVersion reports whether a file is still as a stopped command has left it. Only clients
+// of 0.6.0 need this: their edits normally do not overwrite the job's changes, but may overwrite
+// such a version.
 func (e *editor) hasWithheldVersion(name string) bool {
 	claim := e.claims[name]
 	switch {

@@ -21,47 +21,49 @@ import (
 // ErrOtherFiles means that the layers do not make the directory that the client has described.
 var ErrOtherFiles = errors.New("its layers do not add up to the client's files: run the command again, and report this if it stays")
 
-// Update is a directory on its way from one record to the next.
+// Update is the state of a directory during one command, from Apply until EndJob.
 type Update struct {
-	*Record              // the next
-	Written, Bytes int64 // files and links outside .git, as the client counts its upload
+	*Record              // the record after the update
+	Written, Bytes int64 // number and size of the written files and links outside .git, as the client counts its upload
 	// Notes tell the user, after DateChanges, what makes this command differ from one in their own directory.
 	Notes []string
 
 	request *pb.Workspace // nil: the directory is not kept
 	isCold  bool
-	// hasLostChanges means that the update has undone changes of the last command. A stamp among the outputs may
-	// then say that a generator has run, so all sources count as changed.
+	// hasLostChanges means that the update has undone changes of the last command. A stamp file
+	// among the outputs may then wrongly say that a generator has run, so all sources count as
+	// changed.
 	hasLostChanges bool
 
-	// Until the job begins:
+	// The next three fields are used only until the job begins.
 	arrivals []arrival
 	redated  []*tree.File
-	// overwritten is the latest time of a file that has got other content of the same size.
+	// overwritten is the latest modification time of a file that the update has replaced with other
+	// content of the same size.
 	overwritten int64
 
-	// From then on:
+	// The remaining fields are used once the job has begun.
 	startedAt      int64
 	gitSettings    map[string][]byte   // see isKeptAsSent; the job's own versions never reach the user
 	hasEdits       bool                // see ApplyEdit
-	editedAt       map[string]editTime // by the names that edits have changed; the last of each
-	conflicts      map[string]bool     // the job's version of these names has kept the user's out
-	lastRules      *gitView            // as the last scan has found them; nil: the job follows no edits
-	hadOtherHead   bool                // at the last scan
+	editedAt       map[string]editTime // the last edit of each name that edits have changed
+	conflicts      map[string]bool     // names where the job's change has blocked the user's edit
+	lastRules      *gitView            // the ignore rules at the last scan; nil: the job follows no edits
+	hadOtherHead   bool                // HEAD had moved at the last scan
 	isGitBehind    bool                // the user's last change of .git was refused
-	hasOlderClient bool                // the last edit is from release 0.6.0, whose saves do not win
-	offered        *Changes            // the client has fetched them at a prompt, and has not answered yet
+	hasOlderClient bool                // the last edit is from release 0.6.0, whose edits never overwrite the job's changes
+	offered        *Changes            // changes that the client has fetched at a prompt, and not yet answered
 	declined       map[string]version  // the changes that the user's tree has not taken at the last prompt
 
-	commands  []*Command       // those that follow edits
+	commands  []*Command       // the running commands that follow edits
 	busyCount int              // the highest Command.busyOrder so far
-	claims    map[string]claim // by the changed names; nil: the job follows no edits
+	claims    map[string]claim // the claim on each changed name; nil: the job follows no edits
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
 // request may be nil. After an error, which may be a *DoubtError, the directory is of no use.
 func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace, owner *bundle.Owner) (*Update, error) {
-	for i := range upload.Files { // an earlier try may have described another directory
+	for i := range upload.Files { // reset what an earlier try recorded, perhaps about another directory
 		f := &upload.Files[i]
 		f.Stamp = 0
 		f.Flags = 0
@@ -105,7 +107,7 @@ func (u *Update) IsCold() bool { return u.isCold }
 func (u *Update) explainPlan(p *plan) {
 	switch command, latest := u.request.GetCommand(), max(u.Command, u.LatestCommand); {
 	case command != latest && command != latest+1:
-		u.Prepared = nil // that command may have upgraded dependencies
+		u.Prepared = nil // the missed command may have upgraded dependencies
 		u.addNote("the workspace has missed a command of this working tree, so ignored files may be out of date; --fresh starts again")
 	case u.hasLostChanges:
 		u.addNote("changes of the last command did not reach your tree, so they are undone, and all sources count as changed")
@@ -129,7 +131,8 @@ func describeNames(first string, count int) string {
 	return fmt.Sprintf("%q and %d more", first, count-1)
 }
 
-// makeWay removes what has left the upload, and the outputs that stand where a new file belongs. It lists the arrivals.
+// makeWay removes the files that have left the upload, and the output directories that are where a
+// new file belongs. It also fills in u.arrivals.
 func (u *Update) makeWay(root *os.Root, last *Record, p *plan) error {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
@@ -163,9 +166,9 @@ func (u *Update) makeWay(root *os.Root, last *Record, p *plan) error {
 	}
 	for _, dir := range slices.Backward(p.emptied) {
 		if u.hasLostChanges {
-			_ = root.RemoveAll(dir + "/.git") // of a clone that the job has made, whose files are gone now
+			_ = root.RemoveAll(dir + "/.git") // remove the .git of a clone that the job made, whose files are gone now
 		}
-		_ = root.Remove(dir) // it stays unless it is empty
+		_ = root.Remove(dir) // fails harmlessly if the directory is not empty
 	}
 	return nil
 }
@@ -200,7 +203,8 @@ func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.T
 	return nil
 }
 
-// checkNames refuses names of different layers that this file system takes for the same. Linux tells all apart.
+// checkNames refuses names from different layers that this file system treats as the same name. On
+// Linux, all names are distinct.
 func (u *Update) checkNames(root *os.Root) error {
 	if runtime.GOOS == "linux" {
 		return nil
@@ -241,7 +245,7 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 	if err := u.writeIndexes(root, owner, isReowned); err != nil || u.request == nil {
 		return err
 	}
-	u.arrivals = nil // they may be large
+	u.arrivals = nil // free the lists, which may be large
 	u.redated = nil
 	u.gitSettings = map[string][]byte{}
 	u.editedAt = map[string]editTime{}
@@ -252,13 +256,14 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 		u.claims = map[string]claim{}
 		u.lastRules = u.openView(readFromDisk(root)).freezeRules(u.files)
 	}
-	for _, prefix := range listRepositories(u.files) { // the job may make these
+	for _, prefix := range listRepositories(u.files) {
+		// record these files as empty unless they were sent, since the job may create them
 		u.gitSettings[prefix+".git/config"], u.gitSettings[prefix+".git/info/exclude"] = nil, nil
 	}
 	for i := range u.files {
 		f := &u.files[i]
 		if isKeptAsSent(f.Name) {
-			u.gitSettings[f.Name], _ = readFromDisk(root)(f.Name) // it may be a directory
+			u.gitSettings[f.Name], _ = readFromDisk(root)(f.Name) // ignore errors: the name may be a directory
 		}
 		isKnown := f.OnDisk != tree.Attributes{} && (f.Stamp != 0 || f.Type == tree.Directory)
 		if isKnown && !isReowned {
@@ -269,13 +274,14 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 			return err
 		}
 		f.OnDisk = stat.Attributes()
-		if f.Type != tree.Directory { // see tree.Scan
+		if f.Type != tree.Directory { // a directory's stamp has a special meaning; see tree.Scan
 			f.Stamp = stat.Stamp()
 		}
 	}
 	now, err := filetimes.Now(clockDir)
 	if err == nil {
-		u.startedAt, err = filetimes.AwaitTime(ctx, clockDir, now+1) // the clock's next tick, so that every write shows
+		// wait for the clock's next tick, so that every write by the job gets a later time
+		u.startedAt, err = filetimes.AwaitTime(ctx, clockDir, now+1)
 	}
 	return err
 }

@@ -27,9 +27,9 @@ var markAttributes = []string{"user.weir.cache", "trusted.weir.cache"}
 const cacheGeneration = "2"
 
 // markContext sets an extended attribute with cacheGeneration on the files of a request's context.
-// Extended attributes are the only thing under the builder's control that is part of the cache key
-// of COPY but not of the image. If the file system has no extended attributes, the request is built
-// without a cache.
+// An attribute is the only way for a client of the engine to change the cache key of COPY without
+// changing the image. If the file system has no extended attributes, the request is built without a
+// cache.
 func markContext(r *Request, log io.Writer) error {
 	root, err := os.OpenRoot(r.Context)
 	if err != nil {

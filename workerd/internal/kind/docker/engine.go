@@ -45,7 +45,7 @@ type Request struct {
 	container.Options
 	Context      string // a directory that only the worker can reach
 	Dockerfile   string // a file, in the context or not
-	KeepsOrder   bool   // the order of the context's times is that of the user's own files
+	KeepsOrder   bool   // keep the order of the context's file times, which come from the user's own files
 	Job          *pb.DockerJob
 	Logins       *logins.Set         // the job's own
 	MaskedValues [][]byte            // values that must not appear in anything kept of the build
@@ -54,7 +54,7 @@ type Request struct {
 	OnPush       func()              // called when a push begins; may be nil
 	BeginPull    func() (end func()) // called when the engine begins to resolve or pull a base image; may be nil
 	Scratch      string              // a private directory of the build
-	StageFile    string              // Build also writes the files of the built stage to this tar file; "": it does not
+	StageFile    string              // if set, Build also writes the files of the built stage to this tar file
 	Secrets      []string            // ids of the secrets that steps may use
 	SecretDir    string              // a private directory in memory with a file for each secret; "": no secrets
 	Passed       []string            // variables of the worker, NAME=VALUE, that steps may use like secrets
@@ -62,19 +62,20 @@ type Request struct {
 	CacheScope string          // step results and cache mounts are shared only with builds of this scope
 	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try
 
-	CgroupParent string // of the steps; "": the engine's own
+	CgroupParent string // the cgroup for the steps; "": the engine's own
 	DiscardCache bool   // no later build can use this build's cache
 
 	Grace func(cause error) time.Duration // see supervise.Command
 	Kill  <-chan struct{}
 
-	contextFiles []*contextFile // as markContext has listed them, so that Build need not walk the context again; may be nil
+	contextFiles []*contextFile // set by markContext, so that Build need not walk the context again; may be nil
 }
 
 // ConfigDir is the private configuration directory of docker programs.
 func (r Request) ConfigDir() string {
 	if r.SecretDir != "" {
-		return filepath.Join(r.SecretDir, ".config") // no secret's id begins with a dot
+		// cannot collide with a secret, since no secret's id begins with a dot
+		return filepath.Join(r.SecretDir, ".config")
 	}
 	return filepath.Join(r.Scratch, "config")
 }

@@ -69,8 +69,8 @@ func isPermanentFailure(reason string) bool {
 	return !retryablePattern.MatchString(reason) && (rejectedPattern.MatchString(reason) || deniedPattern.MatchString(reason))
 }
 
-// addLoginAdvice returns the text of a failure, with advice if a registry denied access. withheld says why
-// the job did not get the worker's logins, if that is so.
+// addLoginAdvice returns the text of a failure, with advice if a registry denied access. withheld
+// says why the job did not get the worker's logins, or is "" if it did.
 func addLoginAdvice(err error, f *jobfault.Failure, own *logins.Set, withheld string) string {
 	if f.ExitCode != 0 || !deniedPattern.MatchString(f.Text) {
 		return err.Error()
@@ -104,7 +104,7 @@ var downloadStepPatterns = []*lazyregexp.Regexp{
 	lazyregexp.New(`^resolve image config for (?:docker-image://)?(\S+)$`),
 	lazyregexp.New(`^docker-image://(\S+)`),
 	lazyregexp.New(`^\[[^\]]*\] FROM (\S+)`),
-	lazyregexp.New(`^((?:https?|git|ssh)://\S+)`), // of ADD
+	lazyregexp.New(`^((?:https?|git|ssh)://\S+)`), // the URL of an ADD instruction
 }
 
 // cacheImportPrefix begins the name of the step that imports a cache. If that step fails, the build is only

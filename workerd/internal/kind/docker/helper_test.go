@@ -86,14 +86,14 @@ func runInSubprocess(t *testing.T) bool {
 type fixture struct {
 	*testing.T
 	executor           *docker.Executor
-	config             docker.Config // of the executor
+	config             docker.Config // the executor's configuration
 	runner             *supervise.Runner
 	registry           *flakyRegistry
 	measured           *prometheus.Registry
 	dir                string
 	lease              *atomic.Uint64
 	engineRetries      bool // its engine retries registry requests itself
-	hasContainerdStore bool // its Docker keeps images there, and cannot squash them
+	hasContainerdStore bool // Docker keeps images in containerd's store, and cannot squash them
 	scope              string
 }
 
@@ -215,7 +215,7 @@ type flakyRegistry struct {
 	hang    func(*http.Request) bool // selects the requests that get no answer; nil: none
 	user    string                   // the only user who may write to /private; empty: everybody
 	pass    string
-	refused string // it denies requests with this in their paths; empty: none
+	refused string // requests whose paths contain this are denied; empty: none
 	real    http.Handler
 }
 
@@ -223,7 +223,7 @@ type flakyRegistry struct {
 type registryFault struct {
 	left int
 	when func(*http.Request) bool
-	cuts bool // instead of an error there is no answer
+	cuts bool // close the connection instead of returning an error
 }
 
 func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -261,7 +261,8 @@ func (s *flakyRegistry) isAuthorized(r *http.Request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	user, pass, _ := r.BasicAuth()
-	asks := r.URL.Path == "/v2/" || strings.Contains(r.URL.Path, "/private/") // Docker asks at /v2/ only whether it must log in
+	// Docker learns only from /v2/ whether it must log in
+	asks := r.URL.Path == "/v2/" || strings.Contains(r.URL.Path, "/private/")
 	if s.refused != "" && strings.Contains(r.URL.Path, s.refused) {
 		return false
 	}
@@ -367,7 +368,8 @@ func (s *flakyRegistry) digest(t testing.TB, text string) string {
 	return d.Digest.String()
 }
 
-// project is a repository on a git server. Each content that begins with -> is a link.
+// project is a repository on a git server. In the files given to commit, a content that begins with
+// "->" makes a symbolic link.
 type project struct {
 	*fixture
 	work, bare, url string

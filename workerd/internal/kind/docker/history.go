@@ -39,7 +39,7 @@ func workerMarkPrefix(dir string) (string, error) {
 func (h *history) buildMark(r Request) string { return h.workerPrefix + digestOf(r.Scratch)[:16] }
 
 // removeRecords removes the records of builds whose marks have this prefix. If buildctl was killed,
-// BuildKit may write the record later; forget waits for that.
+// BuildKit may still be ending the build, so removeRecords retries for up to historyTimeout.
 func (h *history) removeRecords(ctx context.Context, mark string) error {
 	return outage.CallWithin(context.WithoutCancel(ctx), h.serviceName(), historyTimeout, func(ctx context.Context) error {
 		return retryWhileBuildEnds(ctx, func() (ending bool, err error) { return h.tryRemoveRecords(ctx, mark) })

@@ -43,8 +43,8 @@ func testBuildKitHistory(b *fixture, daemon *dockertest.BuildKit) {
 	}
 }
 
-// testDockerHistory is the same with Docker's daemon and a buildx that can remove records;
-// where it cannot, jobs with secrets are refused.
+// testDockerHistory checks that Docker's daemon keeps no step's output after a build, given a
+// buildx that can remove records. With a buildx that cannot, jobs with secrets are refused.
 func testDockerHistory(b *fixture, daemon *dockertest.Docker) {
 	dir := b.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM busybox\nRUN echo another\n"), 0o600); err != nil {

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// imageRepository contains the images of running jobs. An image without a name could be pruned
-// between its build and its push.
+// imageRepository is the repository in which the images of running jobs are tagged. An image
+// without a name could be pruned between its build and its push.
 const imageRepository = "weir-built"
 
 // removeLeftoverImages removes the images of jobs that were running when the worker crashed.
@@ -50,7 +50,7 @@ func (p *Program) imageName(r Request) string {
 // in the image's lower layers, which stay.
 func (p *Program) PlanRemoval(r Request) func(context.Context) error {
 	records, listErr := p.listRecords(r)
-	args := []string{"rmi", "--force"} // it may not exist
+	args := []string{"rmi", "--force"} // --force, because the image may not exist
 	if !r.DiscardCache {
 		args = append(args, "--no-prune")
 	}
@@ -67,8 +67,9 @@ func (p *Program) PlanRemoval(r Request) func(context.Context) error {
 	}
 }
 
-// removeImage removes what a build has left in the engine. After a success, the result need not wait for that
-// if RemoveImages is idle. After a failure it must, since the job may run again with the same name for its image.
+// removeImage removes what a build has left in the engine. After a success, it hands the work to
+// RemoveImages if that is idle, so that the job's result need not wait. After a failure it removes
+// the image at once, since the job may run again with the same image name.
 func (e *Executor) removeImage(ctx context.Context, job string, r Request, hasSucceeded bool) {
 	planned := e.cfg.Engine.PlanRemoval(r)
 	remove := func(ctx context.Context) {

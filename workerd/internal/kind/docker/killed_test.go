@@ -20,7 +20,7 @@ func testKilledClient(b *fixture) { b.checkKilledClient(false) }
 // for the build to stop, as Docker does for 10 s, takes longer.
 const killGrace = 5 * time.Second
 
-// testDockerKilledClient is the same with both of Docker's builders.
+// testDockerKilledClient is testKilledClient for both of Docker's builders.
 func testDockerKilledClient(b *fixture) {
 	b.checkKilledClient(false)
 	b.checkKilledClient(true)

@@ -46,7 +46,7 @@ func TestBuildKitWithLimits(t *testing.T) {
 		return
 	}
 	group := fmt.Sprintf("weir-test-%d", os.Getpid())
-	t.Cleanup(func() { removeGroup(t, group) }) // when buildkitd has ended
+	t.Cleanup(func() { removeGroup(t, group) }) // runs after buildkitd has ended
 	c := docker.EngineConfig{Kind: docker.UseBuildKit, Limits: cgroup.Limits{PIDs: 60}}.WithCgroup(group)
 	b := newFixture(t, func(b *fixture) docker.Engine {
 		d := dockertest.StartBuildKit(t, b.registry.host)
@@ -54,7 +54,8 @@ func TestBuildKitWithLimits(t *testing.T) {
 		c.BuildkitAddr, c.Dir, c.Runner = d.Addr, filepath.Join(b.dir, "steps"), b.runner
 		return openEngine(t, c)
 	})
-	b.mustBuild(nil, inlineJob("FROM busybox\nRUN echo with any memory\n"), "\nwith any memory\n") // there is no group for it
+	// Without a memory limit there is no memory cgroup, and a build must still work.
+	b.mustBuild(nil, inlineJob("FROM busybox\nRUN echo with any memory\n"), "\nwith any memory\n")
 
 	c.Limits = smallLimits
 	b.config.Engine = openEngine(t, c)

@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// A restart cannot install a program, but an engine that is installed may still start.
+// A missing program is a misconfiguration, since restarting the worker cannot fix it. An installed
+// engine that does not answer is not, since it may still start.
 func TestOnlyMissingProgramsAreMisconfigurations(t *testing.T) {
 	runner, err := supervise.New(t.Context())
 	testenv.Must(t, err)

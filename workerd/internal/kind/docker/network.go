@@ -11,12 +11,12 @@ import (
 // hostNetworkLabel matches the label of a BuildKit worker whose steps have no network of their own.
 var hostNetworkLabel = lazyregexp.New(`(?m)^\s*org\.mobyproject\.buildkit\.worker\.network:\s+host\s*$`)
 
-// HostNetworkWarning says what is wrong if SharesHostNetwork, and what to do.
+// HostNetworkWarning is the warning for the operator when SharesHostNetwork is true.
 const HostNetworkWarning = "Dockerfile steps get the network of buildkitd's host, where they reach its loopback and each other: " +
 	"start buildkitd with --oci-worker-net=bridge"
 
-// SharesHostNetwork reports whether an engine says that it runs steps in the network of its own machine.
-// Docker gives them a bridge.
+// SharesHostNetwork reports whether an engine says that it runs steps in its host's network. It is
+// false for Docker, which gives steps a bridge network.
 func SharesHostNetwork(ctx context.Context, e Engine) bool {
 	if limited, ok := e.(limitedEngine); ok {
 		e = limited.Engine

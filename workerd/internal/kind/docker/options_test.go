@@ -87,14 +87,15 @@ func testNeedsBuildKit(b *fixture) {
 	}
 	foreign := inlineJob("FROM " + b.registry.host + "/foreign/busybox\nLABEL for=s390x\n")
 	foreign.Platform = "linux/s390x"
-	if o := b.mustFail(nil, foreign, ""); !strings.Contains(o.Message, "platform") && !strings.HasPrefix(o.Message, "No such image") { // by release and store
+	if o := b.mustFail(nil, foreign, ""); !strings.Contains(o.Message, "platform") && !strings.HasPrefix(o.Message, "No such image") {
+		// the message depends on Docker's release and image store
 		b.Errorf("a base for another platform: %v", o)
 	}
 	foreign.Dockerfile = &pb.DockerJob_Contents{Contents: "FROM --platform=linux/" + runtime.GOARCH + " busybox\nLABEL for=s390x\n"}
 	b.mustFail(nil, foreign, "instead of linux/s390x")
 }
 
-// The classic builder honours the options too.
+// The classic builder honours a job's options, such as the context directory and build arguments.
 func testClassicOptions(b *fixture) {
 	b = b.classicOnly()
 	testContextSubdirectory(b)

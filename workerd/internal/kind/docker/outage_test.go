@@ -32,7 +32,7 @@ type daemon interface {
 // squashing is built by Docker's classic builder.
 func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 	b.Helper()
-	const base = "restart:v1" // its version says how long the step sleeps
+	const base = "restart:v1" // the image's /version file says how long the step sleeps
 	seconds := "1000"
 	var secrets map[string][]byte
 	if _, isBuildKit := d.(*dockertest.BuildKit); isBuildKit {

@@ -55,7 +55,7 @@ type outputParser struct {
 	steps     map[string]*stepState
 	current   *stepState
 	midLine   bool
-	failed    []*stepState // in the order of their failures
+	failed    []*stepState // the failed steps, in the order of their failures
 	messages  []string     // lines of the program that are not records
 	errorLine string       // the program's own error, or its last line that is not a record
 }
@@ -65,9 +65,9 @@ type stepState struct {
 	digest      string
 	inputs      []string
 	name        string
-	key         string // the name under which its log is kept; "": not known yet
-	usesContext bool   // it depends on files of the context
-	nameLogged  bool   // the log has its name
+	key         string // the name under which the step's log is kept; "": not known yet
+	usesContext bool   // the step depends on files of the context
+	nameLogged  bool   // the step's name has been written to the log
 	push        bool
 
 	hasStarted bool
@@ -88,7 +88,7 @@ const (
 	exportStep  = "exporting to image"
 )
 
-// cancelled ends the errors of steps that were stopped because another step had failed.
+// cancelled is the suffix of the errors of steps that were stopped because another step had failed.
 const cancelled = "context canceled"
 
 // internalStep matches the names of steps that are not in the Dockerfile. In a build for several
@@ -159,7 +159,7 @@ func (n *outputParser) handleProgress(r progress) error {
 			return err
 		}
 	}
-	for _, w := range r.Warnings { // such as that a base image is for another platform
+	for _, w := range r.Warnings { // for example, that a base image is for another platform
 		if err := n.writeUnderHeading(nil, []byte("WARN: "+oneLine(string(w.Short))+"\n")); err != nil {
 			return err
 		}

@@ -21,9 +21,9 @@ type plainParser struct {
 
 	line     []byte     // the part of a line that is not printed yet
 	lineStep *plainStep // the step of that line; nil: docker's own line, or not known yet
-	begun    bool       // it has been decided whether that line is a repetition
-	skip     int        // bytes of that line that were already printed
-	ended    bool       // its newline was printed too, and nothing after it
+	begun    bool       // startLine has decided whether the current line repeats an earlier one
+	skip     int        // bytes of the current line that were already printed
+	ended    bool       // the current line's newline was already printed too, and nothing after it
 }
 
 // plainStep is a step and the last line that it has printed.
@@ -33,7 +33,7 @@ type plainStep struct {
 
 	linePrefix     []byte // the start of the line, including docker's timestamp
 	size           int    // bytes of the line that docker has printed so far
-	newlinePending bool   // its newline is held back, because docker may only have cut the line short
+	newlinePending bool   // the line's newline is held back, because docker may only have cut the line short
 	interrupted    bool   // docker has switched to another step since, and may print the line again
 }
 
@@ -45,7 +45,7 @@ var (
 )
 
 const (
-	maxStatusSuffix = 40       // longer than plainJoined
+	maxStatusSuffix = 40       // longer than any match of plainJoined
 	maxLinePrefix   = 64 << 10 // bytes compared to decide whether a line is a repetition
 )
 

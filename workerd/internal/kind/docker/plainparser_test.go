@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// However Docker 20.10's human-readable progress arrives, no part of a secret shows when docker cuts a line
-// short, and nothing else is lost or repeated.
+// When Docker 20.10 cuts a line of its human-readable progress short, no part of a secret shows,
+// and no other text is lost or repeated. This holds however the output is split into writes.
 func TestPlainProgress(t *testing.T) {
 	for name, c := range map[string]struct{ printed, want string }{
 		"a value in two pieces": {`#4 [one 1/2] FROM docker.io/library/busybox

@@ -31,11 +31,11 @@ type Program struct {
 	server        string // version of the daemon
 	root          string // the daemon's directory, or containerd's if that holds the layers
 	isRootGuessed bool   // see IsDirGuessed
-	multiPlatform bool   // the daemon keeps images in containerd's store, where one can have several platforms
+	multiPlatform bool   // the daemon uses containerd's image store, where an image can have several platforms
 	mark          string // prefix of the names of this worker's images
 	buildkit      bool   // the client can build with BuildKit
-	buildx        string // path of the plugin that it needs for that, from version 23 on
-	rawjson       bool   // the plugin prints records, as buildctl does
+	buildx        string // path of the buildx plugin, which docker 23 and later need for BuildKit
+	rawjson       bool   // buildx can print JSON progress records, as buildctl does
 	stepLogs      *stepLogs
 	recordPolicy  recordPolicy
 	runner        *supervise.Runner
@@ -165,7 +165,8 @@ func (p *Program) queryDockerWithin(ctx context.Context, limit time.Duration, ar
 
 // runDocker runs docker with its output going to out. It returns an *outage.Error after limit.
 func (p *Program) runDocker(ctx context.Context, limit time.Duration, out io.Writer, args ...string) (ok bool, err error) {
-	env := p.dockerEnv("DOCKER_CONFIG="+os.Getenv("DOCKER_CONFIG"), "DOCKER_CONTEXT=default") // builds know only this context
+	// builds also use only the default Docker context
+	env := p.dockerEnv("DOCKER_CONFIG="+os.Getenv("DOCKER_CONFIG"), "DOCKER_CONTEXT=default")
 	if p.buildx != "" {
 		env = append(env, "DOCKER_BUILDKIT=0") // otherwise docker starts buildx to prune
 	}
@@ -262,7 +263,7 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 		return "", err
 	}
 	said, err := p.runOrFail(ctx, r, false, out, "push", to)
-	// The image keeps its own name, so this tag can be removed.
+	// Remove the tag again. The image is still known by its own name.
 	_, _ = p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, "rmi", "--no-prune", to)
 	if _, ok := errors.AsType[*jobfault.Failure](err); ok {
 		return "", classifyError("push "+to+": "+said.lastLine(), to)

@@ -17,7 +17,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 )
 
-// dockerFixture is a fixture on a real Docker daemon; more is for its configuration.
+// dockerFixture returns a fixture on a real Docker daemon. more holds extra fields for the daemon's
+// configuration.
 func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more ...string) (*fixture, *dockertest.Docker) {
 	t.Helper()
 	var d *dockertest.Docker
@@ -38,8 +39,9 @@ func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more .
 	return b, d
 }
 
-// The same jobs on Docker's daemon, with its two builders, but only where its behaviour or output differs
-// from BuildKit's: a build takes seven times the processor time.
+// TestDocker runs the jobs of TestBuildKit on Docker's daemon, with both its builders. It runs only
+// those where Docker's behaviour or output differs, since a build takes seven times the processor
+// time.
 func TestDocker(t *testing.T) {
 	if !runInSubprocess(t) {
 		return
@@ -83,8 +85,9 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 	b.mustBuild(nil, job, "the image keeps its layers\n", "\nPushed ")
 }
 
-// The jobs of TestDocker for which CI has no time with containerd's image store too.
-// A longer name would make the paths of containerd's sockets too long.
+// TestContainerdStoreInFull runs the remaining jobs of TestDocker with containerd's image store,
+// for which regular CI has no time. A longer test name would make the paths of containerd's sockets
+// too long.
 func TestContainerdStoreInFull(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	if !runInSubprocess(t) {

@@ -86,8 +86,8 @@ func (p *Program) checkOptions(r Request) error {
 // classic builder does not support newer instructions, and some daemons cannot squash.
 var squashErrorPattern = lazyregexp.New(`requires BuildKit|squash"? is only supported|error squashing image`)
 
-// cannotSquash reports whether a build has failed for that reason. Docker may report it before it builds
-// anything, and then the error is not a *jobfault.Failure.
+// cannotSquash reports whether a build failed because Docker cannot squash its image. Docker may
+// report that before it builds anything, and then the error is not a *jobfault.Failure.
 func cannotSquash(err error) bool {
 	failure, ok := errors.AsType[*jobfault.Failure](err)
 	return squashErrorPattern.MatchString(err.Error()) && (!ok || failure.ExitCode == 0)
@@ -109,7 +109,7 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 		err = p.reportBaseImages(ctx, r, found, out)
 	}
 	if len(r.Secrets) == 0 {
-		return err // PlanRemoval includes the records
+		return err // PlanRemoval removes the build records later
 	}
 	return withCleanupError(err, p.removeRecords(ctx, r))
 }
@@ -144,8 +144,9 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 	return &TransientError{Text: "docker ended early: " + n.errorLine}
 }
 
-// buildClassic does the same with the classic builder, which reports only that a pull has failed,
-// not why. It sees only whole seconds and has no cache mounts, so the files keep the times of their checkout.
+// buildClassic builds with Docker's classic builder, and records the base images in found. That
+// builder reports only that a pull has failed, not why. It sees only whole seconds and has no cache
+// mounts, so the files keep the times of their checkout.
 func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
 	args := p.buildArguments(r)
 	if alone, err := p.classic.claimCache(r.CacheScope); err != nil {
@@ -176,7 +177,8 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 	return &TransientError{Text: "docker ended early: " + said.lastLine()}
 }
 
-// errBaseNeedsBuildKit discards an image that the classic builder may have got wrong.
+// errBaseNeedsBuildKit means that the classic builder may have built the image wrongly, so the
+// image must not be used.
 var errBaseNeedsBuildKit = errors.New("a base image has a volume or ONBUILD instructions")
 
 // checkClassicBases checks for problems that the Dockerfile does not show: the classic builder discards a
@@ -206,7 +208,9 @@ var disconnectPattern = lazyregexp.New(`EOF$|did not provide an image ID$`)
 func (p *Program) buildArguments(r Request) []string {
 	job := r.Job
 	args := []string{"build", "--iidfile", p.imageFile(r), "--file", r.Dockerfile}
-	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache || r.StageFile != "" { // otherwise the image serves as a cache for later builds, which works only if it is untagged
+	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache || r.StageFile != "" {
+		// Tag the image only if it is needed later. An untagged image stays as the classic
+		// builder's cache for later builds.
 		args = append(args, "--tag", p.imageName(r))
 	}
 	for _, a := range r.buildArgs() {

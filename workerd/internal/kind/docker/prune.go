@@ -31,7 +31,7 @@ func (b *BuildKit) Dir() string { return localDaemonDir(b.addr, b.root) }
 // PlanRemoval implements Engine. The result of a build that was not exported belongs to the cache, so only
 // the build's records are removed.
 func (b *BuildKit) PlanRemoval(r Request) func(context.Context) error {
-	if len(r.Secrets) > 0 { // Build has removed them
+	if len(r.Secrets) > 0 { // Build has already removed the records
 		return func(context.Context) error { return nil }
 	}
 	mark := b.history.buildMark(r)

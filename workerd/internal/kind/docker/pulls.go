@@ -7,8 +7,8 @@ import "github.com/weirbuild/weir/internal/lazyregexp"
 // pullStep matches the names of the steps in which BuildKit resolves or pulls an image.
 var pullStep = lazyregexp.New(`^(\[[^\]]*\] )?(FROM |load metadata for |resolve image config for |docker-image://)`)
 
-// trackPull tells the request when such a step starts or stops running. BuildKit runs a step again
-// when it needs the image's layers.
+// trackPull tells the request when a step that resolves or pulls an image starts or stops running.
+// BuildKit runs such a step again when it needs the image's layers.
 func (n *outputParser) trackPull(s *stepState, running bool) {
 	switch {
 	case !running && s.endPull != nil:

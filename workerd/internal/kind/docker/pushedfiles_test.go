@@ -54,7 +54,8 @@ RUN mv /app/next /app/current && stat -c %y /src/* | uniq | wc -l >/app/times
 `
 	cluster, p := new(jobfilestest.Cluster), b.newProject()
 	w := cluster.NewWorker(b, b.executor, b.TempDir())
-	for _, source := range []string{"commit", "upload"} { // in the contents, so that no layer is cached
+	for _, source := range []string{"commit", "upload"} {
+		// source goes into the files' contents, so that no layer is cached
 		files := map[string]string{"base/conf": source + "=1", "prod/conf": source + "=0", "base/link": "->one", "prod/link": "->two",
 			"base/current": "old", "base/next": "new", "parser.y": "the source", "parser.c": "generated from the source"}
 		testenv.Must(b, os.RemoveAll(filepath.Join(p.work, "base")))

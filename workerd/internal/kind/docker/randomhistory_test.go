@@ -90,7 +90,8 @@ func playRandomHistory(b *fixture, rounds int) {
 		jobs.Go(func() { build(one, older, isUpload) })
 		jobs.Go(func() { build(&other, another, isUpload) })
 		jobs.Wait()
-		build(one, versions[max(0, round-1)], isUpload) // buildkitd then has what the next job may mistake for its own
+		// leave files in buildkitd that the next job could mistake for its own
+		build(one, versions[max(0, round-1)], isUpload)
 		build(one, newest, isUpload)
 		for image, want := range wanted {
 			if got := b.readImageDir(image, "src/"); !maps.Equal(got, want) {

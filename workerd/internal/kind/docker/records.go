@@ -18,11 +18,12 @@ type recordPolicy int
 
 const (
 	recordsNone      recordPolicy = iota // daemons before version 23 keep none
-	recordsRemovable                     // this docker can remove them
+	recordsRemovable                     // the daemon keeps records, and this docker can remove them
 	recordsPermanent
 )
 
-// installBuildxAdvice is the advice for a worker whose docker cannot remove them.
+// installBuildxAdvice is the advice for a worker whose docker lacks a feature of newer buildx
+// versions, such as removing build records.
 const installBuildxAdvice = "install buildx 0.20 or later"
 
 func (p *Program) detectRecordPolicy(ctx context.Context) (recordPolicy, error) {
@@ -50,7 +51,8 @@ func (p *Program) listRecords(r Request) ([]string, error) {
 	return noted, nil
 }
 
-// removeRecords removes the records of a build, and its notes of them.
+// removeRecords removes a build's records from the daemon, and the files in which buildx noted
+// their names.
 func (p *Program) removeRecords(ctx context.Context, r Request) error {
 	noted, err := p.listRecords(r)
 	left := []error{err, p.removeListedRecords(ctx, r, noted)}

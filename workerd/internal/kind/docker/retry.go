@@ -38,7 +38,8 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() 
 		if away := e.available.pingEngine(ctx); away != nil {
 			return away // whatever the build's error was: an engine that stops kills its steps
 		}
-		if e.available.countFailedPings() > failedPings { // it is back already, but another job has seen it down
+		if e.available.countFailedPings() > failedPings {
+			// the engine is back already, but another job saw it down meanwhile
 			err = &TransientError{Text: err.Error()}
 		}
 		transient, ok := errors.AsType[*TransientError](err)

@@ -13,12 +13,14 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// logRunningSteps names the steps that a job's time limit has cut off, if it has. Their processes belong to the
-// engine, which does not list them.
+// logRunningSteps logs the steps that were still running, if the job has reached its time limit. It
+// names steps and not processes, because the processes belong to the engine, which does not list
+// them.
 func logRunningSteps(ctx context.Context, out io.Writer, steps ...string) {
 	steps = slices.DeleteFunc(steps, func(step string) bool { return step == "" })
 	if _, isLate := errors.AsType[*executor.TimeLimitError](context.Cause(ctx)); isLate && len(steps) > 0 {
-		_, _ = fmt.Fprintf(out, "\nSteps that were still running:\n  %s\n", strings.Join(steps, "\n  ")) // the last line reports a broken log
+		// a broken log is reported when its last line is written
+		_, _ = fmt.Fprintf(out, "\nSteps that were still running:\n  %s\n", strings.Join(steps, "\n  "))
 	}
 }
 

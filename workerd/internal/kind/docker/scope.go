@@ -38,8 +38,9 @@ func (e *Executor) scopeOf(t executor.Task) string {
 // Provenance lists the options of the build, and so the name of its scope.
 const noProvenance = "BUILDX_NO_DEFAULT_ATTESTATIONS=1"
 
-// withoutRevealingArgs returns a job without the build arguments that make BuildKit add the options of the build to
-// an image that is pushed. It warns of each in the log.
+// withoutRevealingArgs returns job without the build arguments that make BuildKit record the
+// build's options in a pushed image. Those options include the secret name of the client's cache
+// scope. It logs a warning for each removed argument.
 func withoutRevealingArgs(job *pb.DockerJob, log io.Writer) *pb.DockerJob {
 	if job.GetPush() == "" {
 		return job
@@ -58,7 +59,8 @@ func withoutRevealingArgs(job *pb.DockerJob, log io.Writer) *pb.DockerJob {
 // declaredNamespace matches a Dockerfile that declares namespaceArg in a stage.
 var declaredNamespace = lazyregexp.New(`(?im)^[ \t]*FROM\s(?s:.*)^[ \t]*ARG\s.*\b` + namespaceArg + `\b`)
 
-// hideCacheNamespace gives a build a namespace for this one time if the history of its pushed image would show it.
+// hideCacheNamespace gives a build a random, single-use cache namespace if the Dockerfile declares
+// namespaceArg. The pushed image's history would otherwise reveal the client's secret namespace.
 func hideCacheNamespace(r *Request, log io.Writer) error {
 	if r.Job.GetPush() == "" {
 		return nil
@@ -82,7 +84,8 @@ const (
 	scopeAddress = "192.0.2.1"
 )
 
-// scopeHost returns the name of that host; "" for a build that shares its cache with all others.
+// scopeHost returns the host name that is added to /etc/hosts to make the scope part of each step's
+// cache key. It returns "" for a build that shares its cache with all others.
 func (r Request) scopeHost() string {
 	if r.CacheScope == "" {
 		return ""
@@ -140,5 +143,6 @@ func (c *classicScope) claimCache(scope string) (bool, error) {
 	return first, nil
 }
 
-// scopeFile is beside the step logs, where nothing prunes it.
+// scopeFile returns the path of classicScope's file. It is next to dir, the directory of step logs,
+// so that nothing prunes it.
 func scopeFile(dir string) string { return filepath.Clean(dir) + "-scope" }

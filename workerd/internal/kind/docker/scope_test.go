@@ -39,7 +39,8 @@ func testCacheScopes(b *fixture) {
 		one.mustBuild(nil, look, "---> cached")
 	}
 
-	// Arguments that name a namespace, or nearly do, stay within the client's scope.
+	// Build arguments that set the cache namespace, or look as if they did, cannot leave the
+	// client's scope.
 	for client, step := range []string{"echo planted | tee /c/x", "cat /c/x || echo nothing"} {
 		job := inlineJob("FROM busybox\nRUN --mount=type=cache,id=named,target=/c " + step + "\n")
 		for _, form := range []string{"%s", " %s", "%s ", "a,%s", "build-arg:%s", "a,build-arg:%s"} {

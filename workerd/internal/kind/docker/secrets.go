@@ -77,7 +77,8 @@ func (r Request) buildArgs() (args []string) {
 // passedPrefix keeps the variables for steps from affecting the program that starts the build.
 const passedPrefix = "WEIR_PASSED_"
 
-// passedEnv returns the variables for steps as part of that program's environment.
+// passedEnv returns the variables for steps, with passedPrefix, for the environment of buildctl or
+// docker.
 func (r Request) passedEnv() (env []string) {
 	for _, v := range r.Passed {
 		env = append(env, passedPrefix+v)

@@ -17,7 +17,7 @@ import (
 // explainWithheldLogins says why a job's build cannot pull with the worker's logins; "" if it can.
 func (e *Executor) explainWithheldLogins(job *pb.DockerJob) string {
 	switch {
-	case e.cfg.AreLoginsLimited: // any Dockerfile can start from an image that the engine has
+	case e.cfg.AreLoginsLimited: // no Dockerfile gets them, since any other Dockerfile could then use the pulled image
 		return "a worker with --registry-logins-for lends its own logins to no Dockerfile"
 	case e.cfg.Engine.PushesInBuild() && (job.GetPush() != "" || job.GetCacheTo() != ""):
 		return "with buildkitd, the worker lends its own logins to no job that pushes an image or a cache"
@@ -25,8 +25,9 @@ func (e *Executor) explainWithheldLogins(job *pb.DockerJob) string {
 	return ""
 }
 
-// buildWithWorkerLogins calls build while the request's configuration also has the worker's logins, unless they
-// are withheld. They are not masked in the log: no step gets them, and a mask would confirm a step's guess.
+// buildWithWorkerLogins calls build with the worker's registry logins added to the request's
+// configuration, unless they are withheld. They are not masked in the log: no step gets them, and
+// masking would confirm a step's correct guess.
 func (e *Executor) buildWithWorkerLogins(ctx context.Context, r Request, out io.Writer, build func() error) error {
 	if e.cfg.WorkerLoginDir == "" || e.explainWithheldLogins(r.Job) != "" {
 		return build()
@@ -35,7 +36,7 @@ func (e *Executor) buildWithWorkerLogins(ctx context.Context, r Request, out io.
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if err != nil { // the build may need none of them
+	if err != nil { // go on, since the build may need none of the logins
 		e.area.Log.Warn("could not read the worker's registry logins", "dir", e.cfg.WorkerLoginDir, "error", err)
 		if _, err := fmt.Fprintln(out, "The worker could not read all of its registry logins: its own log says why"); err != nil {
 			return err
@@ -64,7 +65,7 @@ func (e *Executor) readWorkerLogins(ctx context.Context, r Request) (config []by
 
 // namesRegistry reports whether the Dockerfile, a build argument or a cache to import contains a registry's name.
 func (r Request) namesRegistry(registry string) bool {
-	dockerfile, _ := readDockerfile(r.Dockerfile) // the engine reports one that cannot be read
+	dockerfile, _ := readDockerfile(r.Dockerfile) // the engine reports a Dockerfile that cannot be read
 	texts := slices.Concat(r.buildArgs(), r.Job.GetCacheFrom(), []string{dockerfile})
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, registry) })
 }

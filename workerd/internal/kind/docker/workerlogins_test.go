@@ -35,7 +35,8 @@ func testWorkerLogins(b *fixture) {
 	}
 
 	job.Push = b.registry.host + "/app/private/lent:1"
-	endWatch := b.registry.failNext(1, func(r *http.Request) bool { // is asked only for requests with the right login
+	endWatch := b.registry.failNext(1, func(r *http.Request) bool {
+		// this function sees only requests with the right login
 		if strings.Contains(r.URL.Path, "/app/private/") {
 			b.Errorf("with the worker's login: %s %s", r.Method, r.URL)
 		}

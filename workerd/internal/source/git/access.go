@@ -28,7 +28,8 @@ type access struct {
 	certificate bool // git has a client certificate
 }
 
-// Variables that are passed to git unchanged. The worker's own probes also use the first group.
+// These variables are passed to git unchanged. The worker's own probes of servers also honour
+// sharedVariables, but not gitOnlyVariables.
 var (
 	sharedVariables  = []string{"http_proxy", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY", "SSH_AUTH_SOCK", "GIT_SSH_VARIANT"}
 	gitOnlyVariables = []string{
@@ -37,8 +38,8 @@ var (
 	}
 )
 
-// Keys that git gets from the configuration, in lower case as git lists them. Those of http and
-// credential may be limited to a URL.
+// These patterns match the configuration keys that are passed on to git, in lower case as git lists
+// them. The http.* and credential.* keys may be limited to a URL.
 var (
 	sharedKeys = lazyregexp.New(`^(http\.([^=]+\.)?(sslcainfo|sslcapath|sslbackend|pinnedpubkey|version|postbuffer|followredirects)|` +
 		`credential\.([^=]+\.)?usehttppath|ssh\.variant|protocol\.version)$`)
@@ -96,8 +97,8 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 	return err
 }
 
-// chooseSSH takes the operator's command or program, or else ssh. Options that the operator has
-// given win, because ssh uses the first value of each.
+// chooseSSH sets the ssh command: the operator's command or program, or else plain ssh. It appends
+// sshOptions, so the operator's own options win: ssh uses the first value of each option.
 func (a *access) chooseSSH(command, program, home string) {
 	command = strings.TrimSpace(command)
 	if command == "" && program != "" {
@@ -108,7 +109,8 @@ func (a *access) chooseSSH(command, program, home string) {
 	if a.openSSH {
 		a.ssh += sshOptions
 	}
-	// The operator's command may refer to the home. Git and git-lfs must not get it: they would read .netrc.
+	// The operator's ssh command may refer to $HOME, so set it for that command alone. With $HOME,
+	// git and git-lfs would read .netrc.
 	if command != "" && home != "" {
 		a.ssh = "export HOME=" + quoteForShell(home) + "; " + a.ssh
 	}

@@ -10,15 +10,16 @@ import (
 	"strings"
 )
 
-// A merge reads only the trees of its commits and of their merge bases, and the history only to find
-// those bases. So a merge without history gets just these commits, and replace refs that tell git
-// which descends from which. Afterwards these refs are removed, and the repository is an ordinary shallow one.
+// A merge reads only the trees of its commits and of their merge bases. It needs the history only
+// to find those bases. So a checkout without history gets just these commits, and git "replace"
+// refs that say which commit descends from which. After the merge the refs are removed, which
+// leaves an ordinary shallow repository.
 
 // submoduleReplaceVersion is the minor version of git 2 from which a merge reads the replace refs of
 // submodules. Before it, a submodule that the merge compares needs its history.
 const submoduleReplaceVersion = 34
 
-// ancestry maps commits to those of the others that are known to be their ancestors.
+// ancestry maps each commit of a merge to the other commits in the map that are its ancestors.
 type ancestry map[string][]string
 
 // commits returns all commits, sorted.
@@ -58,7 +59,8 @@ func (c *clone) findAncestry(ctx context.Context) (ancestry, error) {
 	return a, nil
 }
 
-// addAncestor adds some commits, and an ancestor to each of them but the ancestor itself.
+// addAncestor adds commits to the map, and records ancestor as an ancestor of each of them except
+// itself.
 func (a ancestry) addAncestor(ancestor string, commits ...string) {
 	for _, commit := range commits {
 		known := a[commit]
@@ -71,7 +73,7 @@ func (a ancestry) addAncestor(ancestor string, commits ...string) {
 
 func (c *clone) findMergeBases(ctx context.Context, one, other string) ([]string, error) {
 	text, ok, err := c.readGitOutput(ctx, "merge-base", "--all", one, other)
-	if err == nil && !ok && text != "" { // it also fails, silently, if there are none
+	if err == nil && !ok && text != "" { // merge-base also fails, without a message, if there is no base
 		err = fmt.Errorf("%w: %s", errDamaged, errorLine(text))
 	}
 	return slices.DeleteFunc(strings.Fields(text), func(word string) bool { return !isHash(word) }), err
@@ -93,14 +95,17 @@ func (c *clone) writeReplacements(ctx context.Context, gitDir string) error {
 		}
 	}
 	err := appendToFile(filepath.Join(gitDir, "weir-replaced"), strings.Join(c.ancestry.commits(), "\n")+"\n") // for cutHistory
-	if err == nil && c.hasShallowHistory() {                                                                   // mergeCommit looks for this file. An entry would override a replacement.
+	if err == nil && c.hasShallowHistory() {
+		// mergeCommit checks that this file exists. Leave it empty, since an entry would override a
+		// replace ref.
 		err = appendToFile(filepath.Join(gitDir, "shallow"), "")
 	}
 	return err
 }
 
-// createReplacement stores a commit with another's tree, and with its ancestors as parents. It also has its
-// date, by which git orders merge bases. git replace --graft would refuse the merge of a signed tag.
+// createReplacement stores a new commit that has the tree and date of commit, and its known
+// ancestors as parents. git orders merge bases by that date. "git replace --graft" is not used,
+// since it refuses the merge of a signed tag.
 func (c *clone) createReplacement(ctx context.Context, commit, gitDir string) (hash string, err error) {
 	format := "--format=tree %T%n"
 	for _, ancestor := range c.ancestry[commit] {

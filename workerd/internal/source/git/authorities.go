@@ -37,7 +37,7 @@ func (s *Source) bundleAuthorities(places []string) (string, error) {
 	}
 	for _, place := range places {
 		found := place == "" || add(place)
-		entries, _ := os.ReadDir(place) // none, if it is a file
+		entries, _ := os.ReadDir(place) // no entries if place is a file
 		for _, entry := range entries {
 			found = add(filepath.Join(place, entry.Name())) || found
 		}

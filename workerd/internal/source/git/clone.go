@@ -24,25 +24,25 @@ type clone struct {
 	*Source
 	url    string
 	format string    // hash format
-	bare   string    // its directory
+	bare   string    // the clone's directory
 	out    io.Writer // log of the current job
 
 	rights    rights
-	ownAccess *access // see prepareAccess; nil: the worker's
+	ownAccess *access // set by prepareAccess; nil: use the worker's access
 
-	shallow       bool // its commits have no history
+	shallow       bool // the clone's commits have no history
 	fetched       bool // a fetch ran, so the clone may have grown
 	admitted      bool // a fetch of commits succeeded, so the job may read the repository
-	stalls        int  // requests to which the server sent nothing for too long
-	brokenFetches int  // fetches that the server interrupted
+	stalls        int  // number of requests to which the server sent nothing for too long
+	brokenFetches int  // number of fetches that the server interrupted
 
 	commits     []string        // requested commits, with tags resolved
-	ancestry    ancestry        // what a checkout without history gets; nil for others
+	ancestry    ancestry        // the commits that a checkout without history gets; nil for other checkouts
 	serverRefs  []ref           // the server's branches and tags, as far as the job needs them
-	omittedRefs []string        // see omitCaseConflicts
+	omittedRefs []string        // refs that are not fetched; see omitCaseConflicts
 	head        string          // the server's default branch, as refs/heads/NAME; may be empty
 	lfsFiles    map[string]bool // hashes of the commits' files in Git LFS
-	lfsRefused  bool            // the server did not give all of them
+	lfsRefused  bool            // the server refused some of the LFS files
 }
 
 var unsafeNameChars = lazyregexp.New(`[^A-Za-z0-9_.]+`)

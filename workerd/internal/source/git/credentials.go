@@ -24,9 +24,9 @@ var (
 
 const loginForm = "https://USER:PASSWORD@HOST, with %40 for @, %2F for /, %3F for ? and %23 for # in the user and the password, in UTF-8 with Unix line ends"
 
-// checkCredentials checks a file in the format of git's own store. Git silently skips lines that
-// it cannot use. The worker refuses such a line if it has a password or if no line is usable, and
-// warns of the others. It quotes no line.
+// checkCredentials checks a file in the format of git-credential-store. Git silently skips lines
+// that it cannot use. Such a line is an error if it has a password or if no line is usable, and
+// otherwise causes a warning. No message quotes a line, since it may contain a password.
 func checkCredentials(file string, log hclog.Logger) error {
 	text, err := mtls.ReadSecret(file)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -89,8 +89,9 @@ func appendToFile(path, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// packObjects copies objects to another repository. Git writes the files itself, since the two may be
-// on different disks. The pack lasts for one job, so git spends no time on making it small.
+// packObjects copies objects to another repository. Git writes the files there itself, since the
+// two repositories may be on different disks. The pack lasts for only one job, so it is not
+// compressed.
 func (c *clone) packObjects(ctx context.Context, hashes []string, gitDir string) error {
 	input, err := c.tempInputFile(strings.Join(hashes, "\n") + "\n")
 	if err != nil {

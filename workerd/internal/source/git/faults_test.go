@@ -34,8 +34,9 @@ func TestCheckoutOnFullDiskIsNotTheJobsFault(t *testing.T) {
 	disktest.Disk(t, 2<<20, func(t *testing.T, dir string) {
 		s, b := newServer(t), newFixture(t)
 		b.work = dir
-		b.jobUser = nil                                         // a user namespace has no other user
-		b.runner = &supervise.Runner{Mode: supervise.Subreaper} // the usual one has a namespace without the new disk
+		b.jobUser = nil // a user namespace has no other user
+		// the usual runner has a mount namespace without the new disk
+		b.runner = &supervise.Runner{Mode: supervise.Subreaper}
 		r := s.repo(t, "project")
 		commit := r.commitAndPush("large", strings.Repeat("x", 4<<20))
 		_, log, err := b.checkout(t.Context(), r.url, commit)

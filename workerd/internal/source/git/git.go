@@ -23,9 +23,9 @@ type command struct {
 	dir      string
 	args     []string
 	user     *supervise.User // nil: the worker
-	local    bool            // contacts no server, and gets no credentials
-	access   *access         // nil: the worker's, with its credentials
-	ssh      bool            // it starts ssh
+	local    bool            // the command contacts no server, and gets no credentials
+	access   *access         // nil: the worker's access, with its credentials
+	ssh      bool            // the command starts ssh
 	home     string          // "": none
 	settings []string        // additions to the settings of every run
 	env      []string        // additions to the environment of every run
@@ -35,7 +35,7 @@ type command struct {
 	hide     []string  // see supervise.Command
 	keep     string
 
-	publicMark string // is removed before credentials are sent; "": the clone's
+	publicMark string // file that is removed before credentials are sent; "": the clone's publicMark
 }
 
 // settings apply to every run. Git starts nothing that a repository contains: no hook, monitor,
@@ -47,7 +47,7 @@ var settings = []string{
 	"fetch.unpackLimit=1", // packs appear complete or not at all, even after a crash
 	"fetch.recurseSubmodules=false",
 	"core.fsync=-reference", // there may be thousands of tags; one that a crash loses is fetched again
-	"gc.auto=0",             // tidyPacks does this
+	"gc.auto=0",             // tidyPacks does the garbage collection
 	"maintenance.auto=false",
 }
 

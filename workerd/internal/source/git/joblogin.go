@@ -15,8 +15,8 @@ import (
 
 // jobLogin is a job's own credentials, while the worker fetches for it.
 type jobLogin struct {
-	url  string // the job's repository, whose server alone gets them
-	file string // in memory: an ssh key, or the answer of a credential helper
+	url  string // the job's repository; only its server gets the credentials
+	file string // a file in memory with an ssh key, or with a credential helper's answer
 }
 
 // openLogin makes the request's credentials available to git until closeLogin is called.
@@ -50,8 +50,8 @@ func (s *Source) openLogin(r *Request) (closeLogin func(), err error) {
 	}, nil
 }
 
-// withoutCredentials returns the worker's way to servers, without anything that logs in as the worker.
-// Proxies keep their logins.
+// withoutCredentials returns a copy of the worker's access without anything that logs in to servers
+// as the worker. Logins for proxies are kept.
 func (a *access) withoutCredentials() *access {
 	own := *a
 	own.ssh = `sh -c 'echo "ssh needs a key, and this job has none for that server" >&2; exit 255' ssh`
@@ -61,7 +61,8 @@ func (a *access) withoutCredentials() *access {
 	return &own
 }
 
-// makeJobAccess returns the way to the clone's server with the job's credentials, and none of the worker's.
+// makeJobAccess returns the access for the clone's server that uses the job's credentials, and none
+// of the worker's.
 func (c *clone) makeJobAccess(ctx context.Context, login *jobLogin) (*access, error) {
 	own := c.access.withoutCredentials()
 	if usesSSH(c.url) {
@@ -74,7 +75,8 @@ func (c *clone) makeJobAccess(ctx context.Context, login *jobLogin) (*access, er
 	if err != nil {
 		return nil, err
 	}
-	// Git and git-lfs ask again for each server that they are sent on to, and this helper is only for one.
+	// Limit the helper to this server. Git and git-lfs ask for credentials again at each server
+	// that they are redirected to.
 	own.settings = append(own.settings, fmt.Sprintf(`credential.%s://%s.helper=!f() { test "$1" = get && cat %s; }; f`, server.Scheme, server.Host, quoteForShell(login.file)))
 	return own, nil
 }
@@ -85,8 +87,9 @@ var routeOptions = []string{
 	"hostkeyalias", "userknownhostsfile", "globalknownhostsfile", "knownhostscommand", "stricthostkeychecking", "revokedhostkeys",
 }
 
-// makeJobSSHCommand returns an ssh command that offers one key. No option makes ssh ignore the keys that
-// its configuration names. So the command reads no configuration, and gets the worker's route as options.
+// makeJobSSHCommand returns an ssh command that offers only the key in keyFile. No option makes ssh
+// ignore the keys that its configuration names. So the command reads no configuration, and gets the
+// worker's routeOptions on its command line instead.
 func (c *clone) makeJobSSHCommand(ctx context.Context, keyFile string) (string, error) {
 	workerSSH := c.access.ssh
 	if !c.access.openSSH {

@@ -25,7 +25,8 @@ import (
 // fetches the files of a job's commits into its clone and copies them to the checkout. There,
 // git's filters replace the pointers, as in any clone.
 
-// lfsObjects is the directory of these files in a repository. Their names are their hashes.
+// lfsObjects is the directory of Git LFS files in a repository. The files are named by their
+// hashes.
 const lfsObjects = "lfs/objects"
 
 func lfsFile(gitDir, hash string) string {
@@ -65,7 +66,7 @@ func (c *clone) fetchLFS(ctx context.Context) error {
 		return err
 	}
 	c.lfsFiles = map[string]bool{}
-	for _, commit := range c.commits { // each has its own .lfsconfig
+	for _, commit := range c.commits { // each commit has its own .lfsconfig
 		err := c.fetchLFSOf(ctx, commit)
 		if refused, ok := errors.AsType[*jobfault.Failure](err); ok {
 			c.lfsRefused = true
@@ -89,8 +90,9 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 		return err
 	}
 	cmd := command{dir: c.bare, ssh: usesSSH(c.url), env: []string{"GIT_DIR=" + c.bare},
-		args:     slices.Concat([]string{"lfs", "fetch"}, selection, []string{"origin", commit}),
-		settings: []string{"remote.origin.url=" + c.url, "lfs.transfer.maxretries=2"}} // the worker tries again, too
+		args: slices.Concat([]string{"lfs", "fetch"}, selection, []string{"origin", commit}),
+		// few retries, since the worker also retries
+		settings: []string{"remote.origin.url=" + c.url, "lfs.transfer.maxretries=2"}}
 	if server := cmp.Or(config["lfs.url"], config["remote.origin.lfsurl"]); server != "" {
 		if server, err = checkNamedAddress(server); err != nil {
 			return newFailure("the server in .lfsconfig: %s", err)
@@ -127,7 +129,8 @@ func (c *clone) forgetLFSLogins(ctx context.Context) error {
 	keys, found, err := c.readGitOutput(ctx, "config", "--local", "--name-only", "--get-regexp", `^lfs\..*\.access$`)
 	for key := range strings.FieldsSeq(keys) {
 		if found && err == nil {
-			_, _, err = c.runInClone(ctx, "config", "--local", "--unset-all", key) // another job may have done it
+			// may fail if another job has already removed the setting
+			_, _, err = c.runInClone(ctx, "config", "--local", "--unset-all", key)
 		}
 	}
 	return err
@@ -138,8 +141,8 @@ var (
 	// has a transient problem with a file.
 	lfsUnavailableMessage = lazyregexp.New(`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
 		`Could not resolve hostname|Connection (closed|reset)|\[` + transientStatus + `\]`)
-	// lfsUnavailableTrace matches such a response in the trace. The messages omit the status if the
-	// server sends a text.
+	// lfsUnavailableTrace matches a response with a transient HTTP status in git-lfs's trace. Its
+	// messages omit the status if the server sends a text.
 	lfsUnavailableTrace = lazyregexp.New(`trace git-lfs: HTTP: ` + transientStatus + `\n`)
 	// signedQuery matches the query of a download address, which may contain a token.
 	signedQuery = lazyregexp.New(`(https?://[^\s?"]*)\?[^\s"]*`)
@@ -175,7 +178,8 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 func (c *clone) usesLFS(ctx context.Context) (bool, error) {
 	const attributes = ":(glob)**/.gitattributes"
 	for _, commit := range c.commits {
-		// A search reads every tree, but a comparison only those that differ.
+		// Compare with a commit that is known not to use LFS. A search reads every tree, but a
+		// comparison reads only the trees that differ.
 		if known := c.recall().withoutLFS; known != "" {
 			if _, same, err := c.runInClone(ctx, "diff-tree", "--quiet", "-r", known, commit, "--", attributes); err != nil {
 				return false, err
@@ -195,7 +199,8 @@ func (c *clone) usesLFS(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// listLFSFiles adds a commit's files to c.files, and returns how many the clone does not have.
+// listLFSFiles adds a commit's LFS files to c.lfsFiles, and returns how many of them the clone does
+// not have.
 func (c *clone) listLFSFiles(ctx context.Context, commit string, selection []string) (lacking int, err error) {
 	list := lfsList{hashes: map[string]bool{}}
 	said, ok, err := c.runGit(ctx, command{dir: c.bare, log: &list, env: []string{"GIT_DIR=" + c.bare},
@@ -226,8 +231,8 @@ func (c *clone) readLFSConfig(ctx context.Context, commit string) (map[string]st
 	return config, nil
 }
 
-// exportLFS copies the files to a new repository. It makes no links, because the job's user
-// will own the files.
+// exportLFS copies the LFS files to the repository at gitDir. It makes no hard links, because the
+// job's user will own the files.
 func (c *clone) exportLFS(gitDir string) error {
 	for hash := range c.lfsFiles {
 		if err := copyLFSFile(c.bare, gitDir, hash); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -237,7 +242,8 @@ func (c *clone) exportLFS(gitDir string) error {
 	return nil
 }
 
-// copyLFSFile also checks the content, which a crash may have damaged: git-lfs would not notice.
+// copyLFSFile copies one LFS file between repositories, and verifies its hash. A crash may have
+// damaged the file, and git-lfs would not notice.
 func copyLFSFile(from, to, hash string) error {
 	in, err := os.Open(lfsFile(from, hash))
 	if err != nil {
@@ -266,7 +272,7 @@ var lfsFilters = []string{
 	"filter.lfs.process=git-lfs filter-process",
 	"filter.lfs.required=true",
 	"lfs.skipdownloaderrors=false",
-	"lfs.url=file:///files-that-the-worker-has-fetched", // no server
+	"lfs.url=file:///files-that-the-worker-has-fetched", // a dummy URL, so that git-lfs contacts no server
 	"lfs.transfer.maxretries=1",
 }
 

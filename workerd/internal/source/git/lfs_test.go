@@ -23,7 +23,7 @@ import (
 // lfsServer is a Git LFS server beside a git server.
 type lfsServer struct {
 	server *server
-	files  map[string]string // by hash
+	files  map[string]string // the files' contents, by hash
 	asked  atomic.Int64
 	status atomic.Int64 // if not 0, the answer to all requests for files
 }
@@ -70,7 +70,8 @@ func (l *lfsServer) serve(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"transfer": "basic", "objects": asked.Objects})
 }
 
-// pointer is what a repository has in the place of a file.
+// pointer returns the LFS pointer that a repository has in place of content. If kept is set, the
+// server stores the content.
 func (l *lfsServer) pointer(content string, kept bool) string {
 	sum := sha256.Sum256([]byte(content))
 	hash := hex.EncodeToString(sum[:])
@@ -184,7 +185,7 @@ func TestLFSFilesAreThoseOfAClone(t *testing.T) {
 	}
 }
 
-// An LFS server that is away is waited for, even if its git server answers.
+// The worker waits for an LFS server that is unavailable, even if the git server answers.
 func TestLFSOutageIsRetried(t *testing.T) {
 	needLFS(t)
 	s, b := newServer(t), newFixture(t)
@@ -212,7 +213,7 @@ func TestLFSStallIsAnOutage(t *testing.T) {
 	r := s.repo(t, "project")
 	commit := r.commitAndPush(".gitattributes", tracked, "a.bin", l.pointer("a file", true))
 	l.status.Store(http.StatusForbidden)
-	_, _, err := b.checkout(t.Context(), r.url, commit) // from now on, the clone lacks only the file
+	_, _, err := b.checkout(t.Context(), r.url, commit) // after this checkout, the clone lacks only the LFS file
 	wantFailure(t, err, "could not be fetched")
 	l.status.Store(0)
 	silent := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -46,8 +46,9 @@ func describeMerge(commits []string) string {
 	return "the merge of " + strings.Join(commits, " and ")
 }
 
-// findConflictingCommits returns the earlier commits that conflict with a commit in one of the files, each by
-// itself. It tries those merges in the checkout, which is of no use afterwards. If git fails, it returns none.
+// findConflictingCommits returns each earlier commit that, merged alone with commit, conflicts in
+// one of files. It tries these merges in the checkout, which is unusable afterwards. If git fails,
+// it returns nil.
 func (w *worktree) findConflictingCommits(ctx context.Context, earlier []string, commit string, files []string) (found []string) {
 	if len(earlier) == 1 {
 		return earlier
@@ -72,8 +73,8 @@ func (w *worktree) findConflictingCommits(ctx context.Context, earlier []string,
 
 // runMerge runs git merge. A file that was committed before its attributes were, such as one with
 // CRLF that is now text, looks changed right after the checkout, and git refuses to overwrite it.
-// Git does overwrite a missing file, so such files are removed for the merge. Attributes go last,
-// because they say how to merge.
+// Git does overwrite a missing file, so such files are removed for the merge. .gitattributes files
+// are removed only as a last resort, because they say how to merge.
 func (w *worktree) runMerge(ctx context.Context, commit string) (said string, ok bool, err error) {
 	merge := []string{"merge", "--quiet", "--no-edit", "--no-verify", "--no-gpg-sign", "--end-of-options", commit}
 	said, ok, err = w.runInCheckout(ctx, nil, merge...)
@@ -85,7 +86,8 @@ func (w *worktree) runMerge(ctx context.Context, commit string) (said string, ok
 			said, ok, err = w.runInCheckout(ctx, nil, merge...)
 		}
 		if ok {
-			return w.runInCheckout(ctx, nil, "reset", "--quiet", "--hard") // brings back those that the merge did not write
+			// restore the removed files that the merge did not write
+			return w.runInCheckout(ctx, nil, "reset", "--quiet", "--hard")
 		}
 	}
 	return said, ok, err

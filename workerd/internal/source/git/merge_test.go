@@ -91,7 +91,7 @@ func TestMergeOfMovedSubmodules(t *testing.T) {
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	var versions []string
 	for _, version := range []string{"1", "2", "3"} {
-		sub.commit("file", "before "+version) // a merge without history lacks it
+		sub.commit("file", "before "+version) // a merge without history lacks this commit
 		versions = append(versions, sub.commitAndPush("file", version))
 	}
 	move := func(branch, commit string) string {

@@ -37,8 +37,8 @@ func (c *clone) listPacks() (packs []string) {
 	return packs
 }
 
-// needsRepack reports whether the clone has too many packs, or objects outside packs. These come from
-// servers without git's smart protocol, and from git gc, which earlier releases ran.
+// needsRepack reports whether the clone has too many packs, or any loose objects. Loose objects
+// come from servers without git's smart protocol, and from git gc, which earlier releases ran.
 func (c *clone) needsRepack() bool {
 	files, _ := fs.Glob(os.DirFS(c.bare), "objects/??/*") // the pattern is valid
 	isObject := func(file string) bool { return isHash(path.Base(path.Dir(file)) + path.Base(file)) }

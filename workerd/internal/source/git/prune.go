@@ -190,8 +190,8 @@ func (s *Source) removeIncompleteClones() error {
 // cloneName matches the names that cloneOf and withoutHistory give.
 var cloneName = lazyregexp.New(`^[A-Za-z0-9_.-]{0,40}-[0-9a-f]{24}(-shallow)?\.git$`)
 
-// listClones returns the clones whose names have a suffix. The worker removes only
-// these: any other repository in the directory is somebody else's.
+// listClones returns the directories whose name is a clone's name followed by suffix. The worker
+// removes only these: any other repository in the directory belongs to someone else.
 func (s *Source) listClones(suffix string) (dirs []string, err error) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {

@@ -52,7 +52,7 @@ func TestPruneRemovesLeastRecentlyUsed(t *testing.T) {
 		{"a", true}, {"b", true}, {"a", false},
 		{"c", true}, // b was used longest ago
 		{"a", false}, {"c", false},
-		{"b", true}, // and now a
+		{"b", true}, // now a was used longest ago
 		{"c", false}, {"a", true},
 	} {
 		if got := b.needsFetch(t, s, url[step.name], commit[step.name]); got != step.fetches {
@@ -69,8 +69,8 @@ func TestPruneRemovesLeastRecentlyUsed(t *testing.T) {
 	}
 }
 
-// The clone of a job that is still being packed from, and the newest, stay however
-// small the limit is.
+// However small the limit is, pruning keeps a clone that a job is still reading, and the most
+// recently used clone.
 func TestPruneKeepsClonesInUse(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newLimitedFixture(t, 1)
@@ -114,7 +114,7 @@ func TestPruneUntil(t *testing.T) {
 	}
 	for _, step := range []struct {
 		unused time.Duration
-		until  string // this clone is gone
+		until  string // prune until this clone is gone
 		left   []string
 	}{
 		{time.Hour, "old", []string{"used", "old", "new"}},

@@ -10,12 +10,13 @@ import (
 	"strings"
 )
 
-// Git keeps each ref in a file of its name, or all of them in a reftable. Repositories get files,
-// whatever git's default is: the worker writes a checkout's refs itself, and every git in a job's
-// image reads them. Only a clone on a file system that ignores case gets a reftable, because
-// feature/login and feature/Login would be one file there.
+// Git stores refs either as one file per ref, or all together in a reftable. The worker uses files,
+// whatever git's default is: it writes a checkout's refs itself, and every git version in a job's
+// image can read files. Only a clone on a file system that ignores case gets a reftable, because
+// feature/login and feature/Login would be the same file there.
 
-// reftableVersion is the minor version of git 2 from which the worker chooses the format. It has git refs migrate.
+// reftableVersion is the first minor version of git 2 with "git refs migrate". From this version
+// on, the worker chooses the ref format explicitly.
 const reftableVersion = 46
 
 // initArgs returns the arguments with which git makes an empty repository.
@@ -27,7 +28,8 @@ func (c *clone) initArgs(refFormat string, more ...string) []string {
 	return append(args, more...)
 }
 
-// chooseRefFormat returns the format for a new clone. It is locked, so its lock file exists.
+// chooseRefFormat returns the ref format for a new clone. The clone must be locked, because the
+// test for case uses its lock file.
 func (c *clone) chooseRefFormat() string {
 	if c.ignoresCase() {
 		return "reftable"
@@ -78,8 +80,8 @@ func (c *clone) omitCaseConflicts() error {
 
 func (c *clone) isOmitted(r ref) bool { return slices.Contains(c.omittedRefs, r.name) }
 
-// findCaseConflicts returns the refs that, if case is ignored, need the file or the directory of an earlier
-// one. The default branch comes first.
+// findCaseConflicts returns the refs whose file or directory collides with that of an earlier ref
+// when case is ignored. The default branch, head, counts as the first ref.
 func findCaseConflicts(refs []ref, head string) (names []string) {
 	isFile := map[string]bool{} // false for directories
 	claim := func(name string) bool {

@@ -22,7 +22,8 @@ func (b *fixture) useGit3Defaults(t *testing.T) {
 	testenv.Must(t, err)
 	dir := filepath.Dir(b.work)
 	script := fmt.Sprintf("#!/bin/sh\nGIT_DEFAULT_REF_FORMAT=reftable GIT_DEFAULT_HASH=sha256 GIT_GRAFT_FILE=none exec '%s' -c safe.bareRepository=explicit \"$@\"\n", git)
-	write := exec.Command("sh", "-c", `printf %s "$1" >git && chmod 755 git`, "sh", script) // no child of the test inherits the open file
+	// write through a shell, so that no child of the test inherits the open file
+	write := exec.Command("sh", "-c", `printf %s "$1" >git && chmod 755 git`, "sh", script)
 	write.Dir = dir
 	if write.Run() != nil {
 		t.Fatal("cannot write the script")
@@ -64,7 +65,7 @@ func TestBranchesThatDifferOnlyInCase(t *testing.T) {
 		want, warnings = "HEAD Login Main login main", 0
 	}
 	for i, fetches := range []bool{true, false, true} {
-		if i == 2 { // the same with a new clone
+		if i == 2 { // repeat with a new clone
 			testenv.Must(t, os.RemoveAll(c.bare))
 		}
 		dir, log := b.mustCheckout(t, r.url, commit)

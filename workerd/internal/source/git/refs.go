@@ -48,7 +48,7 @@ func sortRefs(refs []ref) []ref {
 type refList struct {
 	refs   []ref
 	head   string // the default branch
-	others int    // refs that are neither branches nor tags
+	others int    // number of refs that are neither branches nor tags
 	rest   []byte // an incomplete line
 }
 
@@ -67,7 +67,8 @@ func (l *refList) Write(p []byte) (int, error) {
 	}
 }
 
-// addLine skips other refs, and git's warnings.
+// addLine parses one line. It keeps only branches, tags and HEAD, and skips other refs and git's
+// warnings.
 func (l *refList) addLine(line string) {
 	if symbolic, ok := strings.CutSuffix(line, "\tHEAD"); ok && strings.HasPrefix(line, "ref: ") {
 		l.head = strings.TrimPrefix(symbolic, "ref: ")
@@ -85,7 +86,8 @@ func (l *refList) addLine(line string) {
 	}
 }
 
-// listOwnRefs returns the same kinds of refs from the clone.
+// listOwnRefs returns the clone's tags and branches, as far as the request needs them, for
+// comparison with c.serverRefs.
 func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 	if !r.Tags {
 		return nil, nil
@@ -96,7 +98,8 @@ func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 	}
 	var list refList
 	said, ok, err := c.runGit(ctx, command{dir: c.dir, log: &list, env: []string{"GIT_DIR=" + c.bare}, args: args})
-	if err == nil && !ok && said != "" && c.existsOnDisk() { // it also fails, silently, if there are none
+	if err == nil && !ok && said != "" && c.existsOnDisk() {
+		// show-ref also fails, without a message, if there are no refs
 		err = fmt.Errorf("%w: %s", errDamaged, errorLine(said))
 	}
 	return sortRefs(slices.DeleteFunc(list.refs, c.isOmitted)), err
@@ -145,7 +148,8 @@ func (c *clone) exportedRefs(ctx context.Context, r Request) ([]ref, error) {
 // first commit, because git-lfs looks there for .lfsconfig before the files exist.
 func (c *clone) writeRefs(gitDir string, refs []ref) error {
 	head := c.commits[0]
-	log := fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tclone\n", strings.Repeat("0", len(head)), head) // version stamps watch it
+	// write HEAD's reflog too, since tools that stamp a version watch it
+	log := fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tclone\n", strings.Repeat("0", len(head)), head)
 	err := errors.Join(
 		os.WriteFile(filepath.Join(gitDir, "HEAD"), []byte(head+"\n"), 0o644),
 		os.MkdirAll(filepath.Join(gitDir, "logs"), 0o755),

@@ -25,7 +25,7 @@ func gitDescribe(t *testing.T, dir string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// A checkout has the tags that a clone has at this moment, whatever the cache has.
+// A checkout has the tags that a fresh git clone would get, whatever the cache has.
 func TestTagsAreThoseOfAClone(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	for _, newest := range []bool{true, false} {
@@ -67,7 +67,7 @@ func TestTagsAreThoseOfAClone(t *testing.T) {
 			}
 			tag("-a", "-m", "moved", "v1.0", second)
 			r.git("--git-dir="+r.bare, "tag", "-d", "light")
-			tag("light/below", release) // where there was a file is a directory now
+			tag("light/below", release) // this tag needs a directory where the deleted tag's file was
 			same("moved and deleted")
 			before := s.fetches.Load()
 			same("as before")
@@ -121,7 +121,7 @@ func TestBranchesAreThoseOfAClone(t *testing.T) {
 	gitOutput(t, dir, "fsck", "--strict")
 }
 
-// Thousands of tags cost a job no more than one file.
+// A checkout with thousands of tags stores them all in one file.
 func TestThousandsOfTags(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
@@ -140,7 +140,7 @@ func TestThousandsOfTags(t *testing.T) {
 	}
 }
 
-// Without history there are the tags of the commit alone, as with git clone --depth=1.
+// A checkout without history has only the tags of its commit, as with git clone --depth=1.
 func TestTagsWithoutHistory(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
@@ -247,7 +247,8 @@ func TestRefListParsesTags(t *testing.T) {
 	}
 }
 
-// A crash of git would repeat on another worker. A kill, as for lack of memory, need not.
+// A crash of git fails the job, since it would repeat on another worker. A kill, as for lack of
+// memory, does not, since it may not repeat.
 func TestGitCrashIsSourceFailure(t *testing.T) {
 	b := newFixture(t)
 	for signal, want := range map[string]bool{"SEGV": true, "ABRT": true, "KILL": false} {

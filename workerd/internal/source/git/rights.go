@@ -15,24 +15,25 @@ import (
 	"github.com/weirbuild/weir/internal/gitaddress"
 )
 
-// Client is who asks for a source.
+// Client identifies the client whose job needs a checkout.
 type Client struct {
 	Name        string // empty: unknown
 	Scope       string // clients of one scope trust each other; see executor.Task.CacheScope
-	Credentials []byte // the job's own, as package gitlogin reads them; nil: none
+	Credentials []byte // the job's own credentials, in package gitlogin's format; nil: none
 }
 
-// rights says whose credentials a clone is fetched with. Each has clones of its own, so what one has
-// fetched never reaches another.
+// rights says whose credentials a clone is fetched with. Each kind of rights has separate clones,
+// so data fetched with some credentials never reaches a job that lacks them.
 type rights int
 
 const (
 	workerRights rights = iota // the worker's credentials, if it has any
-	noRights                   // none, for clients that may not use the worker's
-	jobRights                  // the job's own
+	noRights                   // no credentials, for clients that may not use the worker's
+	jobRights                  // the job's own credentials
 )
 
-// chooseRights returns the rights for a request, and what sets the name of their clone apart.
+// chooseRights returns the rights for a request, and a string that goes into the clone's name to
+// keep different owners' clones apart.
 func (s *Source) chooseRights(r Request) (_ rights, owner string) {
 	switch {
 	case r.Client.Credentials != nil && (r.login == nil || isSameServer(r.login.url, r.URL)):
@@ -43,7 +44,8 @@ func (s *Source) chooseRights(r Request) (_ rights, owner string) {
 	return noRights, "\nanonymous"
 }
 
-// describeClients words Config.Clients for the log. No name has a blank, so none reads like these words.
+// describeClients formats Config.Clients for the log. Client names have no spaces, so "all clients"
+// and "no client" cannot be mistaken for one.
 func describeClients(clients []string) string {
 	switch {
 	case clients == nil:
@@ -94,19 +96,22 @@ func (c *clone) explainLogin() string {
 	return "the worker has no credentials for it (weir worker --git-credentials): give the job its own (weir submit --git-credentials)"
 }
 
-// publicMark is a file in a clone with workerRights, until credentials are used for it. Clones of earlier
-// releases do not have it.
+// publicMark is a file that marks a clone with workerRights as public. It is removed once
+// credentials are used for the clone. Clones of earlier releases do not have it.
 const publicMark = "weir-public"
 
-// publicMarkVariable names that file for the credential helper, which git only calls if a server asks for
-// a login. The helper removes the file before it answers.
+// publicMarkVariable is the environment variable that gives the credential helper the path of
+// publicMark. Git calls the helper only if a server asks for a login, and the helper removes the
+// file before it answers.
 const publicMarkVariable = "WEIR_PUBLIC_MARK"
 
 // guardPublicMark makes sure that the clone loses its mark before a command sends credentials.
 func (c *clone) guardPublicMark(cmd *command) error {
 	mark := cmp.Or(cmd.publicMark, filepath.Join(c.bare, publicMark))
 	cmd.env = append(cmd.env, publicMarkVariable+"="+mark)
-	if !cmd.ssh && !c.access.certificate { // these log in without being asked
+	if !cmd.ssh && !c.access.certificate {
+		// Over HTTP, the credential helper removes the mark. ssh and client certificates log in
+		// without it, so for them the mark is removed below.
 		return nil
 	}
 	if err := os.Remove(mark); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -121,18 +126,19 @@ func (c *clone) isPublic() bool {
 	return c.rights == noRights || (c.rights == workerRights && err == nil)
 }
 
-// confirmAccess asks the server whether the job may read a clone that is not public: credentials are
-// revoked, and a job may bring wrong ones. If the server wants no login, the clone is public from then
-// on. The clone is locked.
+// confirmAccess asks the server whether the job may read a clone that is not public. That is needed
+// because credentials can be revoked, and a job may bring wrong ones. If the server asks for no
+// login, the clone is public from then on. The clone is locked.
 func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 	mayBePublic := c.rights == workerRights && !usesSSH(c.url) && !c.access.certificate && !c.recall().needsLogin
-	answered := r.Tags || c.admitted // for tags, listServerRefs has asked
+	answered := r.Tags || c.admitted // if the job needs tags, listServerRefs has already asked the server
 	if c.isPublic() || (answered && !mayBePublic) {
 		return nil
 	}
 	list := c.listCommand(io.Discard, []string{"--heads"})
 	if mayBePublic {
-		draft, err := os.CreateTemp(c.bare, publicMark+"-*.lock") // after a crash, removeStaleFiles finds it
+		// named *.lock, so that removeStaleFiles removes it after a crash
+		draft, err := os.CreateTemp(c.bare, publicMark+"-*.lock")
 		if err != nil {
 			return fmt.Errorf("find out whether the clone is public: %w", err)
 		}
@@ -146,7 +152,8 @@ func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 		return err
 	case !ok:
 		return c.diagnoseServer(ctx, said)
-	case mayBePublic && os.Rename(list.publicMark, filepath.Join(c.bare, publicMark)) != nil: // the helper has removed it
+	case mayBePublic && os.Rename(list.publicMark, filepath.Join(c.bare, publicMark)) != nil:
+		// the credential helper has removed the draft, so the server needs a login
 		c.remember(func(m *memo) { m.needsLogin = true })
 	}
 	return nil

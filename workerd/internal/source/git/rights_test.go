@@ -37,8 +37,8 @@ func (c Client) with(credentials []byte) Client {
 	return c
 }
 
-// requireLogin makes the server refuse paths that contain a word, unless the request has sesame. It
-// returns a count of the requests that had it.
+// requireLogin makes the server refuse paths that contain word, unless the request has the password
+// sesame. It returns a counter of the requests with that password.
 func (s *server) requireLogin(word string) *atomic.Int64 {
 	next, logins := s.before.Load(), new(atomic.Int64)
 	if next == nil {
@@ -190,7 +190,7 @@ func TestPrivateClonesNeedWorkingCredentials(t *testing.T) {
 	if len(marks) != 1 || !strings.Contains(marks[0], "/public-") {
 		t.Fatalf("the clones that count as public: %q", marks)
 	}
-	if err := os.Remove(marks[0]); err != nil { // now both are as an earlier release left them
+	if err := os.Remove(marks[0]); err != nil { // now both clones are as an earlier release left them
 		t.Fatal(err)
 	}
 	b.wantAdmitted(t, bob, private.url, commit)

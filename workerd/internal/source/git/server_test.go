@@ -47,8 +47,9 @@ type server struct {
 	*httptest.Server
 	root    string
 	fetches atomic.Int64
-	newest  atomic.Bool                      // speaks protocol 2, which gives any commit by its hash
-	before  atomic.Pointer[http.HandlerFunc] // looks at each request first; it has answered if it returns with a written header
+	newest  atomic.Bool // speak protocol 2, which serves any commit by its hash
+	// sees each request first; if it writes a header, git does not get the request
+	before atomic.Pointer[http.HandlerFunc]
 }
 
 func newServer(t *testing.T) *server {
@@ -68,7 +69,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		if !bytes.Contains(body, []byte("command=ls-refs")) { // which only asks for names
+		if !bytes.Contains(body, []byte("command=ls-refs")) { // ls-refs only lists refs, and is not a fetch
 			s.fetches.Add(1)
 		}
 	}
@@ -79,7 +80,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) {
 	s.answer(w, r)
 }
 
-// answer lets git answer.
+// answer serves a request with git http-backend.
 func (s *server) answer(w http.ResponseWriter, r *http.Request) {
 	env := []string{"GIT_PROJECT_ROOT=" + s.root, "GIT_HTTP_EXPORT_ALL=1", "GIT_CONFIG_NOSYSTEM=1", "HOME=/nonexistent"}
 	if s.newest.Load() {
@@ -101,8 +102,8 @@ var gitPrograms = sync.OnceValues(func() (string, error) {
 	return strings.TrimSpace(string(out)), err
 })
 
-// repo is a bare repository on the server, and a worktree to make commits in, whose
-// objects are in the bare one from the start: a push only has to name them.
+// repo is a bare repository on the server, with a worktree for making commits. The worktree stores
+// its objects directly in the bare repository, so a push only has to set a ref.
 type repo struct {
 	t               *testing.T
 	url, work, bare string
@@ -152,8 +153,8 @@ func (r *repo) commit(files ...string) string {
 	return r.head()
 }
 
-// head is the worktree's commit. Its refs are read and written as files: each program
-// that is started takes longer than what it does.
+// head returns the worktree's current commit. It reads the refs as files, since starting git would
+// take longer than the work itself.
 func (r *repo) head() string {
 	r.t.Helper()
 	text, err := os.ReadFile(filepath.Join(r.work, ".git", "HEAD"))

@@ -15,8 +15,9 @@ const maxOtherRefs = 1000
 
 // listServerRefs asks the server for the refs that the job may look at.
 //
-// git ls-remote names the default branch only if the server sends all its refs: patterns are applied
-// by the client. If the server has many others, the worker therefore asks for that branch separately.
+// git ls-remote names the default branch only if the server sends all its refs, because the client
+// applies the patterns. If the server has many refs besides branches and tags, the worker therefore
+// asks for the default branch separately.
 func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
 	if !r.Tags {
 		return nil

@@ -29,7 +29,7 @@ func (c *clone) depthArgs() []string {
 	case c.shallow:
 		return []string{"--depth=1"}
 	case c.hasShallowHistory():
-		return []string{"--update-shallow", "--depth=2147483647"} // for git, this means everything
+		return []string{"--update-shallow", "--depth=2147483647"} // git treats this depth as unlimited
 	}
 	return []string{"--update-shallow"}
 }

@@ -35,8 +35,8 @@ func (c counter) Write(p []byte) (int, error) {
 	return c.ResponseWriter.Write(p)
 }
 
-// longHistory is a repository of 30 commits, each of which has replaced a file of some
-// kilobytes. It gives the last two.
+// longHistory creates a repository of 30 commits, each of which replaces a file of a few kilobytes.
+// It returns the repository and its last two commits.
 func longHistory(t *testing.T, s *server) (r *repo, before, last string) {
 	t.Helper()
 	r = s.repo(t, "long")
@@ -67,7 +67,7 @@ func gitOutput(t *testing.T, dir string, args ...string) string {
 // all of it.
 func TestShallowFetchSkipsHistory(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	const names = 500 // bytes: the server is asked for its tags each time
+	const names = 500 // bytes allowed for the list of tags, which is requested each time
 	s := newServer(t)
 	r, before, last := longHistory(t, s)
 	sent := s.countBytesSent()
@@ -151,7 +151,7 @@ func TestFetchFromShallowServer(t *testing.T) {
 	for _, newest := range []bool{true, false} {
 		for _, bare := range []bool{false, true} {
 			if bare && !newest {
-				continue // whole histories are fetched then, as without bare
+				continue // this server sends the whole history, as in the case without bare
 			}
 			t.Run(fmt.Sprintf("protocol 2 is %v, bare is %v", newest, bare), func(t *testing.T) {
 				s, b := newServer(t), newFixture(t)

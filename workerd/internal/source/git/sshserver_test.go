@@ -21,8 +21,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// serveSSH runs the commands of whoever has the key that it makes for a user, and
-// writes to etc how the ssh program finds key and server.
+// serveSSH starts an ssh server that runs commands for whoever has the key that it creates for the
+// user uid. It writes the key and the ssh client's configuration to the directory etc.
 func serveSSH(t *testing.T, etc string, uid int) (address string) {
 	t.Helper()
 	private, user := newKey(t)

@@ -13,7 +13,7 @@ func TestRemoveStaleFilesRemovesTemporaryPacks(t *testing.T) {
 	dir := filepath.Join(c.bare, "objects", "pack")
 	testenv.Must(t, os.MkdirAll(dir, 0o755))
 	for _, name := range []string{"tmp_pack_a1", ".tmp-7-pack-a1.pack", "pack-a1.keep", "pack-a1.pack"} {
-		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o444); err != nil { // as git makes them
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o444); err != nil { // read-only, as git makes them
 			t.Fatal(err)
 		}
 	}

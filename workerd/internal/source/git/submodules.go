@@ -93,7 +93,7 @@ func (c *clone) readGitmodules(ctx context.Context, commit string) (all []submod
 			all = append(all, submodule{name: name})
 		}
 		m := &all[at[name]]
-		switch key[dot+1:] { // of two values, git submodule uses the last
+		switch key[dot+1:] { // if a key appears twice, git submodule uses the last value
 		case "path":
 			m.path = value
 		case "url":
@@ -177,7 +177,8 @@ func (m submodule) resolveURL(parent string) (string, error) {
 	return checkNamedAddress(relativeTo(parent, m.url))
 }
 
-// checkNamedAddress checks an address that a repository names, and returns it without a web user.
+// checkNamedAddress validates an address that comes from a repository's own files. It returns the
+// address without any HTTP user name.
 func checkNamedAddress(url string) (string, error) {
 	url = gitaddress.WithoutWebUser(url)
 	if _, err := gitaddress.Parse(url); err != nil {

@@ -23,8 +23,8 @@ func closeTraceFile(f *os.File) {
 	_ = os.Remove(f.Name())
 }
 
-// systemSettings come after the common ones. As a directory of hooks, /dev/null would be one on the
-// current drive, which any user can make.
+// systemSettings returns the git settings for Windows, which override the common ones. As the
+// directory of hooks, /dev/null would be a path on the current drive, which any user can create.
 func (s *Source) systemSettings() []string {
 	return []string{"core.longpaths=true", "core.hooksPath=" + s.missingDir()}
 }

@@ -71,8 +71,8 @@ const daemon = 1
 
 const sshURL, sshCommit = "GITSOURCE_TEST_URL", "GITSOURCE_TEST_COMMIT"
 
-// The ssh program, set up for the whole machine in files of root's, fetches for workers
-// of any user.
+// Workers of any user can fetch with the ssh program, when it is configured machine-wide in files
+// that root owns.
 func TestOverSSH(t *testing.T) {
 	testenv.NeedRoot(t)
 	s := newServer(t)

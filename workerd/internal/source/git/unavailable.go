@@ -25,7 +25,7 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 	}
 	away := false
 	err = c.outageWaiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
-		if away { // the fetch would hold the lock for minutes if the server does not answer
+		if away { // Probe first: a fetch would hold the lock for minutes if the server still does not answer.
 			if err := c.probeServer(ctx); err != nil {
 				return err
 			}

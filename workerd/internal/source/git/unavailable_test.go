@@ -54,7 +54,7 @@ func TestServerOutageIsRetried(t *testing.T) {
 		b.outage.Limit, b.bare, b.tags = time.Minute, bare, true
 		content := fmt.Sprint(bare)
 		commit := r.commitAndPush("file", content)
-		s.failRequests(4, fail) // tags, the fetch, and two questions
+		s.failRequests(4, fail) // the listing of tags, the fetch, and two probes
 		dir, log := b.mustCheckout(t, r.url, commit)
 		wantFile(t, dir, "file", content)
 		if !strings.Contains(log, "git server 127.0.0.1:") || !strings.Contains(log, "is unavailable") {
@@ -159,7 +159,8 @@ func TestUnknownHostFailsQuickly(t *testing.T) {
 	wantFailure(t, b.Prepare(t.Context(), r, t.TempDir()+"/checkout", io.Discard), "host git..nowhere does not exist")
 }
 
-// A proxy that asks for the login or redirects still answers while the server behind it is away.
+// The worker waits out an outage of the server even behind a proxy that still answers, by asking
+// for a login or redirecting.
 func TestServerOutageBehindProxyIsRetried(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
