@@ -69,7 +69,7 @@ func TestWrongCommandLines(t *testing.T) {
 	}
 }
 
-// Help fits 80 columns, and many flags are grouped.
+// Every command's help fits in 80 columns, and a command with many flags shows them in groups.
 func TestHelpOfEveryCommand(t *testing.T) {
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -142,7 +142,7 @@ func TestTLSCommands(t *testing.T) {
 	}
 }
 
-// Flags that belong together stand together, what is required first.
+// The help lists related flags together, with the required flags first.
 func TestHelpHasFlagsInTheirOrder(t *testing.T) {
 	code, help, _ := run(t, "server", "--help")
 	at := -1

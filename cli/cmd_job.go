@@ -54,7 +54,8 @@ func newJobShow(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// showWhyWaiting adds why a job waits, if the leader says so soon.
+// showWhyWaiting adds the reason why a job is waiting to the table. The reason is left out if the
+// leader does not answer within two seconds.
 func showWhyWaiting(ctx context.Context, e *cmdenv.Env, cl *client.Client, t *ui.Table, j *pb.Job) {
 	if !jobview.IsWaiting(j) {
 		return
@@ -115,7 +116,8 @@ func newJobCancel(e *cmdenv.Env) *cobra.Command {
 	return c
 }
 
-// cancelState returns "being cancelled" until the job's worker has stopped it.
+// cancelState returns the state to show for a job after a request to cancel it. The state is "being
+// cancelled" until the worker has stopped the job.
 func cancelState(j *pb.Job) string {
 	if j.State == pb.JobState_JOB_STATE_RUNNING {
 		return "being cancelled"
@@ -128,9 +130,9 @@ func onJob(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, uin
 	return onJobs(e, f)
 }
 
-// onJobs is the common part of the commands that take several jobs. It checks all ids
-// first. If the cluster refuses one job, the others still follow; any other error ends the
-// command, because it would affect them too.
+// onJobs is the common part of the commands that take several jobs. It parses all ids first, and
+// then calls f for each job. If the cluster refuses the call for one job, onJobs continues with the
+// next. Any other error ends the command, because the remaining calls would fail too.
 func onJobs(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		ids, err := jobview.ParseIDs(args)
@@ -204,13 +206,14 @@ func logState(a *pb.Attempt) string {
 		return "growing"
 	case a.Log == nil:
 		return "incomplete: see weir logs"
-	case a.Log.Expired: // also a log that was lost, or that a restore has not brought back
+	case a.Log.Expired: // Expired is also set for a log that was lost, or that is missing after a restore.
 		return "gone: see weir logs"
 	}
 	return ui.Size(a.Log.Bytes)
 }
 
-// showAbout prints what a job says about itself. A link stays whole, so that it can be opened.
+// showAbout prints a job's name, ref and link, and the job that it reruns. The link is not wrapped
+// or clipped, so that it can be opened.
 func showAbout(t *ui.Table, a *pb.JobAbout) {
 	ui.ShowWrapped(t, "name", a.GetName())
 	ui.ShowWrapped(t, "ref", a.GetRef())

@@ -57,7 +57,9 @@ func newSetupRemote(e *cmdenv.Env) *cobra.Command {
 				return err
 			}
 			var req setup.Request
-			if json.NewDecoder(io.LimitReader(e.Stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
+			if json.NewDecoder(io.LimitReader(e.Stdin, 1<<20)).Decode(&req) != nil {
+				// The decoding error is not shown, because it could quote a secret key from the
+				// request.
 				return cmdenv.UsageError("this command is only for weir setup ssh")
 			}
 			return fleet.TakeRemoteStep(c.Context(), e, req)

@@ -98,7 +98,7 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 		return nil, cmdenv.UsageError("--no-submodules needs --repo")
 	case o.repo != "":
 		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory, NoSubmodules: o.noSubmodules}
-		if spec.Git.Url != o.repo { // the user may be a token
+		if spec.Git.Url != o.repo { // The user name in the URL was removed, because it may be an access token.
 			e.PrintStatus("warning: the user in --repo is left out: give credentials with --git-credentials, or leave them to the worker")
 		}
 	}
@@ -111,7 +111,9 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 	}
 	if spec.Git != nil {
 		if spec.Git.Commits, err = gitaddress.ParseCommits(o.commits); err != nil {
-			return nil, cmdenv.RefusedError("%w", err) // as the cluster would; scripts know that exit code
+			// Use the exit code that a refusal by the cluster would give, because scripts rely on
+			// it.
+			return nil, cmdenv.RefusedError("%w", err)
 		}
 	}
 	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, About: about, Key: client.NewRequestKey(e.Now()), Client: o.onBehalf}
@@ -119,8 +121,9 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 	return req, cmdenv.CheckText(req)
 }
 
-// completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
-// CI step and the sealing of secrets, which both depend on the spec.
+// completeRequest uploads the job's source and fills in the rest of the request. The upload changes
+// the spec, so it must happen before a CI step's request key is computed and before the secrets are
+// sealed. Both depend on the spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (err error) {
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
@@ -132,7 +135,8 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	if err := o.about.addAutomatic(ctx, cl, req); err != nil {
 		return err
 	}
-	req.Key.CreatedMs = e.Now().UnixMilli() // an upload can take longer than a key lasts
+	// Refresh the request key's timestamp, because the key may have expired during a long upload.
+	req.Key.CreatedMs = e.Now().UnixMilli()
 	if o.ciStep != "" {
 		req.Key.Id, err = cistep.RequestKey(o.ciStep, req, o.secrets.SortedIDs())
 	}
@@ -227,7 +231,8 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	return o.submitAndFollow(c.Context(), e, cl, req, secrets)
 }
 
-// isLocalFile reports whether a word may be what a shell has made of a pattern. With ./ before it, it is
+// isLocalFile reports whether word names an existing file by a relative path, and so may come from
+// the shell's expansion of a glob pattern. A word that starts with ./ does not count, because it is
 // more likely a program.
 func isLocalFile(word string) bool {
 	_, err := os.Lstat(word)
@@ -267,12 +272,13 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	return err
 }
 
-// submitOrInterrupt submits the job, or gives up at a signal.
+// submitOrInterrupt submits the job. If an interrupt signal arrives first, it cancels the job and
+// returns an error.
 func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, interrupts *cmdenv.Interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
 	var err error
 	answered := make(chan struct{})
-	go func() { // ends with the call, which giveUp ends
+	go func() { // This goroutine ends when the submit call returns. giveUp cancels that call.
 		defer close(answered)
 		if o.ciStep != "" {
 			reply, err = cistep.Submit(ctx, e, cl, req, len(o.secrets.SortedIDs()) > 0)

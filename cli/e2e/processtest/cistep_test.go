@@ -19,8 +19,9 @@ const (
 
 var stepOutput = regexp.MustCompile(`^job=(\d+)\n$`)
 
-// runStep submits a build as a step on GitHub does, checks its warnings, and returns the job in its outputs.
-// An empty attempt is one that the CI system does not tell.
+// runStep submits a build as a GitHub Actions step does, checks the warnings, and returns the job's
+// id from the step's outputs. An empty attempt simulates a CI system that does not report the
+// attempt number.
 func (w *world) runStep(ci, attempt string, flags []string, warnings ...string) (job string) {
 	w.t.Helper()
 	outputs := filepath.Join(w.t.TempDir(), "outputs")

@@ -19,12 +19,13 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// RequestKey returns the request key of a CI step's build. It depends on the build, because the entries
-// of a matrix and the commands of a script often share the step's id. The cache key has a part of its
-// own at the end, so that Submit can warn of builds that differ in nothing else.
+// RequestKey returns the request key of a CI step's build. The key hashes the build's spec as well
+// as the step's id, because the entries of a CI matrix and the commands of a script often share
+// that id. The cache key is hashed into a separate suffix, so that Submit can warn about builds
+// that differ only in their cache keys.
 func RequestKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
 	bare := proto.CloneOf(req.Spec)
-	bare.Layers = nil // the same files may have been uploaded in others
+	bare.Layers = nil // Ignore the layers: another upload may have split the same files into different layers.
 	bare.CacheKey = ""
 	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(bare)
 	if err != nil {
@@ -39,7 +40,8 @@ func RequestKey(step string, req *pb.SubmitRequest, secretIDs []string) (string,
 	return fmt.Sprintf("%s/cache-%x", key, sum[:8]), nil
 }
 
-// entryKey returns the request key of the build with a name, among those that share stepKey.
+// entryKey returns the request key of a named build: stepKey followed by a hash of the name. For a
+// build without a name it returns stepKey.
 func entryKey(stepKey, name string) string {
 	if name == "" {
 		return stepKey
@@ -51,7 +53,8 @@ func entryKey(stepKey, name string) string {
 // nameMark separates the RequestKey from the hash of the build's name.
 const nameMark = "/name-"
 
-// stepKeyOf returns the RequestKey with which a job was submitted.
+// stepKeyOf returns the key that RequestKey computed for a job, without the suffixes that were
+// added later, such as the hash of its name.
 func stepKeyOf(j *pb.Job) string {
 	key, _, _ := strings.Cut(fsm.OriginalKey(j.RequestKey), nameMark)
 	return key
@@ -65,10 +68,13 @@ func isFirstAttempt() bool {
 // variablesAdvice names the usual reason why the entries of a matrix submit equal builds.
 const variablesAdvice = "the step's variables reach the job only with --env NAME=VALUE."
 
-// Submit returns the job of a CI step, whose RequestKey is in req. Builds with different names are
-// separate, except that a retry under a new name finds the step's only build. A build with secrets
-// is found only under its own name: the values may differ, as between staging and production. Builds with
-// different cache keys are always separate.
+// Submit submits the build of a CI step, or finds the job of an earlier attempt of the step. req
+// must hold the key from RequestKey.
+//
+// Builds with different names normally get separate jobs. The exception is a retried step that has
+// submitted the build under only one name: the retry finds that job even under a new name. The
+// exception does not apply to builds with secrets, whose values may differ, as between staging and
+// production. Builds with different cache keys always get separate jobs.
 func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
 	step, name := req.Key.Id, req.About.GetName()
 	req.Key.Id = entryKey(step, name)
@@ -91,8 +97,10 @@ func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Submi
 	if err != nil {
 		return nil, err
 	}
-	// Of two entries that submit at the same moment, at least one sees the other here.
-	jobs, _ := listStepJobs(ctx, cl, req, step) // the job exists, and must be followed
+	// Look for duplicates after submitting. If two matrix entries submit at the same moment, at
+	// least one of them then sees the other's job.
+	// Ignore errors: the job has been submitted, so the caller must get the reply and follow it.
+	jobs, _ := listStepJobs(ctx, cl, req, step)
 	twin := slices.IndexFunc(jobs, func(j *pb.Job) bool { return j.Id != reply.Job })
 	switch {
 	case reply.Repeat:
@@ -103,7 +111,8 @@ func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Submi
 	return reply, nil
 }
 
-// warnOfTwin says that the step has already submitted the same build as twin.
+// warnOfTwin warns that the CI step has already submitted an identical build, which is the job
+// twin.
 func warnOfTwin(e *cmdenv.Env, twin *pb.Job, name string) {
 	text := fmt.Sprintf("This step has already submitted the same build, as job %d", twin.Id)
 	if other := twin.About.GetName(); other != name {
@@ -119,7 +128,7 @@ func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest,
 	for {
 		page, err := cl.Jobs().ListJobs(ctx, list)
 		switch {
-		case client.Refused(err): // the submit will say why
+		case client.Refused(err): // Ignore the refusal here: the submit that follows will report the reason.
 			return nil, nil
 		case err != nil:
 			return nil, err
@@ -134,7 +143,8 @@ func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest,
 	}
 }
 
-// onlyEntryKey returns the key under which all the jobs were first submitted, or "" if there is no such key.
+// onlyEntryKey returns the original request key that all the jobs share. It returns "" if their
+// keys differ or there are no jobs.
 func onlyEntryKey(jobs []*pb.Job) (only string) {
 	for _, j := range jobs {
 		key := fsm.OriginalKey(j.RequestKey)
@@ -146,18 +156,21 @@ func onlyEntryKey(jobs []*pb.Job) (only string) {
 	return only
 }
 
-// NoteOldResult says so if the job that a request key has found is over, so that nothing will be built.
+// NoteOldResult warns that nothing will be built if the job has already finished. It is called when
+// a request key has matched an existing job.
 func NoteOldResult(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
-	if err != nil || j.State != pb.JobState_JOB_STATE_SETTLED { // following the job reports the error
+	if err != nil || j.State != pb.JobState_JOB_STATE_SETTLED {
+		// An error is ignored here, because the caller gets it again when it follows the job.
 		return
 	}
 	age := ui.Short(e.Now().Sub(time.UnixMilli(j.SettledMs)))
 	e.WarnOnRunPage(fmt.Sprintf("Nothing runs again: this is the old result of job %d, which finished %s ago.", id, age))
 }
 
-// submitOrReplace returns an earlier try's job if it is unfinished or has succeeded, otherwise a new
-// one. It leaves the last key that it used in req.
+// submitOrReplace submits req. If the request key matches an earlier job that is unfinished or has
+// succeeded, it returns that job. Otherwise it submits a new job under a derived key. It leaves the
+// last key that it used in req.
 func submitOrReplace(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	first := req.Key.Id
 	for {

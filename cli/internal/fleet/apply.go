@@ -35,7 +35,9 @@ type ApplyOptions struct {
 	HasWorkerFlags bool
 }
 
-// AdviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
+// AdviseOnAppliedFile advises the user to delete the set-up file that was just applied, because it
+// contains secrets. If the file is the original in the cluster directory, next to the CA's key, the
+// advice is to move that directory off the machine instead.
 func AdviseOnAppliedFile(e *cmdenv.Env, name string) {
 	dir := clusterDir(filepath.Dir(name))
 	if _, err := os.Stat(dir.joinPath("tls", tlsdir.CAKeyFile)); err == nil {
@@ -97,11 +99,12 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 	return applyNode(ctx, e, f, o)
 }
 
-// installMissingProgram gives a machine without the package this program, its users and its units, as weir setup ssh
-// does. It changes nothing on a machine that fails the check.
+// installMissingProgram installs the running program, its users and its systemd units on a machine
+// that lacks weir's package, as weir setup ssh does. It changes nothing if check fails.
 func installMissingProgram(ctx context.Context, e *cmdenv.Env, service setup.Service, check func(setup.Machine) error) error {
 	_, err := service.OpenMachine(ctx)
-	if !errors.Is(err, setup.ErrNoService) || hasFile(setup.PackagedProgram) { // the next step reports the error
+	if !errors.Is(err, setup.ErrNoService) || hasFile(setup.PackagedProgram) {
+		// Any other error is left for the next step, which opens the machine again and reports it.
 		return nil
 	}
 	if err := check(setup.Machine{Root: "/"}); err != nil {
@@ -198,16 +201,19 @@ func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 	if err := service.Await(ctx, began, o.Wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
 		return errors.Join(err, unreached)
 	}
-	if err := checkJobPrograms(ctx, m); err != nil { // now with the service's own mounts
+	if err := checkJobPrograms(ctx, m); err != nil {
+		// Check again now that the service runs, this time through the service's own mounts.
 		return err
 	}
 	fmt.Fprintf(e.Stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
 	return nil
 }
 
-// installWorker configures a worker for all that the machine can isolate.
+// installWorker writes a worker's configuration. It enables container jobs if the machine can
+// isolate them.
 func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.Worker) error {
-	if _, err := m.CheckWorker(w); err != nil { // before anything is tried on another cluster's machine
+	if _, err := m.CheckWorker(w); err != nil {
+		// Check this first, so that nothing is tested on a machine that belongs to another cluster.
 		return err
 	}
 	report, err := inspectMachine(ctx)
@@ -225,9 +231,12 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 		return err
 	}
 	needsRestart, err := m.CheckWorker(w)
-	// The operator may have added teams.
+	// With --teams, also restart if the configuration is newer than the running service: the
+	// operator may have added teams to it.
 	needsRestart = needsRestart || (w.Teams && setup.WorkerService.PredatesFile(ctx, setup.WorkerConfigPath))
-	if err == nil && needsRestart { // stopping comes first, so that an interrupted run leaves no worker with old settings
+	if err == nil && needsRestart {
+		// Stop the worker before writing its settings, so that an interrupted run does not leave it
+		// running with the old ones.
 		e.PrintStatus("the worker restarts with its new settings when its running builds have ended; `journalctl -u weir-worker` names them")
 		err = setup.WorkerService.Stop(ctx)
 	}
@@ -251,7 +260,8 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 	return nil
 }
 
-// inspectMachine tries what the kinds of job of a new worker need.
+// inspectMachine tests whether this machine has what a new worker needs to run command, sandbox and
+// obuilder jobs.
 func inspectMachine(ctx context.Context) (*machine.Report, error) {
 	return machine.Check(ctx, machine.Config{Dir: setup.WorkerState, WorkDir: setup.WorkerWork, JobUser: setup.BuildAccount, Kinds: []string{"command", "sandbox", "obuilder"}})
 }
@@ -263,7 +273,8 @@ func refuseTeamsGaps(gaps []string) error {
 	return nil
 }
 
-// explainNoContainers says why the machine cannot run containers in isolation, and what to do; "": it can.
+// explainNoContainers returns why the machine cannot run isolated containers, and how to fix that.
+// It returns "" if the machine can run them.
 func explainNoContainers(r *machine.Report) string {
 	var reasons []string
 	for _, p := range r.Parts {
@@ -286,7 +297,8 @@ func startService(ctx context.Context, s setup.Service, address string, wait tim
 	return s.Await(ctx, began, wait, func() error { return checkServiceHealth(ctx, address, true) })
 }
 
-// checkNewWorker refuses what would keep a worker from starting.
+// checkNewWorker returns an error if the worker could not start because git is missing, or because
+// its name or number of slots is invalid.
 func checkNewWorker(w setup.Worker) error {
 	if _, err := exec.LookPath("git"); err != nil {
 		return errors.New("a worker needs git: install it (apt install git, or dnf install git)")
@@ -304,21 +316,24 @@ func checkNewWorker(w setup.Worker) error {
 	return nil
 }
 
-// checkServiceHealth asks the node or worker that listens at an address. One that serves no health
-// page on loopback passes.
+// checkServiceHealth queries the health page of the node or worker that listens at the given
+// address. The check passes if the service has no health page on the loopback interface.
 func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 	var targets []health.Page
 	if address, err := health.LoopbackAddress(listen); err == nil {
 		targets = []health.Page{{Address: address}}
 	}
 	_, err := health.CheckPage(ctx, targets, live)
-	if err != nil && strings.HasSuffix(err.Error(), ": draining") { // as with --one-job, once it has a job
+	if err != nil && strings.HasSuffix(err.Error(), ": draining") {
+		// A draining worker counts as healthy. With --one-job, a worker drains as soon as it has a
+		// job.
 		return nil
 	}
 	return err
 }
 
-// reachAnyNode says why no node of a worker's capability answers. It needs no valid token.
+// reachAnyNode returns nil if any node named in a worker's capability answers, and otherwise an
+// error with the reason for each node. The capability's token need not be valid.
 func reachAnyNode(ctx context.Context, e *cmdenv.Env, c capability.Capability, proxy string) error {
 	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + e.Version, Proxy: proxy})
 	if err != nil {

@@ -24,7 +24,8 @@ var (
 	workerHealthPage = healthPage{setup.WorkerConfig, "metrics-listen", workerd.DefaultMetricsListen}
 )
 
-// findAddress returns "" if the machine's service serves no such page.
+// findAddress returns the address of the health page according to the machine's configuration, or
+// "" if the page is turned off.
 func (p healthPage) findAddress(m setup.Machine) string {
 	if address, isSet := m.Setting(p.config, p.key); isSet {
 		return address
@@ -32,7 +33,7 @@ func (p healthPage) findAddress(m setup.Machine) string {
 	return p.usualAddress
 }
 
-// checkPort refuses a machine on which another program has the page's port.
+// checkPort returns an error if another program already uses the health page's port.
 func (p healthPage) checkPort(m setup.Machine) error {
 	address := p.findAddress(m)
 	if address == "" {
@@ -68,7 +69,8 @@ func checkWorkerCanRun(ctx context.Context, m setup.Machine) error {
 	return err
 }
 
-// checkJobPrograms runs a program from a job's directory, as the jobs' user, and with the service's mounts if it runs.
+// checkJobPrograms checks that the jobs' user can execute a program from the work directory. If the
+// worker's service is running, the check sees the directory through the service's mounts.
 func checkJobPrograms(ctx context.Context, m setup.Machine) error {
 	setting := func(key string) string { value, _ := m.Setting(setup.WorkerConfig, key); return value }
 	if setting("allow-command") == "false" {
@@ -85,7 +87,8 @@ func checkJobPrograms(ctx context.Context, m setup.Machine) error {
 	return nil
 }
 
-// installProxy gives a new worker the machine's proxy, or says how to. It returns the worker's further settings.
+// installProxy configures a new worker to use the machine's HTTP proxy. Where it cannot, it tells
+// the user how to do so. It returns w.Settings with any additions for the proxy.
 func installProxy(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.Worker) (settings string, err error) {
 	proxy := m.FindProxy()
 	if proxy.URL == "" || (setup.WorkerService.HasOwnVariables(ctx) && (m.IsWorker() || !m.HasProxyFile())) {

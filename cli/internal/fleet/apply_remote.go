@@ -15,7 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// TakeRemoteStep does on this machine what InstallOverSSH asks for from the operator's.
+// TakeRemoteStep runs one installation step on this machine. InstallOverSSH sends the request from
+// the operator's machine.
 func TakeRemoteStep(ctx context.Context, e *cmdenv.Env, req setup.Request) (err error) {
 	m := setup.Machine{Root: "/"}
 	o := ApplyOptions{Worker: setup.Worker{Teams: req.Teams, Settings: req.Settings}, BehindNAT: req.BehindNAT, Wait: req.Wait}

@@ -18,10 +18,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// Each node runs a snapshot agent, and all of them share one capability. The directory has that exactly if set-up is
-// in charge of the cluster's backups.
+// Each node runs a snapshot agent, and all the agents share one capability. The cluster directory
+// contains that capability if and only if weir setup manages the cluster's backups.
 
-// backupFile is not backup.cap, which the manual has for an agent that the operator runs.
+// backupFile returns the path of the snapshot agents' capability. The name is not backup.cap,
+// because the manual uses that name for an agent that the operator runs.
 func (d clusterDir) backupFile() string { return d.joinPath("backup-agent.cap") }
 
 const adviceOnBackups = `A new agent keeps a day of hourly snapshots in ` + setup.BackupDir + `. They
@@ -30,7 +31,8 @@ lack build logs, artifacts and the CA. To store them off the node, edit
 
 `
 
-// isRecentBackup reports whether a node knows of a backup whose agent may still run.
+// isRecentBackup reports whether the last backup that a node knows of is so recent that the agent
+// which made it may still be running.
 func isRecentBackup(status *pb.NodeStatus) bool {
 	return time.Since(time.UnixMilli(status.GetLastBackupMs())) < backup.AgentLifetime
 }
@@ -39,8 +41,9 @@ func hasBackup(ctx context.Context, admin *client.Client) bool {
 	return slices.ContainsFunc(admin.Survey(ctx), func(r client.NodeReport) bool { return isRecentBackup(r.Status) })
 }
 
-// couldHideBackups reports whether further agents could hide that the cluster's present backups have stopped. The nodes
-// of release 0.5.0 and older count any snapshot.
+// couldHideBackups reports whether adding snapshot agents could mask a later failure of the
+// cluster's existing backups. Nodes of release 0.5.0 and older count any snapshot as a backup, even
+// if it is stored only on a node.
 func couldHideBackups(ctx context.Context, admin *client.Client) bool {
 	return slices.ContainsFunc(admin.Survey(ctx), func(r client.NodeReport) bool {
 		return isRecentBackup(r.Status) && r.Status.GetAgreedLevel() < offNodeBackupLevel
@@ -50,8 +53,9 @@ func couldHideBackups(ctx context.Context, admin *client.Client) bool {
 // offNodeBackupLevel is the first feature level at which every node prefers backups that are stored off the nodes.
 const offNodeBackupLevel = 15
 
-// createBackupCapability makes the agents' capability, also in place of a revoked one. A recent backup does not prove
-// that there is an agent: a restored cluster remembers that of the lost one.
+// createBackupCapability creates the snapshot agents' capability if it is missing or was revoked. A
+// recent backup does not prove that an agent exists, because a restored cluster remembers the last
+// backup of the cluster that was lost.
 func (f finisher) createBackupCapability(ctx context.Context, admin *client.Client) error {
 	file := f.dir.backupFile()
 	if hasFile(file) {
@@ -71,14 +75,16 @@ func (f finisher) createBackupCapability(ctx context.Context, admin *client.Clie
 	err := capfile.Mint(f.Env, file, func(hash []byte) (*pb.NewCapability, error) {
 		return admin.Admin().CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_BACKUP, TokenSha256: hash, Note: "from weir setup"})
 	})
-	if client.Refused(err) { // as by nodes of an early release
+	if client.Refused(err) { // Nodes of an early release, for example, refuse to create a backup capability.
 		f.PrintWrapped("warning: the cluster gets no backups: %s", ui.Clean(client.Message(err)))
 		return nil
 	}
 	return err
 }
 
-// refreshBackupCapability gives the file the admin's addresses and CAs, since it may have missed a rotation, and tries it.
+// refreshBackupCapability copies the addresses and CA pins from the admin capability to the backup
+// capability, which may have missed a CA rotation. It then tests the backup capability with a call
+// to the cluster.
 func (f finisher) refreshBackupCapability(ctx context.Context) error {
 	admin, err := capability.Load(f.adminFile())
 	if err != nil {
@@ -93,7 +99,8 @@ func (f finisher) refreshBackupCapability(ctx context.Context) error {
 	})
 }
 
-// adoptBackupCapability copies the capability of a node's agent to a directory that lacks it.
+// adoptBackupCapability copies the capability of a node's snapshot agent into the cluster
+// directory, unless the directory already has one.
 func (d clusterDir) adoptBackupCapability(node remoteMachine) error {
 	if hasFile(d.backupFile()) {
 		return nil
@@ -105,7 +112,8 @@ func (d clusterDir) adoptBackupCapability(node remoteMachine) error {
 	return c.Save(d.backupFile())
 }
 
-// startBackups installs the agent on the named nodes, and warns of each that does not work.
+// startBackups installs the snapshot agent on the nodes that are being set up, and warns about each
+// agent that does not work.
 func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.Client) error {
 	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
 	if len(nodes) == 0 {
@@ -126,10 +134,11 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 	if err != nil {
 		return err
 	}
-	if len(pins) == 0 { // the nodes of an early release do not tell
+	if len(pins) == 0 { // Nodes of an early release do not report their CA pins.
 		pins = c.Pins()
 	}
-	c, err = c.At(s.plan.Addresses(), pins) // the operator's machine may know the nodes by other names
+	// Use the plan's addresses, because the operator's machine may know the nodes by other names.
+	c, err = c.At(s.plan.Addresses(), pins)
 	if err != nil {
 		return err
 	}
@@ -152,8 +161,8 @@ func (s *installer) startBackups(ctx context.Context, f finisher, admin *client.
 	return nil
 }
 
-// listClusterPins returns the CAs that the nodes trust. A directory may lack a new one, as the old directory does
-// during weir setup reclaim.
+// listClusterPins asks the cluster for the pins of the CAs that its nodes trust. The local cluster
+// directory may lack the newest CA, as the old directory does during weir setup reclaim.
 func listClusterPins(ctx context.Context, admin *client.Client) (pins []mtls.Pin, err error) {
 	list, err := admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 	if err != nil {
@@ -169,7 +178,8 @@ func listClusterPins(ctx context.Context, admin *client.Client) (pins []mtls.Pin
 	return pins, nil
 }
 
-// adoptAgents gives the directory the capability of the nodes' agents, and returns the names of the nodes that have none.
+// adoptAgents copies the capability of the nodes' existing snapshot agents into the cluster
+// directory. It returns the names of the nodes that have no agent.
 func (s *installer) adoptAgents(nodes []*sshMachine) (without []string, err error) {
 	for _, m := range nodes {
 		_, hasAgent, err := m.remote.ReadBackupCapability()
@@ -186,14 +196,16 @@ func (s *installer) adoptAgents(nodes []*sshMachine) (without []string, err erro
 	return without, nil
 }
 
-// adviseOnApplyingBackups is for a cluster that is set up without ssh.
+// adviseOnApplyingBackups tells the user how to start the snapshot agents, if the cluster has no
+// backups yet. It is used when the cluster is set up without ssh.
 func (f finisher) adviseOnApplyingBackups(ctx context.Context, admin *client.Client) {
 	if hasFile(f.dir.backupFile()) && !hasBackup(ctx, admin) {
 		fmt.Fprintf(f.Stdout, "\nThe cluster has no backups yet. For hourly snapshots, apply this on each node:\n  %s\n", f.dir.backupFile())
 	}
 }
 
-// repinBackupAgent has the agent on a machine, if there is one, trust these CAs.
+// repinBackupAgent makes the machine's snapshot agent, if it has one, trust the CAs with the given
+// pins.
 func (m *memberMachine) repinBackupAgent(pins []mtls.Pin) error {
 	c, hasAgent, err := m.remote.ReadBackupCapability()
 	if err != nil || !hasAgent {
@@ -206,7 +218,8 @@ func (m *memberMachine) repinBackupAgent(pins []mtls.Pin) error {
 	return err
 }
 
-// replaceBackupCapability gives the agents one that the thief does not have.
+// replaceBackupCapability gives the snapshot agents a new capability, which whoever stole the
+// cluster's keys does not have.
 func (r *reclaimer) replaceBackupCapability(ctx context.Context) error {
 	file := r.dir.backupFile()
 	if err := r.removeUnlessMade(file); err != nil {
@@ -236,7 +249,9 @@ func (r *reclaimer) replaceBackupCapability(ctx context.Context) error {
 	return nil
 }
 
-// requestSnapshots gives the backups a snapshot without the thief's access, and says what to do where it cannot.
+// requestSnapshots asks each snapshot agent for a new snapshot, so that restoring the newest backup
+// does not bring back the stolen credentials. If that fails, it tells the user to save a snapshot
+// by hand.
 func (r *reclaimer) requestSnapshots() error {
 	agents, stored := 0, 0
 	for _, n := range r.nodes {

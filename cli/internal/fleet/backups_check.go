@@ -24,10 +24,12 @@ func readLastBackup(ctx context.Context, cl *client.Client) time.Time {
 	return time.UnixMilli(newestMs)
 }
 
-// installBackupAgent installs a machine's agent, and asks the cluster whether it works. It returns what is wrong, or "".
+// installBackupAgent installs a machine's snapshot agent, and asks the cluster whether the agent
+// works. It returns a message for the user if something is wrong, or else "".
 //
-// The cluster records only its newest backup, and not the agent that has stored it. A new agent stores a snapshot at
-// once, so callers must install one agent at a time. Of an older agent, the cluster only shows that some agent works.
+// A new agent stores a snapshot at once. The cluster records only its newest backup, and not which
+// agent stored it, so callers must install one agent at a time. For an agent that was already
+// installed, the check only shows that some agent works.
 func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.BackupAgent, c capability.Capability) (string, error) {
 	stateBefore, err := agent.ReadState()
 	if err != nil {

@@ -12,14 +12,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// errRunningCopy forbids restarting the original too: the other nodes refuse a copy only while they reach the original.
+// errRunningCopy means that a machine runs a duplicate of a node. The original node must not be
+// restarted either, because the other nodes reject the duplicate only while they can reach the
+// original.
 var errRunningCopy = errors.New("it runs a second copy of a node")
 
-// copyProofTime is how long a machine and its member must disagree. An election makes them do so for a moment.
+// copyProofTime is how long a machine must report "not ready", while the member of the same name is
+// ready, before the machine counts as a duplicate. During an election the two reports can differ
+// for a moment.
 const copyProofTime = 3 * time.Second
 
-// checkRunsMember refuses a machine that has only a copy of a node's files, as after a move or in a cloned virtual
-// machine. Such a machine's service is down although the member answers, or not ready although the member is.
+// checkRunsMember returns an error if the machine holds only a copy of the member's files, as after
+// the node was moved or its virtual machine was cloned. The signs are that the machine's service is
+// down although the member answers, or is not ready although the member is ready.
 func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin health.Cluster, remote remoteMachine, member *pb.Member) error {
 	isActive, err := remote.IsServiceActive(setup.NodeService)
 	if err != nil {
@@ -32,7 +37,9 @@ func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin health.Cluster, r
 		}
 		return err
 	}
-	var deadline time.Time // from the first disagreement, since a node may become ready during one slow survey
+	// The deadline starts when the machine and the member first disagree, because a node may become
+	// ready during one slow status query.
+	var deadline time.Time
 	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
 		if isUnready, err := remote.IsNodeUnready(); err != nil || !isUnready {
 			return true, err
@@ -52,7 +59,7 @@ func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin health.Cluster, r
 	})
 }
 
-// findAnsweringNode returns nil if the member does not answer.
+// findAnsweringNode returns the member's status, or nil if the member does not answer.
 func findAnsweringNode(ctx context.Context, e *cmdenv.Env, admin health.Cluster, member *pb.Member) (*pb.StatusOfNode, error) {
 	all, err := health.StatusOfNodes(ctx, e, admin)
 	for _, n := range all.GetNodes() {

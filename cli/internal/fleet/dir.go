@@ -66,7 +66,8 @@ func (d clusterDir) readPlan() (setup.Plan, error) {
 
 const clusterLockFile = ".lock"
 
-// lockDir keeps other commands of weir setup out of the directory, until unlock or the end of this process.
+// lockDir locks the directory against other weir setup commands. The lock is held until unlock is
+// called or this process ends.
 func (d clusterDir) lockDir(ctx context.Context) (unlock func(), err error) {
 	unlock, err = fsutil.Try(ctx, d.joinPath(clusterLockFile))
 	if errors.Is(err, fsutil.ErrBusy) {
@@ -75,7 +76,7 @@ func (d clusterDir) lockDir(ctx context.Context) (unlock func(), err error) {
 	return unlock, err
 }
 
-// listPackages returns the paths of the packages that the plan's machines have.
+// listPackages returns the paths of the directory's copies of the packages that the plan names.
 func (d clusterDir) listPackages(plan setup.Plan) (files []string) {
 	for _, name := range plan.Packages {
 		files = append(files, d.joinPath("packages", filepath.Base(name)))
@@ -83,8 +84,9 @@ func (d clusterDir) listPackages(plan setup.Plan) (files []string) {
 	return files
 }
 
-// savePackages copies packages into the directory for machines that are added later, and saves the plan with
-// exactly these. It deletes its copies of the plan's earlier packages.
+// savePackages copies the package files into the directory, for machines that are added later. It
+// replaces the plan's list of packages with them, saves the plan, and deletes the copies of
+// packages that are no longer listed.
 func (d clusterDir) savePackages(plan *setup.Plan, files []string) error {
 	earlier := d.listPackages(*plan)
 	plan.Packages = nil
@@ -107,7 +109,7 @@ func (d clusterDir) savePackages(plan *setup.Plan, files []string) error {
 	}
 	for _, file := range earlier {
 		if !slices.Contains(d.listPackages(*plan), file) {
-			_ = os.Remove(file) // the plan no longer names it, so it does no harm
+			_ = os.Remove(file) // A leftover package is harmless, because the plan no longer names it.
 		}
 	}
 	return nil
@@ -118,12 +120,12 @@ type openedCluster struct {
 	network
 	dir    clusterDir
 	plan   setup.Plan
-	pins   []mtls.Pin // of its CAs
+	pins   []mtls.Pin // fingerprints of the cluster's CAs
 	unlock func()
 }
 
-// openCluster finds and locks the directory of a finished cluster, and reads its plan. Calls to the cluster are
-// repeated for retryFor. The caller must call Close.
+// openCluster finds and locks the directory of a cluster that is fully set up, and reads its plan.
+// Failed calls to the cluster are retried for retryFor. The caller must call Close.
 func openCluster(ctx context.Context, e *cmdenv.Env, dirFlag string, retryFor time.Duration) (_ *openedCluster, err error) {
 	c := &openedCluster{dir: findClusterDir(dirFlag)}
 	if _, err := os.Stat(c.dir.planFile()); errors.Is(err, fs.ErrNotExist) {
@@ -146,7 +148,8 @@ func openCluster(ctx context.Context, e *cmdenv.Env, dirFlag string, retryFor ti
 		return nil, cmdenv.UsageError("%w; copy the admin capability there, or finish setting up the cluster", err)
 	}
 	c.pins = admin.Pins()
-	e.Connect = c.dir.adminFile() // StatusOfNodes needs it for members that the capability lacks
+	// StatusOfNodes uses e.Connect to reach members whose addresses are not in the capability.
+	e.Connect = c.dir.adminFile()
 	c.network, err = openNetwork(e, c.dir.adminFile(), retryFor)
 	return c, err
 }

@@ -38,12 +38,12 @@ type finisher struct {
 	*cmdenv.Env
 	dir       clusterDir
 	plan      setup.Plan
-	pool      string // of the workers and the test build
+	pool      string // pool of the workers and the test build
 	client    string
 	wait      time.Duration
-	buildWait time.Duration // for the test build
-	nodes     []setup.Node  // that must be ready
-	again     string        // the command that goes on after a failure
+	buildWait time.Duration // how long to wait for the test build
+	nodes     []setup.Node  // the nodes that must become ready
+	again     string        // the command that resumes the set-up after a failure
 	isRepeat  bool          // an earlier run has made the admin capability
 }
 
@@ -112,12 +112,16 @@ const nodeStartTime = 30 * time.Second
 // awaitNodes waits for all nodes, so that a closed port shows now and not at the first failure.
 func (f finisher) awaitNodes(ctx context.Context) error {
 	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
-	cl, err := tlsdir.ClientAsNode(f.Env, f.newestTLSDir(), f.plan.Addresses(), f.wait) // all, to notice a second cluster
+	// Ask all of the plan's nodes, not only f.nodes, to detect that they have formed separate
+	// clusters.
+	cl, err := tlsdir.ClientAsNode(f.Env, f.newestTLSDir(), f.plan.Addresses(), f.wait)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	isOtherAndAway := func(r client.NodeReport) bool { // a new node may be there to replace it
+	isOtherAndAway := func(r client.NodeReport) bool {
+		// Ignore an unready node that is not in f.nodes, because a new node may be meant to replace
+		// it.
 		return (r.Err != nil || !r.Status.Ready) && !slices.Contains(addresses, r.Address)
 	}
 	began := f.Now()
@@ -127,7 +131,9 @@ func (f finisher) awaitNodes(ctx context.Context) error {
 		if slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil }) {
 			lastSilence = f.Now()
 		}
-		isEarly := f.Now().Sub(began) < f.wait/2 // the error at the end of the wait must name the likely cause
+		// Report "still starting" only in the first half of the wait, so that the final error names
+		// the likely cause.
+		isEarly := f.Now().Sub(began) < f.wait/2
 		return listNodeProblems(reports, isEarly && f.Now().Sub(lastSilence) < nodeStartTime)
 	})
 	if err != nil {
@@ -161,10 +167,12 @@ func (f finisher) createAdmin(ctx context.Context) error {
 	})
 }
 
-// awaitStep waits until problems lists nothing. Meanwhile it says what is missing, when that changes.
+// awaitStep polls until problems returns an empty list, or f.wait has passed. While it waits, it
+// prints the problems when they change.
 func (f finisher) awaitStep(ctx context.Context, what string, problems func() []string) error {
 	began := f.Now()
-	told, toldAt := "", began.Add(-7*time.Second) // a cluster that is just starting needs no comment
+	// Print nothing in the first three seconds, when the cluster may just be starting.
+	told, toldAt := "", began.Add(-7*time.Second)
 	for {
 		list := problems()
 		if len(list) == 0 {
@@ -211,9 +219,10 @@ func listNodeProblems(reports []client.NodeReport, mayBeStarting bool) (problems
 	return problems
 }
 
-// describeSplit says which nodes belong together if they are not all of one cluster; "": they are.
+// describeSplit returns a message if the nodes have formed separate clusters, with the nodes of
+// each cluster. Otherwise it returns "".
 func describeSplit(reports []client.NodeReport) string {
-	names := map[string][]string{} // by cluster
+	names := map[string][]string{} // node names by cluster id
 	for _, r := range reports {
 		if id := r.Status.GetClusterId(); r.Err == nil && id != "" {
 			names[id] = append(names[id], ui.Clean(r.Status.Name))
@@ -231,8 +240,8 @@ func describeSplit(reports []client.NodeReport) string {
 		"and start them with `join` and without `bootstrap-expect`", len(groups), strings.Join(groups, " and "))
 }
 
-// listBlockedNodes lists the nodes that answer here, but that other nodes seem unable to connect to.
-// Connections that such a node opens itself still work, so it may even lead.
+// listBlockedNodes lists the nodes that this machine can reach, but that other nodes seem unable to
+// connect to. A blocked node's outgoing connections still work, so it may even be the leader.
 func listBlockedNodes(reports []client.NodeReport) (problems []string) {
 	for _, to := range reports {
 		var callers []string
@@ -249,7 +258,8 @@ func listBlockedNodes(reports []client.NodeReport) (problems []string) {
 	return problems
 }
 
-// isBlocked reports whether a node's state shows that its calls to another get no answer.
+// isBlocked reports whether the status from shows that its node's calls to the node to get no
+// answer.
 func isBlocked(from *pb.NodeStatus, to client.NodeReport) bool {
 	switch {
 	case from.State == "leader":
@@ -258,7 +268,8 @@ func isBlocked(from *pb.NodeStatus, to client.NodeReport) bool {
 	case from.LeaderName == to.Status.Name:
 		return strings.Contains(from.Why, "waiting for the leader to report")
 	}
-	_, why, _ := strings.Cut(from.Why, "cannot reach "+to.Address+": ") // before it has joined
+	// A node that has not joined the cluster yet reports failed connections in these words.
+	_, why, _ := strings.Cut(from.Why, "cannot reach "+to.Address+": ")
 	return strings.HasPrefix(why, "no answer") || strings.HasPrefix(why, "connect: ")
 }
 
@@ -275,8 +286,8 @@ func explainUnreachable(r client.NodeReport) string {
 	return fmt.Sprintf("%s: check that the node's file is applied there, and that TCP port %s is open", why, port)
 }
 
-// createPool creates the pool with the capability that the workers already have. The cluster learns
-// only the hash of its token and the public half of its key.
+// createPool creates the pool for the capability that the workers already have. It sends the
+// cluster only the hash of the capability's token and the pool's public key.
 func (f finisher) createPool(ctx context.Context, admin *client.Client) error {
 	file := f.dir.findPoolFile(f.plan, f.pool)
 	if !hasFile(file) {
@@ -345,10 +356,12 @@ func (f finisher) runTestBuild(ctx context.Context, _ *client.Client) error {
 	return err
 }
 
-// testBuildScript runs a program from the job's directory, as ./configure is.
+// testBuildScript writes a script into the job's directory and executes it, as a build would
+// execute ./configure.
 const testBuildScript = `printf '#!/bin/sh\necho Hello from weir\n' >hello && chmod +x hello && ./hello`
 
-// submitTestBuild runs a command as the new client. It also returns a job that has not succeeded.
+// submitTestBuild runs the test build with the new client's capability. If the job finishes without
+// success, it returns the job along with the error.
 func (f finisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) (*pb.Job, error) {
 	cl, err := connectWith(f.Env, f.clientFile(), f.wait)
 	if err != nil {

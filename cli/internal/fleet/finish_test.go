@@ -9,7 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The states are those of nodes while n3 accepts no connections from the others.
+// The table holds the statuses that nodes report while n3 accepts no incoming connections from the
+// other nodes.
 func TestFinishNamesTheBlockedNode(t *testing.T) {
 	const unanswered = "catching up: waiting for the leader to report its last entry"
 	for want, states := range map[string][]*pb.NodeStatus{

@@ -32,8 +32,8 @@ type InstallOptions struct {
 	Teams, BehindNAT   bool
 	Wait               time.Duration
 
-	Restore string // a snapshot for empty nodes; empty: none
-	Yes     bool   // the old nodes are off
+	Restore string // snapshot to restore onto empty nodes, or ""
+	Yes     bool   // confirms for Restore that the old nodes are switched off
 }
 
 // InstallOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
@@ -107,21 +107,21 @@ type installer struct {
 	interruptNote
 	dir clusterDir
 
-	unlock          func() // nil: the directory is not locked
+	unlock          func() // nil if the directory is not locked
 	plan            setup.Plan
 	declinesTeams   bool         // the command line has --teams=false
-	isNewPlan       bool         // the directory does not have it yet
-	added           []setup.Node // that the directory does not have yet
-	isClusterSilent bool         // it was finished, and no node answers
+	isNewPlan       bool         // the plan has not been saved to the directory yet
+	added           []setup.Node // new nodes that the saved plan does not have yet
+	isClusterSilent bool         // the cluster was set up earlier, but no node answers
 	machines        []*sshMachine
 	password        sudoPassword
 	restoration     *restoration // nil: the command line has no --restore
 
-	// Of a cluster that exists.
+	// The following fields describe the existing cluster, if there is one.
 	pins          []mtls.Pin
 	members       []*pb.Member
 	nodeVersions  []string
-	memberZones   map[string]string // by the names of the members that have one
+	memberZones   map[string]string // zones by member name
 	agreedLevel   uint32
 	hadNoMajority bool
 	listedPools   []*pb.Pool
@@ -132,27 +132,28 @@ type installer struct {
 // sshMachine is a machine that the command line names: as a node, as a worker, or as both.
 type sshMachine struct {
 	sshshell.Destination
-	address    string      // HOST or HOST:PORT after =
-	node       *setup.Node // nil: it is only a worker
-	zone       string      // of --zone; after chooseZone, the zone that the node has or gets
-	workerName string      // empty: it is only a node
+	address    string      // ADDRESS (HOST or HOST:PORT) from an argument of the form LOGIN=ADDRESS
+	node       *setup.Node // nil if the machine is only a worker
+	zone       string      // from --zone; after chooseZone, the zone that the node has or will get
+	workerName string      // empty if the machine is only a node
 	remote     *setup.Remote
-	identity   setup.Identity // what it is in the cluster already
+	identity   setup.Identity // the roles that the machine already has in the cluster
 
-	version         string // of the weir that it has or gets
-	hasOtherVersion bool   // it has or gets a weir that no node runs
+	version         string // version of weir that the machine has or will get
+	hasOtherVersion bool   // no node of the cluster runs that version
 }
 
 func (m *sshMachine) becomesNode() bool { return m.node != nil && m.identity.Node == "" }
 
 func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.identity.Worker == "" }
 
-// checkMachines logs in to all machines, and finds all that speaks against them before any is changed.
+// checkMachines logs in to all machines and collects every problem with them, before any machine is
+// changed.
 func (s *installer) checkMachines(ctx context.Context) error {
 	var errs []error
 	var open []*sshMachine
 	var remotes []*setup.Remote
-	for _, m := range s.machines { // one at a time, since ssh and sudo may ask questions
+	for _, m := range s.machines { // Log in to one machine at a time, because ssh and sudo may prompt the user.
 		s.PrintStatus("logging in to %s", m.Text)
 		var err error
 		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.password.askFor(s.Env, m.Text)); err == nil {
@@ -196,7 +197,8 @@ func (s *installer) checkMachines(ctx context.Context) error {
 	}))...)
 }
 
-// checkAddresses refuses nodes that this machine could not ask whether they work.
+// checkAddresses returns an error if this machine cannot resolve a node's host name, because it
+// could not check later that the node works.
 func (s *installer) checkAddresses(ctx context.Context) error {
 	proxy, err := s.ProxyURL()
 	errs := []error{err}
@@ -212,7 +214,7 @@ func (s *installer) checkAddresses(ctx context.Context) error {
 
 // machineFiles are the keys that the machines get.
 type machineFiles struct {
-	nodes  map[string]*setup.NodeFile // by name
+	nodes  map[string]*setup.NodeFile // by node name
 	worker capability.Capability
 }
 
@@ -222,7 +224,8 @@ func (s *installer) nodeRequest(m *sshMachine, step setup.Step, files machineFil
 	if m.becomesNode() {
 		f.Settings, f.Profile = s.inherited.node.Settings, cmp.Or(s.inherited.node.Profile, f.Profile)
 	}
-	// An address that ssh connects to leads to this machine, whether or not it has the address itself.
+	// If the node's address is the one that ssh connected to, it is known to lead to this machine.
+	// So BehindNAT is set to skip the check that the machine has the address itself.
 	return setup.Request{Step: step, Node: &f, BehindNAT: s.BehindNAT || m.address == "", Wait: s.Wait}
 }
 
@@ -244,8 +247,8 @@ func (s *installer) sendCheck(m *sshMachine, step setup.Step, files machineFiles
 	return keepNotices(warnings), err
 }
 
-// setUpMachines does what the operator would with weir setup plan, apply and finish. The workers start
-// after the pool exists, so that each has passed its own test builds when its step ends.
+// setUpMachines does the work of weir setup plan, apply and finish. It starts the workers only
+// after the pool exists, so that each worker has passed its own test builds by the end of its step.
 func (s *installer) setUpMachines(ctx context.Context) error {
 	if err := s.updateOtherNodes(ctx); err != nil {
 		return err
@@ -302,7 +305,8 @@ func withRepeatAdvice(err error) error {
 	return fmt.Errorf("%w\nFix this and run the command again", err)
 }
 
-// startNodes starts the named nodes and waits for them. Then the capabilities learn of those that were added.
+// startNodes starts the nodes named on the command line and waits until they are ready. If nodes
+// were added, it then writes their addresses into the capability files.
 func (s *installer) startNodes(ctx context.Context, f finisher, files machineFiles) error {
 	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
 	start := func(m *sshMachine) (string, error) {
@@ -340,7 +344,8 @@ func (s *installer) startWorkers(ctx context.Context, admin *client.Client) (err
 		return nil
 	}
 	var files machineFiles
-	if files.worker, err = s.loadPoolCapability(); err != nil { // no longer pending
+	if files.worker, err = s.loadPoolCapability(); err != nil {
+		// Reload the capability: the pool now exists, so it is no longer marked as pending.
 		return err
 	}
 	s.PrintStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
@@ -351,10 +356,12 @@ func (s *installer) startWorkers(ctx context.Context, admin *client.Client) (err
 	}))
 }
 
-// maxParallelMachines limits the uploads that share the operator's line.
+// maxParallelMachines limits how many machines are worked on at once, because the uploads share the
+// operator's network connection.
 const maxParallelMachines = 8
 
-// runOnMachines does something on all machines at once. It prints what they say, and returns all their errors.
+// runOnMachines calls do for the machines concurrently. It then prints each machine's output, and
+// returns all their errors.
 func (s *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
 	said, errs := make([]string, len(machines)), make([]error, len(machines))
 	turns := make(chan struct{}, maxParallelMachines)
@@ -376,8 +383,8 @@ func (s *installer) runOnMachines(machines []*sshMachine, do func(*sshMachine) (
 	return errors.Join(errs...)
 }
 
-// keepNotices returns what weir setup apply has written to standard error. Its other lines are advice for
-// somebody who is at the machine.
+// keepNotices filters the output of weir setup apply, and returns only the status messages, which
+// start with "weir: ". The other lines are advice for somebody who runs that command by hand.
 func keepNotices(said string) (notices string) {
 	for line := range strings.Lines(said) {
 		if rest, ok := strings.CutPrefix(line, "weir: "); ok {
@@ -389,13 +396,15 @@ func keepNotices(said string) (notices string) {
 
 func (m *sshMachine) describeError(err error) error { return describeErrorAt(m.Text, err) }
 
-// describeErrorAt names the machine, and makes its words safe for a terminal.
+// describeErrorAt prefixes err with the machine's ssh destination, and makes the text safe to print
+// on a terminal. It returns nil if err is nil.
 func describeErrorAt(login string, err error) error {
 	if err == nil {
 		return nil
 	}
 	var lines []string
-	text := strings.ReplaceAll(err.Error(), setup.OlderAdviceOnOtherCluster, setup.AdviceOnOtherCluster) // from the machine's own weir
+	// An older weir on the remote machine gives outdated advice. Replace it with the current text.
+	text := strings.ReplaceAll(err.Error(), setup.OlderAdviceOnOtherCluster, setup.AdviceOnOtherCluster)
 	for line := range strings.Lines(text) {
 		lines = append(lines, ui.Clean(strings.TrimPrefix(strings.TrimRight(line, "\n"), "weir: ")))
 	}
@@ -405,7 +414,8 @@ func describeErrorAt(login string, err error) error {
 // sudoPassword keeps the last password that the user has typed.
 type sudoPassword struct{ last string }
 
-// askFor asks at the terminal. No machine gets another's password unless the user says so.
+// askFor returns a function that prompts at the terminal for the sudo password of login. The
+// previous machine's password is reused only if the user asks for that by pressing Enter.
 func (p *sudoPassword) askFor(e *cmdenv.Env, login string) sshshell.AskPassword {
 	return func(isRetry bool) (string, error) {
 		terminal, ok := e.Stdin.(*os.File)

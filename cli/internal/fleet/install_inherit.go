@@ -14,17 +14,20 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// inheritance is what added machines take from those that the cluster has.
+// inheritance holds the settings that new machines copy from the cluster's existing machines.
 type inheritance struct {
 	node, worker setup.Inheritance
-	hasPackage   bool // the machine that was asked has the package
+	hasPackage   bool // the existing machine that was read has weir's package installed
 }
 
-// maxModels limits the machines that set-up tries for the settings of one role. Each may be down.
+// maxModels limits how many existing machines are tried as the source of the settings for one role
+// (node or worker). Any of them may be down.
 const maxModels = 2
 
-// learnFromOthers reads the settings of a node and of a worker of the pool, as far as machines are to get these
-// roles. Settings that were edited after set-up are only there, and the plans of 0.4.0 do not tell of a package.
+// learnFromOthers reads the settings that new machines should copy: from an existing node if nodes
+// are added, and from a worker of the pool if workers are added. The plan is not enough. Settings
+// that were edited after set-up exist only on the machines, and plans of release 0.4.0 do not
+// record whether a package was used.
 func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine) {
 	if s.isClusterSilent || len(s.members) == 0 {
 		return
@@ -47,7 +50,8 @@ func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine)
 	}
 }
 
-// rankModel puts the machines first whose destinations are known.
+// rankModel returns a sort key that puts hosts with a known ssh destination before hosts whose
+// destination is a guess.
 func rankModel(h setup.Host) int {
 	if h.IsGuess {
 		return 1
@@ -55,8 +59,8 @@ func rankModel(h setup.Host) int {
 	return 0
 }
 
-// readModel reads a configuration on the first suitable machine that lets it in. Without the name of one, it only
-// looks for the package.
+// readModel reads the configuration file named config from the first host that satisfies isModel
+// and accepts the login. If config is empty, it only checks whether the host has weir's package.
 func (s *installer) readModel(ctx context.Context, hosts []setup.Host, config string, isModel func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
 	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isModel(h) })
 	var logins []string
@@ -107,7 +111,7 @@ func (s *installer) readSettingsOf(ctx context.Context, m *sshMachine, config st
 	return m.remote.ReadInheritance(config)
 }
 
-// logInTo opens a machine of which only the destination's text is known.
+// logInTo resolves the ssh destination m.Text and logs in to it, setting m.remote.
 func (s *installer) logInTo(ctx context.Context, m *sshMachine) error {
 	d, err := sshshell.LookUp(ctx, m.Text)
 	if err != nil {
@@ -117,7 +121,8 @@ func (s *installer) logInTo(ctx context.Context, m *sshMachine) error {
 	return err
 }
 
-// prepareProgram gives a machine the weir that it is to have, without installing it. It returns warnings.
+// prepareProgram copies the weir package or program to the machine, unless the machine keeps the
+// weir that it has. It installs nothing, and returns warnings for the user.
 func (s *installer) prepareProgram(m *sshMachine) (said string, err error) {
 	if said, err = s.preparePackageOrProgram(m); err != nil {
 		return "", err
@@ -148,7 +153,8 @@ func (s *installer) prepareProgram(m *sshMachine) (said string, err error) {
 	return said, nil
 }
 
-// checkNewNodeLevel refuses a node that could not read the cluster's state. A worker may be of any release.
+// checkNewNodeLevel returns an error if a new node's weir is too old for the cluster's feature
+// level, and so could not read its state. Workers are not checked: they may be of any release.
 func (s *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
 	if !m.becomesNode() || !m.hasOtherVersion {
 		return nil
@@ -161,7 +167,8 @@ func (s *installer) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, e
 		m.version, level, s.agreedLevel, strings.Join(s.nodeVersions, " or "))
 }
 
-// describeOlderPackage returns a question about a --package that is older than every node, or "".
+// describeOlderPackage returns a warning for the user to confirm if --package has an older weir
+// than every node runs. Otherwise it returns "".
 func (s *installer) describeOlderPackage() string {
 	for _, m := range s.machines {
 		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
@@ -172,8 +179,9 @@ func (s *installer) describeOlderPackage() string {
 	return ""
 }
 
-// preparePackageOrProgram takes the package on the command line, or else that of the other machines. If that cannot
-// be had, the machine gets this program and a warning, since --package has always been optional.
+// preparePackageOrProgram uploads the package given with --package, or else the package that the
+// other machines were set up with. If that package is unavailable, it uploads the running program
+// and returns a warning. That is not an error, because --package has always been optional.
 func (s *installer) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
 	remembered := s.dir.listPackages(s.plan)
 	var whyNoPackage error
@@ -197,7 +205,8 @@ func (s *installer) preparePackageOrProgram(m *sshMachine) (warning string, err 
 		"`weir setup upgrade` keeps that up to date. To give later machines the package, add --package once\n", setup.PlainProgram, whyNoPackage), err
 }
 
-// prepareRememberedPackage refuses a package that the nodes have left behind, as by an upgrade by hand.
+// prepareRememberedPackage uploads the package that is saved in the cluster directory. It returns
+// an error if no node runs that version any more, as after a manual upgrade.
 func (s *installer) prepareRememberedPackage(m *sshMachine, packages []string) error {
 	if !m.remote.TakesPackages() {
 		return errors.New("it has neither apt-get nor dnf")
@@ -212,8 +221,8 @@ func (s *installer) prepareRememberedPackage(m *sshMachine, packages []string) e
 	return err
 }
 
-// rememberPackages keeps the packages of the command line for machines that are added later, if any machine gets them
-// and the nodes run their version.
+// rememberPackages saves the packages given with --package in the cluster directory, for machines
+// that are added later. It does so only if a machine uses them and the nodes run the same version.
 func (s *installer) rememberPackages() error {
 	isUsed := func(m *sshMachine) bool {
 		return !m.hasOtherVersion && (m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0))

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 )
 
-// rememberLogins notes in the plan how ssh has reached the named machines.
+// rememberLogins records in the plan the ssh destination of each machine on the command line.
 func (s *installer) rememberLogins() {
 	if s.plan.Logins == nil {
 		s.plan.Logins = map[string]string{}
@@ -25,11 +25,13 @@ func (s *installer) rememberLogins() {
 	}
 }
 
-// updateOtherNodes tells the nodes that the command line does not name of those that are being added, so that
-// they rejoin after losing their data. It comes before the plan is saved, so that a repeat does it again.
+// updateOtherNodes gives the addresses of the new nodes to the existing nodes that are not on the
+// command line, so that they can rejoin the cluster if they lose their data. It runs before the
+// plan is saved, so that a rerun after a failure does it again.
 //
-// A node may be gone, and the new one there to replace it. But a cluster's only node is not, and it would
-// make a second cluster all by itself.
+// A failure is usually only a warning, because the node may be gone and the new node may be its
+// replacement. If it is the cluster's only node, the failure is an error: that node must still
+// exist, and after losing its data it would bootstrap a second cluster on its own.
 func (s *installer) updateOtherNodes(ctx context.Context) error {
 	if len(s.added) == 0 {
 		return nil
@@ -66,7 +68,9 @@ func (s *installer) updateJoin(ctx context.Context, m *sshMachine) (said string,
 	if err != nil {
 		return "", err
 	}
-	f.SetZone(identity.Zone) // release 0.6.0 would take a configuration with another zone for an edited one
+	// Keep the node's current zone. Release 0.6.0 would treat a configuration with a different zone
+	// as edited by the operator.
+	f.SetZone(identity.Zone)
 	said, err = m.remote.UpdateJoin(&f)
 	return keepNotices(said), err
 }

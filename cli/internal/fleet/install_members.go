@@ -13,11 +13,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// learnMembers asks a finished cluster for the nodes that were added by hand. Without them, the plan would let
-// its first nodes begin a second cluster, or give a member's name to a new node.
+// learnMembers asks an existing cluster for its members, to find nodes that were added by hand. If
+// the plan lacked those nodes, it could let its original nodes bootstrap a second cluster, or give
+// a member's name to a new node.
 func (s *installer) learnMembers(ctx context.Context) error {
 	file := s.dir.adminFile()
-	if !hasFile(file) { // the operator may keep it elsewhere
+	if !hasFile(file) { // The operator may keep the admin capability elsewhere. Use the workers' capability then.
 		file = s.dir.workerFile()
 	}
 	c, err := capability.Load(file)
@@ -45,14 +46,14 @@ func (s *installer) learnMembers(ctx context.Context) error {
 	if s.isClusterSilent {
 		return nil
 	}
-	s.Connect = file // for the members that the capability lacks
+	s.Connect = file // s.Connect is used to reach members whose addresses are not in the capability.
 	if advice := describeLostMajority(ctx, s.Env, cl); advice != "" {
 		s.hadNoMajority = true
 		s.PrintStatus("warning: %s", advice)
 	}
 	s.members = newest.Members
 	s.plan.SetMembers(newest.Members)
-	if len(s.machines) > 0 { // only nodes so far
+	if len(s.machines) > 0 { // At this point s.machines holds only nodes.
 		s.learnZones(ctx, cl, reports)
 	}
 	if len(s.Workers) > 0 {
@@ -61,7 +62,8 @@ func (s *installer) learnMembers(ctx context.Context) error {
 	return nil
 }
 
-// learnPools lists the pools and their workers if it can. The command may be there to give the cluster its majority back.
+// learnPools lists the cluster's pools and workers. A failure is only a warning, because this run
+// may be meant to restore the cluster's lost majority.
 func (s *installer) learnPools(ctx context.Context, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 	defer cancel()
@@ -73,7 +75,8 @@ func (s *installer) learnPools(ctx context.Context, cl *client.Client) {
 	s.listedPools, s.listedWorkers = pools.GetPools(), workers.GetWorkers()
 }
 
-// recognizeMachine notes what a machine is in the cluster already. A worker keeps the name that it has.
+// recognizeMachine reads which roles the machine already has in the cluster. An existing worker
+// keeps its name.
 func (s *installer) recognizeMachine(m *sshMachine) (err error) {
 	if m.identity, err = m.remote.ReadIdentity(s.pins); err != nil {
 		return err
@@ -81,7 +84,9 @@ func (s *installer) recognizeMachine(m *sshMachine) (err error) {
 	if m.workerName != "" {
 		m.workerName = cmp.Or(m.identity.Worker, m.workerName)
 	}
-	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != s.Pool { // a weir of 0.4.0 there would not know the command
+	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != s.Pool {
+		// Check this here, because weir 0.4.0 on the machine would not know the command that the
+		// error suggests.
 		return fmt.Errorf("it is already a worker of pool %s, and serves one pool: to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)
 	}
 	isMember := slices.ContainsFunc(s.members, func(member *pb.Member) bool { return member.Name == m.identity.Node })
@@ -91,8 +96,9 @@ func (s *installer) recognizeMachine(m *sshMachine) (err error) {
 	return nil
 }
 
-// refuseSecondCluster refuses to start only empty nodes while their cluster does not answer. It may be running on
-// nodes that the plan does not know.
+// refuseSecondCluster returns an error if the cluster does not answer and none of the named nodes
+// has data. The empty nodes could bootstrap a second cluster, while the first still runs on nodes
+// that the plan does not know.
 func (s *installer) refuseSecondCluster() error {
 	mayHaveData := func(m *sshMachine) bool { return m.node != nil && (m.remote == nil || m.remote.HasNodeData) }
 	hasNodes := slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil })

@@ -20,8 +20,9 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// makePlan turns the command line into machines, and into a new plan or an extension of the directory's.
-// It writes nothing, so that a wrong name costs nothing.
+// makePlan builds the list of machines from the command line, and creates a new plan or extends the
+// existing one. It changes the plan only in memory, so that a mistyped name leaves nothing to clean
+// up.
 func (s *installer) makePlan(ctx context.Context, nodes []string, isGiven func(flag string) bool) (err error) {
 	if len(nodes)+len(s.Workers) == 0 {
 		return errors.New("name the nodes, or a worker with --worker; see `weir setup ssh --help`")
@@ -74,7 +75,8 @@ func (s *installer) makePlan(ctx context.Context, nodes []string, isGiven func(f
 	return s.refuseLoopbackNodes()
 }
 
-// describeNodes writes the machines as setup.NewPlan takes them. An alias of ssh names its node.
+// describeNodes returns the machines in the [NAME=]ADDRESS form that setup.NewPlan takes. If a
+// machine is given by an alias from ssh's configuration, the alias becomes the node's name.
 func (s *installer) describeNodes() (nodes []string) {
 	for _, m := range s.machines {
 		text := cmp.Or(m.address, m.HostName)
@@ -136,7 +138,8 @@ func (s *installer) extendPlan(ctx context.Context) error {
 	return nil
 }
 
-// planWorkers names each worker after its destination.
+// planWorkers adds the machines given with --worker, and names each worker after its ssh
+// destination.
 func (s *installer) planWorkers(ctx context.Context) error {
 	taken := map[string]bool{}
 	for _, text := range s.Workers {
@@ -160,7 +163,8 @@ func (s *installer) planWorkers(ctx context.Context) error {
 	return nil
 }
 
-// refuseLoopbackNodes refuses an address that ssh has only for a forwarded port.
+// refuseLoopbackNodes returns an error if a node has a loopback address, which the other machines
+// could not reach. That happens when ssh connects through a forwarded port.
 func (s *installer) refuseLoopbackNodes() error {
 	for _, m := range s.machines {
 		if m.node != nil && len(s.machines) > 1 && (m.node.Host == "localhost" || net.ParseIP(m.node.Host).IsLoopback()) {
@@ -170,7 +174,8 @@ func (s *installer) refuseLoopbackNodes() error {
 	return nil
 }
 
-// draftFiles returns files for checking the machines. Keys that do not exist yet are made only in memory.
+// draftFiles returns the node files and the workers' capability with which the machines are
+// checked. Keys that do not exist yet are generated only in memory.
 func (s *installer) draftFiles() (files machineFiles, err error) {
 	var ca *mtls.Authority
 	switch {
@@ -211,7 +216,8 @@ func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.Nod
 	}}, nil
 }
 
-// saveFiles writes the plan and its keys to the directory, and returns the real files.
+// saveFiles writes the plan and its keys to the directory. It returns the files to install on the
+// machines, which now hold the saved keys.
 func (s *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 	var errs []error
 	s.rememberLogins()
@@ -234,7 +240,9 @@ func (s *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 		if err := s.rewriteNodeFiles(); err != nil {
 			return machineFiles{}, err
 		}
-	} else if len(s.added)+len(s.plan.Others) > 0 { // the old files of the first nodes would let them begin a cluster
+	} else if len(s.added)+len(s.plan.Others) > 0 {
+		// Rewrite the node files, because the old files of the original nodes would let them
+		// bootstrap a new cluster.
 		if err := s.dir.writePlan(s.plan); err != nil {
 			s.PrintStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
 		}
@@ -246,7 +254,8 @@ func (s *installer) saveFiles(ctx context.Context) (machineFiles, error) {
 	return s.draftFiles()
 }
 
-// writeNewPlan makes the directory, unless another run has done so since this one began.
+// writeNewPlan creates and fills the cluster directory. It fails if another run of weir setup has
+// written a plan there in the meantime.
 func (s *installer) writeNewPlan(ctx context.Context) (err error) {
 	if err := os.MkdirAll(string(s.dir), 0o700); err != nil {
 		return err

@@ -22,8 +22,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// findPoolFile returns the file with the capability of a pool's workers. For another pool than the plan's, that is
-// any such file in the directory, or else the place for a new one.
+// findPoolFile returns the path of the capability file for a pool's workers. For the plan's pool,
+// that is worker.cap. For another pool, it is any file in the directory that has such a capability,
+// or else worker-POOL.cap, which does not exist yet.
 func (d clusterDir) findPoolFile(plan setup.Plan, pool string) string {
 	if pool == plan.Pool {
 		return d.workerFile()
@@ -38,7 +39,7 @@ func (d clusterDir) findPoolFile(plan setup.Plan, pool string) string {
 }
 
 func (d clusterDir) listCapabilityFiles() (files []string) {
-	entries, _ := os.ReadDir(string(d)) // its plan has just been read
+	entries, _ := os.ReadDir(string(d)) // The directory is readable, because its plan has just been read.
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) == ".cap" {
 			files = append(files, d.joinPath(e.Name()))
@@ -47,8 +48,8 @@ func (d clusterDir) listCapabilityFiles() (files []string) {
 	return files
 }
 
-// refreshCapabilities writes the present nodes into the capabilities that set-up has made, also those of pools that
-// have no workers now.
+// refreshCapabilities writes the current node addresses into the capability files that weir setup
+// has created. That includes the files of pools that have no workers at present.
 func refreshCapabilities(ctx context.Context, e *cmdenv.Env, d clusterDir, plan setup.Plan) {
 	files := []string{d.adminFile(), d.joinPath(DefaultClient + ".cap"), d.workerFile(), d.backupFile()}
 	files = append(files, tlsdir.GlobIn(string(d), "worker-*.cap")...)
@@ -70,8 +71,9 @@ func refreshCapabilities(ctx context.Context, e *cmdenv.Env, d clusterDir, plan 
 	e.PrintStatus("run `weir cap refresh` on your other capability files too")
 }
 
-// choosePool settles the pool of the named workers in a cluster that exists: that of --pool, or the one in which the
-// plan has them all, or the cluster's first.
+// choosePool sets the pool of the named workers in an existing cluster. It uses --pool if that was
+// given. Otherwise it uses the pool that the plan records for all these workers, or, if they
+// differ, the cluster's first pool.
 func (s *installer) choosePool(isGiven bool) error {
 	if !isGiven {
 		var pools []string
@@ -103,7 +105,8 @@ func (s *installer) isPoolListed() bool {
 	return slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.Pool })
 }
 
-// describeNewPool returns a question about a further pool that is to be created, since its name may be mistyped, or "".
+// describeNewPool returns a warning for the user to confirm if this run would create an additional
+// pool, because the name may be a typo. Otherwise it returns "".
 func (s *installer) describeNewPool() string {
 	if len(s.listedPools) == 0 || s.isPoolListed() || hasFile(s.dir.findPoolFile(s.plan, s.Pool)) {
 		return ""
@@ -115,7 +118,8 @@ func (s *installer) describeNewPool() string {
 	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.Pool, ui.AbbreviateNames(names))
 }
 
-// confirmAtTerminal announces what may be a mistake, if anything. It asks only at a terminal, so that scripts go on.
+// confirmAtTerminal prints the warning doubt, unless it is empty, and asks whether to continue. It
+// asks only at a terminal, so that scripts are not blocked.
 func (s *installer) confirmAtTerminal(doubt string) error {
 	if doubt == "" {
 		return nil
@@ -128,7 +132,8 @@ func (s *installer) confirmAtTerminal(doubt string) error {
 	return nil
 }
 
-// refuseRevokedPoolFile refuses to hand out a capability that the cluster no longer takes, as after its pool was deleted.
+// refuseRevokedPoolFile returns an error if the cluster no longer accepts the capability that the
+// workers would get, for example because its pool was deleted.
 func (s *installer) refuseRevokedPoolFile(ctx context.Context, c capability.Capability, machines []*sshMachine) error {
 	isNeeded := s.Pool != s.plan.Pool || slices.ContainsFunc(machines, (*sshMachine).becomesWorker)
 	if !isNeeded || len(s.members) == 0 || c.Param(capability.ParamPending) != "" {
@@ -149,7 +154,8 @@ func (s *installer) refuseRevokedPoolFile(ctx context.Context, c capability.Capa
 	}
 }
 
-// loadPoolCapability returns the capability for the named workers. For a new pool it makes one, only in memory.
+// loadPoolCapability returns the capability for the named workers. For a new pool it creates a
+// capability, but does not save it.
 func (s *installer) loadPoolCapability() (capability.Capability, error) {
 	file := s.dir.findPoolFile(s.plan, s.Pool)
 	if hasFile(file) || s.Pool == s.plan.Pool {
@@ -166,7 +172,8 @@ func (s *installer) loadPoolCapability() (capability.Capability, error) {
 	return newPendingCapability(plan, s.pins...)
 }
 
-// savePoolCapability writes the capability of a new pool before the cluster learns of it, so that a repeat has the same.
+// savePoolCapability saves a new pool's capability before the pool is created in the cluster, so
+// that a rerun after a failure uses the same capability.
 func (s *installer) savePoolCapability() error {
 	file := s.dir.findPoolFile(s.plan, s.Pool)
 	if hasFile(file) {

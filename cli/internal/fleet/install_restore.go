@@ -20,21 +20,22 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// With --restore, the named nodes begin a new cluster with the directory's keys, and get the snapshot as its state.
-// All later steps are those of any run.
+// With --restore, the named nodes bootstrap a new cluster with the directory's keys, and the
+// snapshot becomes its state. The remaining steps are the same as without --restore.
 
-// restoration is what a run with --restore knows in addition.
+// restoration holds the extra state of a run with --restore.
 type restoration struct {
 	*snapshots.File
-	oldAddresses []string     // at which the old cluster might still answer
-	dropped      []setup.Node // of the plan, which the command line does not name
-	answering    []string     // names of the nodes that answer, and have nothing to lose
+	oldAddresses []string     // addresses at which the old cluster might still answer
+	dropped      []setup.Node // the plan's nodes that are not on the command line
+	answering    []string     // names of the nodes that answer but whose cluster is empty
 	isDone       bool
 }
 
 const adviceOnOtherSnapshot = `see "With nothing but a snapshot" in docs/operate/backup.md`
 
-// openSnapshot reads the snapshot of --restore, and refuses it unless the directory would work with it.
+// openSnapshot opens the snapshot given with --restore. It returns an error if the directory's
+// admin capability would not be valid after the restore.
 func (s *installer) openSnapshot(ctx context.Context, nodes []string) error {
 	switch {
 	case s.Restore == "" && s.Yes:
@@ -114,15 +115,17 @@ func (s *installer) rewriteNodeFiles() error {
 	return s.dir.writePlan(s.plan)
 }
 
-// connectAsNode returns a client with a node's certificate, since empty nodes know no capability.
+// connectAsNode returns a client that authenticates with a node's certificate, because empty nodes
+// do not know any capability.
 func (s *installer) connectAsNode(addresses []string, retryFor time.Duration) (*client.Client, error) {
 	hasKeys := func(m *sshMachine) bool { return m.node != nil && !slices.Contains(s.added, *m.node) }
-	node := s.machines[slices.IndexFunc(s.machines, hasKeys)].node // dropUnnamedNodes has left one
+	// dropUnnamedNodes has checked that at least one named node is not new, and so has keys.
+	node := s.machines[slices.IndexFunc(s.machines, hasKeys)].node
 	return tlsdir.ClientAsNode(s.Env, s.dir.tlsDir(*node), addresses, retryFor)
 }
 
-// refuseAnsweringCluster refuses to restore while any node answers that may have data. Empty nodes may answer, and
-// may have begun a cluster, as they do after an interrupted run.
+// refuseAnsweringCluster returns an error if any node that may have data still answers. Empty nodes
+// may answer, and may even have formed a cluster, as they do after an interrupted run.
 func (s *installer) refuseAnsweringCluster(ctx context.Context) error {
 	r := s.restoration
 	slices.Sort(r.oldAddresses)
@@ -131,7 +134,7 @@ func (s *installer) refuseAnsweringCluster(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	isEmpty := map[string]bool{"": true} // by the ids of clusters
+	isEmpty := map[string]bool{"": true} // ids of the clusters that are known to be empty
 	reports := cl.Survey(ctx)
 	for _, report := range reports {
 		if report.Err != nil && (client.Reason(report.Err) != "" || mtls.Explain(report.Err) != "") {
@@ -190,7 +193,8 @@ func (s *installer) checkRestoreMachine(m *sshMachine) error {
 	return err
 }
 
-// listSnapshotZones returns the zones of the lost cluster, sorted. A snapshot has them only by the ids of the lost nodes.
+// listSnapshotZones returns the sorted zones of the lost cluster. The snapshot records zones by the
+// lost nodes' ids, so it does not tell which new node belongs in which zone.
 func (s *installer) listSnapshotZones() (zones []string) {
 	if s.restoration == nil {
 		return nil
@@ -267,7 +271,8 @@ const returningWorkersTimeout = 45 * time.Second
 // awaitReturningWorker waits a while for any worker of the pool, so that the test build can run.
 func (s *installer) awaitReturningWorker(ctx context.Context, f finisher, admin *client.Client) {
 	f.wait = min(f.wait, returningWorkersTimeout)
-	_ = f.awaitStep(ctx, "a worker", func() []string { // testCluster says if none has come
+	_ = f.awaitStep(ctx, "a worker", func() []string {
+		// Ignore a timeout: testCluster reports it if no worker has reconnected.
 		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
 		isConnected := func(w *pb.Worker) bool { return w.Connected }
 		if err == nil && (len(list.Workers) == 0 || slices.ContainsFunc(list.Workers, isConnected)) {

@@ -12,7 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// confirmRestore says what the restore does, and asks whether the old nodes are off. No check can tell that.
+// confirmRestore describes the effects of the restore, and asks the user to confirm that the old
+// nodes are switched off. weir cannot check that itself.
 func (s *installer) confirmRestore() error {
 	r := s.restoration
 	if r == nil {

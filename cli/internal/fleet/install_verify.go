@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// testCluster sees that the cluster has the named workers, which have passed their tests on their own machines.
-// Then it runs a build as a client, unless that would have to wait.
+// testCluster checks that the named workers have connected to the cluster. They have already passed
+// their self-tests. It then runs a test build as a client, unless the build would have to wait.
 func (s *installer) testCluster(ctx context.Context, f finisher, admin *client.Client) error {
 	if s.restoration != nil {
 		s.awaitReturningWorker(ctx, f, admin)
@@ -79,7 +79,8 @@ func (s *installer) awaitNamedWorkers(ctx context.Context, f finisher, admin *cl
 // testBuildWaitLimit is how long the test build waits for a slot in a cluster that has other jobs.
 const testBuildWaitLimit = 5 * time.Second
 
-// testAsClient runs the test build. If that proves nothing about the named machines, it says why.
+// testAsClient runs the test build. If the build is skipped, or fails for a reason unrelated to the
+// named machines, it returns the reason as whyUntested instead of an error.
 func (s *installer) testAsClient(ctx context.Context, f finisher, admin *client.Client) (whyUntested string, err error) {
 	pool, err := admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.Pool})
 	switch {
@@ -98,7 +99,9 @@ func (s *installer) testAsClient(ctx context.Context, f finisher, admin *client.
 	switch attempts := job.GetAttempts(); {
 	case err == nil:
 		return "", nil
-	case client.Reason(err) == reason.Unauthenticated: // the operator's decision, and no fault
+	case client.Reason(err) == reason.Unauthenticated:
+		// The operator has revoked the capability or removed the client, so this is not a failure
+		// of the set-up.
 		return fmt.Sprintf("%s no longer works: it was revoked, or client %s was removed", f.clientFile(), f.client), nil
 	case f.isRepeat && job == nil && client.Refused(err):
 		return "the cluster has refused it: " + ui.Clean(client.Message(err)), nil
@@ -122,8 +125,9 @@ func (s *installer) describeWorker(w *pb.Worker) {
 	}
 }
 
-// checkTeams looks for workers that do not keep clients apart in a pool that should. A worker that this
-// command was not asked about only gets a warning.
+// checkTeams checks that all workers isolate clients from each other, if the plan has --teams. A
+// worker that does not is an error if the command line names it or has --teams. Otherwise it causes
+// only a warning.
 func (s *installer) checkTeams(workers []*pb.Worker) error {
 	var errs []error
 	for _, w := range workers {

@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// planZones gives the named nodes the zones of --zone.
+// planZones assigns the zones given with --zone to the nodes on the command line.
 func (s *installer) planZones() error {
 	for _, text := range s.Zones {
 		zone, names, _ := strings.Cut(text, "=")
@@ -55,20 +55,23 @@ func (s *installer) learnZones(ctx context.Context, cl *client.Client, reports [
 	if !s.hadNoMajority {
 		ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
 		defer cancel()
-		recorded, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // describeZoneDoubts names a node that gets no zone
+		// Ignore the error: describeZoneDoubts warns about any node that ends up without a zone.
+		recorded, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range recorded.GetMembers() {
 			s.memberZones[m.Name] = m.Role.GetZone()
 		}
 	}
 	for _, r := range reports {
-		if r.Status.GetZone() != "" { // the leader may not have recorded a change yet
+		if r.Status.GetZone() != "" {
+			// Prefer the node's own report, because the leader may not have recorded a change of
+			// zone yet.
 			s.memberZones[r.Status.Name] = r.Status.Zone
 		}
 	}
 }
 
-// chooseZone settles a node's zone. A new machine gets the zone of --zone, or else that of the member that it replaces.
-// Set-up does not change the zone of a node that exists.
+// chooseZone decides a node's zone. A new machine gets the zone given with --zone, or else the zone
+// of the member that it replaces. An existing node keeps its zone.
 func (s *installer) chooseZone(m *sshMachine) error {
 	if m.node == nil {
 		return nil
@@ -98,8 +101,9 @@ func (s *installer) listZones() []string {
 	return slices.DeleteFunc(slices.Compact(zones), func(zone string) bool { return zone == "" })
 }
 
-// describeZoneDoubts names the new nodes that begin a zone, since its name may be mistyped, and those that get no
-// zone although others have one. It returns "" if there are none.
+// describeZoneDoubts returns a warning about new nodes that are put in a new zone, whose name may
+// be a typo, or that get no zone although other nodes have one. It returns "" if there are no such
+// nodes.
 func (s *installer) describeZoneDoubts() string {
 	zones := s.listZones()
 	if len(zones) == 0 {
@@ -121,7 +125,8 @@ func (s *installer) describeZoneDoubts() string {
 	return ui.Clean(fmt.Sprintf("%s So far the cluster has these zones: %s.", strings.Join(doubts, " "), strings.Join(zones, ", ")))
 }
 
-// checkTakesZone refuses a weir that would set a node up without its zone.
+// checkTakesZone returns an error if a new node should get a zone, but the weir on its machine is
+// too old to configure one.
 func (s *installer) checkTakesZone(m *sshMachine) error {
 	if !m.becomesNode() || m.zone == "" || m.remote.TakesZones() {
 		return nil
@@ -130,8 +135,8 @@ func (s *installer) checkTakesZone(m *sshMachine) error {
 		m.version, setup.NodeConfig)
 }
 
-// measureRoundTrips has each new node measure its round trips to the others. It prints the longest,
-// and returns a warning if the profile does not suit that.
+// measureRoundTrips has each new node measure the round-trip times to the other nodes. It prints
+// the longest time, and returns a warning if that is too long for the cluster's timing profile.
 func (s *installer) measureRoundTrips() (warning string, err error) {
 	files, err := s.draftFiles()
 	if err != nil {
@@ -158,7 +163,8 @@ func (s *installer) measureRoundTrips() (warning string, err error) {
 	return s.adviseOnProfile(longest.Time), nil
 }
 
-// adviseOnProfile returns a warning if the cluster's profile is not made for a round trip, or "".
+// adviseOnProfile returns a warning if roundTrip is too long for the cluster's timing profile, or
+// else "".
 func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 	profile := s.plan.Profile
 	if s.inherited.node.Profile != "" {
@@ -184,7 +190,8 @@ func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
 	}
 	var report *pb.AutopilotStatus
 	f := finisher{Env: s.Env, wait: min(s.Wait, time.Minute)}
-	_ = f.awaitStep(ctx, "autopilot", func() (problems []string) { // the report says what is still wrong
+	_ = f.awaitStep(ctx, "autopilot", func() (problems []string) {
+		// Ignore a timeout: the report printed below shows what is still wrong.
 		report, _ = admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range report.GetMembers() {
 			isKnown := m.Role.GetZone() != "" && (m.Stable || len(report.ZoneTolerance.GetNotSurvived()) == 0)

@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
-// interruptNote is what a command of weir setup says of the cluster's state if it is interrupted.
+// interruptNote holds the message about the cluster's state that a weir setup command prints if it
+// is interrupted.
 type interruptNote struct{ text atomic.Pointer[string] }
 
 // noteState replaces the note. A command calls it before each step that changes something.
@@ -28,10 +29,13 @@ func (n *interruptNote) describeInterruption() string {
 	return "interrupted: " + state + "\nTo go on, run the same command again."
 }
 
-// explainInterrupts has Ctrl-C and SIGTERM print a note before they end the process, until stop is called. It does not
-// unwind the command: that may be waiting for a password, and it leaves nothing to undo.
+// explainInterrupts makes Ctrl-C and SIGTERM print the note and then end the process, until stop is
+// called. It does not let the command return first, because the command may be blocked at a
+// password prompt, and has nothing to clean up.
 func explainInterrupts(e *cmdenv.Env, note *interruptNote) (stop func()) {
-	if e.Stdin != os.Stdin { // weir is not the whole process
+	if e.Stdin != os.Stdin {
+		// The command is embedded in another program, such as a test, so leave the process's
+		// signals alone.
 		return func() {}
 	}
 	signals := make(chan os.Signal, 1)
@@ -47,7 +51,7 @@ func explainInterrupts(e *cmdenv.Env, note *interruptNote) (stop func()) {
 			return
 		}
 		e.EndProgress()
-		if cmdenv.TerminalWidth(e.Stderr) > 0 { // after ^C
+		if cmdenv.TerminalWidth(e.Stderr) > 0 { // Start a new line after the ^C that the terminal has echoed.
 			fmt.Fprintln(e.Stderr)
 		}
 		e.PrintStatus("%s", note.describeInterruption())
@@ -57,7 +61,8 @@ func explainInterrupts(e *cmdenv.Env, note *interruptNote) (stop func()) {
 		os.Exit(cmdenv.ExitInterrupted)
 	})
 	return func() {
-		cmdenv.AwaitPendingSignals() // Ctrl-C also ends ssh, and the command may have noticed that first
+		// Ctrl-C also kills ssh, so the command may have failed before its own signal has arrived.
+		cmdenv.AwaitPendingSignals()
 		signal.Stop(signals)
 		close(signals)
 		watching.Wait()

@@ -10,8 +10,9 @@ import (
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 )
 
-// lockNodes locks the nodes that were found, to keep out a command from a copy of the directory: both could get a yes
-// from may-stop, each for another node. All runs lock in the same order, so that no two wait for each other.
+// lockNodes takes the upgrade lock on each node that was found. That keeps out a weir setup that
+// runs from a copy of the cluster directory: two runs could each be allowed by may-stop to stop a
+// different node. All runs lock the nodes in the same order, to avoid deadlock.
 func (s *maintenance) lockNodes(ctx context.Context) error {
 	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *memberMachine) bool { return m.node == nil })
 	slices.SortFunc(nodes, func(a, b *memberMachine) int { return cmp.Compare(a.node.Name, b.node.Name) })
@@ -23,7 +24,8 @@ func (s *maintenance) lockNodes(ctx context.Context) error {
 	return nil
 }
 
-// awaitLock waits, because the shell of an interrupted run first finishes its step.
+// awaitLock takes a machine's upgrade lock, waiting up to s.Wait for it. The holder may be the
+// remote shell of an interrupted run, which finishes its current step before it exits.
 func (s *maintenance) awaitLock(ctx context.Context, m *memberMachine) error {
 	deadline, hasTold := time.Now().Add(s.Wait), false
 	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {

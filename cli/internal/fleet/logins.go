@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// SSHUser is the value of --ssh-user. Empty means the users in the plan.
+// SSHUser is the value of --ssh-user. If it is empty, the users recorded in the plan are used.
 type SSHUser string
 
 func (u SSHUser) check() error {
@@ -21,7 +21,8 @@ func (u SSHUser) check() error {
 	return nil
 }
 
-// replaceIn changes a destination that comes from the plan.
+// replaceIn returns the ssh destination login with its user replaced by u, unless u is empty. It is
+// for destinations from the plan.
 func (u SSHUser) replaceIn(login string) string {
 	if u == "" {
 		return login
@@ -29,7 +30,8 @@ func (u SSHUser) replaceIn(login string) string {
 	return sshshell.WithUser(login, string(u))
 }
 
-// addTo completes a destination from the command line, unless that names a user itself.
+// addTo adds the user u to an ssh destination from the command line, unless the destination already
+// has a user.
 func (u SSHUser) addTo(login string) string {
 	if strings.Contains(login, "@") {
 		return login
@@ -52,22 +54,25 @@ func (u SSHUser) listLogins(plan setup.Plan, h setup.Host) []string {
 	return []string{u.replaceIn(h.Login)}
 }
 
-// withUserAdvice names --ssh-user if a machine has refused the login.
+// withUserAdvice adds a hint about --ssh-user to err if ssh has refused the login.
 func withUserAdvice(err error) error {
-	if err == nil || !strings.Contains(err.Error(), "Permission denied (") { // ssh lists the methods that it has tried
+	if err == nil || !strings.Contains(err.Error(), "Permission denied (") {
+		// In ssh's message, the parenthesis starts the list of authentication methods.
 		return err
 	}
 	return fmt.Errorf("%w\nTo log in as another user, give --ssh-user", err)
 }
 
-// loginResult has a machine with a shell, or an error.
+// loginResult is the outcome of logging in to a machine: either the machine with an open shell, or
+// an error.
 type loginResult struct {
 	machine *memberMachine
 	err     error
 }
 
-// openMachine logs in to a machine, and reads what it is in the cluster. It tries each destination only once, since
-// that may take a password or a long time. endMaintenance logs out.
+// openMachine logs in to a machine, and reads its roles in the cluster. The result is cached for
+// each destination, because a login may need a password or take a long time. endMaintenance logs
+// out.
 func (s *maintenance) openMachine(ctx context.Context, login string) (*memberMachine, error) {
 	result, ok := s.loginResults[login]
 	if !ok {

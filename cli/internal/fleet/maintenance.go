@@ -32,23 +32,23 @@ type maintenance struct {
 	interruptNote
 
 	machines   []*memberMachine
-	hasMissing bool    // a node or worker is not among them
-	copies     []error // about machines that run a second copy of a node
+	hasMissing bool    // some node or worker of the cluster was not reached
+	copies     []error // one error for each machine that runs a duplicate of a node
 
-	loginResults map[string]loginResult // by destination
-	unwanted     map[*pb.Worker]bool    // workers that are worth no login of their own
+	loginResults map[string]loginResult // by ssh destination
+	unwanted     map[*pb.Worker]bool    // workers that the command does not need to log in to
 
-	findsOutdatedWorkers bool // also those that trust none of the cluster's CAs
+	findsOutdatedWorkers bool // also recognize workers that trust none of the cluster's current CAs
 }
 
 // memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.
 type memberMachine struct {
-	login    string // its destination for ssh
-	sshHost  string // the host that ssh connects to for it
+	login    string // the machine's ssh destination
+	sshHost  string // the host name that ssh resolves login to
 	remote   remoteMachine
 	identity setup.Identity
-	node     *setup.Node // nil: it is only a worker
-	worker   *pb.Worker  // as the cluster listed it; nil: it is only a node
+	node     *setup.Node // nil if the machine is only a worker
+	worker   *pb.Worker  // as the cluster listed it; nil if the machine is only a node
 }
 
 func (m *memberMachine) describeError(err error) error { return describeErrorAt(m.login, err) }
@@ -104,8 +104,9 @@ func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worke
 	return hosts
 }
 
-// logInToHosts fills machines, and says which nodes and workers it has not found. It logs in to one machine at
-// a time, since ssh and sudo may ask questions.
+// logInToHosts logs in to the hosts and adds them to s.machines. It returns an error for each node
+// and worker that it did not reach. It logs in to one machine at a time, because ssh and sudo may
+// prompt the user.
 func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
 	for _, login := range s.Logins {
 		if err := s.logInToMachine(ctx, login, hosts); err != nil {
@@ -139,7 +140,7 @@ func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (mis
 	return missingNodes, missingWorkers, nil
 }
 
-// adviseOnRepeat ends an error that lists machines.
+// adviseOnRepeat returns the advice to append to an error that lists problems with machines.
 func (s *maintenance) adviseOnRepeat() string {
 	const advice = "Fix this and run the command again"
 	if !s.hasMissing {
@@ -148,7 +149,8 @@ func (s *maintenance) adviseOnRepeat() string {
 	return advice + ". If ssh knows a machine by another name, give\nthat with --login; another user, with --ssh-user. If it is gone for good,\nuse `weir setup remove`"
 }
 
-// logInToMachine adds a machine in each role that it has and that no other has been found for.
+// logInToMachine logs in to a machine and adds it to s.machines, as the node or worker that its
+// files show it to be. A role for which another machine was already found is skipped.
 func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) error {
 	m, err := s.openMachine(ctx, login)
 	if err != nil {
@@ -175,7 +177,8 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 	return m.describeError(notTheNode)
 }
 
-// recognizeNode takes a machine that has a node's keys for that node, unless it is a copy or the node has been found.
+// recognizeNode records m, which has the keys of h's node, as the machine of that node. It does not
+// if m is only a copy of the node, or if the node's machine was already found.
 func (s *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h setup.Host) error {
 	err := checkRunsMember(ctx, s.Env, s.admin, m.remote, h.Member)
 	if errors.Is(err, errRunningCopy) {
@@ -206,7 +209,7 @@ func (s *maintenance) hasFoundAll(h setup.Host) bool {
 	return (h.Node == nil || s.hasFoundNode(h.Node.Name)) && !slices.ContainsFunc(h.Workers, s.isMissing)
 }
 
-// saveLogins notes in the plan how the machines of --login were reached.
+// saveLogins records the ssh destinations given with --login in the plan.
 func (s *maintenance) saveLogins() error {
 	if len(s.Logins) == 0 {
 		return nil

@@ -23,7 +23,8 @@ func runInWorld(t *testing.T, name string, test func(*world)) bool {
 	return t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(newWorld(t)) }) })
 }
 
-// interruptAtEachStep runs a test without an interruption to count its steps, and then with one at each of them.
+// interruptAtEachStep runs test once without interruption to count its steps. It then runs test
+// again for each step, with an interruption at that step.
 func interruptAtEachStep(t *testing.T, test func(*operator)) {
 	whole := &operator{}
 	isSound := runInWorld(t, "whole", func(w *world) {
@@ -31,7 +32,7 @@ func interruptAtEachStep(t *testing.T, test func(*operator)) {
 		test(whole)
 	})
 	var running errgroup.Group
-	running.SetLimit(8) // they mostly wait for the disk
+	running.SetLimit(8) // The runs mostly wait for the disk.
 	for n := 1; n <= whole.steps && isSound; n++ {
 		running.Go(func() error {
 			runInWorld(t, fmt.Sprint("Ctrl-C at ", n), func(w *world) { test(&operator{world: w, stopAt: n}) })
@@ -58,7 +59,7 @@ func (w *world) expectFailure(err error, code int, phrases ...string) {
 	}
 }
 
-// expectUpgraded checks the end.
+// expectUpgraded checks that every node and worker runs the new weir, works, and is unlocked.
 func (w *world) expectUpgraded() {
 	w.t.Helper()
 	for _, s := range slices.Concat(w.nodes, w.workers) {
@@ -88,7 +89,7 @@ func TestUpgradeStopsAtAMachineThatDoesNotReturn(t *testing.T) {
 	for fault, phrase := range says {
 		for name, touched := range map[string]string{"n1": "n1", "n3": "n1 n3", "n2": "n1 n2 n3", "w2": "n1 n2 n3 w2"} {
 			runInWorld(t, name+" "+string(fault), func(w *world) {
-				w.workers[2].builds = 0 // so w2 is the first worker
+				w.workers[2].builds = 0 // Make w2 idle, so that it is the first worker to be upgraded.
 				services := slices.Concat(w.nodes, w.workers)
 				broken := services[slices.IndexFunc(services, func(s *fakeService) bool { return s.name == name })]
 				broken.fault = fault
@@ -118,7 +119,8 @@ func TestUpgradeWaitsOrRefuses(t *testing.T) {
 	runInWorld(t, "no node stops while another is missing", func(w *world) {
 		n3 := w.nodes[2]
 		n3.process.Build, n3.installed = newBuild, newBuild
-		w.after(4500*time.Millisecond, n3, func() { n3.isReady = false }) // after it has proved healthy
+		// n3 becomes unready only after it has passed the health checks.
+		w.after(4500*time.Millisecond, n3, func() { n3.isReady = false })
 		w.expectFailure(w.upgrade(), cmdenv.ExitInternal, "node n1 may not be stopped after 1m0s", "n3 is not ready")
 	})
 	runInWorld(t, "a worker would not start", func(w *world) {
@@ -139,7 +141,7 @@ func TestRepeatedUpgradeStopsAtAWorkerThatCrashesDuringItsChecks(t *testing.T) {
 			for _, s := range w.nodes {
 				s.installed, s.process.Build = newBuild, newBuild
 			}
-			first := w.workers[1] // an interrupted run has begun with it
+			first := w.workers[1] // Simulate an interrupted run that has already installed the new weir on this worker.
 			first.installed, first.fault = newBuild, crashes
 			w.drain(first, delay)
 			w.expectFailure(w.upgrade(), cmdenv.ExitInternal, "the upgrade has stopped: w1:")
@@ -161,7 +163,7 @@ func (o *operator) renew() error {
 	return o.run(oldBuild, []mtls.Pin{mtls.Fingerprint(o.loadCA().Cert)}, func(ctx context.Context, s *maintenance) error { return s.renewAllNodes(ctx) })
 }
 
-// maintenanceCommands are those that change a running cluster.
+// maintenanceCommands are the weir setup commands that change a running cluster.
 var maintenanceCommands = map[string]func(*operator) error{
 	"upgrade": func(o *operator) error { return o.upgradeTo(newBuild) },
 	"renew":   (*operator).renew,

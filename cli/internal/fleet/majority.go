@@ -13,7 +13,7 @@ import (
 // describeLostMajority says what to do if most voters do not answer. Otherwise it returns "".
 func describeLostMajority(ctx context.Context, e *cmdenv.Env, cl health.Cluster) string {
 	all, err := health.StatusOfNodes(ctx, e, cl)
-	if err != nil { // then nothing is known
+	if err != nil { // Without the nodes' status there is no advice to give.
 		return ""
 	}
 	voters, missing := health.FindMissingVoters(all)
@@ -26,7 +26,8 @@ func describeLostMajority(ctx context.Context, e *cmdenv.Env, cl health.Cluster)
 		"left, as docs/operate/recover.md says.", ui.Clean(ui.AbbreviateNames(missing)))
 }
 
-// withMajorityAdvice adds describeLostMajority to a command's error, unless the cluster's client has given that advice.
+// withMajorityAdvice appends the advice from describeLostMajority to a command's error, unless the
+// error already has such advice.
 func withMajorityAdvice(ctx context.Context, e *cmdenv.Env, cl health.Cluster, err error) error {
 	if err == nil || ctx.Err() != nil || strings.Contains(err.Error(), "weir server recover") {
 		return err

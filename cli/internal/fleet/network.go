@@ -15,17 +15,18 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// network leads to a running cluster and its machines. The tests of upgrading, renewing and removing have these in memory.
+// network holds the connections to a running cluster and the functions that reach its machines. The
+// tests of upgrade, renew and remove replace them with in-memory fakes.
 type network struct {
 	admin            clusterClient
-	patientAdmin     health.JobCluster // admin, but it waits through an outage however short --wait is
+	patientAdmin     health.JobCluster // patientAdmin is like admin, but retries through an outage even if --wait is short.
 	reconnect        func() (clusterClient, error)
 	lookUp           func(ctx context.Context, login string) (sshshell.Destination, error)
 	logIn            func(context.Context, sshshell.Destination) (remoteMachine, error)
 	fetchCertificate func(ctx context.Context, e *cmdenv.Env, address string, pins []mtls.Pin) (*x509.Certificate, error)
 }
 
-// clusterClient is a client.Client.
+// clusterClient is the part of client.Client that the maintenance commands use.
 type clusterClient interface {
 	health.Cluster
 	snapshots.Source
@@ -61,7 +62,7 @@ type remoteMachine interface {
 	keyKeeper
 }
 
-// keyKeeper is the part that only weir setup reclaim needs.
+// keyKeeper is the part of remoteMachine that only weir setup reclaim needs.
 type keyKeeper interface {
 	ReadNodeSettings(setup.NodeTLS) (setup.NodeSettings, error)
 	ReplaceTrust(t setup.NodeTLS, trust []byte) error
@@ -71,7 +72,8 @@ type keyKeeper interface {
 	ReplaceWorkerCapability(setup.WorkerSettings, capability.Capability) error
 }
 
-// openNetwork connects with the admin capability in a file. Calls to the cluster are repeated for retryFor.
+// openNetwork connects to the cluster with the admin capability in adminFile. Failed calls are
+// retried for retryFor.
 func openNetwork(e *cmdenv.Env, adminFile string, retryFor time.Duration) (network, error) {
 	admin, err := connectWith(e, adminFile, retryFor)
 	if err != nil {
@@ -83,7 +85,7 @@ func openNetwork(e *cmdenv.Env, adminFile string, retryFor time.Duration) (netwo
 	return n, nil
 }
 
-// openSSH returns a network without a capability.
+// openSSH returns a network that can log in to machines, but has no client for the cluster yet.
 func openSSH(e *cmdenv.Env) network {
 	var password sudoPassword
 	return network{

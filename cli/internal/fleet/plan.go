@@ -47,7 +47,8 @@ func PlanCluster(ctx context.Context, e *cmdenv.Env, hosts []string, o PlanOptio
 	return FinishCluster(ctx, e, FinishOptions{Dir: o.Dir, Client: DefaultClient, Wait: time.Hour})
 }
 
-// writePlan fills a new directory, or writes the nodes' files again in one with the same plan.
+// writePlan creates the keys and the nodes' set-up files in a new directory. If the directory
+// already has the same plan, it only rewrites the nodes' files.
 func (d clusterDir) writePlan(plan setup.Plan) error {
 	old, err := d.readPlan()
 	switch {
@@ -64,7 +65,7 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 		return cmdenv.UsageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
 			d, strings.Join(old.Addresses(), ", "), old.Pool, old.Profile)
 	default:
-		plan = old // with the nodes that were added since
+		plan = old // The saved plan also has the nodes that were added later.
 	}
 	for _, n := range plan.AllNodes() {
 		f, err := d.assembleNodeFile(plan, n)
@@ -78,9 +79,9 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 	return nil
 }
 
-// assembleNodeFile reads a node's keys.
+// assembleNodeFile builds a node's set-up file from the plan and the node's keys in the directory.
 func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeFile, error) {
-	plan.Workers, plan.Packages = nil, nil // no node needs them
+	plan.Workers, plan.Packages = nil, nil // Nodes do not need these parts of the plan.
 	f := setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{}}
 	for _, name := range setup.TLSFiles {
 		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
@@ -92,9 +93,10 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 	return f, nil
 }
 
-// checkIsEmpty refuses a directory without a plan that has other files.
+// checkIsEmpty returns an error if the directory contains anything but the lock file. It is called
+// for a directory without a plan.
 func (d clusterDir) checkIsEmpty() error {
-	entries, _ := os.ReadDir(string(d)) // it need not exist
+	entries, _ := os.ReadDir(string(d)) // A missing directory counts as empty.
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != clusterLockFile }) {
 		return cmdenv.UsageError("%s is not empty, and has no plan: name a new directory with --dir", d)
 	}
@@ -112,7 +114,8 @@ func (d clusterDir) lostWorkerFileAdvice(pool string) string {
 		d.workerFile(), pool, d.adminFile())
 }
 
-// restoreWorkerFile replaces a lost worker.cap, as long as no cluster can know the old one.
+// restoreWorkerFile creates a new worker.cap if the file is missing. If the cluster has been set up
+// already, it may know the old capability, so the function only prints advice.
 func restoreWorkerFile(e *cmdenv.Env, d clusterDir, plan setup.Plan) error {
 	switch {
 	case hasFile(d.workerFile()):
@@ -168,8 +171,8 @@ func (d clusterDir) createWorkerFile(plan setup.Plan) error {
 	return worker.Save(d.workerFile())
 }
 
-// newPendingCapability makes the workers' capability before there is a cluster. It is worth nothing
-// until weir setup finish gives the hash of its token to the cluster.
+// newPendingCapability creates the workers' capability before their pool exists. The capability
+// grants no access until weir setup finish registers the hash of its token with the cluster.
 func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capability, error) {
 	key, err := seal.NewKey()
 	if err != nil {
@@ -186,7 +189,8 @@ func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capabili
 	return c, err
 }
 
-// warnOfUnknownHosts points out typing errors while they are cheap. The machines may not exist yet.
+// warnOfUnknownHosts warns about node host names that do not resolve, to catch typos early. It is
+// only a warning, because the machines may not exist yet.
 func warnOfUnknownHosts(ctx context.Context, e *cmdenv.Env, plan setup.Plan) {
 	errs := make([]error, len(plan.Nodes))
 	var lookups sync.WaitGroup

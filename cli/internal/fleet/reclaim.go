@@ -19,8 +19,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Reclaiming a cluster is a rotation of its CA without the old key. Root on the nodes can make them trust a new CA, a
-// certificate of that CA can make an admin capability, and the rest follows from that. No private key leaves a node.
+// weir setup reclaim regains control of a cluster whose directory was lost or stolen. It rotates
+// the CA without the old CA's key. Root access to the nodes is used to make them trust a new CA. A
+// certificate from that CA can create an admin capability, which is enough for all other steps. No
+// private key leaves a node.
 
 // ReclaimOptions are the flags of weir setup reclaim.
 type ReclaimOptions struct {
@@ -28,15 +30,16 @@ type ReclaimOptions struct {
 	IsStolen bool
 }
 
-// reclaimer is one run of weir setup reclaim. Every run looks at what the directory and the machines have.
+// reclaimer is one run of weir setup reclaim. Each run works out what is left to do from the state
+// of the directory and the machines.
 type reclaimer struct {
 	*maintenance
 	state    reclaimState
 	ca       *mtls.Authority
-	isStolen bool // as this run or an earlier one was told
+	isStolen bool // --stolen was given in this run or an earlier one
 
 	nodes   []*reclaimedNode
-	client  *client.Client // the admin's; also in maintenance
+	client  *client.Client // has the admin capability; the same client as maintenance.admin
 	pools   []string
 	workers []reclaimedWorker
 	leftOut []error
@@ -86,7 +89,8 @@ func (r *reclaimer) reportFailure(err error) error {
 	return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%w\nKeep %s, fix this and run the same command again", err, r.dir))
 }
 
-// checkNodes logs in to the named nodes, and finds all that speaks against them before anything is changed.
+// checkNodes logs in to the named nodes and collects every problem with them, before anything is
+// changed.
 func (r *reclaimer) checkNodes(ctx context.Context, logins []string) error {
 	if err := r.openDirectory(ctx); err != nil {
 		return cmdenv.UsageError("%w", err)
@@ -145,7 +149,8 @@ func (r *reclaimer) readNode(ctx context.Context, login string) error {
 	return nil
 }
 
-// trustNewCA gives the nodes the directory's ca.pem. They keep their certificates, so nobody notices.
+// trustNewCA installs the directory's ca.pem on the nodes. The nodes keep their certificates, so
+// clients and workers are not affected.
 func (r *reclaimer) trustNewCA(context.Context) error {
 	trust, err := mtls.ReadTrust(r.dir.joinPath("tls", tlsdir.CAFile))
 	if err != nil {
@@ -167,7 +172,9 @@ func (r *reclaimer) trustNewCA(context.Context) error {
 	return nil
 }
 
-// replaceExpiredCertificates revives a cluster that has already stopped for lack of its directory.
+// replaceExpiredCertificates gives all nodes certificates from the new CA at once if any node's
+// certificate has expired. That revives a cluster which stopped because its certificates could not
+// be renewed without the directory.
 func (r *reclaimer) replaceExpiredCertificates(ctx context.Context) error {
 	hasExpired := func(n *reclaimedNode) bool { return r.Now().After(n.old.Certificate.NotAfter) }
 	if !slices.ContainsFunc(r.nodes, hasExpired) && !r.state.HadExpired {
@@ -187,7 +194,8 @@ func (r *reclaimer) replaceExpiredCertificates(ctx context.Context) error {
 	return r.replaceCertificates(ctx)
 }
 
-// askToGoOn is for a question that comes when the nodes trust the new CA.
+// askToGoOn asks whether to continue, unless --yes was given. It is used once the nodes trust the
+// new CA, so its error tells the user to keep the directory.
 func (r *reclaimer) askToGoOn() error {
 	if r.Yes || r.AskToGoOn() {
 		return nil
@@ -205,7 +213,8 @@ func (r *reclaimer) replaceCertificates(ctx context.Context) error {
 		if !n.changesCA(r.ca) {
 			continue
 		}
-		if err := r.renewNode(ctx, r.ca, n.renewal); err != nil && !errors.Is(err, errNodeIsDown) { // it gets its turn when it starts
+		if err := r.renewNode(ctx, r.ca, n.renewal); err != nil && !errors.Is(err, errNodeIsDown) {
+			// A node that is down is no error: it uses its new certificate when it starts.
 			return n.describeError(err)
 		}
 		renewed, err := n.remote.ReadNodeTLS()
@@ -217,7 +226,8 @@ func (r *reclaimer) replaceCertificates(ctx context.Context) error {
 	return nil
 }
 
-// listUnnamedMembers returns the nodes that the cluster has, but not the command line.
+// listUnnamedMembers returns an error for each member of the cluster that is not named on the
+// command line.
 func (r *reclaimer) listUnnamedMembers(members []*pb.Member) (errs []error) {
 	for _, m := range members {
 		if !r.hasFoundNode(m.Name) {
@@ -263,7 +273,8 @@ func describeSilentNodes(reports []client.NodeReport) (errs []error) {
 	return errs
 }
 
-// finishAfterLoss leaves everybody's access as it is. Once the nodes have been renewed, it ends the trust in the old CA.
+// finishAfterLoss completes a run without --stolen, and revokes no capability. If all nodes already
+// have certificates from the new CA, it also removes the old CA from those that they trust.
 func (r *reclaimer) finishAfterLoss(ctx context.Context) error {
 	if err := r.restoreCapabilities(ctx); err != nil {
 		return err
@@ -305,7 +316,8 @@ func (r *reclaimer) hasRenewedNodes() bool {
 	return !slices.ContainsFunc(r.nodes, func(n *reclaimedNode) bool { return n.changesCA(r.ca) })
 }
 
-// confirmRetirement asks before the old CA goes, if workers may trust no other.
+// confirmRetirement asks for confirmation before the old CA is retired, if some workers have not
+// received the new CA and would be locked out.
 func (r *reclaimer) confirmRetirement() error {
 	if len(r.leftOut) == 0 || r.state.HasRetiredCA {
 		return nil
@@ -337,7 +349,8 @@ programs that keep running with one, such as weir web. The old directory's
 capabilities are not revoked: see weir cap list and weir cap revoke.
 `
 
-// retireOldCA is called when all nodes have certificates of the new CA.
+// retireOldCA makes the nodes trust only the new CA. All nodes must already have certificates from
+// that CA.
 func (r *reclaimer) retireOldCA(ctx context.Context) error {
 	if err := r.ca.RetireOthers(r.dir.joinPath("tls", tlsdir.CAFile), nil); err != nil {
 		return err

@@ -18,7 +18,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// becomeAdmin connects with a new admin capability. It replaces one that has been revoked since an earlier run.
+// becomeAdmin creates an admin capability and connects with it. It reuses the capability of an
+// earlier run, unless that has been revoked.
 func (r *reclaimer) becomeAdmin(ctx context.Context) error {
 	asNode, err := tlsdir.ClientAsNode(r.Env, r.dir.tlsDir(*r.nodes[0].node), r.plan.Addresses(), r.Wait)
 	if err != nil {
@@ -66,7 +67,8 @@ func (r *reclaimer) isRevoked(ctx context.Context, c capability.Capability) bool
 	return client.Reason(err) == reason.Unauthenticated
 }
 
-// mintCapability is capfile.Mint, and notes that the capability is not one of the old directory's.
+// mintCapability creates a capability file as capfile.Mint does. It also records the capability's
+// id in r.state.Made, to tell it apart from the capabilities that existed before the reclaim.
 func (r *reclaimer) mintCapability(file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...capfile.Finisher) error {
 	return capfile.Mint(r.Env, file, func(hash []byte) (*pb.NewCapability, error) {
 		made, err := ask(hash)
@@ -94,7 +96,9 @@ func (r *reclaimer) createCapability(ctx context.Context, file string, req *pb.C
 	}, finish...)
 }
 
-// restoreCapabilities gives the directory those that set-up needs: each pool's as its workers have it, and a new one for the client.
+// restoreCapabilities fills the new directory with the capabilities that weir setup needs. It
+// copies each pool's capability from one of its workers, and creates a new capability for the
+// client.
 func (r *reclaimer) restoreCapabilities(ctx context.Context) error {
 	for _, pool := range r.pools {
 		file := r.dir.findPoolFile(r.plan, pool)
@@ -102,7 +106,9 @@ func (r *reclaimer) restoreCapabilities(ctx context.Context) error {
 		switch {
 		case hasFile(file):
 		case at >= 0:
-			c, err := r.workers[at].settings.Capability.WithValues(capability.ParamPending) // as the first workers have got it
+			// Remove the "pending" mark, which workers that were set up before their pool existed
+			// still have.
+			c, err := r.workers[at].settings.Capability.WithValues(capability.ParamPending)
 			if err == nil {
 				err = c.Save(file)
 			}
@@ -122,13 +128,14 @@ func (r *reclaimer) restoreCapabilities(ctx context.Context) error {
 }
 
 func (r *reclaimer) adviseOnPoolFile() string {
-	if r.hasRenewedNodes() && len(r.leftOut) == 0 { // this is the last run
+	if r.hasRenewedNodes() && len(r.leftOut) == 0 { // The user will not need to run weir setup reclaim again.
 		return "To add workers there, first make that file: see `weir cap create --help`"
 	}
 	return "Copy /etc/weir/worker.cap from one to that file, and run this command again"
 }
 
-// createClientCapability gives the directory a capability of the client that set-up has made, unless that is gone.
+// createClientCapability gives the directory a capability for the default client that weir setup
+// created. It does nothing if that client has been removed.
 func (r *reclaimer) createClientCapability(ctx context.Context) error {
 	file := r.dir.joinPath(DefaultClient + ".cap")
 	clients, err := r.client.Admin().ListClients(ctx, &pb.ListClientsRequest{})
@@ -156,7 +163,9 @@ func changeCapabilityFile(file string, change capfile.Finisher) error {
 	return c.Save(file)
 }
 
-// updatePins makes this cluster's capabilities in the directory, and those of the workers and snapshot agents, trust what the nodes trust.
+// updatePins sets the CA pins of capabilities to the CAs that the nodes trust. It updates this
+// cluster's capability files in the directory, and the capabilities of the workers and snapshot
+// agents.
 func (r *reclaimer) updatePins() error {
 	isOurs := func(pin mtls.Pin) bool { return slices.Contains(r.pins, pin) }
 	for _, file := range r.dir.listCapabilityFiles() {
@@ -180,7 +189,9 @@ func (r *reclaimer) updatePins() error {
 	return nil
 }
 
-// giveCapability always signals the worker, since an earlier run may have ended before that.
+// giveCapability installs c, with the current CA pins, on a worker. It signals the worker even if
+// the capability is unchanged, because an earlier run may have been interrupted between writing the
+// file and sending the signal.
 func (r *reclaimer) giveCapability(w *reclaimedWorker, c capability.Capability) error {
 	c, err := r.withTrustedPins(c)
 	if err == nil {
@@ -194,7 +205,7 @@ func (r *reclaimer) giveCapability(w *reclaimedWorker, c capability.Capability) 
 	return nil
 }
 
-// removeIfExists removes a file that the directory may lack.
+// removeIfExists removes a file. A missing file is not an error.
 func removeIfExists(file string) error {
 	if err := os.Remove(file); !errors.Is(err, fs.ErrNotExist) {
 		return err

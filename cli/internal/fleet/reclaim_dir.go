@@ -16,27 +16,29 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// reclaimFile is in a directory from the first run of weir setup reclaim until the old CA is retired and no worker is left out.
+// reclaimFile records the progress of weir setup reclaim in the cluster directory. It exists from
+// the first run until the old CA is retired and all workers have the new CA.
 const reclaimFile = "reclaim.json"
 
-// reclaimState is the content of that file. It has no secrets.
+// reclaimState is the content of reclaimFile. It has no secrets.
 type reclaimState struct {
 	Format   int    `json:"weir_reclaim"`
-	OldTrust string `json:"old_trust"` // the nodes' ca.pem
+	OldTrust string `json:"old_trust"` // the nodes' ca.pem before the reclaim
 
-	Made         map[string]string `json:"made,omitempty"` // the ids of the new capabilities, by the names of their files
+	Made         map[string]string `json:"made,omitempty"` // ids of the capabilities that the reclaim has created, by file name
 	HadExpired   bool              `json:"had_expired,omitempty"`
-	IsStolen     bool              `json:"stolen,omitempty"`         // and the user has said yes
-	HasGossipKey bool              `json:"has_gossip_key,omitempty"` // a new one
+	IsStolen     bool              `json:"stolen,omitempty"`         // the user has given --stolen and confirmed it
+	HasGossipKey bool              `json:"has_gossip_key,omitempty"` // a new gossip key has been created
 
-	LeftOut      []string `json:"left_out,omitempty"`       // POOL/NAME of the workers that the last run has not reached
-	Strangers    []string `json:"strangers,omitempty"`      // POOL/NAME of those that the user has said are not theirs
-	HasRetiredCA bool     `json:"has_retired_ca,omitempty"` // only the workers in LeftOut remain
+	LeftOut   []string `json:"left_out,omitempty"`  // POOL/NAME of the workers that the last run did not reach
+	Strangers []string `json:"strangers,omitempty"` // POOL/NAME of the workers that the user has said are not theirs
+	// the old CA is retired; only the workers in LeftOut still need the new CA
+	HasRetiredCA bool `json:"has_retired_ca,omitempty"`
 }
 
 const reclaimFormat = 1
 
-// readReclaimState returns an empty state for a directory without the file.
+// readReclaimState reads reclaimFile. It returns an empty state if the file does not exist.
 func (d clusterDir) readReclaimState() (state reclaimState, err error) {
 	text, err := smallfile.Read(d.joinPath(reclaimFile))
 	switch {
@@ -50,7 +52,8 @@ func (d clusterDir) readReclaimState() (state reclaimState, err error) {
 	return state, nil
 }
 
-// openDirectory reads what an earlier run has left. It refuses any other directory, whose keys may be the stolen ones.
+// openDirectory reads the state of an earlier, unfinished reclaim, if there is one. It refuses any
+// other directory that is not empty, because that directory's keys may be the stolen ones.
 func (r *reclaimer) openDirectory(ctx context.Context) (err error) {
 	r.state, err = r.dir.readReclaimState()
 	isInUse := r.state.Format == 0 || (r.state.HasRetiredCA && r.isStolen)
@@ -85,13 +88,16 @@ func (r *reclaimer) saveState() error {
 	return mtls.WriteSecret(r.dir.joinPath(reclaimFile), text)
 }
 
-// listTrustedPins returns those of the directory's CAs: the new one, and the old ones until they are retired.
+// listTrustedPins returns the pins of the CAs in the directory's ca.pem: the new CA, and the old
+// CAs until they are retired.
 func (r *reclaimer) listTrustedPins() []mtls.Pin {
-	trust, _ := smallfile.Read(r.dir.joinPath("tls", tlsdir.CAFile)) // whoever needs the file reports it
+	// Ignore the error: the steps that need this file report it.
+	trust, _ := smallfile.Read(r.dir.joinPath("tls", tlsdir.CAFile))
 	return setup.PinsOf(trust)
 }
 
-// writeDirectory makes the new CA, and all that weir setup plan would write but the workers' capability.
+// writeDirectory creates the new CA, and writes all the files that weir setup plan would, except
+// the workers' capability.
 func (r *reclaimer) writeDirectory(ctx context.Context) (err error) {
 	if r.state.Format == 0 {
 		if err := r.beginDirectory(ctx); err != nil {
@@ -99,7 +105,8 @@ func (r *reclaimer) writeDirectory(ctx context.Context) (err error) {
 		}
 	}
 	r.plan, err = r.dir.readPlan()
-	if errors.Is(err, fs.ErrNotExist) { // no machine has been changed yet
+	if errors.Is(err, fs.ErrNotExist) {
+		// Without a plan, no machine has been changed yet, so it is safe to create a new CA.
 		err = r.createCA()
 	}
 	if err != nil {
@@ -128,7 +135,9 @@ func (r *reclaimer) beginDirectory(ctx context.Context) error {
 	if err := r.lockDirectory(ctx); err != nil {
 		return err
 	}
-	if err := r.dir.checkIsEmpty(); err != nil { // another run may have been quicker
+	if err := r.dir.checkIsEmpty(); err != nil {
+		// Check again under the lock, because another run may have filled the directory in the
+		// meantime.
 		return err
 	}
 	r.state.Format = reclaimFormat
@@ -140,7 +149,8 @@ func (r *reclaimer) beginDirectory(ctx context.Context) error {
 	return r.saveState()
 }
 
-// createCA also sets the plan. The nodes keep their gossip key.
+// createCA creates the new CA, and builds r.plan from the nodes' settings. It copies the nodes'
+// existing gossip key into the directory.
 func (r *reclaimer) createCA() (err error) {
 	var settings []setup.NodeSettings
 	for _, n := range r.nodes {
@@ -151,7 +161,7 @@ func (r *reclaimer) createCA() (err error) {
 		return err
 	}
 	dir := r.dir.joinPath("tls")
-	if err := os.RemoveAll(dir); err != nil { // what an interrupted run has begun
+	if err := os.RemoveAll(dir); err != nil { // Remove any files that an interrupted run has left.
 		return err
 	}
 	if err := tlsdir.CreateCA(dir, "weir", caTerm); err != nil {
@@ -170,7 +180,8 @@ func (r *reclaimer) createCA() (err error) {
 	return nil
 }
 
-// addToPlan gives a node the certificate that it would get on an empty machine. An earlier run may not have been told of it.
+// addToPlan adds a node to the plan, because an earlier run may not have named it. It also creates
+// a certificate for the node in the directory, as for a new machine.
 func (r *reclaimer) addToPlan(n *reclaimedNode) error {
 	if _, _, err := r.plan.FindOrAddNode(n.node.Name + "=" + n.node.Address()); err != nil {
 		return err
@@ -185,7 +196,8 @@ func (r *reclaimer) addToPlan(n *reclaimedNode) error {
 	return tlsdir.CreateCert(r.dir.joinPath("tls"), r.dir.tlsDir(*n.node), n.makeRequest())
 }
 
-// writeNodeFiles brings the copies of ca.pem and gossip.key up to date, also those in the files for weir setup apply.
+// writeNodeFiles updates each node's copies of ca.pem and gossip.key in the directory, including
+// the copies in the files for weir setup apply.
 func (r *reclaimer) writeNodeFiles() error {
 	for _, name := range []string{tlsdir.CAFile, tlsdir.GossipFile} {
 		text, err := smallfile.Read(r.dir.joinPath("tls", name))

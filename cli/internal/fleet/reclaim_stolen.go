@@ -23,9 +23,13 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// shutOutThief replaces all that the old directory held. The order matters: workers get their new capabilities first, so
-// that their builds go on. The old CA goes before the capabilities, since it could make new ones. The pools' keys come
-// after these, since an admin could set others. The gossip key is last, since only that needs every node to run.
+// shutOutThief replaces every key and capability that the stolen directory held. The order matters:
+//  1. Workers get their new capabilities first, so that their builds continue.
+//  2. The old CA is retired before the old capabilities are revoked, because its key can create
+//     new capabilities.
+//  3. The pools' keys are set after the revocation, because a stolen admin capability could
+//     change them again.
+//  4. The gossip key is replaced last, because only that step needs every node to be running.
 func (r *reclaimer) shutOutThief(ctx context.Context) error {
 	if err := r.refuseUnnamedMembers(ctx); err != nil {
 		return err
@@ -76,7 +80,8 @@ What remains:
     weir cache clear empties those.
 `
 
-// refuseUnnamedMembers stops at a node that would be cut off, or that a thief may have added.
+// refuseUnnamedMembers returns an error if the cluster has a node that is not on the command line.
+// That node would be cut off, or may have been added by the thief.
 func (r *reclaimer) refuseUnnamedMembers(ctx context.Context) error {
 	members, err := r.client.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 	if err != nil {
@@ -88,7 +93,8 @@ func (r *reclaimer) refuseUnnamedMembers(ctx context.Context) error {
 	return nil
 }
 
-// listOtherCapabilities returns those that work, and that this command has not made.
+// listOtherCapabilities returns the cluster's valid capabilities, except those that weir setup
+// reclaim has created.
 func (r *reclaimer) listOtherCapabilities(ctx context.Context) ([]*pb.Capability, error) {
 	list, err := r.client.Admin().ListCapabilities(ctx, &pb.ListCapabilitiesRequest{})
 	if err != nil {
@@ -98,7 +104,8 @@ func (r *reclaimer) listOtherCapabilities(ctx context.Context) ([]*pb.Capability
 	return slices.DeleteFunc(list.Capabilities, func(c *pb.Capability) bool { return slices.Contains(own, c.Id) }), nil
 }
 
-// confirmShuttingOut names who will be cut off, and who gets new keys. A repeat asks again, since it may find other machines.
+// confirmShuttingOut lists who will lose access and who will get new keys, and asks for
+// confirmation. A rerun asks again, because it may find different machines.
 func (r *reclaimer) confirmShuttingOut(ctx context.Context) error {
 	others, err := r.listOtherCapabilities(ctx)
 	if err != nil {
@@ -138,7 +145,8 @@ func describeCapability(c *pb.Capability) string {
 	return ui.Clean(text)
 }
 
-// dropRevokedFiles removes the new capabilities that the thief has revoked since an earlier run, so that they are made again.
+// dropRevokedFiles deletes the files of new capabilities that the thief has revoked since an
+// earlier run, so that they are created again.
 func (r *reclaimer) dropRevokedFiles(ctx context.Context) error {
 	list, err := r.client.Admin().ListCapabilities(ctx, &pb.ListCapabilitiesRequest{})
 	if err != nil {
@@ -152,7 +160,9 @@ func (r *reclaimer) dropRevokedFiles(ctx context.Context) error {
 	return err
 }
 
-// replaceWorkerCapabilities gives each pool a new token, and a new key before the old ones, for which jobs may be waiting.
+// replaceWorkerCapabilities creates a new token and a new key for each pool, and gives them to its
+// workers. A worker also keeps its previous key, after the new one, because waiting jobs may have
+// secrets that are encrypted to it.
 func (r *reclaimer) replaceWorkerCapabilities(ctx context.Context) error {
 	for _, pool := range r.pools {
 		file := r.dir.findPoolFile(r.plan, pool)
@@ -175,7 +185,8 @@ func (r *reclaimer) replaceWorkerCapabilities(ctx context.Context) error {
 	return nil
 }
 
-// removeUnlessMade removes a file that is a copy of a machine's old capability.
+// removeUnlessMade deletes a capability file unless weir setup reclaim has created that capability.
+// Any other file is a copy of a machine's old capability.
 func (r *reclaimer) removeUnlessMade(file string) error {
 	if r.state.Made[filepath.Base(file)] != "" {
 		return nil
@@ -194,7 +205,8 @@ func (r *reclaimer) createWorkerCapability(ctx context.Context, pool, file strin
 	return r.createCapability(ctx, file, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{pool}}, capfile.WithKeys(key))
 }
 
-// giveWithOwnSettings keeps a worker's addresses, which may be those of a load balancer, and its newest key.
+// giveWithOwnSettings installs the capability fresh on a worker. It carries over the worker's
+// newest key, and its addresses if they are those of a load balancer.
 func (r *reclaimer) giveWithOwnSettings(w *reclaimedWorker, fresh capability.Capability) error {
 	old := w.settings.Capability
 	keys := slices.Compact(slices.Concat(fresh.Values(capability.ParamKey), old.Values(capability.ParamKey)))
@@ -208,8 +220,9 @@ func (r *reclaimer) giveWithOwnSettings(w *reclaimedWorker, fresh capability.Cap
 	return r.giveCapability(w, c)
 }
 
-// awaitWorkers gives those that were connected the time to come back with their new capabilities. Revoking the old
-// one would end the builds of a worker that has not. The thief must not keep its access for that, so it does not fail.
+// awaitWorkers waits up to 15 seconds for the workers that were connected to reconnect with their
+// new capabilities. Revoking the old capability would end the builds of a worker that still uses
+// it. A timeout is not an error, because revoking the thief's access matters more.
 func (r *reclaimer) awaitWorkers(ctx context.Context) error {
 	const patience = 15 * time.Second
 	deadline := time.Now().Add(patience)
@@ -223,14 +236,17 @@ func (r *reclaimer) awaitWorkers(ctx context.Context) error {
 	})
 }
 
-// revokeOtherCapabilities goes on until none is left, since each can make more until its turn.
+// revokeOtherCapabilities revokes all capabilities that weir setup reclaim has not created. It
+// repeats until none is left, because the thief can use a capability to create more until it is
+// revoked.
 func (r *reclaimer) revokeOtherCapabilities(ctx context.Context) error {
 	for {
 		others, err := r.listOtherCapabilities(ctx)
 		if err != nil || len(others) == 0 {
 			return err
 		}
-		slices.SortStableFunc(others, func(a, b *pb.Capability) int { return int(a.Kind) - int(b.Kind) }) // admins first
+		// Revoke admin capabilities first.
+		slices.SortStableFunc(others, func(a, b *pb.Capability) int { return int(a.Kind) - int(b.Kind) })
 		for _, c := range others {
 			if _, err := r.client.Admin().RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: c.Id}); err != nil {
 				return fmt.Errorf("revoke capability %s: %w", c.Id, err)
@@ -240,7 +256,8 @@ func (r *reclaimer) revokeOtherCapabilities(ctx context.Context) error {
 	}
 }
 
-// usePoolKeys has secrets encrypted to the new keys.
+// usePoolKeys sets each pool's new public key in the cluster, so that clients encrypt secrets to
+// that key.
 func (r *reclaimer) usePoolKeys(ctx context.Context) error {
 	for _, pool := range r.pools {
 		_, keys, err := capfile.LoadWorkerCapability("the workers' file", r.dir.findPoolFile(r.plan, pool), pool)
@@ -254,7 +271,8 @@ func (r *reclaimer) usePoolKeys(ctx context.Context) error {
 	return nil
 }
 
-// replaceGossipKey does what weir gossip keys add, use and remove would.
+// replaceGossipKey rotates the gossip key on all nodes, as weir gossip keys add, use and remove
+// would.
 func (r *reclaimer) replaceGossipKey(ctx context.Context) error {
 	text, key, err := r.createGossipKey()
 	if err != nil {
@@ -323,7 +341,8 @@ func removeSpareGossipKeys(keys *pb.GossipKeys) (requests []*pb.ChangeGossipKeys
 	return requests
 }
 
-// changeGossipKeys sends a node the requests for its present keys, unless it does not gossip.
+// changeGossipKeys reads a node's gossip keys, and sends the node the requests that listRequests
+// returns for them. It does nothing if the node does not use gossip.
 func changeGossipKeys(ctx context.Context, node *client.Client, listRequests func(*pb.GossipKeys) []*pb.ChangeGossipKeysRequest) error {
 	keys, err := node.Members().ListGossipKeys(ctx, &pb.ListGossipKeysRequest{})
 	if err != nil || len(keys.Ids) == 0 {

@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// newReclaimer has a directory in which reclaim is at work. The user types these answers.
+// newReclaimer returns a reclaimer with a reclaim in progress in dir. answers is what the user
+// types.
 func newReclaimer(dir clusterDir, answers string) *reclaimer {
 	e := &cmdenv.Env{Stdin: strings.NewReader(answers), Stderr: &strings.Builder{}}
 	return &reclaimer{maintenance: &maintenance{Env: e, openedCluster: &openedCluster{dir: dir}}, state: reclaimState{Format: reclaimFormat}}
@@ -25,7 +26,8 @@ func TestRenewalNamesTheWorkersThatReclaimHasLeftOut(t *testing.T) {
 		o := &operator{world: w}
 		w.expectFailure(o.renew(), cmdenv.ExitInternal, "1 worker: linux/w2", "locked out", "/etc/weir/worker.cap")
 		w.expect(strings.Contains(o.said.String(), "linux/w2"), "before its question, it says %s", o.said.String())
-		testenv.Must(w.t, (&operator{world: w}).renew()) // the CA stays
+		// This renewal succeeds, because it does not change the nodes' CA.
+		testenv.Must(w.t, (&operator{world: w}).renew())
 	})
 }
 
@@ -40,7 +42,8 @@ func TestReclaimAsksBeforeItRetiresTheCAOfWorkers(t *testing.T) {
 	}
 }
 
-// Such a directory is in use, so its own keys may be the stolen ones.
+// A directory whose reclaim only waits for left-out workers is already in normal use, so its own
+// keys may be the stolen ones.
 func TestReclaimAfterTheftRefusesADirectoryThatOnlyWaitsForWorkers(t *testing.T) {
 	r := newReclaimer(clusterDir(t.TempDir()), "")
 	r.state.HasRetiredCA, r.isStolen = true, true
@@ -69,7 +72,8 @@ func TestReclaimAfterTheftDropsAStrangersWorker(t *testing.T) {
 	}
 }
 
-// A running program keeps its connection and the old CA, so it fails only when the nodes next restart.
+// The advice must say to restart programs. A running program keeps its connection and trusts only
+// the old CA, so it would fail at the nodes' next restart.
 func TestReclaimSaysToRestartPrograms(t *testing.T) {
 	for _, text := range []string{stepsAfterLoss, endAfterLoss} {
 		if !strings.Contains(text, "restart the") || !strings.Contains(text, "weir web") {

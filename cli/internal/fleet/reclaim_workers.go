@@ -24,8 +24,8 @@ type reclaimedWorker struct {
 	settings setup.WorkerSettings
 }
 
-// findWorkers logs in to the workers, and completes the plan with them. It also tries those that are not connected,
-// since a worker that misses the new CA is locked out.
+// findWorkers logs in to the workers and adds them to the plan. It also tries workers that are not
+// connected to the cluster, because a worker that misses the new CA is locked out.
 func (r *reclaimer) findWorkers(ctx context.Context) error {
 	pools, err := r.client.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
@@ -44,10 +44,12 @@ func (r *reclaimer) findWorkers(ctx context.Context) error {
 	listed := slices.DeleteFunc(list.Workers, func(w *pb.Worker) bool { return slices.Contains(r.state.Strangers, workerKey(w)) })
 	hosts := r.plan.ListHosts(nil, listed)
 	for i := range hosts {
-		hosts[i].Node = nil // they are known
+		hosts[i].Node = nil // The nodes have been found already.
 		hosts[i].Workers = slices.DeleteFunc(hosts[i].Workers, func(w setup.HostWorker) bool { return w.Status == nil })
 	}
-	for _, n := range r.nodes { // a worker there may have any name
+	for _, n := range r.nodes {
+		// Also look for workers on the nodes' machines, because such a worker's name need not match
+		// its host.
 		if n.identity.Worker != "" {
 			r.Logins = append(r.Logins, n.login)
 		}
@@ -69,11 +71,12 @@ func (c *openedCluster) namesPlannedNode(held capability.Capability) bool {
 	return slices.ContainsFunc(held.Addrs(), func(address string) bool { return slices.Contains(c.plan.Addresses(), address) })
 }
 
-// recognizeOutdatedWorker knows a worker by the addresses that it dials, since it may have missed an earlier change of the CA.
+// recognizeOutdatedWorker identifies m as a worker of this cluster by the node addresses in its
+// capability. Its CA pins may not match, because it may have missed an earlier change of the CA.
 func (s *maintenance) recognizeOutdatedWorker(m *memberMachine) {
 	settings, err := m.remote.ReadWorkerSettings()
 	if err != nil || !s.namesPlannedNode(settings.Capability) {
-		return // the caller says that it is no worker of this cluster
+		return // The caller reports that the machine is not a worker of this cluster.
 	}
 	if id, err := m.remote.ReadIdentity(settings.Capability.Pins()); err == nil {
 		m.identity.Worker, m.identity.Pool = id.Worker, id.Pool
@@ -98,7 +101,8 @@ func (r *reclaimer) readWorkers(ctx context.Context) {
 	}
 }
 
-// saveWorkers saves the plan, and tells weir setup renew whom it would lock out.
+// saveWorkers saves the plan and the list of workers that were not reached. weir setup renew reads
+// that list to warn about the workers that it would lock out.
 func (r *reclaimer) saveWorkers(listed []*pb.Worker) error {
 	r.state.LeftOut = nil
 	for _, w := range listed {
@@ -146,19 +150,23 @@ func (r *reclaimer) confirmWorkers() error {
 	return r.askToGoOn()
 }
 
-// dropStranger keeps the new keys from one of the workers, also in later runs.
+// dropStranger excludes r.workers[at], which the user does not recognize, from getting new keys, in
+// this run and in later runs.
 func (r *reclaimer) dropStranger(at int) error {
 	w := r.workers[at].worker
 	r.workers = slices.Delete(r.workers, at, at+1)
 	r.plan.Workers = slices.DeleteFunc(r.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
 	r.state.Strangers = append(r.state.Strangers, workerKey(w))
-	delete(r.state.Made, filepath.Base(r.dir.findPoolFile(r.plan, w.Pool))) // an interrupted run may have given it that
+	// Have the pool's new capability replaced, because an interrupted run may already have given it
+	// to this worker.
+	delete(r.state.Made, filepath.Base(r.dir.findPoolFile(r.plan, w.Pool)))
 	r.PrintStatus("%s gets no new capability", nameWorker(w))
 	return r.saveStateAndPlan()
 }
 
-// forgetStrangers takes them off the list, from which a later reclaim would offer them new keys. The cluster refuses
-// that until the revocation has ended their connections.
+// forgetStrangers removes the workers that the user does not recognize from the cluster's list, so
+// that a later reclaim does not offer them new keys. It retries, because the cluster refuses to
+// forget a worker until the revocation has closed its connection.
 func (r *reclaimer) forgetStrangers(ctx context.Context) error {
 	const patience = 15 * time.Second
 	deadline := time.Now().Add(patience)
@@ -181,19 +189,21 @@ func (r *reclaimer) forgetStrangers(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// reportLeftOut is the error of a run that has done everything else.
+// reportLeftOut returns an error that lists the workers that were not reached, or nil if there are
+// none. It is called after all other steps have succeeded.
 func (r *reclaimer) reportLeftOut() error {
 	if len(r.leftOut) == 0 {
 		return nil
 	}
 	heading, advice := "these workers have not got the new CA:", r.dir.adviseOnLeftOutWorkers()
-	if r.isStolen { // a repeat would cut off the clients again
+	if r.isStolen { // Do not advise a rerun, because it would revoke the clients' capabilities again.
 		heading, advice = "the thief is shut out, but so are these workers:", r.dir.adviseOnCopyingPoolFile()
 	}
 	return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\n%s", listErrors(heading, r.leftOut), advice))
 }
 
-// describeLeftOutWorkers names those that weir setup reclaim has not given the directory's CA, or returns "".
+// describeLeftOutWorkers returns a message that names the workers to which weir setup reclaim has
+// not given the new CA, or "" if there are none.
 func (d clusterDir) describeLeftOutWorkers() (string, error) {
 	state, err := d.readReclaimState()
 	if err != nil || len(state.LeftOut) == 0 {

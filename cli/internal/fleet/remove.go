@@ -37,16 +37,17 @@ func RemoveHost(ctx context.Context, e *cmdenv.Env, name string, o RemoveOptions
 	return withMajorityAdvice(ctx, e, s.admin, err)
 }
 
-// hostRemoval is one run of weir setup remove. Each step first looks whether it is done, and the machine leaves the
-// plan last, so that a repeat finds it and goes on.
+// hostRemoval is one run of weir setup remove. Each step first checks whether it has been done
+// already. The machine is removed from the plan last, so that a rerun after an interruption still
+// finds it.
 type hostRemoval struct {
 	*maintenance
-	name        string // on the command line
+	name        string // the machine's name as given on the command line
 	deletesData bool
 
-	host       setup.Host     // what is to leave the cluster and the plan
-	machine    *memberMachine // nil: it is dead
-	firstLogin string         // that was tried for it
+	host       setup.Host     // the node and workers to remove from the cluster and the plan
+	machine    *memberMachine // nil if the machine cannot be reached
+	firstLogin string         // the first ssh destination that was tried for the machine
 	whyNoLogin error
 }
 
@@ -63,7 +64,8 @@ func (r *hostRemoval) removeHost(ctx context.Context) error {
 	return r.removeMachine(ctx)
 }
 
-// lockReachableNodes goes on without the others: an upgrade needs all nodes, so one lock keeps it out.
+// lockReachableNodes takes the upgrade lock on the nodes that ssh can reach, and skips the rest. An
+// upgrade must lock all nodes, so a single lock is enough to keep it out.
 func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 	hosts, err := r.listHosts(ctx)
 	if err != nil {
@@ -91,7 +93,7 @@ func (r *hostRemoval) lockReachableNodes(ctx context.Context) error {
 }
 
 func (r *hostRemoval) removeMachine(ctx context.Context) error {
-	if r.host.Member != nil { // first, since only this can be refused
+	if r.host.Member != nil { // Remove the member first, because this is the only step that the cluster can refuse.
 		if err := r.removeMember(ctx, r.host.Member); err != nil {
 			return err
 		}
@@ -117,13 +119,14 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 	return nil
 }
 
-// removeMember takes a node out of the cluster while it still runs, so that the others can copy from it.
+// removeMember removes a node from the cluster while the node still runs, so that the other nodes
+// can copy data from it.
 func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	list, err := r.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 	if err != nil {
 		return err
 	}
-	voters, working := 0, 0 // without this node
+	voters, working := 0, 0 // Both counts exclude the node that is being removed.
 	for _, other := range list.Members {
 		if other.Suffrage == "voter" && other.NodeId != m.NodeId {
 			voters++
@@ -141,7 +144,9 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	if zoneWarning != "" {
 		r.PrintWrapped("warning: %s", zoneWarning)
 	}
-	// The cluster refuses this unless it is forced, and then it skips its checks of logs and files. may-stop makes the same checks.
+	// losesSpare means that the cluster could not survive another failure afterwards. The cluster
+	// refuses such a removal unless it is forced, and forcing skips its checks of logs and files.
+	// The may-stop query below makes those checks instead.
 	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
 	hasNonvoter := slices.ContainsFunc(list.Members, func(other *pb.Member) bool { return other.Suffrage != "voter" })
 	if losesSpare && hasNonvoter && zoneWarning == "" {
@@ -250,11 +255,12 @@ func (r *hostRemoval) disableService(s setup.Service) error {
 	return r.ReportSuccess(err, "stopped and disabled %s on %s", s.Unit, r.machine.login)
 }
 
-// removalReason is why the workers are paused.
+// removalReason is the reason that the cluster records when a worker is paused for its removal.
 const removalReason = "it is leaving the cluster"
 
-// drainWorkers waits for the builds here, since systemd would end them after two hours. Those of a dead worker
-// run again elsewhere when their leases end.
+// drainWorkers pauses the machine's workers and waits for their builds to finish. It does not leave
+// the waiting to systemd, which would kill the builds after two hours. The builds of a dead worker
+// run again elsewhere when their leases expire.
 func (r *hostRemoval) drainWorkers(ctx context.Context) error {
 	for _, w := range r.host.Workers {
 		if w.Status == nil {
@@ -319,9 +325,11 @@ func (r *hostRemoval) deleteMachineData(context.Context) (err error) {
 	return m.describeError(err)
 }
 
-// updateOtherNodes takes a removed node out of the others' join, since its address may later be given to another machine.
+// updateOtherNodes deletes the removed node's address from the join setting of the remaining nodes,
+// because that address may later be given to another machine.
 func (r *hostRemoval) updateOtherNodes(ctx context.Context) error {
-	if r.host.Node == nil || r.host.Node.Host == "" { // no list has its address any more
+	if r.host.Node == nil || r.host.Node.Host == "" {
+		// The machine was not a node, or neither the plan nor the cluster still has its address.
 		return nil
 	}
 	list, err := r.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
@@ -329,7 +337,8 @@ func (r *hostRemoval) updateOtherNodes(ctx context.Context) error {
 		return err
 	}
 	address := r.host.Node.Address()
-	if slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.Address == address }) { // its successor
+	if slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.Address == address }) {
+		// A replacement node now has this address, so keep it.
 		return nil
 	}
 	for _, h := range r.plan.ListHosts(list.Members, nil) {
@@ -368,8 +377,8 @@ func (r *hostRemoval) removeFromJoin(ctx context.Context, h setup.Host, peers []
 	return failures
 }
 
-// updateDirectory takes the machine out of the capabilities and the plan. A node's certificate stays, since
-// revoking it needs the file.
+// updateDirectory removes the machine from the capability files and the plan. A node's certificate
+// stays in the directory, because the file is needed to revoke it.
 func (r *hostRemoval) updateDirectory(ctx context.Context) error {
 	dir, plan := r.dir, &r.plan
 	for _, w := range r.host.Workers {

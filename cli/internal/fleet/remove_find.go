@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// findMachine settles what is to be removed, and logs in there unless the machine is dead. It changes nothing.
+// findMachine determines which node and workers are to be removed, and logs in to their machine
+// unless it is dead. It changes nothing.
 func (r *hostRemoval) findMachine(ctx context.Context) error {
 	hosts, err := r.listHosts(ctx)
 	if err != nil {
@@ -45,7 +46,8 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 	return r.awaitSilence(ctx)
 }
 
-// findNamedHost returns the machine that the command line names, or nil. A destination for ssh counts before other names.
+// findNamedHost returns the host that matches name, or nil. A match with a host's ssh destination
+// takes precedence over a match with a node's or worker's name.
 func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
 	bare := setup.WorkerNameFor(name)
 	hasExactLogin := func(h setup.Host) bool { return !h.IsGuess && h.Login == name }
@@ -66,10 +68,12 @@ func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
 	return nil, nil
 }
 
-// listGivenLogins returns the destinations of --login whose machines say that they are the named one.
+// listGivenLogins returns the destinations given with --login whose machines, according to their
+// own files, are the machine to remove.
 func (r *hostRemoval) listGivenLogins(named *setup.Host, hosts []setup.Host) (logins []string) {
 	for _, login := range r.Logins {
-		id := r.loginResults[login].machine.identity // the command has ended if one has failed
+		// machine is not nil, because a failed --login has already ended the command.
+		id := r.loginResults[login].machine.identity
 		hasName := id.Node == r.name || id.Worker == r.name
 		if (named == nil && hasName) || (named != nil && sharesRole(*named, selectRoles(hosts, id))) {
 			logins = append(logins, login)
@@ -78,7 +82,9 @@ func (r *hostRemoval) listGivenLogins(named *setup.Host, hosts []setup.Host) (lo
 	return logins
 }
 
-// listLoginsToTry puts the name first if it says more than the plan knows.
+// listLoginsToTry returns the ssh destinations to try for the machine to remove. The name from the
+// command line comes first if the plan has no destination for the machine, or if the name is itself
+// a full destination, such as user@host.
 func listLoginsToTry(plan setup.Plan, named *setup.Host, name string, user SSHUser) (logins []string) {
 	if named == nil || named.IsGuess || strings.ContainsAny(name, "@/") {
 		logins = plan.ListLogins(setup.Host{Login: user.addTo(name), IsGuess: true})
@@ -94,8 +100,8 @@ func listLoginsToTry(plan setup.Plan, named *setup.Host, name string, user SSHUs
 	return logins
 }
 
-// recognizeMachine takes the roles that are to be removed from the machine's own files. It refuses a
-// machine that is not the named one, as when an address has been given to another.
+// recognizeMachine sets r.host to the node and worker that the machine's own files show. It returns
+// an error if this is not the named machine, for example because its address has been reassigned.
 func (r *hostRemoval) recognizeMachine(ctx context.Context, m *memberMachine, named *setup.Host, hosts []setup.Host) error {
 	found := selectRoles(hosts, m.identity)
 	if err := checkIsNoTwin(m, found); err != nil {
@@ -120,7 +126,8 @@ func (r *hostRemoval) recognizeMachine(ctx context.Context, m *memberMachine, na
 	return nil
 }
 
-// selectRoles returns a machine's node and worker, with what the cluster lists of them.
+// selectRoles returns a Host with the node and the worker that id names, filled in from hosts where
+// they are listed there.
 func selectRoles(hosts []setup.Host, id setup.Identity) (found setup.Host) {
 	if id.Node != "" {
 		found.Node = &setup.Node{Name: id.Node}
@@ -141,7 +148,8 @@ func selectRoles(hosts []setup.Host, id setup.Identity) (found setup.Host) {
 	return found
 }
 
-// checkIsNoTwin refuses a machine that only has the name of a working node or worker, since another has taken its place.
+// checkIsNoTwin returns an error if the machine has the name of a live node or worker that actually
+// runs on another machine. That happens when the machine has been replaced.
 func checkIsNoTwin(m *memberMachine, found setup.Host) error {
 	const advice = "if this machine was replaced, stop its service and delete its data by hand"
 	if found.Member != nil && found.Member.Health != "silent" {
@@ -172,7 +180,8 @@ func sharesRole(a, b setup.Host) bool {
 	return (a.Node != nil && b.Node != nil && a.Node.Name == b.Node.Name) || slices.ContainsFunc(a.Workers, func(w setup.HostWorker) bool { return hasWorker(b, w) })
 }
 
-// addDeadRoles adds what the lists still have for a machine that no longer has it, such as a worker's earlier name.
+// addDeadRoles adds to found the dead node and workers that the plan or the cluster still lists for
+// the machine (named), but that its files no longer show. An example is a worker's previous name.
 func addDeadRoles(found, named setup.Host) setup.Host {
 	if found.Node == nil && (named.Member == nil || named.Member.Health == "silent") {
 		found.Node, found.Member = named.Node, named.Member
@@ -185,7 +194,8 @@ func addDeadRoles(found, named setup.Host) setup.Host {
 	return found
 }
 
-// warnOfRolesElsewhere names what the lists have for the machine, but what works on another one.
+// warnOfRolesElsewhere warns about a node or workers that are listed for this machine but run on
+// another machine, and so are not removed.
 func (r *hostRemoval) warnOfRolesElsewhere(found, named setup.Host) {
 	rest := setup.Host{Workers: slices.DeleteFunc(slices.Clone(named.Workers), func(w setup.HostWorker) bool { return hasWorker(found, w) })}
 	if found.Node == nil {
@@ -218,7 +228,8 @@ func isHostAlive(h setup.Host) bool {
 // silenceTimeout is how long the cluster may take to notice that a machine has died.
 const silenceTimeout = 30 * time.Second
 
-// awaitSilence refuses a machine that ssh does not reach, but that still works: its services could not be stopped.
+// awaitSilence waits for the cluster to confirm that a machine which ssh cannot reach is dead. It
+// returns an error if the machine is still alive, because its services could not be stopped.
 func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 	deadline, hasTold := r.Now().Add(min(r.Wait, silenceTimeout)), false
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
@@ -227,7 +238,7 @@ func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 			return false, err
 		}
 		named, err := findNamedHost(hosts, r.name)
-		if named == nil { // it has left by itself
+		if named == nil { // The machine is no longer listed, so there is nothing to wait for.
 			return true, err
 		}
 		r.host = *named

@@ -66,7 +66,7 @@ func TestRemovalEndsNoJobWhereverItIsInterrupted(t *testing.T) {
 			o.expectSaid("job 1 on n3: a build of client ada, 1h00m old, time limit 2h00m")
 		}
 		testenv.Must(o.t, (&operator{world: o.world}).remove("n3"))
-		time.Sleep(time.Minute) // for the shells of a run that has died
+		time.Sleep(time.Minute) // Wait for the remote shells of a killed run to exit.
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.expectRemoved("n3")

@@ -21,9 +21,11 @@ import (
 )
 
 const (
-	// renewalMargin is how soon a certificate must end for an upgrade to renew it.
+	// renewalMargin decides which certificates an upgrade renews: those that expire within this
+	// time.
 	renewalMargin = 90 * tlsdir.Day
-	// maxClockLag is how far a node's clock may be behind: a new certificate is valid from five minutes ago.
+	// maxClockLag is how far a node's clock may be behind this machine's. A new certificate is
+	// backdated by only five minutes.
 	maxClockLag = 4 * time.Minute
 
 	machinePollInterval = 500 * time.Millisecond
@@ -105,7 +107,8 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	return err
 }
 
-// loadRenewingCA refuses a CA whose certificates would be of no use.
+// loadRenewingCA loads the CA that signs the new certificates. It returns an error if that CA has
+// expired, or if the admin capability does not trust it yet.
 func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 	ca, err := tlsdir.LoadCA(s.dir.joinPath("tls"))
 	if err != nil {
@@ -123,11 +126,13 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 	return ca, nil
 }
 
-// readCertificatesOf reads the certificates of nodes. A revocation counts if the directory or any of them knows of it,
-// since it may have been made with another copy of the CA.
+// readCertificatesOf reads the certificates of the given nodes. A certificate counts as revoked if
+// the ca.pem of the directory or of any of these nodes revokes it, because it may have been revoked
+// from another copy of the directory.
 func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
 	trust, err := smallfile.Read(s.dir.joinPath("tls", tlsdir.CAFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an upgrade needs no CA
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		// ca.pem may be missing, because an upgrade works without the CA.
 		return nil, err
 	}
 	renewals, errs := make([]renewal, len(machines)), make([]error, len(machines))
@@ -145,13 +150,14 @@ func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, 
 	return renewals, nil
 }
 
-// explainRevocation says why the node gets no new key, which would undo the revocation.
+// explainRevocation returns the error for a node whose certificate is revoked. The node gets no new
+// key, because that would undo the revocation.
 func (r renewal) explainRevocation() error {
 	return fmt.Errorf("the certificate of node %s is revoked, so set-up gives its machine no new key\n"+
 		"Remove the node. If you trust the machine again, renew it by hand: see docs/operate/keys.md", r.node.Name)
 }
 
-// checkAllRenewals finds all that speaks against renewing, before any node is changed.
+// checkAllRenewals collects every problem that would prevent a renewal, before any node is changed.
 func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
 	renewals, err := s.readCertificatesOf(s.machines)
 	errs := []error{err}
@@ -166,7 +172,8 @@ func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
 	return renewals, nil
 }
 
-// confirmChangeOfCA asks if the new certificates come from another CA. It describes the workers that are known to lack that.
+// confirmChangeOfCA asks for confirmation if the new certificates come from a different CA than the
+// old ones. lockedOut describes the workers that are known not to trust the new CA.
 func (s *maintenance) confirmChangeOfCA(ca *mtls.Authority, renewals []renewal) (lockedOut string, err error) {
 	if !slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
 		return "", nil
@@ -182,7 +189,9 @@ func (s *maintenance) confirmChangeOfCA(ca *mtls.Authority, renewals []renewal) 
 		"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
 }
 
-// checkAccepts refuses a node that would neither use a new certificate, nor start with it.
+// checkAccepts returns an error if the node would reject a new certificate from ca, because it does
+// not trust that CA or its clock is wrong. The node could not restart with such a certificate
+// either.
 func (r renewal) checkAccepts(ca *mtls.Authority) error {
 	if !slices.Contains(r.old.Pins, mtls.Fingerprint(ca.Cert)) {
 		return errors.New("it does not trust the new CA yet: copy tls/ca.pem to every node first")
@@ -204,7 +213,7 @@ func (r renewal) changesCA(ca *mtls.Authority) bool {
 	return r.old.Certificate.CheckSignatureFrom(ca.Cert) != nil
 }
 
-// listPinsWith returns the CAs that the node has trusted, and the one that renews it.
+// listPinsWith returns the pins of the CAs that the node already trusts, plus the pin of ca.
 func (r renewal) listPinsWith(ca *mtls.Authority) []mtls.Pin {
 	if slices.Contains(r.old.Pins, mtls.Fingerprint(ca.Cert)) {
 		return r.old.Pins
@@ -212,7 +221,9 @@ func (r renewal) listPinsWith(ca *mtls.Authority) []mtls.Pin {
 	return append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...)
 }
 
-// makeRequest keeps the hosts of the old certificate, such as a load balancer's, and its term if that is longer.
+// makeRequest returns the request for the node's new certificate. It keeps the old certificate's
+// hosts, such as a load balancer's name, and its validity period if that is longer than the
+// default.
 func (r renewal) makeRequest() mtls.Request {
 	request, old := certificateRequest(*r.node), r.old.Certificate
 	request.Hosts = append(request.Hosts, old.DNSNames...)
@@ -225,10 +236,12 @@ func (r renewal) makeRequest() mtls.Request {
 	return request
 }
 
-// errNodeIsDown is no reason to let the certificates of the other nodes expire.
+// errNodeIsDown means that a node's certificate was replaced, but the node does not answer. Callers
+// continue with the other nodes, so that their certificates do not expire.
 var errNodeIsDown = errors.New("it has its new certificate, but does not answer")
 
-// renewNode writes the new files to the directory first, so that every certificate that a node has can be revoked.
+// renewNode gives a node a new key and certificate, and waits until the node uses them. It saves
+// them in the cluster directory first, so that any certificate on a node can later be revoked.
 func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
 	out := s.dir.tlsDir(*r.node)
 	if err := tlsdir.CreateCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
@@ -252,7 +265,7 @@ func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renew
 		return err
 	}
 	p, err := r.remote.ReadProcess(setup.NodeService)
-	if err == nil && p.HasFailed { // perhaps for its old files
+	if err == nil && p.HasFailed { // The service may have failed because of its old certificate.
 		err = r.remote.RestartService(setup.NodeService)
 	}
 	if err != nil {
@@ -280,7 +293,7 @@ func (s *maintenance) rewriteNodeFile(n setup.Node) error {
 	return mtls.WriteSecret(s.dir.nodeFile(n), setup.Encode(f))
 }
 
-// awaitCertificate waits until the node presents a certificate at its address.
+// awaitCertificate waits until the node presents the certificate want in a TLS handshake.
 func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
 	deadline := time.Now().Add(s.Wait)
 	return cmdenv.PollUntil(ctx, machinePollInterval, func() (bool, error) {
@@ -322,9 +335,10 @@ func fetchCertificate(ctx context.Context, e *cmdenv.Env, address string, pins [
 	return conn.ConnectionState().PeerCertificates[0], nil
 }
 
-// checkNoOtherMembers looks for nodes that the plan lacks, which nodes with expired certificates could not name.
+// checkNoOtherMembers returns an error if the cluster has members that were not renewed because the
+// plan lacks them. While their certificates were expired, the nodes could not report these members.
 func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
-	cl, err := s.reconnect() // the first client may still wait to dial again
+	cl, err := s.reconnect() // Use a new client, because the old one may still be backing off after failed connections.
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ type UpgradeOptions struct {
 	IsDryRun bool
 }
 
-// Upgrade takes a new weir to all nodes and workers.
+// Upgrade installs a new weir on all nodes and workers, and restarts them with it.
 func Upgrade(ctx context.Context, e *cmdenv.Env, o UpgradeOptions, shared MaintenanceOptions) error {
 	if err := cmp.Or(o.checkFlags(), shared.checkWait()); err != nil {
 		return err
@@ -54,34 +54,37 @@ func (o UpgradeOptions) checkFlags() error {
 	return nil
 }
 
-// upgrader is one run of weir setup upgrade. Every run looks at what each machine has installed and what its
-// processes run, and needs only unprovenFile from earlier ones. It pauses no worker, so an interruption leaves nothing to undo.
+// upgrader is one run of weir setup upgrade. Each run works out what is left to do from what each
+// machine has installed and is running. The only state that it reads from earlier runs is
+// unprovenFile. It never pauses a worker, so an interruption leaves nothing to undo.
 type upgrader struct {
 	*maintenance
 	UpgradeOptions
 
-	// What the checks have found.
+	// The following fields are set by checkCluster.
 	nodes, workers []*memberService
-	target         setup.Build // on the first node; other processors have other sums
-	targetLevel    uint32
-	before         *pb.StatusOfNodes
-	ca             *mtls.Authority // nil: there are no renewals
-	renewals       []renewal
+	// target is the new build on the first node. Its checksum differs on other processor
+	// architectures.
+	target      setup.Build
+	targetLevel uint32
+	before      *pb.StatusOfNodes
+	ca          *mtls.Authority // nil if no certificate is renewed
+	renewals    []renewal
 
-	snapshot string // the file from before the upgrade; empty: there is none
+	snapshot string // path of the snapshot saved before the upgrade, or ""
 
 	mu       sync.Mutex
-	leftOut  []error           // what the upgrade goes on without
-	unproven map[string]string // as in unprovenFile
+	leftOut  []error           // one error for each thing that the upgrade has skipped
+	unproven map[string]string // the content of unprovenFile
 }
 
 // upgradeMachine is a machine that has a copy of the new weir.
 type upgradeMachine struct {
 	*memberMachine
 	services     []*memberService
-	wasInstalled bool // the checks have found the new weir installed
+	wasInstalled bool // the new weir was already installed when this run began
 
-	mu          sync.Mutex // a shell runs one script at a time
+	mu          sync.Mutex // serializes use of the shell, which runs one script at a time
 	staged      *setup.Upgrade
 	isInstalled bool
 }
@@ -91,14 +94,16 @@ type memberService struct {
 	*upgradeMachine
 	unit  setup.Service
 	title string        // as in "node n1"
-	found setup.Process // by the checks
+	found setup.Process // the service's process when this run checked it
 
 	load workerLoad
 	turn workerTurn
 
-	stage upgradeStage // the upgrader's mutex guards it
+	stage upgradeStage // guarded by upgrader.mu
 
-	healthyPID int // of the process that has proved healthy with the new weir; the machine's mutex guards it
+	// healthyPID is the id of the process that has passed the health checks with the new weir, or
+	// 0. It is guarded by upgradeMachine.mu.
+	healthyPID int
 }
 
 func (v *memberService) readProcess() (setup.Process, error) {
@@ -111,7 +116,7 @@ func (v *memberService) runsNew(p setup.Process) bool { return p.Sum == v.staged
 
 func (v *memberService) runsOld(p setup.Process) bool { return p.Sum != "" && !v.runsNew(p) }
 
-// needsRestart reports whether the checks have found it without a process of the new weir.
+// needsRestart reports whether the service was not running the new weir when this run checked it.
 func (v *memberService) needsRestart() bool { return !v.runsNew(v.found) }
 
 func (u *upgrader) upgradeCluster(ctx context.Context) error {
@@ -153,26 +158,28 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 
 func (u *upgrader) renewDueCertificates(ctx context.Context) error {
 	for _, r := range u.renewals {
-		if err := u.renewNode(ctx, u.ca, r); err != nil && !errors.Is(err, errNodeIsDown) { // its turn starts such a node
+		if err := u.renewNode(ctx, u.ca, r); err != nil && !errors.Is(err, errNodeIsDown) {
+			// A node that is down is no error: the upgrade starts it later.
 			return r.describeError(err)
 		}
 	}
 	return nil
 }
 
-// updatePlan sees to it that machines which are added later get what the nodes run.
+// updatePlan saves the new packages in the cluster directory, so that machines which are added
+// later get the same release as the nodes.
 func (u *upgrader) updatePlan(context.Context) error {
 	return u.dir.savePackages(&u.plan, u.Packages)
 }
 
-// leaveOut notes something that is not done, although the upgrade goes on.
+// leaveOut records something that the upgrade skips, to be reported at the end.
 func (u *upgrader) leaveOut(err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.leftOut = append(u.leftOut, err)
 }
 
-// installWeir installs the new weir on a machine, unless it has it.
+// installWeir installs the new weir on a machine, unless it is installed already.
 func (u *upgrader) installWeir(m *upgradeMachine) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -17,16 +17,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// goneAfter is how long a worker must have been silent for an upgrade not to try ssh, which may take a minute for each.
+// goneAfter is how long a worker must have been silent before an upgrade skips it without trying
+// ssh. Each failed attempt with ssh may take a minute.
 const goneAfter = 10 * time.Minute
 
-// unprovenFile lists the workers that an upgrade has begun with and not yet seen healthy, each with the version that it
-// gets. A machine that has vanished cannot tell that itself.
+// unprovenFile lists the workers whose upgrade has begun but which have not been seen healthy
+// since, each with its new version. The list is kept in the cluster directory, because a machine
+// that the upgrade has made unreachable cannot be asked.
 const unprovenFile = "unproven-workers.json"
 
 func workerKey(w *pb.Worker) string { return w.Pool + "/" + w.Name }
 
-// readUnproven sets unproven, without the workers that the cluster has forgotten.
+// readUnproven loads unprovenFile into u.unproven. It skips workers that the cluster no longer
+// lists.
 func (u *upgrader) readUnproven() error {
 	var noted map[string]string
 	text, err := smallfile.Read(u.dir.joinPath(unprovenFile))
@@ -45,7 +48,7 @@ func (u *upgrader) readUnproven() error {
 	return nil
 }
 
-// upgradeWorkingWorker keeps a worker in the file until it is healthy.
+// upgradeWorkingWorker upgrades a worker, and keeps it listed in unprovenFile until it is healthy.
 func (u *upgrader) upgradeWorkingWorker(ctx context.Context, v *memberService) error {
 	if v.needsRestart() {
 		if err := u.changeUnproven(func() { u.unproven[workerKey(v.worker)] = u.target.Version }); err != nil {
@@ -76,7 +79,8 @@ func (u *upgrader) changeUnproven(change func()) error {
 	return fsutil.ReplaceFile(file, text)
 }
 
-// checkNoneVanished refuses to go past a worker that this weir may have taken down, and that ssh does not reach.
+// checkNoneVanished returns an error if a worker has not come back from an earlier upgrade to this
+// version, and ssh cannot reach it. The new weir may have taken the worker down.
 func (u *upgrader) checkNoneVanished() error {
 	var errs []error
 	for _, w := range u.before.Workers {
@@ -90,7 +94,9 @@ func (u *upgrader) checkNoneVanished() error {
 	return errors.Join(errs...)
 }
 
-// findGoneWorkers returns those that the leader has not heard from for goneAfter, or ever, unless an upgrade may be the reason.
+// findGoneWorkers returns the disconnected workers that the leader has not heard from for
+// goneAfter, or ever. It excludes workers in unprovenFile, because an upgrade may be why they are
+// gone.
 func (u *upgrader) findGoneWorkers() map[*pb.Worker]bool {
 	gone := map[*pb.Worker]bool{}
 	for _, w := range u.before.Workers {
@@ -103,9 +109,11 @@ func (u *upgrader) findGoneWorkers() map[*pb.Worker]bool {
 	return gone
 }
 
-// leaveOutGoneWorkers names, pool by pool, those that were not found on a machine which weir had another reason to log in to.
+// leaveOutGoneWorkers records the long-disconnected workers as skipped, with one message for each
+// pool. It omits workers that were found anyway, on a machine that weir logged in to for another
+// reason.
 func (u *upgrader) leaveOutGoneWorkers() {
-	names := map[string][]string{} // by pool
+	names := map[string][]string{} // worker names by pool
 	for _, w := range u.before.Workers {
 		if u.unwanted[w] && !u.hasFoundWorker(w) {
 			names[w.Pool] = append(names[w.Pool], w.Name)

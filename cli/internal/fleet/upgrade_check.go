@@ -16,11 +16,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// leaderTimeout is how long an upgrade waits for a leader, before it looks for nodes that an earlier one has broken.
+// leaderTimeout is how long an upgrade waits for a leader. After that it continues without one, to
+// look for nodes that an earlier upgrade has broken.
 const leaderTimeout = 30 * time.Second
 
-// checkCluster logs in to all machines, copies the new weir to them, and finds all that speaks against the
-// upgrade. It changes nothing.
+// checkCluster logs in to all machines, copies the new weir to them, and looks for problems that
+// would prevent the upgrade. It installs and restarts nothing.
 func (u *upgrader) checkCluster(ctx context.Context) error {
 	hosts, err := u.surveyCluster(ctx)
 	if err != nil {
@@ -57,7 +58,8 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	return nil
 }
 
-// surveyCluster sets before, and returns the cluster's machines. Without a leader, these are only the nodes.
+// surveyCluster records the cluster's status in u.before, and returns the cluster's machines.
+// Without a leader the workers cannot be listed, so it returns only the nodes.
 func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err error) {
 	timed, cancel := context.WithTimeout(ctx, min(u.Wait, leaderTimeout))
 	defer cancel()
@@ -89,12 +91,14 @@ func (u *upgrader) lockUnlessDryRun(ctx context.Context) error {
 	if err := u.lockNodes(ctx); err != nil {
 		return err
 	}
-	now, err := health.StatusOfNodes(ctx, u.Env, u.admin) // another upgrade may have raised the feature level
+	// Read the status again, because another upgrade may have raised the feature level before this
+	// run got the locks.
+	now, err := health.StatusOfNodes(ctx, u.Env, u.admin)
 	u.before.Nodes = now.GetNodes()
 	return err
 }
 
-// stageOnMachines fills nodes and workers.
+// stageOnMachines copies the new weir to all machines, and fills u.nodes and u.workers.
 func (u *upgrader) stageOnMachines() error {
 	machines, errs := make([]*upgradeMachine, len(u.machines)), make([]error, len(u.machines))
 	var staging errgroup.Group
@@ -106,7 +110,7 @@ func (u *upgrader) stageOnMachines() error {
 			return nil
 		})
 	}
-	_ = staging.Wait() // errs has all that failed
+	_ = staging.Wait() // The goroutines report their errors in errs.
 	for _, m := range machines {
 		for _, v := range m.services {
 			if v.unit == setup.NodeService {
@@ -138,7 +142,8 @@ func (u *upgrader) stageOnMachine(m *upgradeMachine) (err error) {
 	return err
 }
 
-// checkConfigs refuses if a service would not start with the new weir.
+// checkConfigs returns an error if the new weir rejects the configuration of any service that must
+// be restarted.
 func (u *upgrader) checkConfigs() error {
 	services := slices.DeleteFunc(slices.Concat(u.nodes, u.workers), func(v *memberService) bool { return !v.needsRestart() })
 	errs := make([]error, len(services))
@@ -150,11 +155,12 @@ func (u *upgrader) checkConfigs() error {
 			return nil
 		})
 	}
-	_ = checking.Wait() // errs has all that failed
+	_ = checking.Wait() // The goroutines report their errors in errs.
 	return errors.Join(errs...)
 }
 
-// checkConfig only warns of a worker that is down, since the upgrade cannot make that worse.
+// checkConfig has the new weir check a service's configuration. For a worker that is already down,
+// a failure is only a warning, because the upgrade cannot make matters worse.
 func (u *upgrader) checkConfig(v *memberService) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -194,7 +200,7 @@ func (u *upgrader) findServices(m *upgradeMachine) (err error) {
 	return nil
 }
 
-// checkOneRelease refuses packages of several releases, and sets target.
+// checkOneRelease sets u.target. It returns an error if the machines would get different versions.
 func (u *upgrader) checkOneRelease() error {
 	first := u.nodes[0]
 	u.target = first.staged.New
@@ -206,7 +212,8 @@ func (u *upgrader) checkOneRelease() error {
 	return nil
 }
 
-// checkFeatureLevel refuses a release that could not read the cluster's state, and sets targetLevel.
+// checkFeatureLevel sets u.targetLevel. It returns an error if the new weir is too old for the
+// cluster's feature level, and so could not read its state.
 func (u *upgrader) checkFeatureLevel() (err error) {
 	if u.targetLevel, err = u.nodes[0].remote.ReadStagedLevel(); err != nil {
 		return err
@@ -226,7 +233,8 @@ func findAgreedLevel(all *pb.StatusOfNodes) (level uint32) {
 	return level
 }
 
-// checkCertificates fills renewals. A certificate that cannot be renewed does not hold up the upgrade.
+// checkCertificates adds the nodes whose certificates expire soon to u.renewals. If such a
+// certificate cannot be renewed, that is reported but does not stop the upgrade.
 func (u *upgrader) checkCertificates() error {
 	var machines []*memberMachine
 	for _, v := range u.nodes {

@@ -18,7 +18,8 @@ import (
 // it has got some work.
 const settleTime = 10 * time.Second
 
-// settleTimeAfterCrash holds for a node that systemd has had to restart, which an earlier run may have stopped at.
+// settleTimeAfterCrash replaces settleTime for a node that systemd has had to restart. The crash
+// may be what stopped an earlier upgrade.
 const settleTimeAfterCrash = time.Minute
 
 func (u *upgrader) restartService(v *memberService) error {
@@ -29,14 +30,17 @@ func (u *upgrader) restartService(v *memberService) error {
 	return v.describeError(v.remote.RestartService(v.unit))
 }
 
-// awaitHealthy waits until a service has run the new weir for settleTime in one process, and findProblem finds none.
+// awaitHealthy waits until one process of the service has run the new weir for settleTime, and
+// findProblem returns nil.
 func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProblem func(context.Context, *memberService) error) error {
 	first, err := v.readProcess()
 	if err != nil {
 		return v.describeError(err)
 	}
 	settle := settleTime
-	if v.unit == setup.NodeService && first.Restarts > 0 { // for a worker, every upgrade counts as a restart
+	if v.unit == setup.NodeService && first.Restarts > 0 {
+		// This does not apply to workers, because systemd counts every upgrade of a worker as a
+		// restart.
 		settle = settleTimeAfterCrash
 	}
 	if v.runsNew(first) && first.PID == v.found.PID && first.Age < settle {
@@ -78,7 +82,8 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 	return nil
 }
 
-// recheckUpgraded finds a service that has crashed since it proved healthy.
+// recheckUpgraded returns an error if an upgraded service has stopped or restarted since it passed
+// its health checks.
 func (u *upgrader) recheckUpgraded() error {
 	for _, v := range slices.Concat(u.nodes, u.workers) {
 		pid := v.getHealthyPID()
@@ -96,13 +101,14 @@ func (u *upgrader) recheckUpgraded() error {
 	return nil
 }
 
-// checkResult looks for what has changed behind the upgrade's back, which may have taken hours.
+// checkResult looks for changes during the upgrade, which may have taken hours: crashed services, a
+// different weir that somebody has installed, and new nodes or workers.
 func (u *upgrader) checkResult(ctx context.Context) error {
 	if err := u.recheckUpgraded(); err != nil {
 		return err
 	}
 	for _, v := range slices.Concat(u.nodes, u.workers) {
-		if v.getHealthyPID() == 0 { // it is left out
+		if v.getHealthyPID() == 0 { // The upgrade has skipped this service.
 			continue
 		}
 		isInstalled, err := v.remote.IsUpgradeInstalled(v.staged)

@@ -23,14 +23,16 @@ const snapshotsDir = "snapshots"
 
 var unsafeInFileName = lazyregexp.New(`[^0-9A-Za-z.+-]`)
 
-// snapshotPrefix begins the names of the snapshots from before an upgrade to the target. The time follows it.
+// snapshotPrefix returns the file name prefix of the snapshots saved before an upgrade to the
+// target release. The rest of the name is a timestamp.
 func (u *upgrader) snapshotPrefix() string {
 	return "before-" + unsafeInFileName.ReplaceAllString(u.target.Release(), "-") + "_"
 }
 
-// findSnapshot returns the newest snapshot from before an upgrade to the target, and whether a new one is due. That is
-// so only while a node runs another weir: afterwards the feature level may have risen. An upgrade that has begun
-// within the last day keeps its snapshot.
+// findSnapshot returns the newest snapshot saved before an upgrade to the target release, and
+// whether a new snapshot should be saved. A new snapshot is due only while some node still runs the
+// old weir, because afterwards the feature level may have risen. A resumed upgrade reuses its
+// snapshot if that is less than a day old.
 func (u *upgrader) findSnapshot() (newest string, isDue bool) {
 	isRecent := false
 	if files := tlsdir.GlobIn(u.dir.joinPath(snapshotsDir), u.snapshotPrefix()+"*.snap"); len(files) > 0 {
@@ -43,7 +45,8 @@ func (u *upgrader) findSnapshot() (newest string, isDue bool) {
 	return newest, u.before.Quorum && hasOldNode && !(hasBegun && isRecent)
 }
 
-// saveSnapshotBefore sets snapshot. Each snapshot has a file of its own, and none is ever replaced.
+// saveSnapshotBefore saves a snapshot if one is due, and sets u.snapshot. Each snapshot gets its
+// own file, so none is ever overwritten.
 func (u *upgrader) saveSnapshotBefore(ctx context.Context) error {
 	newest, isDue := u.findSnapshot()
 	if !isDue {
@@ -80,14 +83,15 @@ func (u *upgrader) isNodeDown(v *memberService) bool {
 	return v.found.PID == 0 || (v.found.Restarts > 0 && v.found.Age < time.Minute && findNodeStatus(u.before, v) == nil)
 }
 
-// listNodesToRestart returns them in the order of sortNodes.
+// listNodesToRestart returns the nodes that do not run the new weir yet, in the order of sortNodes.
 func (u *upgrader) listNodesToRestart() []*memberService {
 	nodes := slices.DeleteFunc(slices.Clone(u.nodes), func(v *memberService) bool { return !v.needsRestart() })
 	sortNodes(nodes, u.before)
 	return nodes
 }
 
-// sortNodes puts nodes that are not ready first, since the others cannot be stopped without them, and the leader last.
+// sortNodes sorts nodes into their upgrade order. Nodes that are not ready come first, because the
+// other nodes may not be stopped until these are back. The leader comes last.
 func sortNodes(nodes []*memberService, all *pb.StatusOfNodes) {
 	rank := func(v *memberService) int {
 		switch status := findNodeStatus(all, v); {
@@ -124,7 +128,9 @@ func (u *upgrader) upgradeNodes(ctx context.Context) error {
 		}
 		waiting = slices.DeleteFunc(waiting, u.isNodeDown)
 	}
-	for _, v := range u.nodes { // an earlier run may have stopped at one of these
+	for _, v := range u.nodes {
+		// First check the nodes that need no restart, because an earlier run may have failed at one
+		// of them.
 		if slices.Contains(waiting, v) {
 			continue
 		}
@@ -149,7 +155,8 @@ func (u *upgrader) upgradeNodes(ctx context.Context) error {
 	return nil
 }
 
-// restartDownNodes restarts them together, because none can become ready without a majority.
+// restartDownNodes upgrades and starts all nodes that are down, without waiting in between, because
+// no node can become ready without a majority.
 func (u *upgrader) restartDownNodes() error {
 	for _, v := range u.nodes {
 		if !u.isNodeDown(v) {
@@ -165,8 +172,10 @@ func (u *upgrader) restartDownNodes() error {
 	return nil
 }
 
-// upgradeNode asks twice whether the node may stop. Once the new weir is installed, any restart brings it into
-// use; and the installation may take so long that the first answer no longer holds.
+// upgradeNode installs the new weir on a node, restarts the node, and waits until it is healthy. It
+// checks twice that the node may stop. The first check is before the installation, because after
+// that any restart would use the new weir. The second is before the restart, because the
+// installation may take so long that the first answer is out of date.
 func (u *upgrader) upgradeNode(ctx context.Context, v *memberService, isLast bool) error {
 	if err := u.awaitMayStop(ctx, v); err != nil {
 		return err
@@ -186,7 +195,9 @@ func (u *upgrader) upgradeNode(ctx context.Context, v *memberService, isLast boo
 	return u.awaitHealthy(ctx, v, u.findNodeProblem)
 }
 
-// closesWayBack is false only for a run that may itself be the way back from an unfinished upgrade.
+// closesWayBack reports whether, once the last node is upgraded, going back to the old release will
+// need a snapshot. It is false only if this run may itself be the rollback of an unfinished
+// upgrade.
 func (u *upgrader) closesWayBack() bool {
 	isFirstRun := !slices.ContainsFunc(u.nodes, func(v *memberService) bool { return !v.needsRestart() })
 	return isFirstRun || u.targetLevel > findAgreedLevel(u.before)
@@ -199,8 +210,9 @@ func (u *upgrader) nameSnapshot() string {
 	return "the snapshot " + u.snapshot
 }
 
-// awaitMayStop waits until the upgraded nodes are still healthy, and the cluster can do without this one. If it
-// never can, the user has accepted the outage, and it waits until all other voters are ready.
+// awaitMayStop waits until the cluster can do without node v, and fails if an upgraded service has
+// crashed in the meantime. A cluster with one or two voters can never spare a voter. The user has
+// then accepted an outage, and awaitMayStop only waits until the other voters are ready.
 func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 	deadline, said := time.Now().Add(u.Wait), ""
 	return cmdenv.PollUntil(ctx, health.StopCheckInterval, func() (bool, error) {
@@ -227,7 +239,8 @@ func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 	})
 }
 
-// findNodeProblem says why the cluster cannot count on a node.
+// findNodeProblem returns nil if the node is a healthy member that runs the target release, and
+// otherwise an error with the reason.
 func (u *upgrader) findNodeProblem(ctx context.Context, v *memberService) error {
 	all, err := health.StatusOfNodes(ctx, u.Env, u.admin)
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// heldAfter is how long a worker waits for its jobs before the upgrade looks for other work.
+	// heldAfter is how long a draining worker may wait for its jobs before the upgrade starts on
+	// other workers in the meantime.
 	heldAfter = 30 * time.Second
 	// turnPollInterval is how often the upgrade looks whether another worker may begin.
 	turnPollInterval = time.Second
@@ -22,24 +23,27 @@ const (
 // workerLoad is what a worker runs, as far as the cluster tells. It only decides the order of the workers.
 type workerLoad struct {
 	jobs           int
-	busyFor        time.Duration // the age of the oldest one
-	hasInteractive bool          // such as a shell, which may be forgotten
+	busyFor        time.Duration // age of the oldest running job
+	hasInteractive bool          // it runs an interactive job, such as a shell, which its user may have left open
 }
 
-// workerTurn is a worker's way through the upgrade. The upgrader's mutex guards it.
+// workerTurn is the progress of one worker's upgrade. It is guarded by upgrader.mu.
 type workerTurn struct {
 	hasBegun, hasEnded bool
-	isHeld             bool // it has waited for its jobs for heldAfter, and still does
+	isHeld             bool // the worker has been draining for heldAfter, and still has jobs
 }
 
 // workerQueue decides which workers are upgraded when. Only one goroutine uses it.
 type workerQueue struct {
 	*upgrader
-	working  []*memberService
-	doubtful []*memberService // they would not work anyway, so they prove nothing, and their failures stop nothing
+	working []*memberService
+	// doubtful holds the workers that were already broken or cannot be restarted. They say nothing
+	// about the new weir, so their failures do not stop the upgrade.
+	doubtful []*memberService
 }
 
-// upgradeAll begins with each worker when its turn has come, and waits for all. It stops at the first that fails.
+// upgradeAll starts each worker's upgrade when the limits allow it, and waits for all of them. It
+// stops at the first failure.
 func (q *workerQueue) upgradeAll(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
@@ -48,7 +52,8 @@ func (q *workerQueue) upgradeAll(ctx context.Context) error {
 	return running.Wait()
 }
 
-// beginTurns begins with as many workers as it may, and reports whether none is left.
+// beginTurns starts upgrading as many workers as the limits allow. It reports whether every
+// worker's upgrade has now been started.
 func (q *workerQueue) beginTurns(ctx context.Context, running *errgroup.Group) (bool, error) {
 	if q.hasRoom() {
 		q.noteLoads(ctx)
@@ -67,7 +72,8 @@ func (q *workerQueue) beginTurns(ctx context.Context, running *errgroup.Group) (
 	return !slices.ContainsFunc(slices.Concat(q.working, q.doubtful), isWaiting), nil
 }
 
-// takeTurn does not end the turn of a worker that stops the upgrade, so that no other takes its place.
+// takeTurn upgrades one worker. If the worker's failure stops the whole upgrade, its turn is not
+// marked as ended, so that no other worker starts in its place.
 func (u *upgrader) takeTurn(ctx context.Context, v *memberService, isDoubtful bool) error {
 	upgrade := u.upgradeWorkingWorker
 	if isDoubtful {
@@ -104,14 +110,15 @@ func countWorkers(workers []*memberService, matches func(*memberService) bool) (
 	return n
 }
 
-// hasRoom reports whether a worker could begin, if its load is right.
+// hasRoom reports whether the limits would let any waiting worker start its upgrade. It does not
+// consider the workers' jobs.
 func (q *workerQueue) hasRoom() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return slices.ContainsFunc(q.working, q.hasRoomFor)
 }
 
-// chooseNext returns nil if no worker may begin now.
+// chooseNext returns the next worker to upgrade, or nil if none may start now.
 func (q *workerQueue) chooseNext() *memberService {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -127,13 +134,15 @@ func (q *workerQueue) chooseNext() *memberService {
 	return q.doubtful[i]
 }
 
-// isProven reports whether a worker has proved healthy in this run, or none can. The mutex is held.
+// isProven reports whether some worker has become healthy with the new weir in this run, or there
+// is no working worker to try it on. The caller holds q.mu.
 func (q *workerQueue) isProven() bool {
 	return len(q.working) == 0 || slices.ContainsFunc(q.working, func(v *memberService) bool { return v.turn.hasEnded })
 }
 
-// hasRoomFor reports whether the limits let a worker begin. Those that their jobs hold up count only in their own pool.
-// The mutex is held.
+// hasRoomFor reports whether the limits on parallel upgrades let v start. Workers that have been
+// draining for longer than heldAfter count only towards their own pool's limit. The caller holds
+// q.mu.
 func (q *workerQueue) hasRoomFor(v *memberService) bool {
 	limit := 1
 	if q.isProven() {
@@ -146,8 +155,9 @@ func (q *workerQueue) hasRoomFor(v *memberService) bool {
 	return countWorkers(q.working, isAwayFromPool) < q.limitWorkersAtOnce(v.worker.Pool)
 }
 
-// mayGoFirst reports whether a worker may try the new weir, which none has run yet. Every worker that has begun will
-// restart with it, so one overtakes those that are held up only if it should be quicker. The mutex is held.
+// mayGoFirst reports whether v may start its upgrade while no worker has tried the new weir yet.
+// Workers that are already draining will also restart into the untried release, so v overtakes them
+// only if it should finish sooner. The caller holds q.mu.
 func (q *workerQueue) mayGoFirst(v *memberService) bool {
 	if v.load.jobs == 0 || v.worker.State == "draining" || !slices.ContainsFunc(q.working, isUnderWay) {
 		return true
@@ -156,13 +166,15 @@ func (q *workerQueue) mayGoFirst(v *memberService) bool {
 	return !v.load.hasInteractive && !slices.ContainsFunc(q.working, waitsOnlyForBuilds)
 }
 
-// limitWorkersAtOnce leaves at least half of a pool's connected workers at work, unless it has only one.
+// limitWorkersAtOnce returns how many of a pool's workers may be upgraded at once: at most
+// --parallel and half of its connected workers, but at least one.
 func (u *upgrader) limitWorkersAtOnce(pool string) int {
 	connected := countWorkers(u.workers, func(v *memberService) bool { return v.worker.Pool == pool && v.worker.Connected })
 	return max(1, min(u.Parallel, connected/2))
 }
 
-// noteLoads sets the load of each worker. If the cluster does not answer, the next call that matters reports that.
+// noteLoads sets each worker's load from the cluster's running jobs. It ignores errors, because a
+// later call reports a cluster that does not answer.
 func (u *upgrader) noteLoads(ctx context.Context) {
 	if !u.before.Quorum {
 		return
@@ -186,8 +198,11 @@ func (u *upgrader) noteLoads(ctx context.Context) {
 	}
 }
 
-// sortWorkers puts those first that an earlier run has begun with, and then those with the youngest builds. A paused
-// one runs none, so it would prove little. One with a shell could keep its place for hours.
+// sortWorkers sorts workers into their upgrade order. Workers whose upgrade an earlier run has
+// begun come first, then ordinary workers, by the age of their oldest build, youngest first. Paused
+// workers follow, because they run no builds and so would hardly test the new weir. Then come
+// workers with an interactive job, which could take hours to drain, and last the workers that were
+// already broken.
 func sortWorkers(workers []*memberService) {
 	rank := func(v *memberService) int {
 		switch {

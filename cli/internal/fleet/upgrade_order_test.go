@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// longJobTime is well above the few minutes that all else takes.
+// longJobTime is much longer than the few minutes that the rest of an upgrade takes.
 const longJobTime = 12 * time.Minute
 
 func (o *operator) expectSaid(phrases ...string) {
@@ -21,8 +21,9 @@ func (o *operator) expectSaid(phrases ...string) {
 	}
 }
 
-// upgradeAround upgrades the cluster, and checks that all other workers are done long before a slow one. The world has no
-// call that ends a job.
+// upgradeAround upgrades the cluster, and checks that all other workers are done long before the
+// worker slow. The fake cluster has no call to cancel a job, so the upgrade must wait for slow's
+// jobs.
 func (w *world) upgradeAround(slow *fakeService) *operator {
 	w.t.Helper()
 	o := &operator{world: w}
@@ -55,12 +56,14 @@ func TestUpgradeGoesOnAroundASlowWorker(t *testing.T) {
 	runInWorld(t, "other pools do not wait", func(w *world) {
 		slow := w.workers[1]
 		slow.pool, slow.jobsTake = "arm", longJobTime
-		slow.startedAt, w.workers[2].builds = time.Now().Add(-time.Minute), 0 // so it comes second
+		// Make the slow worker second in the upgrade order, after an idle worker.
+		slow.startedAt, w.workers[2].builds = time.Now().Add(-time.Minute), 0
 		w.upgradeAround(slow)
 	})
 }
 
-// The world fails the test if a second busy worker begins before the first has proved the new weir.
+// The fake cluster's invariants fail the test if a second busy worker starts to drain before the
+// first is healthy with the new weir.
 func TestUpgradeWaitsForTheBuildOfItsFirstWorker(t *testing.T) {
 	runInWorld(t, "all are busy", func(w *world) {
 		w.workers[0].jobsTake, w.workers[4].builds = longJobTime, 1
@@ -71,7 +74,7 @@ func TestUpgradeWaitsForTheBuildOfItsFirstWorker(t *testing.T) {
 
 func TestUpgradeDoesNotLookForWorkersThatAreLongGone(t *testing.T) {
 	runInWorld(t, "99", func(w *world) {
-		for i := range 99 { // the leader has never heard from the first
+		for i := range 99 { // gone0 has LastHeardMsAgo 0, which means that the leader has never heard from it.
 			w.goneWorkers = append(w.goneWorkers, &pb.Worker{Pool: "linux", Name: fmt.Sprint("gone", i), State: "disconnected", LastHeardMsAgo: int64(i) * time.Hour.Milliseconds()})
 		}
 		o := &operator{world: w}

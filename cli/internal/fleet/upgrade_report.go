@@ -94,7 +94,8 @@ func (v *memberService) nameOldBuild(b setup.Build) string {
 	return b.Release()
 }
 
-// describeDowngrade returns what the user must agree to if a service runs, or would start, a newer release than the target.
+// describeDowngrade returns a warning for the user to confirm if any service runs, or has
+// installed, a newer release than the target. Otherwise it returns "".
 func (u *upgrader) describeDowngrade() string {
 	var newer []string
 	for _, v := range slices.Concat(u.nodes, u.workers) {
@@ -111,7 +112,8 @@ func (u *upgrader) describeDowngrade() string {
 	return ui.Clean(fmt.Sprintf("This goes back to an older release, %s: %s.", u.target.Release(), ui.AbbreviateNames(newer)))
 }
 
-// describeOutage returns what the user must agree to, or "".
+// describeOutage returns a warning for the user to confirm if the cluster has no leader, or has too
+// few voters to stay available during the upgrade. Otherwise it returns "".
 func (u *upgrader) describeOutage() string {
 	if !u.before.Quorum {
 		return "The cluster has no leader, so no snapshot can be saved. The nodes that are down get the new weir first, all at once. " +
@@ -139,7 +141,8 @@ func (u *upgrader) printDryRunEnd(risk string) {
 	}
 }
 
-// offerBackups tells the operator of an older cluster how to get them.
+// offerBackups prints the command that sets up backups, if the cluster has no recent backup.
+// Clusters that were set up by older releases have no snapshot agents.
 func (u *upgrader) offerBackups() {
 	for _, n := range u.before.Nodes {
 		if isRecentBackup(n.Status) {
@@ -156,7 +159,9 @@ func (u *upgrader) offerBackups() {
 	fmt.Fprintf(u.Stdout, "This cluster has no backups. For hourly snapshots on its nodes, run:\n  %s\n", ui.Clean(ui.CommandLine(command)))
 }
 
-// formatNodeArgument names a node for weir setup ssh, which would take any other address than its own for a new node.
+// formatNodeArgument returns the argument that names this node in weir setup ssh. It adds the
+// node's address if that differs from the one that ssh implies, because the command would otherwise
+// add a new node.
 func (m *memberMachine) formatNodeArgument() string {
 	if m.node.Host == m.sshHost && m.node.Port == setup.DefaultPort {
 		return m.login
@@ -164,7 +169,8 @@ func (m *memberMachine) formatNodeArgument() string {
 	return m.login + "=" + m.node.Address()
 }
 
-// reportLeftOut returns nil if nothing is left out.
+// reportLeftOut returns an error that lists, under heading, what the upgrade has skipped. It
+// returns nil if nothing was skipped.
 func (u *upgrader) reportLeftOut(heading string) error {
 	if len(u.leftOut) == 0 {
 		return nil
@@ -185,7 +191,8 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	if len(u.leftOut) > 0 {
 		fmt.Fprintln(&text, listErrors("Left out:", u.leftOut))
 	}
-	all, _ := health.StatusOfNodes(ctx, u.Env, u.admin) // without it, the advice is less certain
+	// Ignore the error: without the status, the advice is only less specific.
+	all, _ := health.StatusOfNodes(ctx, u.Env, u.admin)
 	fmt.Fprintf(&text, "\nTo go on, fix the cause and run the command again.\n%s", strings.Join(ui.Wrap(u.describeWayBack(all), 78), "\n"))
 	return cmdenv.WithExitCode(cmdenv.ExitInternal, errors.New(text.String()))
 }
@@ -206,7 +213,8 @@ func (v *memberService) describeState() string {
 	default:
 		state = "is down"
 	}
-	if isInstalled, _ := v.remote.IsUpgradeInstalled(v.staged); isInstalled { // after an error, it is not known to be
+	if isInstalled, _ := v.remote.IsUpgradeInstalled(v.staged); isInstalled {
+		// On an error isInstalled is false, so the state makes no claim about the installation.
 		state += "; starts " + v.staged.New.Release() + " next"
 	}
 	return state

@@ -7,7 +7,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// upgradeStage is how far a service has come, as far as this run knows without asking its machine.
+// upgradeStage is the progress of one service's upgrade, as far as this run knows without asking
+// the machine.
 type upgradeStage string
 
 const (
@@ -17,7 +18,8 @@ const (
 	stageWaiting  upgradeStage = "not restarted yet"
 )
 
-// noteFoundStages begins with what an earlier run has left.
+// noteFoundStages sets each service's initial stage from the state in which an earlier run has left
+// it.
 func (u *upgrader) noteFoundStages() {
 	for _, v := range slices.Concat(u.nodes, u.workers) {
 		switch {
@@ -31,7 +33,8 @@ func (u *upgrader) noteFoundStages() {
 	}
 }
 
-// noteStage keeps the note for an interruption up to date.
+// noteStage sets a service's stage, and updates the message that is printed if the upgrade is
+// interrupted.
 func (u *upgrader) noteStage(changed *memberService, stage upgradeStage) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

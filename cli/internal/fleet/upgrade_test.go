@@ -25,7 +25,7 @@ func serviceRunning(b setup.Build, w *pb.Worker) *memberService {
 func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes []setup.Build
-		age   time.Duration // of the earlier snapshot
+		age   time.Duration // age of the existing snapshot
 		isDue bool
 	}{
 		"an attempt was taken back":    {[]setup.Build{oldBuild, oldBuild}, time.Hour, true},
@@ -65,7 +65,8 @@ func TestUpgradeOffersBackupsWithTheAddressesAndDirectoryOfTheCluster(t *testing
 	}
 }
 
-// An interrupted upgrade has installed the new weir for the machine's node.
+// The new weir is already installed on the worker's machine, because an interrupted upgrade
+// installed it for the node on the same machine.
 func TestRepeatedUpgradeDoesNotBlameAWorkersOldTroubleOnTheNewWeir(t *testing.T) {
 	for build, want := range map[setup.Build]bool{oldBuild: true, newBuild: false, {}: false} {
 		v := serviceRunning(build, &pb.Worker{Why: "its disk is full"})

@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// upgradeWorkers first looks at those that run the new weir already, since an earlier run may have stopped at one.
+// upgradeWorkers upgrades all workers. It first checks the health of those that already run the new
+// weir, because an earlier run may have failed at one of them.
 func (u *upgrader) upgradeWorkers(ctx context.Context) error {
 	if err := u.refreshWorkers(ctx); err != nil {
 		return err
@@ -38,7 +39,8 @@ func (u *upgrader) upgradeWorkers(ctx context.Context) error {
 	return queue.upgradeAll(ctx)
 }
 
-// refreshWorkers brings what the checks have found up to date, since the nodes have taken their time.
+// refreshWorkers reads the workers' status again, because it may have changed while the nodes were
+// being upgraded.
 func (u *upgrader) refreshWorkers(ctx context.Context) error {
 	if !u.before.Quorum {
 		return nil
@@ -51,8 +53,9 @@ func (u *upgrader) refreshWorkers(ctx context.Context) error {
 		if i := slices.IndexFunc(list.Workers, v.isListedAs); i >= 0 {
 			v.worker = list.Workers[i]
 		}
-		if v.wasInstalled && v.runsOld(v.found) { // an earlier run may have drained it
-			if p, err := v.readProcess(); err == nil { // its turn reports the error
+		if v.wasInstalled && v.runsOld(v.found) {
+			// An earlier run may have drained this worker, so it may have restarted since.
+			if p, err := v.readProcess(); err == nil { // An error is reported later, when this worker is upgraded.
 				v.found = p
 			}
 		}
@@ -64,13 +67,15 @@ func (v *memberService) isListedAs(w *pb.Worker) bool {
 	return w.Pool == v.worker.Pool && w.Name == v.worker.Name
 }
 
-// hasOldTrouble reports whether a worker is away or not ready, for a reason that cannot be the new weir.
+// hasOldTrouble reports whether a worker is disconnected or not ready although it has never run the
+// new weir, so that the upgrade cannot be the cause.
 func (v *memberService) hasOldTrouble() bool {
 	hasNeverRunNew := !v.wasInstalled || v.runsOld(v.found)
 	return hasNeverRunNew && (v.worker.State == "disconnected" || v.worker.Why != "")
 }
 
-// findObstacle says why a worker can only have the new weir installed, but not be restarted with it.
+// findObstacle returns an error if the upgrade can install the new weir for this worker but cannot
+// restart it.
 func (v *memberService) findObstacle() error {
 	switch {
 	case v.found.IsStopped:
@@ -105,8 +110,9 @@ func (u *upgrader) upgradeWorker(ctx context.Context, v *memberService) error {
 	return u.awaitHealthy(ctx, v, u.findWorkerProblem)
 }
 
-// drainWorker has a worker's process exit when its jobs have ended, and waits for that. systemd then starts the
-// new weir, also if this command has been interrupted. The signal is repeated, as a starting worker misses it.
+// drainWorker signals a worker's process to exit when its jobs have ended, and waits for the exit.
+// systemd then starts the new weir, even if this command has been interrupted. The signal is sent
+// repeatedly, because a worker that is still starting misses it.
 func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) error {
 	began := time.Now()
 	deadline, hasTold := began.Add(u.Wait), false
@@ -140,7 +146,8 @@ func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) e
 	})
 }
 
-// fetchWorker returns nil for a worker that the cluster no longer lists.
+// fetchWorker returns the cluster's current record of a worker, or nil if the cluster no longer
+// lists it.
 func (u *upgrader) fetchWorker(ctx context.Context, v *memberService) (*pb.Worker, error) {
 	list, err := u.admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: v.worker.Pool})
 	if err != nil {
@@ -152,7 +159,8 @@ func (u *upgrader) fetchWorker(ctx context.Context, v *memberService) (*pb.Worke
 	return nil, nil
 }
 
-// findWorkerProblem says why a worker would take no jobs, apart from being paused.
+// findWorkerProblem returns an error if the worker is not connected, does not run the target
+// release, or cannot take jobs. Being paused is not a problem.
 func (u *upgrader) findWorkerProblem(ctx context.Context, v *memberService) error {
 	w, err := u.fetchWorker(ctx, v)
 	switch {

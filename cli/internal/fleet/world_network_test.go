@@ -25,7 +25,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-// run gives a command what beginMaintenance would. pins are those of the cluster's CAs.
+// run calls command with a maintenance like the one from beginMaintenance, but connected to the
+// fake cluster. pins are the fingerprints of the cluster's CAs.
 func (o *operator) run(offered setup.Build, pins []mtls.Pin, command func(context.Context, *maintenance) error) error {
 	ctx, cancel := context.WithCancel(o.t.Context())
 	defer cancel()
@@ -71,7 +72,7 @@ func (w *world) findMachine(name string) *fakeMachine {
 	return nil
 }
 
-// fakeShell is a remoteMachine.
+// fakeShell implements remoteMachine for a fakeMachine.
 type fakeShell struct {
 	o       *operator
 	m       *fakeMachine
@@ -172,7 +173,7 @@ func (s *fakeShell) IsUpgradeInstalled(u *setup.Upgrade) (bool, error) {
 	return ask(s, "is installed", func() bool { return s.m.installed == u.New })
 }
 
-// change is a step that changes the machine.
+// change runs a call that modifies the machine, as one interruptible step.
 func (s *fakeShell) change(call string, change func()) error {
 	return s.step(call, func() {
 		change()
@@ -214,7 +215,8 @@ func (s *fakeShell) ReplaceCertificate(_ setup.NodeTLS, files mtls.Pair) error {
 	})
 }
 
-// fakeCluster is a clusterClient. Like a leader of an earlier release, it leaves it to the command to decide who may stop.
+// fakeCluster implements clusterClient. Like the leader of an earlier release, it does not decide
+// whether a node may stop, but leaves that to the command.
 type fakeCluster struct {
 	pb.AdminServiceClient
 	pb.JobServiceClient
@@ -241,9 +243,9 @@ func (w *world) listMembers() (members []*pb.Member) {
 }
 
 func (c fakeCluster) Survey(context.Context) (reports []client.NodeReport) {
-	time.Sleep(time.Second) // the world goes on meanwhile
+	time.Sleep(time.Second) // Let simulated time pass, so that the cluster can change during the survey.
 
-	_ = c.o.step("survey", func() { // after an interruption, no node answers
+	_ = c.o.step("survey", func() { // Ignore the error: after an interruption, the survey just has no reports.
 		for _, n := range c.o.nodes {
 			status := &pb.NodeStatus{Name: n.name, NodeId: n.name, Term: 1, Ready: n.isReady, Version: n.process.Release(),
 				LeaderName: c.o.leader.name, AgreedLevel: c.o.level, Members: c.o.listMembers()}
@@ -280,7 +282,7 @@ func (c fakeCluster) ListWorkers(context.Context, *pb.ListWorkersRequest, ...grp
 	})
 }
 
-// The jobs of the worker with index i have the id i+1.
+// ListJobs lists the jobs of the busy workers. The worker with index i runs the job with id i+1.
 func (c fakeCluster) ListJobs(_ context.Context, req *pb.ListJobsRequest, _ ...grpc.CallOption) (*pb.ListJobsReply, error) {
 	c.o.mu.Lock()
 	defer c.o.mu.Unlock()

@@ -31,7 +31,7 @@ func (s *fakeShell) DisableService(unit setup.Service) error {
 	})
 }
 
-// changeService is a step that changes what the cluster knows of a service.
+// changeService applies change to the named service in the fake cluster, as one interruptible step.
 func (o *operator) changeService(call string, services []*fakeService, name string, change func(*fakeService)) error {
 	return o.step(call, func() {
 		for _, s := range services {

@@ -16,15 +16,17 @@ import (
 )
 
 const (
-	startTime = settleTime + 2*time.Second // until a process is ready: staying up does not prove that
+	// startTime is how long a process takes to become ready. It exceeds settleTime, because staying
+	// up does not prove readiness.
+	startTime = settleTime + 2*time.Second
 	buildTime = 20 * time.Second
-	parallel  = 3 // more than half of the pool
+	parallel  = 3 // the value of --parallel; more than half of the pool
 )
 
 var featureLevels = map[setup.Build]uint32{oldBuild: 14, newBuild: 15}
 
-// world is a cluster in memory, on the clock of synctest. It fails the test whenever a promise of
-// docs/operate/upgrade.md is broken.
+// world is an in-memory fake of a cluster that runs on synctest's simulated clock. It fails the
+// test whenever a promise of docs/operate/upgrade.md is broken.
 type world struct {
 	t   *testing.T
 	dir clusterDir
@@ -37,18 +39,18 @@ type world struct {
 	level          uint32
 	lastPID        int
 	events         int
-	sshUser        string       // the only one that machines admit; empty: any
-	goneWorkers    []*pb.Worker // that only the cluster's list has
+	sshUser        string       // the only user that may log in; if empty, any user may
+	goneWorkers    []*pb.Worker // workers that the cluster lists but that have no machine
 }
 
 type fakeMachine struct {
 	name           string
 	installed      setup.Build
-	services       map[string]*fakeService // by unit
+	services       map[string]*fakeService // by systemd unit
 	lockedBy       *fakeShell
 	stored, served *x509.Certificate
 	isGone         bool
-	sshName        string // empty: its name
+	sshName        string // name under which ssh knows the machine; if empty, the same as name
 }
 
 type fakeService struct {
@@ -59,8 +61,8 @@ type fakeService struct {
 	isReady, isDraining, isPaused bool
 	fault                         fault
 	pool                          string
-	hasShell                      bool          // its one job is that of client ada
-	jobsTake                      time.Duration // from the drain on; 0: buildTime each
+	hasShell                      bool          // its only job is a shell of client ada
+	jobsTake                      time.Duration // how long its jobs run after the drain begins; if 0, buildTime each
 	hasLeft                       bool          // the cluster no longer lists it
 	configError                   error
 }
@@ -117,7 +119,7 @@ func isWorking(s *fakeService) bool { return s.isReady && !s.isDraining }
 
 func isUpgraded(s *fakeService) bool { return s.isReady && s.process.Build == newBuild }
 
-// after changes the world later, unless the service has another process by then.
+// after calls change when d has passed, unless the service's process has changed by then.
 func (w *world) after(d time.Duration, s *fakeService, change func()) {
 	pid := s.process.PID
 	time.AfterFunc(d, func() {
@@ -130,7 +132,8 @@ func (w *world) after(d time.Duration, s *fakeService, change func()) {
 	})
 }
 
-// settle follows every event. The cluster reacts to it, and the invariants must hold.
+// settle is called after every event. It lets the fake cluster react, for example by electing a
+// leader, and then checks the invariants.
 func (w *world) settle() {
 	w.events++
 	if i := slices.IndexFunc(w.nodes, isWorking); i >= 0 && !w.leader.isReady {
@@ -177,27 +180,31 @@ func (w *world) drain(s *fakeService, buildsEndIn time.Duration) {
 	})
 }
 
-// operator is one run of a command. It is interrupted at step stopAt, unless that is 0.
+// operator is one run of a weir setup command against the fake cluster. It is interrupted at step
+// stopAt, unless that is 0.
 type operator struct {
 	*world
 	stopAt int
-	dies   bool // the step still takes effect, and the shells linger; otherwise, Ctrl-C ends them before it
+	// If dies is set, the interruption kills the command: the step still takes effect, and the
+	// remote shells linger. Otherwise it is a Ctrl-C, which ends the shells before the step.
+	dies bool
 
-	options MaintenanceOptions // only the logins count
+	options MaintenanceOptions // only the options for logging in are used
 	said    strings.Builder
-	logins  []string // that it has tried
+	logins  []string // the ssh destinations that the command has tried
 
 	cancel  context.CancelFunc
 	note    *interruptNote
 	steps   int
-	askedAt map[string]int // the number of events when a question was last asked
+	askedAt map[string]int // for each call, the value of world.events when it was last made
 }
 
 var errConnectionLost = errors.New("lost the connection")
 
 func (o *operator) isInterrupted() bool { return o.stopAt > 0 && o.steps >= o.stopAt }
 
-// step makes a call. A question that is repeated while nothing happens counts as one step.
+// step runs do as one step of the command, unless the command has been interrupted. Repeating a
+// call while the cluster does not change, as when polling, counts as a single step.
 func (o *operator) step(call string, do func()) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -219,7 +226,8 @@ func (o *operator) step(call string, do func()) error {
 	return errConnectionLost
 }
 
-// noteChange follows each change that a command makes.
+// noteChange is called after each change that a command makes. It checks that the command holds the
+// nodes' locks, and has updated its message for an interruption.
 func (o *operator) noteChange() {
 	o.expect(!strings.Contains(o.note.describeInterruption(), "nothing has been changed"), "after a change, Ctrl-C would say that there was none")
 	for _, n := range o.nodes {

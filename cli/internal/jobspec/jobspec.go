@@ -75,7 +75,7 @@ func (d *description) addKind(s *pb.JobSpec) {
 	d.addIf(cmd.GetDir() != "", "directory", cmd.GetDir())
 }
 
-// addFiles says what goes into a job, and what it keeps.
+// addFiles adds the rows about a job's source, inputs, caches and artifacts.
 func (d *description) addFiles(s *pb.JobSpec) {
 	d.addLines("repository", kinds.HideLogins(s.Git.GetUrl()))
 	d.addLines("commits", strings.Join(s.Git.GetCommits(), " "))

@@ -16,10 +16,10 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// Secrets name the secrets of a job.
+// Secrets holds the command-line options that specify a job's secrets.
 type Secrets struct {
-	Files []string // as ID:FILE
-	Key   string   // id of the pool's key; empty: the one in the capability
+	Files []string // each in the form ID:FILE
+	Key   string   // id of the pool's key to trust; if empty, the id in the capability is used
 }
 
 // SortedIDs returns the ids of the secrets, without reading them.
@@ -86,7 +86,9 @@ func ReadFile(e *cmdenv.Env, file string) ([]byte, error) {
 	return value, err
 }
 
-// CheckUsed refuses secrets that differ from those that a spec uses. Without a spec, uses is nil.
+// CheckUsed returns an error unless the given secrets are exactly those whose ids are in uses. The
+// Docker configuration is always allowed. uses is nil for jobs without a build spec that lists its
+// secrets, and then nothing is checked.
 func CheckUsed(uses []string, secrets map[string][]byte) error {
 	if uses == nil {
 		return nil
@@ -104,8 +106,8 @@ func CheckUsed(uses []string, secrets map[string][]byte) error {
 	return nil
 }
 
-// Seal encrypts the secrets to the pool's key and adds them to the request. It uses the
-// key that the cluster names only if the caller trusts that key.
+// Seal encrypts the secrets to the pool's key and adds them to the request. It gets the key from
+// the cluster, but fails unless the key's id matches the capability or --pool-key.
 func (o *Secrets) Seal(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	if len(secrets) == 0 {
 		return nil

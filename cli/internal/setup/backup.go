@@ -12,12 +12,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// The snapshot agent of a node is installed with the shell alone, so that it works with the weir of any release.
+// A node's snapshot agent is installed by shell scripts alone, without running weir on the machine,
+// so that the installation works with any release.
 
 // BackupService is the snapshot agent that set-up runs beside a node.
 var BackupService = Service{"weir-backup", NodeService.account, NodeService.home}
 
-// BackupDir is where that agent keeps its snapshots.
+// BackupDir is where the snapshot agent keeps its snapshots.
 const BackupDir = backup.NodeDir
 
 const (
@@ -41,8 +42,10 @@ metrics-listen: ""
 # s3-endpoint: https://s3.example.org
 `
 
-// installBackupAgent keeps the operator's edits, and leaves an agent off that was turned off. The file "unfinished" tells that
-// from an interrupted run. printf is built into sh, so the capability appears in no arguments.
+// installBackupAgent is the script that installs the snapshot agent. It keeps the operator's edits,
+// and does not enable an agent that the operator has turned off. The marker file "unfinished"
+// distinguishes an interrupted installation from an agent that was turned off. printf is a shell
+// builtin, so the capability never appears in a process's arguments.
 const installBackupAgent = `put() { rm -f "$4.new"; printf %s "$1" | install -o "$2" -m "$3" /dev/stdin "$4.new"; sync "$4.new"; mv -f "$4.new" "$4"; }
 if [ "$(systemctl show --property LoadState --value weir-backup)" = not-found ]; then
 	install -d -m 755 ` + backupConfigDir + `
@@ -80,7 +83,7 @@ type AgentState string
 
 // The states of a machine's agent.
 const (
-	AgentAbsent  AgentState = "absent" // the machine has none from set-up
+	AgentAbsent  AgentState = "absent" // weir setup has not installed an agent on the machine
 	AgentOff     AgentState = "off"    // the operator has turned it off
 	AgentRunning AgentState = "running"
 	AgentFailing AgentState = "failing" // it should run, but has no process
@@ -89,7 +92,8 @@ const (
 // readAgentLog prints the agent's last line, which may explain a fault.
 const readAgentLog = `journalctl --quiet --no-pager --output cat --lines 1 _SYSTEMD_UNIT=weir-backup.service 2>/dev/null | cut -c 1-500`
 
-// requestSnapshot prints "stored" when the agent has. One of release 0.5.0 or older exits at the signal, and systemd starts it again.
+// requestSnapshot is a script that signals the agent to store a snapshot, and prints "stored" once
+// it has. An agent of release 0.5.0 or older exits on that signal instead, and systemd restarts it.
 const requestSnapshot = `read_property() { systemctl show --property $1 --value weir-backup; }
 id=$(read_property InvocationID)
 count_stored() { journalctl --quiet --no-pager --output cat _SYSTEMD_INVOCATION_ID="$id" | grep -c 'stored a snapshot as requested' || :; }
@@ -135,7 +139,8 @@ func LocalBackupAgent(ctx context.Context) BackupAgent {
 	}}
 }
 
-// Install runs the agent beside the machine's node, or gives the agent that is there this capability.
+// Install installs and starts the snapshot agent on a node's machine. If the agent is already
+// installed, Install only updates its capability.
 func (a BackupAgent) Install(c capability.Capability) (said string, err error) {
 	unit, err := units.ReadFile("units/" + BackupService.Unit + ".service")
 	if err != nil {
@@ -152,16 +157,17 @@ func (a BackupAgent) Install(c capability.Capability) (said string, err error) {
 // ReadState asks systemd about the agent.
 func (a BackupAgent) ReadState() (AgentState, error) {
 	said, err := a.runScript(readAgentState)
-	return AgentState(said[strings.LastIndex(said, "\n")+1:]), err // systemctl may warn first
+	// Use only the last line, because systemctl may print warnings before it.
+	return AgentState(said[strings.LastIndex(said, "\n")+1:]), err
 }
 
-// ReadLastLogLine returns "" if the journal has no line of the agent.
+// ReadLastLogLine returns the agent's last line in the systemd journal, or "" if there is none.
 func (a BackupAgent) ReadLastLogLine() string {
-	line, _ := a.runScript(readAgentLog) // the line only adds to a warning
+	line, _ := a.runScript(readAgentLog) // Ignore the error: the line is only extra detail for a warning.
 	return line
 }
 
-// InstallBackupAgent is BackupAgent.Install.
+// InstallBackupAgent calls BackupAgent.Install for the remote machine.
 func (r *Remote) InstallBackupAgent(c capability.Capability) (said string, err error) {
 	return r.BackupAgent().Install(c)
 }
@@ -179,8 +185,9 @@ func (r *Remote) ReadBackupCapability() (c capability.Capability, hasAgent bool,
 	return c, true, nil
 }
 
-// deleteBackups follows deleteFunctions. The snapshots have the same content as the node's data. Those on a
-// mounted file system stay, since other nodes may share it.
+// deleteBackups is a script that removes the snapshot agent and its snapshots, which hold the same
+// data as the node. It must be appended to deleteFunctions. Snapshots on a mounted file system are
+// kept, because other nodes may share it.
 const deleteBackups = `
 if grep -qs '^# From weir setup' ` + backupUnit + `; then
 	systemctl disable --now --quiet weir-backup

@@ -15,17 +15,19 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// NodeTLS is what decides whether a node on another machine will accept a new certificate.
+// NodeTLS holds a remote node's public TLS files and its clock skew. They decide whether the node
+// will accept a new certificate.
 type NodeTLS struct {
-	Certificate *x509.Certificate // in its file
-	Pins        []mtls.Pin        // of the CAs that it trusts
-	Trust       []byte            // its ca.pem
-	ClockSkew   time.Duration     // how far its clock is ahead of this machine's
+	Certificate *x509.Certificate // the certificate in the node's node.pem
+	Pins        []mtls.Pin        // fingerprints of the CAs that the node trusts
+	Trust       []byte            // the content of the node's ca.pem
+	ClockSkew   time.Duration     // how far the node's clock is ahead of this machine's
 
 	dir string
 }
 
-// ReadNodeTLS reads the public files of the machine's node.
+// ReadNodeTLS reads the certificate and the trusted CAs of the machine's node, and measures its
+// clock skew.
 func (r *Remote) ReadNodeTLS() (t NodeTLS, err error) {
 	read := func(file string) []byte {
 		text, failure := r.readFile(file)
@@ -56,7 +58,8 @@ func (r *Remote) ReadNodeTLS() (t NodeTLS, err error) {
 func IsRevoked(cert *x509.Certificate, trust []byte) bool {
 	hasSerial := func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(cert.SerialNumber) == 0 }
 	for block, rest := pem.Decode(trust); block != nil; block, rest = pem.Decode(rest) {
-		list, err := x509.ParseRevocationList(block.Bytes) // other blocks are certificates
+		// This fails for the PEM blocks that are certificates, which are skipped.
+		list, err := x509.ParseRevocationList(block.Bytes)
 		if err == nil && bytes.Equal(list.AuthorityKeyId, cert.AuthorityKeyId) && slices.ContainsFunc(list.RevokedCertificateEntries, hasSerial) {
 			return true
 		}
@@ -69,7 +72,8 @@ func IsSignedByAny(cert *x509.Certificate, trust []byte) bool {
 	return slices.ContainsFunc(parseCertificates(trust), func(ca *x509.Certificate) bool { return cert.CheckSignatureFrom(ca) == nil })
 }
 
-// MergeTrust returns the text of a ca.pem with the CAs and revocation lists of several, each once.
+// MergeTrust combines the texts of several ca.pem files. The result has each CA and revocation list
+// once, and no keys.
 func MergeTrust(texts ...[]byte) (merged []byte) {
 	for block, rest := pem.Decode(bytes.Join(texts, []byte("\n"))); block != nil; block, rest = pem.Decode(rest) {
 		encoded := pem.EncodeToMemory(block)
@@ -80,9 +84,11 @@ func MergeTrust(texts ...[]byte) (merged []byte) {
 	return merged
 }
 
-// replacePair gives the new files the places, owners and modes of the old ones: a link may lead to an encrypted disk.
-// Both are on disk before the first replaces anything, since a node cannot start with only one of them. printf is
-// built into sh, so the key appears in no arguments.
+// replacePair is a script that replaces a node's key and certificate. The new files keep the owners
+// and modes of the old ones, and symbolic links are followed, because a link may lead to an
+// encrypted disk. Both files are synced before either is renamed into place, because a node cannot
+// start with a mismatched pair. printf is a shell builtin, so the key never appears in a process's
+// arguments.
 const replacePair = `key_file=$(readlink -f "$dir/node-key.pem"); cert_file=$(readlink -f "$dir/node.pem")
 trap 'rm -f "$key_file.new" "$cert_file.new"' EXIT
 write_like() { rm -f "$1.new"; install $(stat -c '-o %u -g %g -m %a' "$1") /dev/stdin "$1.new"; sync "$1.new"; }

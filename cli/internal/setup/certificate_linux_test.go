@@ -9,7 +9,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// installLikeUutils fails if the target exists, as the install of Ubuntu 25.10 does with a pipe as its source.
+// installLikeUutils defines a shell function install that fails if its target exists. The uutils
+// install of Ubuntu 25.10 does that when its source is a pipe.
 const installLikeUutils = `install() { for target; do :; done; [ ! -e "$target" ] && command install "$@"; }
 `
 

@@ -18,10 +18,10 @@ import (
 
 // Host is a machine of a running cluster: a node, a worker, or both.
 type Host struct {
-	Login   string // its destination for ssh
+	Login   string // the machine's ssh destination
 	IsGuess bool   // the plan has no destination, so Login is the node's host or the worker's name
 
-	Node    *Node      // nil: it is no node
+	Node    *Node      // nil if the machine is not a node
 	Member  *pb.Member // nil: the cluster does not list the node, so it was removed or has not joined
 	Workers []HostWorker
 }
@@ -29,18 +29,20 @@ type Host struct {
 // HostWorker is a worker on a Host.
 type HostWorker struct {
 	Name, Pool string
-	Status     *pb.Worker // nil: only the plan lists it, so it was forgotten or has not connected
+	Status     *pb.Worker // nil if only the plan lists the worker: it was forgotten or has not connected
 }
 
-// WorkerNameFor names a worker after its destination for ssh: the hosts' own names are often all the same. The
-// name has the whole host and the port, since a later run may add a machine that differs only there.
+// WorkerNameFor derives a worker's name from its ssh destination, because the machines' own host
+// names are often identical. The name includes the whole host and the port, because a later run may
+// add a machine that differs only in those.
 func WorkerNameFor(login string) string {
 	hostAndPort := login[strings.LastIndexAny(login, "@/")+1:]
 	return strings.Trim(strings.ReplaceAll(hostAndPort, ":", "-"), "-.")
 }
 
-// ListHosts combines the plan with what the cluster lists. The nodes come first. A plan may be out of date, and
-// a guess wrong, so ask Remote.ReadIdentity before you change a machine.
+// ListHosts merges the machines in the plan with the members and workers that the cluster lists.
+// The nodes come first. The plan may be out of date and a guessed destination may be wrong, so call
+// Remote.ReadIdentity before changing a machine.
 func (p Plan) ListHosts(members []*pb.Member, workers []*pb.Worker) []Host {
 	hosts := p.listNodeHosts(members)
 	for _, planned := range p.Workers {
@@ -58,8 +60,8 @@ func (p Plan) ListHosts(members []*pb.Member, workers []*pb.Worker) []Host {
 	return hosts
 }
 
-// ListLogins returns the destinations to try for a host. A guess lacks the user that ssh was given for the machine,
-// which is likely that of the nodes.
+// ListLogins returns the ssh destinations to try for a host. A guessed destination has no user
+// name, so it is tried first with the user that the plan records for the nodes.
 func (p Plan) ListLogins(h Host) []string {
 	if !h.IsGuess || strings.ContainsAny(h.Login, "@/") {
 		return []string{h.Login}
@@ -76,7 +78,8 @@ func (w HostWorker) isListedAs(listed *pb.Worker) bool {
 	return listed.Name == w.Name && listed.Pool == w.Pool
 }
 
-// listNodeHosts takes a member's address from the cluster, since it may have moved.
+// listNodeHosts returns a Host for each node in the cluster or the plan, sorted by name. It prefers
+// the address that the cluster reports, because a member may have moved.
 func (p Plan) listNodeHosts(members []*pb.Member) (hosts []Host) {
 	add := func(n Node, m *pb.Member) {
 		hosts = append(hosts, Host{Login: cmp.Or(p.Logins[n.Name], n.Host), IsGuess: p.Logins[n.Name] == "", Node: &n, Member: m})
@@ -93,7 +96,8 @@ func (p Plan) listNodeHosts(members []*pb.Member) (hosts []Host) {
 	return hosts
 }
 
-// addWorkerHost adds a worker's host, or gives its worker to the host that is the same machine.
+// addWorkerHost appends a worker's host to hosts. If hosts already has the same machine, it adds
+// the worker to that entry instead.
 func addWorkerHost(hosts []Host, added Host) []Host {
 	i := slices.IndexFunc(hosts, func(h Host) bool {
 		isNamedAlike := WorkerNameFor(h.Login) == WorkerNameFor(added.Login)
@@ -109,14 +113,15 @@ func addWorkerHost(hosts []Host, added Host) []Host {
 	return hosts
 }
 
-// Identity is what a machine's own files say that it is in one cluster. The names are empty if it lacks the role.
+// Identity holds the roles that a machine has in one cluster, according to its own files. The
+// fields of a role that it does not have are empty.
 type Identity struct {
 	Node, Zone   string
 	Worker, Pool string
 }
 
-// ReadIdentity returns what the machine's services are in the cluster that has one of these CAs. It runs no
-// weir there, so it works with every release.
+// ReadIdentity returns the machine's roles in the cluster that has one of the CAs in ours. It only
+// reads files and does not run weir on the machine, so it works with every release.
 func (r *Remote) ReadIdentity(ours []mtls.Pin) (id Identity, err error) {
 	read := func(file string) []byte {
 		text, failure := r.readFile(file)
@@ -151,6 +156,7 @@ func (r *Remote) readFile(path string) (string, error) {
 
 // parseSettings reads node.yaml or worker.yaml.
 func parseSettings(text []byte) (settings map[string]yaml.Node) {
-	_ = yaml.Unmarshal([]byte(textfile.String(text)), &settings) // the service explains what is wrong with a file
+	// Ignore the error: the service itself reports an invalid configuration.
+	_ = yaml.Unmarshal([]byte(textfile.String(text)), &settings)
 	return settings
 }

@@ -13,13 +13,15 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// replaceNodeConfig keeps the file's owner and mode, and also its time: the node need not restart for this change.
+// replaceNodeConfig is a script that replaces node.yaml. It keeps the file's owner and mode. It
+// also keeps the modification time, so that the node does not appear to need a restart.
 const replaceNodeConfig = `file=$(readlink -f ` + configDir + "/" + NodeConfig + `); trap 'rm -f "$file.new"' EXIT
 cp -p "$file" "$file.new"; printf '%s\n' "$text" >"$file.new"; touch -r "$file" "$file.new"
 sync "$file.new"; mv -f "$file.new" "$file"`
 
-// RemoveFromJoin takes an address out of the configuration of a node, with whatever release that runs. It refuses a
-// machine that is not this node of the cluster with these CAs. peers are the addresses of the node's remaining peers.
+// RemoveFromJoin deletes address from the join setting of a node, whichever release the node runs.
+// It returns an error unless the machine is the named node of the cluster with the CAs in ours.
+// peers are the addresses of the node's remaining peers.
 func (r *Remote) RemoveFromJoin(ours []mtls.Pin, node, address string, peers []string) error {
 	id, err := r.ReadIdentity(ours)
 	if err != nil {
@@ -40,9 +42,10 @@ func (r *Remote) RemoveFromJoin(ours []mtls.Pin, node, address string, peers []s
 	return err
 }
 
-// removeFromJoin rewrites only the lines of join, as the operator may have edited the rest. A list with an address
-// on each line loses just one line. A node that would be left without addresses gets those of its peers, and one
-// without peers gets the settings of a cluster's only node.
+// removeFromJoin returns the configuration text with address deleted from join. It rewrites only
+// the lines of join, because the operator may have edited the rest. If the list has one address on
+// each line, only that line is deleted. If the list would become empty, it is filled with peers. If
+// there are no peers either, join is replaced by "bootstrap-expect: 1".
 func removeFromJoin(text, address string, peers []string) (string, error) {
 	join := parseSettings([]byte(text))["join"]
 	items := []*yaml.Node{&join}
@@ -79,7 +82,7 @@ func removeFromJoin(text, address string, peers []string) (string, error) {
 	return checkJoinEdit(text, lines)
 }
 
-// extractComments returns the comments of lines with addresses, each on a line of its own.
+// extractComments returns the YAML comments in the given lines, each on a line of its own.
 func extractComments(lines []string) (comments string) {
 	for _, line := range lines {
 		if _, comment, ok := strings.Cut(line, "#"); ok {

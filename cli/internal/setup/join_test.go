@@ -28,7 +28,9 @@ func TestRemoveFromJoinKeepsTheRestOfTheFile(t *testing.T) {
 	}
 }
 
-// Otherwise set-up would take the file for an edited one, and not tell it of nodes that are added later.
+// The last node's edited file must equal the one that weir setup generates for a single node.
+// Otherwise weir setup would treat the file as edited by the operator, and would not add later
+// nodes to it.
 func TestLastNodeGetsTheConfigurationOfAnOnlyNode(t *testing.T) {
 	f := newNodeFile(newAuthority(), "n1")
 	text := nodeConfig(f).text

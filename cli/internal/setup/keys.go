@@ -12,14 +12,16 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// These read and replace the keys of a machine whose cluster's directory is lost. They run no weir there.
+// The functions in this file read and replace a machine's keys when the cluster directory has been
+// lost. They do not run weir on the machine.
 
-// NodeSettings are what a plan says about a node, as its own machine has them.
+// NodeSettings are the settings needed to rebuild a node's entry in the plan, as read from the
+// node's machine.
 type NodeSettings struct {
 	Node
 	Profile         string
 	BootstrapExpect string
-	GossipKey       string // empty: it has none
+	GossipKey       string // empty if the node has no gossip key
 }
 
 // ReadNodeSettings reads the configuration of the machine's node.
@@ -40,7 +42,8 @@ func (r *Remote) ReadNodeSettings(t NodeTLS) (s NodeSettings, err error) {
 	return s, err
 }
 
-// PlanOfNodes returns the plan of a running cluster. Its nodes can begin a cluster only if they all could before.
+// PlanOfNodes rebuilds the plan of a running cluster from its nodes' settings. The plan lets the
+// nodes bootstrap a cluster only if all their configurations already allow that.
 func PlanOfNodes(nodes []NodeSettings) (Plan, error) {
 	p := Plan{Format: format, Pool: "linux", Profile: nodes[0].Profile}
 	areFirstNodes := len(nodes)%2 == 1 && len(nodes) <= 5
@@ -54,7 +57,9 @@ func PlanOfNodes(nodes []NodeSettings) (Plan, error) {
 	return p, p.checkSettings()
 }
 
-// replaceFile gives the new file the place, owner and mode of the old one. printf is built into sh, so the text appears in no arguments.
+// replaceFile is a script that replaces a file atomically. It follows symbolic links and keeps the
+// file's owner and mode. printf is a shell builtin, so the text never appears in a process's
+// arguments.
 const replaceFile = `file=$(readlink -f "$path"); rm -f "$file.new"; trap 'rm -f "$file.new"' EXIT
 printf %s "$text" | install $(stat -c '-o %u -g %g -m %a' "$file") /dev/stdin "$file.new"
 sync "$file.new"; mv -f "$file.new" "$file"; sync "${file%/*}"`
@@ -72,12 +77,14 @@ func (r *Remote) ReplaceTrust(t NodeTLS, trust []byte) error {
 	return r.replaceFile(t.dir+"/"+caFile, string(trust))
 }
 
-// ReplaceGossipKey replaces the key with which the machine's node would start on an empty disk.
+// ReplaceGossipKey replaces the node's gossip key file, which is used when the node starts with an
+// empty data directory.
 func (r *Remote) ReplaceGossipKey(t NodeTLS, key []byte) error {
 	return r.replaceFile(t.dir+"/"+gossipFile, string(key))
 }
 
-// WorkerSettings are what a cluster's directory has of a worker, as its own machine has them.
+// WorkerSettings are the settings of a worker that are needed to rebuild the cluster directory, as
+// read from the worker's machine.
 type WorkerSettings struct {
 	Capability capability.Capability
 	HasTeams   bool
@@ -105,7 +112,9 @@ func (r *Remote) ReadWorkerSettings() (s WorkerSettings, err error) {
 	return s, err
 }
 
-// ReplaceWorkerCapability has a running worker use another capability, and keep its builds. It starts one that the cluster has refused.
+// ReplaceWorkerCapability replaces a worker's capability file. A running worker is signalled to
+// reload the file, and keeps its builds. A worker whose service has failed, as when the cluster
+// refused its old capability, is started again.
 func (r *Remote) ReplaceWorkerCapability(s WorkerSettings, c capability.Capability) error {
 	if err := r.replaceFile(s.file, c.Reveal()+"\n"); err != nil {
 		return err

@@ -8,8 +8,9 @@ import (
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 )
 
-// RemoveNode takes a node out of the plan. The first of the others then stands for the beginning of the cluster,
-// and the rest count as added: so none can begin a cluster, and every release still reads the plan.
+// RemoveNode removes a node from the plan. If it was one of the original nodes, the first remaining
+// node becomes the only entry of Nodes, and the rest move to Added. That way no node can bootstrap
+// a new cluster, and every release can still read the plan.
 func (p *Plan) RemoveNode(name string) {
 	hasName := func(n Node) bool { return n.Name == name }
 	delete(p.Logins, name)
@@ -31,7 +32,8 @@ func (p *Plan) RemoveWorker(pool, name string) {
 	p.Workers = slices.DeleteFunc(p.Workers, func(w PlannedWorker) bool { return w.Pool == pool && w.Name == name })
 }
 
-// AddWorker notes a worker, in place of an earlier one with its name in the pool or with its destination.
+// AddWorker adds a worker to the plan. It replaces any entry that has the same ssh destination, or
+// the same pool and name.
 func (p *Plan) AddWorker(w PlannedWorker) {
 	isReplaced := func(old PlannedWorker) bool {
 		return old.Login == w.Login || (old.Pool == w.Pool && old.Name == w.Name)
@@ -51,7 +53,8 @@ func (r *Remote) IsServiceActive(s Service) (bool, error) {
 	return state != "inactive" && state != "failed", err
 }
 
-// DisableService stops a service, now and for every boot. A worker first finishes its builds.
+// DisableService stops a service and keeps it from starting at boot. A worker first finishes its
+// builds.
 func (r *Remote) DisableService(s Service) error {
 	_, err := r.shell.Run(fmt.Sprintf(`[ "$(systemctl show --property LoadState --value %[1]s)" != not-found ] || exit 0
 systemctl disable --quiet %[1]s; systemctl stop %[1]s; systemctl reset-failed %[1]s 2>/dev/null || :`, s.Unit))
@@ -67,8 +70,10 @@ func (r *Remote) ReadNodeID() (string, error) {
 	return r.readFile(cmp.Or(parseSettings([]byte(text))["data-dir"].Value, nodeDataDir) + "/node-id")
 }
 
-// deleteFunctions are for the scripts that delete data. remove follows no link, and spares whatever has a file system
-// mounted in it. A configuration may have been edited, so it is only moved aside.
+// deleteFunctions defines shell functions for the scripts that delete data. The function remove
+// does not follow symbolic links, and skips any path that has a file system mounted at or below it.
+// move_aside renames a configuration file instead of deleting it, because the operator may have
+// edited it.
 const deleteFunctions = `remove() {
 	for path; do
 		[ -e "$path" ] || [ -L "$path" ] || continue
@@ -82,7 +87,9 @@ list_rest() {
 move_aside() { ! grep -qs '^# From weir setup' "$1" || mv -- "$1" "$1.removed"; }
 `
 
-// deleteNodeData lets the node's own program decide which files are its state. It refuses if others are among them.
+// deleteNodeData is a script that deletes a node's data and keys. It runs weir server reset, so
+// that the node's own release decides which files are its state. That command refuses if it finds
+// foreign files among them.
 const deleteNodeData = `if [ -e "$data/node-id" ] || [ -e "$data/stable.db" ]; then
 	"$program" server reset --config ` + configDir + "/" + NodeConfig + ` --yes --force --delete >log 2>&1 || { tail -n 3 log; exit 1; }
 fi
@@ -91,8 +98,9 @@ list_rest "$data"
 remove "$keys/node-key.pem" "$keys/gossip.key" "$keys/` + certFile + `" "$keys/` + caFile + `"
 move_aside ` + configDir + "/" + NodeConfig
 
-// DeleteNodeData deletes the data, snapshots and keys of a stopped node, and lists what it has kept. The keys go last, so
-// that a repeat still recognises the machine.
+// DeleteNodeData deletes the data, snapshots and keys of a stopped node, and returns a list of the
+// files that it has kept. The keys are deleted last, so that a rerun after an interruption still
+// recognises the machine.
 func (r *Remote) DeleteNodeData() (said string, err error) {
 	text, err := r.readFile(configDir + "/" + NodeConfig)
 	if err != nil {
@@ -103,8 +111,9 @@ func (r *Remote) DeleteNodeData() (said string, err error) {
 		sshshell.Quote(cmp.Or(settings["data-dir"].Value, nodeDataDir)), sshshell.Quote(cmp.Or(settings["tls-dir"].Value, tlsDir))) + deleteFunctions + deleteBackups + deleteNodeData)
 }
 
-// deleteWorkerData deletes what docs/configuration.md lets a worker delete, and its own files, in
-// directories that have weir's mark.
+// deleteWorkerData is a script that deletes a worker's state files, and the files that
+// docs/configuration.md says a worker may delete. It only deletes data in directories that have the
+// marker file .weir-owned.
 const deleteWorkerData = `if [ -f "$work/.weir-owned" ]; then
 	for area in "$work/docker" "$work/obuilder" "$work/sandbox" "$work"; do
 		[ ! -L "$area" ] || [ "$area" = "$work" ] || continue

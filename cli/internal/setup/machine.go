@@ -15,10 +15,10 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// The places that the package and its units use.
+// The paths that weir's package and its systemd units use.
 const (
 	configDir   = "/etc/weir"
-	examplesDir = "/usr/share/weir" // the configurations that a first installation copies
+	examplesDir = "/usr/share/weir" // example configurations, which the package copies when first installed
 	tlsDir      = "/etc/weir/tls"
 	workerCap   = "/etc/weir/worker.cap"
 	nodeDataDir = "/var/lib/weir"
@@ -36,7 +36,7 @@ const BuildAccount = "weir-build"
 // Machine is the file system of the machine that is being set up.
 type Machine struct {
 	Root     string // "/", except in tests
-	UID, GID int    // of the user that nodes run as
+	UID, GID int    // the user and group that nodes run as
 	Notify   func(format string, args ...any)
 }
 
@@ -51,14 +51,16 @@ func (m Machine) readIfExists(name string) ([]byte, error) {
 	return text, err
 }
 
-// checkNoData refuses a directory that an earlier node or worker has used.
+// checkNoData returns an error if dir contains data. of says whose data it would be: "node" or
+// "worker".
 func (m Machine) checkNoData(dir, of string) error {
 	entries, err := os.ReadDir(m.underRoot(dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), ".weir-check-") { // from an interrupted check of the machine
+		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), ".weir-check-") {
+			// .weir-check-* entries are left by an interrupted check of the machine.
 			return fmt.Errorf("%s has the data of an earlier %s, which may belong to another cluster: move its content away if you no longer need it", dir, of)
 		}
 	}
@@ -67,20 +69,21 @@ func (m Machine) checkNoData(dir, of string) error {
 
 // config is a configuration file that is to be installed.
 type config struct {
-	name     string            // in configDir
-	text     string            // for a machine that has none, or the package's example
-	required map[string]string // what an edited file must set to be kept
+	name     string            // file name in configDir
+	text     string            // content to write if the file is missing or is the package's example
+	required map[string]string // settings that an edited file must have to be accepted
 }
 
-// checkConfig reports whether the machine has an edited configuration, which must stay. It refuses
-// one that would not work.
+// checkConfig reports whether the operator has edited the configuration file, which must then be
+// kept. It returns an error if an edited file lacks a required setting.
 func (m Machine) checkConfig(c config) (isEdited bool, err error) {
 	file := configDir + "/" + c.name
 	have, err := m.readIfExists(file)
 	if err != nil {
 		return false, err
 	}
-	example, _ := m.readIfExists(examplesDir + "/" + c.name) // without it, every file counts as edited
+	// If the example is missing, any file other than c.text counts as edited.
+	example, _ := m.readIfExists(examplesDir + "/" + c.name)
 	if len(have) == 0 || string(have) == c.text || bytes.Equal(have, example) {
 		return false, nil
 	}
@@ -99,11 +102,14 @@ func (m Machine) installConfig(c config, isEdited bool) error {
 		m.Notify("kept %s, which has other settings", file)
 		return nil
 	}
-	if have, _ := m.readIfExists(file); string(have) == c.text { // its time tells whether the service has read it
+	if have, _ := m.readIfExists(file); string(have) == c.text {
+		// Do not rewrite an unchanged file, because its modification time is used to tell whether
+		// the service needs a restart.
 		return nil
 	}
 	if _, err := os.Stat(m.underRoot(configDir)); errors.Is(err, fs.ErrNotExist) {
-		if err := errors.Join(os.MkdirAll(m.underRoot(configDir), 0o755), os.Chmod(m.underRoot(configDir), 0o755)); err != nil { // whatever the umask
+		if err := errors.Join(os.MkdirAll(m.underRoot(configDir), 0o755), os.Chmod(m.underRoot(configDir), 0o755)); err != nil {
+			// Chmod sets the mode regardless of the umask.
 			return err
 		}
 	}
@@ -120,6 +126,7 @@ func (m Machine) Setting(name, key string) (value string, isSet bool) {
 }
 
 func (m Machine) readSettings(name string) map[string]yaml.Node {
-	text, _ := m.readIfExists(configDir + "/" + name) // the service explains what is wrong with a file
+	// Ignore the error: the service itself reports an unreadable configuration.
+	text, _ := m.readIfExists(configDir + "/" + name)
 	return parseSettings(text)
 }

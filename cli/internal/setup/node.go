@@ -28,7 +28,8 @@ func nodeConfig(f NodeFile) config {
 	return formatNodeConfig(f, f.joinAddresses(), strconv.Itoa(len(f.Nodes)))
 }
 
-// formatNodeConfig writes a configuration. Without bootstrapExpect, the node cannot begin a cluster.
+// formatNodeConfig generates a node's configuration. If bootstrapExpect is empty, the node cannot
+// bootstrap a cluster.
 func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config {
 	self := f.Node()
 	var b strings.Builder
@@ -46,7 +47,7 @@ func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config 
 	return config{NodeConfig, appendSettings(b.String(), f.Settings), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}
 }
 
-// CheckNode refuses what InstallNode would, and changes nothing.
+// CheckNode returns the error that InstallNode's checks would return, without changing anything.
 func (m Machine) CheckNode(f NodeFile) error {
 	_, err := m.checkNodeKeys(f)
 	if err == nil {
@@ -55,8 +56,9 @@ func (m Machine) CheckNode(f NodeFile) error {
 	return err
 }
 
-// planNodeConfig returns the configuration to install, and what checkConfig says of it. One from before the cluster
-// grew is not an edited one. It keeps the addresses in its join, which may be newer than the file's.
+// planNodeConfig returns the configuration to install, and whether the operator has edited the
+// existing one. A file that weir setup generated before nodes were added does not count as edited.
+// Its join addresses are kept, because they may be newer than those in f.
 func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error) {
 	have, _ := m.readIfExists(configDir + "/" + NodeConfig) // checkConfig reports the error
 	settings := m.readSettings(NodeConfig)
@@ -97,8 +99,8 @@ func (m Machine) installNodeConfig(f NodeFile) error {
 	return m.installConfig(c, isEdited)
 }
 
-// UpdateJoin tells a node's configuration of the nodes that were added. That matters only when the node
-// starts without data, so it needs no restart.
+// UpdateJoin adds the addresses of new nodes to the join setting of the machine's node. The node
+// needs no restart, because join matters only when it starts without data.
 func (m Machine) UpdateJoin(f NodeFile) error {
 	if _, err := m.checkNodeKeys(f); err != nil {
 		return err
@@ -134,8 +136,9 @@ func (m Machine) InstallNode(f NodeFile) error {
 	return err
 }
 
-// checkNodeKeys refuses a machine that is, or was, another node. hasOwnKeys means that it is this
-// node, with other files: they may have been renewed.
+// checkNodeKeys returns an error if the machine is, or was, a different node than f describes.
+// hasOwnKeys reports that it is the same node, but that its TLS files differ from those in f, as
+// after a renewal.
 func (m Machine) checkNodeKeys(f NodeFile) (hasOwnKeys bool, err error) {
 	have, differs := map[string][]byte{}, false
 	for _, name := range TLSFiles {
@@ -175,12 +178,13 @@ func PinsOf(caText []byte) (pins []mtls.Pin) {
 	return pins
 }
 
-// sharePin reports whether two lists of CAs are those of one cluster.
+// sharePin reports whether two lists of CA pins have a pin in common, which means that they belong
+// to the same cluster.
 func sharePin(a, b []mtls.Pin) bool {
 	return slices.ContainsFunc(a, func(p mtls.Pin) bool { return slices.Contains(b, p) })
 }
 
-// CheckClock refuses a time at which the node's certificate is not valid.
+// CheckClock returns an error if the node's certificate is not valid at the time now.
 func (f NodeFile) CheckClock(now time.Time) error {
 	cert := parseCertificates([]byte(f.TLS[certFile]))[0]
 	show := func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
@@ -205,14 +209,17 @@ func (n Node) LookUp(ctx context.Context) ([]string, error) {
 	return ips, nil
 }
 
-// CheckHosts refuses a machine that cannot resolve all nodes, or that is not the file's host.
-// Behind NAT, a machine does not have the address that others dial.
+// CheckHosts returns an error if this machine cannot resolve the nodes' hosts, or is not the host
+// that f is meant for. isBehindNAT accepts a machine that does not itself have the address that
+// others dial.
 func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
 	var own []string
 	var here *Node
 	for _, n := range append(f.listPeers(), f.Node()) {
 		ips, err := n.LookUp(ctx)
-		if err != nil && (!f.hasGrown() || n.Name == f.Name) { // an added node may take the place of one that is gone
+		if err != nil && (!f.hasGrown() || n.Name == f.Name) {
+			// Once nodes have been added, a peer need not resolve, because it may be gone and have
+			// been replaced.
 			return err
 		}
 		if n.Name == f.Name {
@@ -252,10 +259,11 @@ func (n Node) CheckPort() error {
 	return nil
 }
 
-// gossipPort is that of a node without gossip-listen.
+// gossipPort is the port that a node uses for gossip unless gossip-listen is set.
 const gossipPort = "7946"
 
-// CheckGossip says why the other nodes would not hear a node's gossip. The node works without it.
+// CheckGossip returns an error if the other nodes could not reach this node's gossip port. That is
+// not fatal, because a node works without gossip.
 func (m Machine) CheckGossip(ctx context.Context, n Node, isRunning bool) error {
 	listen, _ := m.Setting(NodeConfig, "gossip-listen")
 	if isOn, _ := m.Setting(NodeConfig, "gossip"); isOn == "false" || listen != "" || n.Host == "localhost" || net.ParseIP(n.Host).IsLoopback() {
@@ -265,7 +273,8 @@ func (m Machine) CheckGossip(ctx context.Context, n Node, isRunning bool) error 
 	if err != nil {
 		return nil // CheckHosts reports it
 	}
-	ip := ips[max(0, slices.IndexFunc(ips, func(ip string) bool { return !strings.Contains(ip, ":") }))] // as gossip chooses
+	// Prefer the first IPv4 address, as the node's gossip does.
+	ip := ips[max(0, slices.IndexFunc(ips, func(ip string) bool { return !strings.Contains(ip, ":") }))]
 	if net.ParseIP(ip).IsLoopback() {
 		return fmt.Errorf("gossip listens only on loopback, because %s is %s on this machine: in /etc/hosts, give that name the address that the other nodes dial", n.Host, ip)
 	}

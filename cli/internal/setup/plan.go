@@ -24,7 +24,7 @@ import (
 // format is the version of a plan's file and of the nodes' files.
 const format = 1
 
-// DefaultPort is that of a node whose address has none.
+// DefaultPort is a node's port if its address does not specify one.
 const DefaultPort = "7000"
 
 // Plan describes a cluster. It has no secrets. It has no zones either, because the operator changes a zone on the
@@ -35,22 +35,25 @@ type Plan struct {
 	Pool    string `json:"pool"`
 	Profile string `json:"profile"`
 
-	Added  []Node `json:"added,omitempty"`  // nodes that join the running cluster
-	Others []Node `json:"others,omitempty"` // members at other addresses, such as those that were added by hand
+	Added  []Node `json:"added,omitempty"`  // nodes that were added after the cluster was bootstrapped
+	Others []Node `json:"others,omitempty"` // members in neither Nodes nor Added, such as those added by hand
 	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams
 
-	Logins map[string]string `json:"logins,omitempty"` // by a node's name: its destination for ssh
+	Logins map[string]string `json:"logins,omitempty"` // ssh destinations by node name
 
-	// Releases up to 0.4.0 wrote neither of these, and drop them when they extend a plan.
-	Workers  []PlannedWorker `json:"workers,omitempty"`  // those that weir setup ssh has added
-	Packages []string        `json:"packages,omitempty"` // names of the files in the directory's packages; none: the machines have the program, or it is unknown
+	// Releases up to 0.4.0 do not write Workers and Packages, and drop both when they extend a
+	// plan.
+	Workers []PlannedWorker `json:"workers,omitempty"` // the workers that weir setup ssh has added
+	// Packages names the files in the cluster directory's "packages" subdirectory. It is empty if
+	// the machines have the plain program, or if that is unknown.
+	Packages []string `json:"packages,omitempty"`
 }
 
 // PlannedWorker is a worker of a plan.
 type PlannedWorker struct {
-	Name  string `json:"name"` // in the cluster
+	Name  string `json:"name"` // the worker's name in the cluster
 	Pool  string `json:"pool"`
-	Login string `json:"login"` // its destination for ssh
+	Login string `json:"login"` // the machine's ssh destination
 }
 
 // Node is a node of a plan.
@@ -63,8 +66,9 @@ type Node struct {
 // Address returns the host:port that others dial.
 func (n Node) Address() string { return net.JoinHostPort(n.Host, n.Port) }
 
-// NewPlan makes a plan for nodes that are written as [NAME=]HOST[:PORT]. A node without a name gets
-// the first part of its host name; where that is no use, the nodes are called n1, n2 and so on.
+// NewPlan makes a plan for nodes that are written as [NAME=]HOST[:PORT]. A node without a name is
+// named after the first label of its host name. If the host is an IP address or that label is not
+// unique, the node is named by its position: n1, n2 and so on.
 func NewPlan(nodes []string, pool, profile string) (Plan, error) {
 	p := Plan{Format: format, Pool: pool, Profile: profile}
 	uses := map[string]int{}
@@ -107,7 +111,8 @@ func isIP(host string) bool {
 	return err == nil && ip.Zone() == "" && !ip.IsUnspecified()
 }
 
-// hostName matches a DNS name. Its last part is not a number, as that of a mistyped IP address is.
+// hostName matches a DNS name. The last label must contain a letter, so that a mistyped IP address
+// does not match.
 var hostName = lazyregexp.New(`^([a-z0-9]([a-z0-9-]*[a-z0-9])?\.)*([0-9-]*[a-z][a-z0-9-]*)$`)
 
 func (p Plan) checkSettings() error {
@@ -140,13 +145,13 @@ func (p Plan) checkSettings() error {
 	return fsm.ValidateName("pool", p.Pool)
 }
 
-// AllNodes returns the nodes that begin the cluster, and those that were added later.
+// AllNodes returns the nodes that bootstrap the cluster, followed by those that were added later.
 func (p Plan) AllNodes() []Node { return slices.Concat(p.Nodes, p.Added) }
 
-// knownNodes also returns the members that set-up has no keys for.
+// knownNodes returns AllNodes plus the members in Others, for which weir setup has no keys.
 func (p Plan) knownNodes() []Node { return slices.Concat(p.AllNodes(), p.Others) }
 
-// SetMembers notes the members of the running cluster that the plan lacks.
+// SetMembers sets p.Others to the members of the running cluster whose addresses the plan lacks.
 func (p *Plan) SetMembers(members []*pb.Member) {
 	p.Others = nil
 	for _, m := range members {
@@ -156,8 +161,9 @@ func (p *Plan) SetMembers(members []*pb.Member) {
 	}
 }
 
-// FindOrAddNode returns the node that is written as for NewPlan. It adds it if no node has its address. One of
-// Others becomes an added node, and keeps its name.
+// FindOrAddNode parses text as [NAME=]HOST[:PORT] and returns the plan's node with that address. If
+// there is none, it appends a new node to p.Added. A node found in p.Others keeps its name, moves
+// to p.Added, and counts as new.
 func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
 	n, nodes := parseNode(text), p.knownNodes()
 	hasAddress := func(old Node) bool { return old.Address() == n.Address() }
