@@ -51,9 +51,9 @@ type submitOptions struct {
 	files        treesync.FileOptions
 	prepare      treesync.PrepareOptions
 	kindOptions  *kinds.Options
-	usedSecrets  []string // ids of the secrets that the build uses; nil: any
+	usedSecrets  []string // ids of the secrets that the build uses; if nil, any are allowed
 
-	// Only weir exec and weir shell have flags for these.
+	// Only weir exec and weir shell have flags for the following fields.
 	console   attach.Options
 	workspace treesync.WorkspaceOptions
 	live      treesync.LiveOptions
@@ -68,10 +68,12 @@ const (
 	inRun
 	inExec
 	inShell
-	withRunningJob  // with exec --job or shell JOB, which refuse flags that would change what that job has chosen
-	withFinishedJob // the same for a job that is reopened
-	jobKey          // as a key of .weir.yaml; with no other use, it is a key without a flag
-	commandKey      // as a key that is ignored unless the job runs a command
+	// withRunningJob allows the flag with weir exec --job or weir shell JOB for a running job.
+	// Those commands refuse flags that would change the job's settings.
+	withRunningJob
+	withFinishedJob // like withRunningJob, but for a finished job that is reopened
+	jobKey          // jobKey allows the flag as a key of .weir.yaml. If it is the only use, the key has no command-line flag.
+	commandKey      // like jobKey, but the key is ignored unless the job runs a command
 
 	inBuilds   = inSubmit | inRun
 	inAttached = inExec | inShell
@@ -108,7 +110,9 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	}
 	t.beginSection("Network and services")
 	t.adopt(inAll|commandKey, ofKinds, "network "+serviceFlags)
-	for titleAndFlags := range slices.Chunk(kindSections[2:], 2) { // those after the network's, such as Dockerfiles
+	for titleAndFlags := range slices.Chunk(kindSections[2:], 2) {
+		// Add the job kinds' remaining sections, such as the one for Dockerfiles. The first pair is
+		// the network section, which was added above.
 		t.beginSection(titleAndFlags[0])
 		t.adopt(inBuilds, ofKinds, titleAndFlags[1])
 	}
@@ -120,7 +124,8 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.declare(inAttached|withAnyJob).StringArrayVar(&o.console.Forwards, "forward", nil, "let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
 
 	if wanted&inAttached != 0 {
-		o.declareFileFlags(t, ofKinds) // the help of exec and shell has them later
+		// The help of exec and shell lists the file flags here, later than that of submit and run.
+		o.declareFileFlags(t, ofKinds)
 	}
 	t.beginSection("What people see")
 	o.about.addFlags(t.declare(inAll), "from --ci")
@@ -183,7 +188,8 @@ func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.declare(inBuilds).DurationVar(&o.keepFailed, "keep-failed", 0, "if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
 }
 
-// addFlags gives one of the four commands its flags and their help. The help begins with the given sections.
+// addFlags adds the job flags to c, which is weir submit, run, exec or shell, and groups them in
+// its help. The help lists the given sections first.
 func (o *submitOptions) addFlags(c *cobra.Command, e *cmdenv.Env, command flagUses, sections ...string) {
 	for _, section := range o.declareFlags(c, e, command) {
 		var names []string
@@ -197,10 +203,13 @@ func (o *submitOptions) addFlags(c *cobra.Command, e *cmdenv.Env, command flagUs
 	_ = c.Flags().SetAnnotation("memory", cmdline.CheckedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", completePools(e))
 	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(cmdenv.CINames, cobra.ShellCompDirectiveNoFileComp))
-	c.Flags().SetInterspersed(command == inShell) // the others end with the job's command
+	// Only weir shell accepts flags after its arguments. For the other commands, the arguments are
+	// the job's command line.
+	c.Flags().SetInterspersed(command == inShell)
 }
 
-// selectFlags returns the flags that have one of the uses. It resets the options.
+// selectFlags returns the flags that have at least one of the given uses. It resets o to the flags'
+// defaults.
 func (o *submitOptions) selectFlags(uses flagUses) *pflag.FlagSet {
 	flags := newFlagSet()
 	for _, section := range o.declareFlags(&cobra.Command{}, &cmdenv.Env{}, uses) {
@@ -209,13 +218,14 @@ func (o *submitOptions) selectFlags(uses flagUses) *pflag.FlagSet {
 	return flags
 }
 
-// flagTable collects the flags that have one of the wanted uses. The other flags only set their defaults.
+// flagTable collects, in help sections, the flags that have one of the wanted uses. Declaring any
+// other flag only sets its variable to the default.
 type flagTable struct {
 	wanted   flagUses
 	sections []FlagSection
 }
 
-// attachedTitles are the headings that weir exec and weir shell word differently.
+// attachedTitles maps help headings to the wording that weir exec and weir shell use instead.
 var attachedTitles = map[string]string{"What to build": "What to run", "Limits and retries": "Limits"}
 
 func (t *flagTable) beginSection(title string) {
@@ -225,7 +235,8 @@ func (t *flagTable) beginSection(title string) {
 	t.sections = append(t.sections, FlagSection{title, newFlagSet()})
 }
 
-// declare returns the set in which to declare a flag with these uses.
+// declare returns the flag set in which to declare a flag with these uses. That is the current
+// section's set, or a throwaway set if none of the uses is wanted.
 func (t *flagTable) declare(uses flagUses) *pflag.FlagSet {
 	if uses&t.wanted == 0 {
 		return newFlagSet()

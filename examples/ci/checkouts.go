@@ -8,13 +8,15 @@ import (
 	"strings"
 )
 
-// addSubmodule is a script that gets the server's address, a repository, and the repository that becomes its submodule lib.
+// addSubmodule is a script that adds the repository $3 to the repository $2 as its submodule lib.
+// $1 is the server's address.
 const addSubmodule = `git clone -q "$1/$2" .
 git update-index --add --cacheinfo "160000,$(git ls-remote "$1/$3" HEAD | cut -f 1),lib"
 printf '[submodule "lib"]\npath = lib\nurl = ../../%s.git\n' "$3" >.gitmodules
 git add .gitmodules; git -c user.name=A -c user.email=a@example.org commit -qm submodule; git push -q origin HEAD`
 
-// checkSubmodules checks that a build has submodules only if the runner has them, and then needs no right to read them.
+// checkSubmodules checks that a build gets submodules only if the runner has checked them out.
+// Otherwise the build must work without permission to read them.
 func checkSubmodules(g *gitea) error {
 	const withSubmodules = "checkout@v4\n        with: {submodules: true}"
 	var errs []error

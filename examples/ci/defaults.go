@@ -100,7 +100,8 @@ func checkReusableWorkflow(s step) error {
 		checkFlagDiffers("--ci-step", s, s.with("KEY=production")))
 }
 
-// checkFlagDiffers checks that each step passes another value for a flag of weir submit.
+// checkFlagDiffers checks that every step passes a different value for the given flag of weir
+// submit.
 func checkFlagDiffers(flag string, steps ...step) error {
 	var keys []string
 	for _, s := range steps {

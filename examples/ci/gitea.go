@@ -24,7 +24,7 @@ import (
 
 const (
 	giteaUser    = "ada"
-	strangerUser = "bob" // may only read her repositories
+	strangerUser = "bob" // may only read giteaUser's repositories
 )
 
 const giteaConfig = `WORK_PATH = %s
@@ -68,11 +68,11 @@ type gitea struct {
 	dir, url, password string
 	action             string // the text of action.yml, with its settings
 	checkAction        string // the text of check.yml
-	capability         string // of weir's client
+	capability         string // the capability of the weir client that the workflows use
 	runner             *exec.Cmd
-	user               string // who calls the API
+	user               string // the user as whom the API is called
 	env                []string
-	browser            *http.Client // has the user's session
+	browser            *http.Client // holds the user's web session
 	processes          []*exec.Cmd
 }
 
@@ -218,7 +218,8 @@ func (g *gitea) signIn() error {
 	return g.submitForm("/user/login", url.Values{"user_name": {giteaUser}, "password": {g.password}})
 }
 
-// submitForm presses a button on Gitea's pages. Its API can neither cancel nor repeat a run.
+// submitForm posts a form to Gitea's web pages, as pressing a button would. It is needed because
+// Gitea's API cannot cancel or rerun a workflow run.
 func (g *gitea) submitForm(path string, form url.Values) error {
 	home, err := g.browser.Get(g.url)
 	if _, err := readAnswer(home, err); err != nil {

@@ -15,13 +15,14 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// move is a job of testdata/moves.yml.
+// move is a test case from testdata/moves.yml: the steps of a CI job, which must give the same
+// result on a runner and when moved to weir.
 type move struct {
 	Name        string
-	FailedStep  int  `yaml:"failedStep"`  // 0 if the job passes
-	ExitCode    int  `yaml:"exitCode"`    // of that step, unless it is 1
-	NeedsRunner bool `yaml:"needsRunner"` // failedStepOnRunner cannot run the steps
-	NeedsWorker bool `yaml:"needsWorker"` // only make gitea runs the steps
+	FailedStep  int  `yaml:"failedStep"`  // number of the step that fails; 0 if the job passes
+	ExitCode    int  `yaml:"exitCode"`    // exit code of that step; 0 stands for 1
+	NeedsRunner bool `yaml:"needsRunner"` // the steps need a real runner, not failedStepOnRunner
+	NeedsWorker bool `yaml:"needsWorker"` // the steps need a real worker, so only make gitea runs them
 	Steps       string
 }
 
@@ -30,8 +31,9 @@ func readMoves() (moves []move, err error) {
 	return moves, err
 }
 
-// failedStepOnRunner runs steps as GitHub's runner does, and returns the number of the first that fails, or 0.
-// It knows neither GITHUB_ENV nor GITHUB_PATH: make gitea compares those with a real runner.
+// failedStepOnRunner runs steps as GitHub's runner does, and returns the number of the first step
+// that fails, or 0. It does not support GITHUB_ENV or GITHUB_PATH; make gitea tests those with a
+// real runner.
 func failedStepOnRunner(list, dir string, env []string) (int, error) {
 	var steps []struct {
 		Run, Shell, If   string

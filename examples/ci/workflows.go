@@ -30,28 +30,31 @@ deploy:
 	@test "$$(cat $(TOKEN_FILE))" = swordfish && echo deployed
 `
 
-// workflow is an example, perhaps edited, in a repository of its own.
+// workflow is a test case: an example workflow file, optionally edited, that runs in its own
+// repository.
 type workflow struct {
 	repository, file string
 	edits            []string // pairs of old and new text
 	isPrivate        bool
 	first            result
-	again            *result // of running it again
-	rerunPath        string  // which jobs run again, within the run's page; all if empty
-	cancelAfter      string  // a text in the log
+	again            *result // expected result of a rerun; if nil, there is no rerun
+	rerunPath        string  // URL path of the job to rerun, below the run's page; if empty, all jobs
+	cancelAfter      string  // if set, the run is cancelled when its log has this text
 }
 
 // result is what to expect of a run.
 type result struct {
-	conclusions string // of its jobs, sorted
+	conclusions string // the conclusions of the run's jobs, sorted and separated by spaces
 	says        []string
 	neverSays   string
 }
 
-// warningInLog is a warning after its line's time. The runner also prints the action's script, which has the word too.
+// warningInLog matches a warning directly after the timestamp of a log line, which ends in Z.
+// "::warning" alone would also match the action's script, which the runner prints.
 const warningInLog = "Z ::warning"
 
-// otherCommitInSubdirectory leaves what actions/checkout does with a ref and a path.
+// otherCommitInSubdirectory is a script that imitates actions/checkout with the inputs ref and
+// path: it leaves a different commit checked out in src.
 const otherCommitInSubdirectory = "mkdir src; mv .git .github Makefile src; " +
 	"git -C src -c user.name=A -c user.email=a@example.org commit --allow-empty -m other"
 
@@ -131,11 +134,13 @@ var standInActions = map[string]string{
 	"upload-artifact": "echo nothing is uploaded",
 }
 
-// checkOnGitea runs the workflows. env has the variables whose values users write into the action.
+// checkOnGitea runs the example workflows on a local Gitea server. The WEIR_ variables in env
+// supply the settings that users would write into the action.
 func checkOnGitea(dir string, env []string) error {
 	isSetting := func(variable string) bool { return strings.HasPrefix(variable, "WEIR_") }
 	g := &gitea{dir: filepath.Join(dir, "gitea"), user: giteaUser, env: slices.DeleteFunc(slices.Clone(env), isSetting)}
-	g.env = append(g.env, "PATH=/usr/local/bin:/usr/bin:/bin") // the workflows install weir
+	// This PATH omits the weir under test, because the workflows must install it themselves.
+	g.env = append(g.env, "PATH=/usr/local/bin:/usr/bin:/bin")
 	defer g.stopProcesses()
 	if err := os.Mkdir(g.dir, 0o700); err != nil {
 		return err
@@ -226,7 +231,7 @@ func startPoolWithKey(g *gitea, dir string) (capability []byte, err error) {
 		worker = append(worker, "--job-user", "nobody")
 	}
 	err = errors.Join(
-		os.Chmod(dir, 0o755), // for the job's user
+		os.Chmod(dir, 0o755), // Let the job's user enter the directory.
 		g.runProgram(weir, "pool", "create", "gitea", "--worker-cap", "worker.cap", admin),
 		g.runProgram(weir, "client", "add", "gitea", "--file", "client.cap", admin),
 		g.startProcess(weir, worker...),
@@ -291,7 +296,8 @@ func (w workflow) pushWorkflow(g *gitea, text string) error {
 	return g.pushFiles(giteaUser+"/"+w.repository, "main", files)
 }
 
-// readRun returns the conclusions of the run's jobs, which are empty while they last, and their logs.
+// readRun returns the conclusions of the run's jobs and their logs. The conclusion of an unfinished
+// job is empty.
 func (w workflow) readRun(g *gitea) (conclusions []string, logs string, err error) {
 	var list struct {
 		Jobs []struct {
@@ -314,7 +320,8 @@ func (w workflow) readRun(g *gitea) (conclusions []string, logs string, err erro
 	return conclusions, logs, nil
 }
 
-// waitForLog waits until the run's log has a text, and returns the number of its job.
+// waitForLog waits until the run's log contains text, and returns the id of the weir job that the
+// log names.
 func (w workflow) waitForLog(g *gitea, text string) (job string, err error) {
 	err = waitFor("the log to say "+text, func() error {
 		_, logs, err := w.readRun(g)
@@ -344,7 +351,7 @@ func (w workflow) cancelRun(g *gitea, runPage string) error {
 	})
 }
 
-// waitForJobs waits until the repository has at least that many jobs, and all have ended.
+// waitForJobs waits until the repository has at least count jobs, and all of them have ended.
 func (w workflow) waitForJobs(g *gitea, count int) error {
 	return waitFor("the runs to end", func() error {
 		conclusions, logs, err := w.readRun(g)

@@ -191,7 +191,7 @@ func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
 	return n, true, p.checkSettings()
 }
 
-// Addresses returns those of all known nodes.
+// Addresses returns the addresses of all the plan's nodes, including those in Others.
 func (p Plan) Addresses() (addresses []string) {
 	for _, n := range p.knownNodes() {
 		addresses = append(addresses, n.Address())
@@ -199,7 +199,8 @@ func (p Plan) Addresses() (addresses []string) {
 	return addresses
 }
 
-// Equal reports whether two plans begin the same cluster.
+// Equal reports whether two plans have the same original nodes, pool and profile. It ignores later
+// additions.
 func (p Plan) Equal(other Plan) bool {
 	return slices.Equal(p.Nodes, other.Nodes) && p.Pool == other.Pool && p.Profile == other.Profile
 }
@@ -210,7 +211,7 @@ type NodeFile struct {
 	Name string            `json:"name"`
 	TLS  map[string]string `json:"tls"` // the content of each of TLSFiles
 
-	Settings string `json:"settings,omitempty"` // further ones for a new node, in YAML
+	Settings string `json:"settings,omitempty"` // extra YAML settings for a new node
 
 	// Zones has the node's zone under the node's name. It is a map because release 0.6.0 reads and writes it as one.
 	Zones map[string]string `json:"zones,omitempty"`
@@ -231,19 +232,20 @@ func (f NodeFile) Node() Node {
 	return nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.Name == f.Name })]
 }
 
-// SetZone sets the zone of the file's node. An empty zone means none.
+// SetZone sets the zone of the node that the file is for. An empty string means no zone.
 func (f *NodeFile) SetZone(zone string) { f.Zones = map[string]string{f.Name: zone} }
 
-// listPeers returns the nodes that the file's node joins: all others.
+// listPeers returns all known nodes except the one that the file is for.
 func (f NodeFile) listPeers() []Node {
 	return slices.DeleteFunc(f.knownNodes(), func(n Node) bool { return n.Name == f.Name })
 }
 
-// hasGrown reports whether nodes were added to the running cluster. From then on no node may begin a
-// cluster: the first nodes, with empty disks, would make a second one beside the added nodes.
+// hasGrown reports whether nodes were added after the cluster was bootstrapped. From then on no
+// node may bootstrap a cluster: if the original nodes lost their data, they would form a second
+// cluster without the added nodes.
 func (p Plan) hasGrown() bool { return len(p.Added)+len(p.Others) > 0 }
 
-// joinAddresses returns those of the node's peers.
+// joinAddresses returns the addresses of the node's peers, for its join setting.
 func (f NodeFile) joinAddresses() []string { return Plan{Nodes: f.listPeers()}.Addresses() }
 
 // Encode returns the text of a Plan or NodeFile.
@@ -252,7 +254,7 @@ func Encode[T Plan | NodeFile](v T) []byte {
 	return append(text, '\n')
 }
 
-// ErrNotSetupFile means that a text is not from Encode, or is not whole.
+// ErrNotSetupFile means that a text was not written by Encode, or is incomplete.
 var ErrNotSetupFile = errors.New("weir setup plan did not write it, or a part is missing")
 
 // ParsePlan reads the text of a Plan.
@@ -266,7 +268,7 @@ func ParsePlan(text []byte) (p Plan, err error) {
 	return p, p.checkSettings()
 }
 
-// ParseNodeFile reads the text of a NodeFile. Its errors quote no key.
+// ParseNodeFile parses the text of a NodeFile. Its errors never quote the secret keys in the text.
 func ParseNodeFile(text []byte) (f NodeFile, err error) {
 	if _, err := ParsePlan(text); err != nil {
 		return f, err

@@ -14,9 +14,10 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// Build identifies a program. Two builds may have one version, so only the sum tells them apart.
+// Build identifies a weir executable. Two builds may have the same version, so only the checksum
+// tells them apart.
 type Build struct {
-	Sum     string // SHA-256; empty: there is no such program
+	Sum     string // SHA-256 of the executable; empty if it does not exist
 	Version string // as in "0.4.0 (commit c9380d14c0a5, date 2026-12-26)"
 }
 
@@ -26,15 +27,17 @@ func (b Build) Release() string {
 	return release
 }
 
-// IsOlderRelease reports whether release a came before b. A build without a number, such as dev or a commit's hash,
-// has no place in that order.
+// IsOlderRelease reports whether release a is older than release b. It returns false if either has
+// no version number, such as "dev" or a commit hash.
 func IsOlderRelease(a, b string) bool {
 	tagA, commitsA := splitRelease(a)
 	tagB, commitsB := splitRelease(b)
 	return semver.IsValid(tagA) && semver.IsValid(tagB) && cmp.Or(semver.Compare(tagA, tagB), cmp.Compare(commitsA, commitsB)) < 0
 }
 
-// describedRelease matches what make takes from git describe. v0.4.0-12-gabc1234 is 12 commits after 0.4.0, and no pre-release of it.
+// describedRelease matches the versions that the Makefile takes from git describe.
+// v0.4.0-12-gabc1234 means 12 commits after 0.4.0, although semver would read it as a pre-release
+// of 0.4.0.
 var describedRelease = lazyregexp.New(`^v?(\d+\.\d+\.\d+.*?)(?:-(\d+)-g[0-9a-f]+)?(?:-dirty)?$`)
 
 func splitRelease(release string) (tag string, commitsAfter int) {
@@ -42,26 +45,27 @@ func splitRelease(release string) (tag string, commitsAfter int) {
 	if found == nil {
 		return "", 0
 	}
-	commitsAfter, _ = strconv.Atoi(found[2]) // a tag itself has none
+	commitsAfter, _ = strconv.Atoi(found[2]) // An exact tag has no commit count, which gives 0.
 	return "v" + found[1], commitsAfter
 }
 
 // Process is the state of a service on another machine at one moment.
 type Process struct {
-	Build               // that it runs, which need not be the installed one
-	PID   int           // 0: it does not run
-	Age   time.Duration // since it started
+	Build               // the running build, which may differ from the installed one
+	PID   int           // 0 if the service is not running
+	Age   time.Duration // time since the process started
 
-	Program        string // the path that its unit starts
-	IsStopped      bool   // on purpose
-	HasFailed      bool   // and systemd has given up
-	Restarts       int    // by systemd
-	ExitStatus     int    // of the last process, while none runs
-	RestartsItself bool   // systemd starts it again after exit code 0
+	Program        string // path of the executable that the unit starts
+	IsStopped      bool   // the service was stopped on purpose
+	HasFailed      bool   // the service has failed, and systemd no longer restarts it
+	Restarts       int    // how often systemd has restarted the service
+	ExitStatus     int    // exit status of the last process, if none is running
+	RestartsItself bool   // systemd restarts the service even after exit code 0
 }
 
-// describeBuild defines a function that prints a program's sum and version. It opens the file once, since
-// that may be replaced meanwhile, and keeps the answer in the shell's directory.
+// describeBuild defines a shell function that prints an executable's checksum and version. It opens
+// the file only once, because the file may be replaced in the meantime. It caches the result in the
+// shell's working directory.
 const describeBuild = `describe_build() (
 	exec 3<"$1"
 	answer=build-$(stat -L -c %d-%i-%s-%Z /proc/self/fd/3)
@@ -70,15 +74,17 @@ const describeBuild = `describe_build() (
 )
 `
 
-// readBuild returns the zero Build for a file that does not exist.
+// readBuild returns the checksum and version of a remote executable, or the zero Build if the file
+// does not exist.
 func (r *Remote) readBuild(file string) (Build, error) {
 	said, err := r.shell.Run(describeBuild + "describe_build " + sshshell.Quote(file) + " 2>/dev/null || :")
 	sum, version, _ := strings.Cut(said, " ")
 	return Build{Sum: sum, Version: strings.TrimPrefix(version, "weir ")}, err
 }
 
-// describeProcess measures the age against that of a new process, so that no clock matters. Field 22 of stat
-// is the time of the start, in hundredths of a second.
+// describeProcess is a script that prints the state of a systemd unit and the age of its process.
+// It computes the age by comparing start times with a new process, so that the wall clock does not
+// matter. Field 22 of /proc/PID/stat is the start time in hundredths of a second.
 const describeProcess = `systemctl show --property MainPID,ActiveState,NRestarts,ExecMainStatus,Restart,SuccessAction,ExecStart "$unit" | tee properties
 echo "Program=$(readlink -m "$(sed -n 's/^ExecStart={ path=\([^ ]*\) .*/\1/p' properties)")"
 if began=$(cut -d ' ' -f 22 "/proc/$(sed -n 's/^MainPID=//p' properties)/stat" 2>/dev/null); then
@@ -105,7 +111,7 @@ func parseProcess(text string) Process {
 		facts[key] = value
 	}
 	number := func(key string) int {
-		n, _ := strconv.Atoi(facts[key]) // a missing one is 0
+		n, _ := strconv.Atoi(facts[key]) // A missing property counts as 0.
 		return n
 	}
 	endsMachine := facts["SuccessAction"] != "" && facts["SuccessAction"] != "none"
@@ -122,8 +128,8 @@ func (p Process) HasKnownProgram() bool {
 	return p.Program == PackagedProgram || p.Program == PlainProgram
 }
 
-// IsNodeUnready reports whether the machine's node is not ready in the sense of its status. One without a
-// health page says nothing.
+// IsNodeUnready reports whether the health page of the machine's node says that the node is not
+// ready, ignoring a wrong clock. It returns false if the node has no health page.
 func (r *Remote) IsNodeUnready() (bool, error) {
 	text, err := r.readFile(configDir + "/" + NodeConfig)
 	if err != nil || r.installed == "" {
@@ -134,12 +140,14 @@ func (r *Remote) IsNodeUnready() (bool, error) {
 	return hasUnreadyStatus(said), err
 }
 
-// hasUnreadyStatus reads what weir health prints. That also counts a wrong clock against a node, which its status does not.
+// hasUnreadyStatus reports whether the output of weir health says that the node is not ready for a
+// reason other than its clock. The node's status in the API does not count a wrong clock as "not
+// ready", and the two must be comparable.
 func hasUnreadyStatus(health string) bool {
 	return strings.Count(health, "not ready: ") > strings.Count(health, "not ready: this machine's clock is ")
 }
 
-// healthPort is that of a node without http-listen.
+// healthPort is the port of a node's health page unless http-listen is set.
 const healthPort = "7001"
 
 // RestartService stops a service if it runs, and starts it.
@@ -148,8 +156,9 @@ func (r *Remote) RestartService(s Service) error {
 	return err
 }
 
-// DrainProcess tells a worker's process to take no new builds, and to exit when its builds have ended.
-// Unlike systemctl restart, it sets no time limit, and never hands a build back.
+// DrainProcess tells a worker's process to take no new builds, and to exit when its builds have
+// ended. Unlike systemctl restart, it sets no time limit, and never makes the worker return an
+// unfinished build to the queue.
 func (r *Remote) DrainProcess(pid int) error {
 	_, err := r.shell.Run(fmt.Sprintf(`[ "$(systemctl show --property MainPID --value %s)" != %d ] || kill -USR2 %[2]d 2>/dev/null || :`, WorkerService.Unit, pid))
 	return err

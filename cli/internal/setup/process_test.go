@@ -2,7 +2,8 @@ package setup
 
 import "testing"
 
-// Otherwise a node with a wrong clock is taken for a copy of itself.
+// A wrong clock must not count as "not ready". Otherwise checkRunsMember would take the node for a
+// duplicate, because the cluster reports it as ready.
 func TestWrongClockLeavesTheStatusReady(t *testing.T) {
 	const refusal = "weir: https://localhost:7001/readyz answers 503 Service Unavailable: "
 	const clock = "not ready: this machine's clock is 1m0s behind the other nodes' clocks: correct it"

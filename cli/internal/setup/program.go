@@ -17,13 +17,15 @@ const (
 	PlainProgram    = "/usr/local/bin/weir"
 )
 
-// units are those that set-up installs. The node's and the worker's are copies of those in examples/systemd.
+// units holds the systemd units that weir setup installs. The units of the node and the worker are
+// copies of the files in examples/systemd.
 //
 //go:embed units
 var units embed.FS
 
-// InstallProgram does for the running program what the package would: it installs it with its users,
-// directories and units. It keeps units that exist.
+// InstallProgram installs the running executable as PlainProgram, together with the users,
+// directories and systemd units that the package would create. It does not overwrite existing
+// units.
 func InstallProgram(ctx context.Context) error {
 	self, err := os.Executable()
 	if err != nil {

@@ -17,20 +17,24 @@ import (
 	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
-// The worker's variables for a proxy, which may contain a password, and the drop-in that gives them to its service.
+// proxyFile holds the worker's proxy variables, which may contain a password. proxyDropIn is the
+// systemd drop-in that passes them to the worker's service.
 const (
 	proxyFile   = configDir + "/proxy.env"
 	proxyDropIn = "/etc/systemd/system/weir-worker.service.d/00-weir-setup-proxy.conf"
 )
 
-// clusterProxyVariable is the worker's --http-proxy.
+// clusterProxyVariable is the environment variable for the worker's --http-proxy flag.
 const clusterProxyVariable = "WEIR_HTTP_PROXY"
 
-// Proxy is how a machine reaches the outside. A service inherits none of this.
+// Proxy is the HTTP proxy that is configured on a machine. systemd services do not inherit this
+// configuration.
 type Proxy struct {
-	Source    string            // the file that names it; empty: the machine has none
-	URL       string            // it may contain a password
-	Variables map[string]string // those that /etc/environment sets for all programs; none: the proxy may be only for packages or logins
+	Source string // the file that configures the proxy; empty if there is no proxy
+	URL    string // may contain a password
+	// Variables holds the proxy variables that /etc/environment sets for all programs. If it is
+	// empty, the proxy may be meant only for the package manager or for login shells.
+	Variables map[string]string
 }
 
 var (
@@ -38,13 +42,14 @@ var (
 	packageProxy  = lazyregexp.New(`(?im)^[ \t]*(?:Acquire::https?::Proxy[ \t]+"|proxy[ \t]*=[ \t]*)(https?://[^"\s]+)`)
 )
 
-// FindProxy looks for a proxy where machines usually have it.
+// FindProxy looks for a proxy in /etc/environment, the login profiles, and the configuration of apt
+// and dnf.
 func (m Machine) FindProxy() Proxy {
 	for _, pattern := range []string{"/etc/environment", "/etc/profile.d/*.sh", "/etc/apt/apt.conf", "/etc/apt/apt.conf.d/*", "/etc/dnf/dnf.conf"} {
 		files, _ := filepath.Glob(m.underRoot(pattern)) // the pattern is valid
 		for _, file := range files {
 			p := Proxy{Source: filepath.Dir(pattern) + "/" + filepath.Base(file)}
-			text, _ := m.readIfExists(p.Source) // a file that root cannot read configures nothing
+			text, _ := m.readIfExists(p.Source) // A file that even root cannot read has no effect, so ignore the error.
 			variables := parseProxyVariables(text)
 			p.URL = cmp.Or(variables["https_proxy"], variables["HTTPS_PROXY"], variables["http_proxy"], variables["HTTP_PROXY"])
 			if found := packageProxy.FindStringSubmatch(string(text)); found != nil {
@@ -71,12 +76,15 @@ func parseProxyVariables(text []byte) map[string]string {
 	return variables
 }
 
-// HasPassword reports whether jobs could learn a password from the variables.
+// HasPassword reports whether any of the proxy's variables contains credentials, which jobs must
+// not see.
 func (p Proxy) HasPassword() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(p.Variables)), func(value string) bool { return strings.Contains(value, "@") })
 }
 
-// PassToJobs adds the variables to pass-env in a worker's further settings.
+// PassToJobs returns a worker's extra YAML settings with the proxy's variables added to pass-env,
+// so that jobs get them. If the variables contain a password, it removes them from pass-env
+// instead.
 func (p Proxy) PassToJobs(settings string) string {
 	all := parseSettings([]byte(settings))
 	passed := all["pass-env"]
@@ -84,7 +92,9 @@ func (p Proxy) PassToJobs(settings string) string {
 	for _, item := range passed.Content {
 		names = append(names, item.Value)
 	}
-	if p.HasPassword() { // the other machine's proxy may have none
+	if p.HasPassword() {
+		// The settings may pass these variables because they come from a machine whose proxy has no
+		// password.
 		names = slices.DeleteFunc(names, func(name string) bool { return p.Variables[name] != "" })
 	} else {
 		names = slices.AppendSeq(names, maps.Keys(p.Variables))
@@ -94,7 +104,8 @@ func (p Proxy) PassToJobs(settings string) string {
 	delete(all, "pass-env")
 	var text strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(all)) {
-		line, _ := formatSetting(key, all[key]) // it has been written before
+		// This cannot fail, because formatSetting has produced these settings before.
+		line, _ := formatSetting(key, all[key])
 		text.WriteString(line)
 	}
 	if len(names) > 0 {
@@ -135,14 +146,15 @@ func (m Machine) HasProxyFile() bool {
 
 // ReadClusterProxy returns the proxy through which the worker reaches the nodes, or "".
 func (m Machine) ReadClusterProxy() string {
-	text, _ := m.readIfExists(proxyFile) // the service explains what is wrong with a file
+	text, _ := m.readIfExists(proxyFile) // Ignore the error: the service itself reports an unreadable file.
 	configured, _ := m.Setting(WorkerConfig, "http-proxy")
 	return cmp.Or(parseProxyVariables(text)[clusterProxyVariable], configured)
 }
 
-// HasOwnVariables reports whether the service gets variables that may name a proxy.
+// HasOwnVariables reports whether the service's unit already sets proxy variables, or loads an
+// environment file that might.
 func (s Service) HasOwnVariables(ctx context.Context) bool {
-	variables, _ := s.readProperty(ctx, "Environment") // without an answer, it has none
+	variables, _ := s.readProperty(ctx, "Environment") // If systemctl fails, assume that the unit sets no variables.
 	files, _ := s.readProperty(ctx, "EnvironmentFiles")
 	return files != "" || strings.Contains(strings.ToLower(variables), "_proxy=")
 }

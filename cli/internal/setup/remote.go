@@ -15,15 +15,16 @@ import (
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 )
 
-// Request is what weir setup ssh asks of the weir on another machine, on its standard input.
+// Request is one step that weir setup ssh asks a remote machine to take. It is sent as JSON to the
+// standard input of weir setup remote.
 type Request struct {
 	Step       Step
-	Node       *NodeFile // nil: the request is not about a node
+	Node       *NodeFile // nil if the request is not about a node
 	BehindNAT  bool
-	Capability string // of a worker; empty: the request is not about one
-	WorkerName string // unless the machine is a worker already
+	Capability string // the worker's capability; empty if the request is not about a worker
+	WorkerName string // ignored if the machine is already a worker
 	Teams      bool
-	Settings   string // further ones for a new worker, in YAML
+	Settings   string // extra YAML settings for a new worker
 	Wait       time.Duration
 }
 
@@ -32,42 +33,46 @@ type Step string
 
 // The steps, in their order.
 const (
-	StepCheck          Step = "check"   // changes nothing, and does not miss what Remote.Install brings
-	StepMeasure        Step = "measure" // prints a node's round trips; only with RemoteZonesFlag
+	// StepCheck changes nothing. It does not complain about missing programs that Remote.Install
+	// will add.
+	StepCheck          Step = "check"
+	StepMeasure        Step = "measure" // prints a node's round-trip times; needs a weir that has RemoteZonesFlag
 	StepInstallProgram Step = "install-program"
 	StepCheckInstalled Step = "check-installed" // changes nothing
 	StepApply          Step = "apply"
 )
 
-// StepUpdateJoin is the only step of a node that the command line does not name, when others are added.
+// StepUpdateJoin adds new nodes to an existing node's join setting. It is the only step for nodes
+// that are not on the command line.
 const StepUpdateJoin Step = "update-join"
 
 // RemoteProtocol is what weir setup remote prints if it is asked for its version.
 const RemoteProtocol = "weir setup protocol 1"
 
-// RemoteSettingsFlag is a flag of weir setup remote in the releases after 0.4.0. These take further settings and a
-// proxy, and test the work directory.
+// RemoteSettingsFlag is a no-op flag of weir setup remote, used to detect releases after 0.4.0.
+// Those releases accept extra settings and a proxy, and test the work directory.
 const RemoteSettingsFlag = "takes-settings"
 
-// RemoteZonesFlag is a flag of weir setup remote in the releases after 0.5.0. These know NodeFile.Zones and StepMeasure.
+// RemoteZonesFlag is a no-op flag of weir setup remote, used to detect releases after 0.5.0. Those
+// releases support NodeFile.Zones and StepMeasure.
 const RemoteZonesFlag = "takes-zones"
 
 // Remote is a machine that weir setup ssh is logged in to.
 type Remote struct {
-	HasNodeData  bool // its node's data directory is not empty
-	HasNodeState bool // that directory has more than build logs and stored files
+	HasNodeData  bool // the node's data directory is not empty
+	HasNodeState bool // the data directory has more than build logs and stored files
 
 	shell *sshshell.Shell
 
 	hostName   string
-	arch       string // as uname names it
-	installed  string // path of its weir; empty: it has none
-	isMember   bool   // it has the keys of a node or a worker
-	hasPackage bool   // it is installed completely
-	manager    string // apt-get, dnf, or empty; dnf wherever rpm has installed weir
+	arch       string // processor architecture, as printed by uname -m
+	installed  string // path of the installed weir; empty if there is none
+	isMember   bool   // the machine has the keys of a node or a worker
+	hasPackage bool   // weir's package is completely installed
+	manager    string // package manager: apt-get, dnf or empty; always dnf if rpm has installed weir
 
-	program     string // the weir that takes requests
-	packageFile string // in the shell's directory; empty: none is to be installed
+	program     string // path of the weir that Send runs
+	packageFile string // uploaded package in the shell's directory; empty if none is to be installed
 }
 
 const describeMachine = `echo "system=$(uname -s)"; echo "arch=$(uname -m)"; echo "host=$(uname -n)"
@@ -108,8 +113,9 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 // Close removes what was copied to the machine, and logs out.
 func (r *Remote) Close() { r.shell.Close() }
 
-// FindSameMachine returns the index of one of the others that is this machine too, or -1. It looks for
-// their directories, since clones of a virtual machine have the same names and ids.
+// FindSameMachine returns the index of an entry of others that is the same machine as r, or -1. It
+// looks for the temporary directories of their shells on this machine, because host names and
+// machine ids are identical in clones of a virtual machine.
 func (r *Remote) FindSameMachine(others []*Remote) (int, error) {
 	script := ":"
 	for i, other := range others {
@@ -123,11 +129,12 @@ func (r *Remote) FindSameMachine(others []*Remote) (int, error) {
 	return min(index, len(others)-1), err
 }
 
-// Prepare gives the machine a weir that takes requests, without installing it: that of the package which
-// fits, or else this program. A node or worker keeps the weir that it has, and so does a machine with the
-// package if no other is given.
+// Prepare chooses the weir that will handle requests on the machine, and uploads it if necessary,
+// without installing it. That is the weir from the package that fits the machine, or else the
+// running program. A machine that is already a node or a worker keeps its installed weir. So does a
+// machine with the package, if packages is empty.
 func (r *Remote) Prepare(packages []string) (err error) {
-	r.packageFile = "" // from an earlier call
+	r.packageFile = "" // Forget the package of an earlier call.
 	switch {
 	case r.KeepsProgram(), r.installed == PackagedProgram && len(packages) == 0:
 		r.program = r.installed
@@ -160,16 +167,18 @@ func (r *Remote) Prepare(packages []string) (err error) {
 // HasPackage reports whether the machine has weir's package.
 func (r *Remote) HasPackage() bool { return r.hasPackage }
 
-// KeepsProgram reports whether the machine has a weir that serves a cluster, which Prepare does not replace.
+// KeepsProgram reports whether the machine has weir installed and is already a node or a worker.
+// Prepare does not replace such a weir.
 func (r *Remote) KeepsProgram() bool { return r.installed != "" && r.isMember }
 
-// NeedsProgram reports whether the machine has neither such a weir nor the package.
+// NeedsProgram reports whether weir must be installed on the machine: it has no package, and
+// KeepsProgram is false.
 func (r *Remote) NeedsProgram() bool { return !r.hasPackage && !r.KeepsProgram() }
 
 // TakesPackages reports whether the machine has apt-get or dnf.
 func (r *Remote) TakesPackages() bool { return r.manager != "" }
 
-// WillInstall reports whether Install installs weir, after Prepare.
+// WillInstall reports whether Install will install weir. It is valid only after Prepare.
 func (r *Remote) WillInstall() bool { return r.program != r.installed }
 
 // DescribePrepared returns the version of the weir that Prepare has chosen, and whether that has RemoteSettingsFlag.
@@ -182,7 +191,8 @@ func (r *Remote) DescribePrepared() (version string, takesSettings bool, err err
 	return version, unknownFlag == nil, err
 }
 
-// MergePackages returns the given packages, and those of the earlier ones that are for other systems or processors.
+// MergePackages returns the packages in given, plus each package in earlier whose format and
+// processor architecture given does not cover.
 func MergePackages(given, earlier []string) []string {
 	describe := func(file string) string {
 		ending := filepath.Ext(file)
@@ -200,12 +210,13 @@ func MergePackages(given, earlier []string) []string {
 	return all
 }
 
-// processorNames has the names of each processor in Go, in uname, and in the names of packages.
+// processorNames lists, for each processor architecture, its names in Go, in uname and in package
+// file names.
 var processorNames = [][]string{
 	{"amd64", "x86_64"}, {"arm64", "aarch64"}, {"ppc64le", "ppc64el"}, {"riscv64"}, {"s390x"},
 }
 
-// isSameProcessor reports whether two names may stand for one processor.
+// isSameProcessor reports whether a and b are names of the same processor architecture.
 func isSameProcessor(a, b string) bool {
 	return a == b || slices.ContainsFunc(processorNames, func(names []string) bool { return slices.Contains(names, a) && slices.Contains(names, b) })
 }
@@ -240,7 +251,8 @@ func choosePackage(packages []string, manager, arch string) (string, error) {
 	return "", fmt.Errorf("it needs a %s package for %s: add one with --package", ending, arch)
 }
 
-// unpackRPM prints the program in weir.rpm. Small installations have either cpio or tar.
+// unpackRPM is a script that writes the weir executable in weir.rpm to standard output. A minimal
+// system may have only one of cpio and tar.
 const unpackRPM = `if command -v cpio >/dev/null; then rpm2cpio weir.rpm | cpio -i --quiet --to-stdout '*usr/bin/weir'
 else rpm2archive - <weir.rpm | tar -xzO --wildcards '*usr/bin/weir'; fi`
 
@@ -258,7 +270,9 @@ func (r *Remote) unpackPackage(packages []string) error {
 		script = unpackRPM
 	}
 	if _, err := r.shell.Run(script + " >weir; [ -s weir ]; chmod 755 weir"); err != nil {
-		cause, _, _ := strings.Cut(err.Error(), "\n") // the other programs of the pipe only repeat it
+		// Keep only the first line, because the other commands of the pipeline repeat the same
+		// failure.
+		cause, _, _ := strings.Cut(err.Error(), "\n")
 		return fmt.Errorf("%s is not a whole package of weir: %s", file, cause)
 	}
 	return nil
@@ -277,7 +291,8 @@ func (r *Remote) uploadFile(path, name string) error {
 	return r.shell.Upload(name, f, info.Size())
 }
 
-// UpdateJoin has a node's own weir do Machine.UpdateJoin. It copies nothing to the machine.
+// UpdateJoin runs Machine.UpdateJoin on a remote node, using the weir that is installed there. It
+// uploads nothing.
 func (r *Remote) UpdateJoin(f *NodeFile) (said string, err error) {
 	if r.installed == "" || !r.isMember {
 		return "", fmt.Errorf("it is not node %s", f.Name)
@@ -294,21 +309,26 @@ func (r *Remote) Send(req Request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// printf is built into sh, so the keys appear in no arguments and no file.
+	// printf is a shell builtin, so the keys in the request never appear in a process's arguments
+	// or in a file.
 	return r.shell.Run(fmt.Sprintf("printf %%s %s | %s setup remote", sshshell.Quote(string(text)), r.program))
 }
 
-// aptGet waits for other runs of apt, as on a cloud's machine that has just booted.
+// aptGet is the apt-get command line. It waits up to ten minutes for another run of apt, which is
+// common on a cloud machine that has just booted.
 const aptGet = "DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l apt-get -qq -y -o DPkg::Lock::Timeout=600"
 
-// aptUpdate waits by itself, since apt's timeout does not cover the lock on its lists.
+// aptUpdate runs apt-get update, and retries while the package lists are locked. apt's own lock
+// timeout does not cover that lock.
 const aptUpdate = `for _ in $(seq 300); do ` + aptGet + ` update >log 2>&1 && break; grep -q 'Could not get lock' log || break; sleep 2; done`
 
-// finishDpkg finishes an interrupted installation. Until then, apt refuses to work.
+// finishDpkg is a script that completes an interrupted dpkg run, because apt refuses to work until
+// that is done.
 const finishDpkg = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noninteractive dpkg --configure -a >log 2>&1 || :`
 
-// Install installs what Prepare has copied. A worker also gets those of the programs that the package
-// recommends which it lacks; the text says which could not be installed.
+// Install installs the weir that Prepare has uploaded. On a worker it also installs git, runc and
+// slirp4netns if they are missing. The returned text says which of these were installed and which
+// failed.
 func (r *Remote) Install(isWorker bool) (said string, err error) {
 	install, onlyNeeded, repair, refresh := "dnf -q -y install", "--setopt=install_weak_deps=False", ":", ":"
 	if r.manager == "apt-get" {

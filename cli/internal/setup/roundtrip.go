@@ -22,15 +22,16 @@ func (t RoundTrip) String() string {
 	return fmt.Sprintf("%.1f ms, from %s to %s", t.Time.Seconds()*1000, t.From, t.To)
 }
 
-// maxRoundTrips are the longest round trips that each profile is made for.
+// maxRoundTrips has the longest round-trip time that each timing profile is designed for.
 var maxRoundTrips = map[string]time.Duration{"local": 3 * time.Millisecond, "default": 10 * time.Millisecond, "wan": 400 * time.Millisecond}
 
-// ProfileSuits reports whether a profile is made for a round trip.
+// ProfileSuits reports whether a timing profile is designed for the given round-trip time.
 func ProfileSuits(profile string, roundTrip time.Duration) bool {
 	return roundTrip <= maxRoundTrips[profile]
 }
 
-// ChooseProfile returns the usual profile for a round trip.
+// ChooseProfile returns the timing profile to recommend for a round-trip time. ok is false if the
+// time is too long for every profile.
 func ChooseProfile(roundTrip time.Duration) (profile string, ok bool) {
 	if ProfileSuits("default", roundTrip) {
 		return "default", true
@@ -38,7 +39,8 @@ func ChooseProfile(roundTrip time.Duration) (profile string, ok bool) {
 	return "wan", ProfileSuits("wan", roundTrip)
 }
 
-// MeasureRoundTrips returns those from this machine to the other nodes, as far as they answer. The nodes need not run.
+// MeasureRoundTrips returns the round-trip times from this machine to the other nodes' machines,
+// omitting those that do not answer. weir need not be running on them.
 func (f NodeFile) MeasureRoundTrips(ctx context.Context) []RoundTrip {
 	peers := f.listPeers()
 	trips := make([]RoundTrip, len(peers))
@@ -50,8 +52,9 @@ func (f NodeFile) MeasureRoundTrips(ctx context.Context) []RoundTrip {
 	return slices.DeleteFunc(trips, func(t RoundTrip) bool { return t.Time == 0 })
 }
 
-// measureRoundTrip returns the shortest time that a few connections to the node's port have taken, or 0.
-// A refusal takes one round trip too.
+// measureRoundTrip makes a few TCP connections to the node's port, and returns the shortest time
+// taken, or 0 if none got an answer. A refused connection counts too, because it also takes one
+// round trip.
 func (n Node) measureRoundTrip(ctx context.Context) (shortest time.Duration) {
 	const samples = 5
 	ips, _ := n.LookUp(ctx) // CheckHosts reports the error
@@ -83,7 +86,8 @@ func (r *Remote) TakesZones() bool {
 	return unknownFlag == nil
 }
 
-// MeasureRoundTrips has the machine's weir do NodeFile.MeasureRoundTrips. An older release measures none.
+// MeasureRoundTrips runs NodeFile.MeasureRoundTrips on the remote machine. It returns nil if the
+// weir there is too old for that.
 func (r *Remote) MeasureRoundTrips(f *NodeFile) (trips []RoundTrip, err error) {
 	if !r.TakesZones() {
 		return nil, nil

@@ -18,8 +18,8 @@ import (
 // Service is a systemd service of the package.
 type Service struct {
 	Unit    string
-	account string // the user that it needs
-	home    string // of that user
+	account string // the user account that the service needs
+	home    string // that user's home directory
 }
 
 // The services of a node and of a worker.
@@ -55,7 +55,8 @@ func (s Service) OpenMachine(ctx context.Context) (m Machine, err error) {
 	return Machine{Root: "/", UID: uid, GID: gid}, errors.Join(err1, err2)
 }
 
-// CheckUnit refuses a unit that is masked or broken.
+// CheckUnit reports whether the service's unit is installed. It returns an error if the unit is
+// masked or broken.
 func (s Service) CheckUnit(ctx context.Context) (isInstalled bool, err error) {
 	state, err := s.readProperty(ctx, "LoadState")
 	if err == nil && state != "loaded" && state != "not-found" {
@@ -70,10 +71,10 @@ func (s Service) IsRunning(ctx context.Context) bool {
 	return err == nil && pid != "0"
 }
 
-// ResolvePath returns a path under which this process finds a directory as the running service does, with that
-// service's own mounts.
+// ResolvePath returns a path through which this process sees dir as the running service does, with
+// the service's own mounts. It returns dir itself if the service is not running.
 func (s Service) ResolvePath(ctx context.Context, dir string) string {
-	pid, _ := s.readProperty(ctx, "MainPID") // without it, there is no such path
+	pid, _ := s.readProperty(ctx, "MainPID") // On an error the Stat below fails, and dir is returned.
 	seen := "/proc/" + pid + "/root" + dir
 	if _, err := os.Stat(seen); err != nil {
 		return dir
@@ -96,7 +97,8 @@ func (s Service) Stop(ctx context.Context) error {
 	return err
 }
 
-// CheckStopIsHarmless looks for the drop-in for autoscaled machines that releases up to 0.3.0 described.
+// CheckStopIsHarmless returns an error if stopping the service would shut the machine down. The
+// drop-in for autoscaled machines in the manuals up to release 0.3.0 had that effect.
 func (s Service) CheckStopIsHarmless(ctx context.Context) error {
 	if action, _ := s.readProperty(ctx, "SuccessAction"); action != "" && action != "none" {
 		return fmt.Errorf("stopping or restarting it ends this machine (SuccessAction=%s): replace its drop-in with the one in docs/operate/autoscaling.md", action)
@@ -104,8 +106,8 @@ func (s Service) CheckStopIsHarmless(ctx context.Context) error {
 	return nil
 }
 
-// Await waits until check succeeds, or the service has done its work and exited. If it fails or the
-// time runs out, the error has its last lines since began.
+// Await waits until check succeeds, or the service has exited with status 0. If the service fails
+// or the timeout passes, the error includes the last lines that the service has logged since began.
 func (s Service) Await(ctx context.Context, began time.Time, timeout time.Duration, check func() error) error {
 	for {
 		err := check()
@@ -131,7 +133,7 @@ func (s Service) readProperty(ctx context.Context, name string) (string, error) 
 }
 
 func (s Service) lastLines(ctx context.Context, since time.Time) string {
-	_, _ = runTool(ctx, "journalctl", "--sync") // or the last line may be missing
+	_, _ = runTool(ctx, "journalctl", "--sync") // Flush the journal first, or the last line may be missing.
 	lines, err := runTool(ctx, "journalctl", "--quiet", "--no-pager", "--output", "cat", "--lines", "8", "--unit", s.Unit, "--since", fmt.Sprint("@", since.Unix()))
 	if err != nil || lines == "" {
 		lines = "(see `journalctl -u " + s.Unit + "`)"

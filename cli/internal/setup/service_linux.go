@@ -8,9 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PredatesFile reports whether the service runs, and has started before a file was last written or replaced.
+// PredatesFile reports whether the service is running and was started before the file at path last
+// changed.
 func (s Service) PredatesFile(ctx context.Context, path string) bool {
-	text, _ := s.readProperty(ctx, "ExecMainStartTimestampMonotonic") // without it, there is no number
+	text, _ := s.readProperty(ctx, "ExecMainStartTimestampMonotonic") // On an error, ParseInt below fails too.
 	startedAt, err1 := strconv.ParseInt(text, 10, 64)
 	var file unix.Stat_t
 	err2 := unix.Stat(path, &file)

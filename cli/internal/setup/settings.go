@@ -8,10 +8,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// addedSettingsHeading separates what set-up writes for every machine from the settings that it has added for this one.
+// addedSettingsHeading separates the standard part of a generated configuration from the extra
+// settings that weir setup has added for this machine.
 const addedSettingsHeading = "\n# Taken from another machine of the cluster, or from this machine's proxy:\n"
 
-// appendSettings returns the text of a configuration with further settings.
+// appendSettings returns a configuration's text with extra settings appended below
+// addedSettingsHeading.
 func appendSettings(text, settings string) string {
 	if settings == "" {
 		return text
@@ -26,8 +28,8 @@ func (m Machine) readAddedSettings(name string) string {
 	return settings
 }
 
-// sharedKeys are the settings that hold for a whole cluster or pool. They name no file or program, and do not
-// depend on a machine's size.
+// sharedKeys are the settings that a new machine copies from an existing one, because they apply to
+// a whole cluster or pool. They name no file or program, and do not depend on a machine's size.
 var sharedKeys = map[string][]string{
 	NodeConfig: {"snapshot-entries", "log-store", "log-budget", "files-budget", "files-bucket", "s3-endpoint", "s3-addressing", "s3-role",
 		"gossip", "log-level"},
@@ -36,24 +38,27 @@ var sharedKeys = map[string][]string{
 		"min-free", "spool-limit", "git-cache-limit", "cache-limit", "obuilder-min-free", "obuilder-results", "drain-wait", "health-check", "log-level"},
 }
 
-// ownKeys are the settings that set-up chooses for each machine.
+// ownKeys are the settings that weir setup chooses separately for each machine. They are never
+// copied.
 var ownKeys = map[string][]string{
 	NodeConfig:   {"name", "advertise", "listen", "zone", "bootstrap-expect", "join", "profile", "tls-dir", "data-dir", "log-json"},
 	WorkerConfig: {"connect", "name", "pool", "slots", "extra-slots", "allow-sandbox", "allow-obuilder", "teams", "state-dir", "work-dir", "log-json"},
 }
 
-// usualSettings are those that set-up gives every worker.
+// usualSettings are the settings, with their values, that weir setup gives every worker.
 var usualSettings = map[string]string{"allow-command": "true", "isolate": "true", "job-user": BuildAccount}
 
-// Inheritance is what an added machine takes from the configuration of one that runs.
+// Inheritance holds the settings that a new machine copies from the configuration of an existing
+// machine.
 type Inheritance struct {
-	Settings string   // in YAML
-	Skipped  []string // keys that the operator has set, and that may not suit another machine
-	Profile  string   // of a node
-	Teams    bool     // of a worker
+	Settings string   // the copied settings, as YAML
+	Skipped  []string // keys that the operator has set, but that may not suit another machine
+	Profile  string   // only for a node
+	Teams    bool     // only for a worker
 }
 
-// ReadInheritance reads the machine's NodeConfig or WorkerConfig.
+// ReadInheritance returns the settings that a new machine should copy from this machine. name is
+// NodeConfig or WorkerConfig.
 func (r *Remote) ReadInheritance(name string) (Inheritance, error) {
 	text, err := r.readFile(configDir + "/" + name)
 	return selectInheritance(name, text), err
@@ -76,7 +81,8 @@ func selectInheritance(name, text string) Inheritance {
 	return found
 }
 
-// formatSetting writes a setting without the comments around it, which may be about others.
+// formatSetting returns one setting as YAML. It drops the surrounding comments, which may be about
+// other settings.
 func formatSetting(key string, value yaml.Node) (line string, ok bool) {
 	value.HeadComment, value.LineComment, value.FootComment = "", "", ""
 	text, err := yaml.Marshal(map[string]*yaml.Node{key: &value})

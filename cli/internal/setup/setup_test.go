@@ -68,7 +68,8 @@ func newNodeFile(ca *mtls.Authority, name string) NodeFile {
 	}}
 }
 
-// newMachine has the files of a new package, and then these, as names and contents in turn.
+// newMachine returns a Machine with the files of a freshly installed package, plus files, which
+// alternates between names and contents.
 func newMachine(t *testing.T, files ...string) Machine {
 	m := Machine{Root: t.TempDir(), UID: os.Getuid(), GID: os.Getgid(), Notify: t.Logf}
 	for _, name := range []string{NodeConfig, WorkerConfig} {
@@ -117,7 +118,8 @@ func TestInstallNodeReplacesNothing(t *testing.T) {
 	wantError(t, newMachine(t, tlsDir+"/node-key.pem", "x").InstallNode(f), "another cluster")
 	wantError(t, newMachine(t, configDir+"/node.yaml", "name: mine").InstallNode(f), "settings of its own")
 
-	m := newMachine(t, tlsDir+"/"+caFile, f.TLS[caFile], nodeDataDir+"/lost+found/x", "") // interrupted
+	// These files are what an interrupted installation leaves.
+	m := newMachine(t, tlsDir+"/"+caFile, f.TLS[caFile], nodeDataDir+"/lost+found/x", "")
 	wantError(t, m.InstallNode(f), "")
 	wantError(t, m.InstallNode(newNodeFile(ca, "n1")), "")
 	wantError(t, m.InstallNode(newNodeFile(ca, "n2")), "already node n1")
@@ -136,7 +138,8 @@ func TestInstallWorkerReplacesNothing(t *testing.T) {
 	w := newWorker(1)
 	wantError(t, newMachine(t, WorkerState+"/instance-key", "x").InstallWorker(w), "data of an earlier worker")
 
-	m := newMachine(t, WorkerState+"/.weir-check-123/git/x", "") // interrupted
+	// This file is what an interrupted check of the machine leaves.
+	m := newMachine(t, WorkerState+"/.weir-check-123/git/x", "")
 	wantError(t, m.InstallWorker(w), "")
 	wantError(t, m.InstallWorker(w), "")
 	wantError(t, m.InstallWorker(newWorker(1)), "already a worker")

@@ -6,17 +6,19 @@ import (
 	"strings"
 )
 
-// copiedProperties are those of a unit that decide what its program can read, and that systemd-run takes as systemctl shows them.
+// copiedProperties are the unit properties that are passed unchanged from systemctl show to
+// systemd-run. They affect what the unit's program can read.
 var copiedProperties = []string{"User", "Group", "SupplementaryGroups", "PassEnvironment", "UnsetEnvironment", "ProtectHome"}
 
-// unitSettings say how a service starts its program. They leave out all that would change the machine, such as further commands.
+// unitSettings describe how a systemd service starts its program. They omit everything that would
+// change the machine, such as additional commands.
 type unitSettings struct {
-	arguments   []string // after the program
-	user        string   // empty: root
-	runFlags    []string // for systemd-run
-	files       []string // that add to the unit: drop-ins, and files of variables
-	neededFiles []string // those of them without which it does not start
-	needsReload bool     // systemd has not read its latest files
+	arguments   []string // the arguments after the program's name
+	user        string   // empty means root
+	runFlags    []string // flags that make systemd-run reproduce the unit's environment
+	files       []string // the unit's drop-ins and environment files
+	neededFiles []string // the environment files without which the service does not start
+	needsReload bool     // the unit's files have changed since systemd last loaded them
 }
 
 func (r *Remote) readUnitSettings(s Service, p Process) (unitSettings, error) {
@@ -71,7 +73,9 @@ func parseUnitSettings(shown string, running []string) (u unitSettings) {
 	return u
 }
 
-// parseArguments takes the words of the running process if they are the unit's, because systemctl shows no quotes.
+// parseArguments returns the program's arguments from the ExecStart property. systemctl shows them
+// without quotes, so word boundaries are ambiguous. If the running process has the same command
+// line, its exact arguments are used.
 func parseArguments(execStart string, running []string) []string {
 	_, command, _ := strings.Cut(execStart, " ; argv[]=")
 	command, _, _ = strings.Cut(command, " ; ignore_errors=")
@@ -82,7 +86,8 @@ func parseArguments(execStart string, running []string) []string {
 	return words[min(1, len(words)):]
 }
 
-// splitQuoted splits a list of systemctl show, which puts an item with special characters in double quotes.
+// splitQuoted splits a list as printed by systemctl show, which puts items with special characters
+// in double quotes.
 func splitQuoted(list string) (items []string) {
 	var item strings.Builder
 	isQuoted, isEscaped := false, false

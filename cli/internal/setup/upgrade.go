@@ -17,25 +17,29 @@ import (
 // PreviousProgram is where an upgrade keeps the PlainProgram that it has replaced.
 const PreviousProgram = PlainProgram + ".previous"
 
-// Upgrade is a new weir that has been copied to a machine. The methods in this file ask nothing of that weir which
-// released ones cannot do, since it may be an earlier release that the cluster goes back to.
+// Upgrade describes a new weir that has been copied to a machine. The methods in this file use only
+// commands that existing releases already have, because the "new" weir may be an older release that
+// the cluster is rolling back to.
 type Upgrade struct {
-	New          Build
-	Installed    Build // that its first service would start now
-	UsesPackage  bool  // the machine has weir's package, and is to get the new one
-	UsesPlain    bool  // a service runs PlainProgram, which is to be replaced
-	IsPathHidden bool  // no service runs PlainProgram, but it is another build and comes first in PATH
+	New         Build
+	Installed   Build // the build that the machine's first service would start now
+	UsesPackage bool  // the machine has weir's package, and is to get the new one
+	UsesPlain   bool  // a service runs PlainProgram, which is to be replaced
+	// IsPathHidden is set if an unused PlainProgram of another build hides the package's weir in
+	// PATH.
+	IsPathHidden bool
 }
 
 // packageCommands are the scripts for one kind of package. The new one is weir.deb or weir.rpm.
 type packageCommands struct {
-	isPresent string // succeeds also if the installation was interrupted
+	isPresent string // succeeds if weir's package is present, even if only partly installed
 	isCurrent string // succeeds if the new package's version is completely installed
-	install   string // also goes back, replaces a package of the same version, and repairs an interrupted installation
+	install   string // install also downgrades, reinstalls the same version, and repairs an interrupted installation.
 }
 
-// awaitLock defines a function that repeats a command for up to ten minutes while another installation has the lock.
-// dpkg never waits for that, and rpm only at a terminal.
+// awaitLock defines a shell function that retries a command for up to ten minutes while another
+// installation holds the package database's lock. dpkg never waits for that lock, and rpm waits
+// only at a terminal.
 const awaitLock = `await_lock() {
 	tries=0
 	until "$@" >log 2>&1; do
@@ -46,7 +50,9 @@ const awaitLock = `await_lock() {
 }
 `
 
-// These use dpkg and rpm themselves, as apt and dnf skip another build of the installed version. dpkg forgets a hold.
+// commandsByManager has the scripts for each package manager. They call dpkg and rpm directly,
+// because apt and dnf would skip a different build of the installed version. dpkg --install clears
+// a hold on the package, so the script restores it.
 var commandsByManager = map[string]packageCommands{
 	"apt-get": {
 		isPresent: `dpkg-query -W -f '${db:Status-Status}\n' weir | grep -qvx -e not-installed -e config-files`,
@@ -62,14 +68,16 @@ case $selection in *hold) echo "$selection" | dpkg --set-selections ;; esac`,
 	},
 }
 
-// TryUpgradeLock keeps other upgrades, renewals and removals off the machine until Close. If one is there already, it returns the pid of its shell.
+// TryUpgradeLock locks the machine against other upgrades, renewals and removals until Close. If
+// the lock is already held, it returns the process id of the holder's shell.
 func (r *Remote) TryUpgradeLock() (holder string, err error) {
 	return r.shell.TryLock("/run/weir-upgrade.lock")
 }
 
-// StageUpgrade copies the package that fits the machine, or else this program, to the shell's directory. programs
-// are those that its services start. A machine keeps its kind of installation: one without the package gets
-// only the package's program.
+// StageUpgrade uploads the package that fits the machine, or else the running program, to the
+// remote shell's directory. programs are the executables that the machine's services start. The
+// kind of installation does not change: a machine without the package gets only the executable from
+// the package.
 func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err error) {
 	if len(packages) > 0 {
 		err = r.unpackPackage(packages)
@@ -97,7 +105,9 @@ func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err erro
 	return u, r.decideOnPackage(u, slices.Contains(programs, PackagedProgram))
 }
 
-// decideOnPackage sets UsesPackage. It refuses to write over the package's program, unless that is the new one anyway.
+// decideOnPackage sets u.UsesPackage. isNeeded says that a service runs the packaged executable.
+// That file is only replaced by a package, so it is an error if none was given, unless the file is
+// already the new build.
 func (r *Remote) decideOnPackage(u *Upgrade, isNeeded bool) error {
 	hasPackage, err := r.runCondition(commandsByManager[r.manager].isPresent)
 	if err != nil {
@@ -114,7 +124,8 @@ func (r *Remote) decideOnPackage(u *Upgrade, isNeeded bool) error {
 	return err
 }
 
-// runCondition reports whether a command succeeds. An empty one does not.
+// runCondition reports whether a shell command succeeds on the machine. It returns false for an
+// empty command.
 func (r *Remote) runCondition(command string) (bool, error) {
 	if command == "" {
 		return false, nil
@@ -153,8 +164,9 @@ func (r *Remote) needsPlain(u *Upgrade) (bool, error) {
 	return installed.Sum != u.New.Sum, err
 }
 
-// InstallUpgrade installs the new weir as far as that is not done, and restarts nothing. isOldSound means that the
-// installed program has been seen to work, and so deserves to replace PreviousProgram.
+// InstallUpgrade installs the new weir, skipping any part that is already done. It restarts
+// nothing. isOldSound says that the currently installed program has been seen to work. Only then
+// does that program replace an existing PreviousProgram.
 func (r *Remote) InstallUpgrade(u *Upgrade, isOldSound bool) error {
 	needsPackage, err := r.needsPackage(u)
 	if err == nil && needsPackage { // the variable keeps the package's script from restarting the worker
@@ -184,8 +196,9 @@ func (r *Remote) ReadStagedLevel() (uint32, error) { return r.readFeatureLevel("
 // ReadPreparedLevel returns the newest feature level of the weir that Prepare has chosen.
 func (r *Remote) ReadPreparedLevel() (uint32, error) { return r.readFeatureLevel(r.program) }
 
-// readFeatureLevel asks a program on the machine. No command prints the level, but every release that has snapshots
-// names it when it refuses one of a higher level.
+// readFeatureLevel returns the highest feature level that a weir executable on the machine
+// supports. No command prints that level. So it has the program inspect a snapshot with an
+// impossibly high level: every release that has snapshots names its own level in the error.
 func (r *Remote) readFeatureLevel(program string) (uint32, error) {
 	var probe bytes.Buffer
 	if err := backup.Write(&probe, &pb.SnapshotFile{FeatureLevel: math.MaxUint32}, strings.NewReader("")); err != nil {

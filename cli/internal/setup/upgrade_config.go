@@ -10,9 +10,10 @@ import (
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 )
 
-// CheckStagedConfig refuses a configuration with which the service would not start the new weir. The check has the unit's
-// user, variables and arguments, but not its mounts or credentials. So what the installed weir refuses too only gets a
-// warning, if the service runs with these very files.
+// CheckStagedConfig returns an error if the service would not start with the new weir and its
+// current configuration. The check runs with the unit's user, variables and arguments, but without
+// its mounts and credentials, so it can fail wrongly. A failure is therefore only a warning if the
+// installed weir fails the check too, although the service is running with the same files.
 func (r *Remote) CheckStagedConfig(s Service, p Process) (warning string, err error) {
 	unit, err := r.readUnitSettings(s, p)
 	if err != nil {
@@ -39,7 +40,8 @@ func (r *Remote) CheckStagedConfig(s Service, p Process) (warning string, err er
 	return "", fmt.Errorf("%s would not start with the new weir: %w", s.Unit, refusal)
 }
 
-// isConfigUnchanged reports whether a process runs, and has started after the last change to its files.
+// isConfigUnchanged reports whether the process p is running and was started after the last change
+// to its configuration and unit files.
 func (r *Remote) isConfigUnchanged(unit unitSettings, config string, p Process) (bool, error) {
 	if p.PID == 0 {
 		return false, nil
@@ -47,8 +49,9 @@ func (r *Remote) isConfigUnchanged(unit unitSettings, config string, p Process) 
 	return r.runCondition(fmt.Sprintf(unchangedScript, p.PID, config, quoteWords(unit.neededFiles), quoteWords(unit.files)))
 }
 
-// unchangedScript compares times in milliseconds. It finds the age of the process as describeProcess does, and after
-// the present time, so that a delay makes a file count as changed.
+// unchangedScript succeeds if the files were last modified before the process started, comparing
+// milliseconds. It finds the age of the process as describeProcess does. It reads the current time
+// before the age, so that a delay between the two errs towards "changed".
 const unchangedScript = `now=$(date +%%s%%3N) && began=$(cut -d ' ' -f 22 /proc/%[1]d/stat) && age=$(($(cut -d ' ' -f 22 /proc/self/stat) - began)) &&
 stat -L %[2]s %[3]s && changed=$(stat -L -c %%.3Y %[2]s %[4]s | tr -d . | sort -n | tail -n 1) && [ "$changed" -lt $((now - age * 10)) ]`
 
@@ -60,8 +63,10 @@ func (r *Remote) checkNodeConfig(unit unitSettings, program string) error {
 	return err
 }
 
-// checkWorkerConfig works with every release, although a worker has no flag for a check: it lists all invalid settings
-// before it touches anything, so it is given one more. A flag hides its key in the file, which is why there are two.
+// checkWorkerConfig has program validate the worker's configuration. Workers have no flag for that,
+// but every release lists all invalid settings before it changes anything. So the worker is started
+// with one deliberately invalid flag, and any other complaint is a real error. A flag overrides the
+// same key in the file, so the check runs twice with different flags.
 func (r *Remote) checkWorkerConfig(unit unitSettings, program string) error {
 	for _, flag := range []string{"--grace", "--drain-wait"} {
 		said, _, err := r.runAsService(unit, program, flag+"=-1s")
@@ -81,8 +86,10 @@ func (r *Remote) checkWorkerConfig(unit unitSettings, program string) error {
 // stagedForService is the path of the new weir in serviceScript.
 const stagedForService = `"$area/weir"`
 
-// serviceScript runs a program in a transient unit. The service's user cannot enter the shell's directory, so it gets
-// one beside it, which a later shell removes if this one is killed. The output goes to a file, as --pipe needs D-Bus.
+// serviceScript runs a program in a transient systemd unit. The service's user cannot enter the
+// shell's directory, so the script creates another directory next to it. If this shell is killed, a
+// later shell removes that directory. The output goes to a file, because systemd-run --pipe needs
+// D-Bus.
 const serviceScript = `area=$(mktemp -d "${PWD%%/*}/weir-setup.XXXXXXXXXX"); trap 'rm -rf "$area"' EXIT
 cp shell-pid "$area"; ln weir "$area/weir"; chmod 711 "$area"
 echo 'said=$1; shift; "$@" >>"$said" 2>&1 && echo ` + successMark + ` >>"$said"; exit 0' >"$area/run"
@@ -93,7 +100,8 @@ cat "$area/said"`
 
 const successMark = "weir-has-succeeded"
 
-// runAsService runs a program as the unit would, with one more argument. program is a word for sh.
+// runAsService runs program with the unit's user, variables and arguments, plus one more argument.
+// program is inserted into the script as it is, so it must already be quoted for sh.
 func (r *Remote) runAsService(unit unitSettings, program, argument string) (said string, hasSucceeded bool, err error) {
 	arguments := slices.Concat(unit.arguments, []string{argument})
 	said, err = r.shell.Run(fmt.Sprintf(serviceScript, sshshell.Quote(cmp.Or(unit.user, "root")), quoteWords(unit.runFlags), program, quoteWords(arguments)))

@@ -15,18 +15,18 @@ import (
 // WorkerConfig is the name of a worker's configuration file.
 const WorkerConfig = "worker.yaml"
 
-// WorkerConfigPath is where that file is.
+// WorkerConfigPath is the full path of a worker's configuration file.
 const WorkerConfigPath = configDir + "/" + WorkerConfig
 
-// Worker describes a new worker. Zero values leave the choice to the worker.
+// Worker describes a new worker. For a field with the zero value, the worker uses its own default.
 type Worker struct {
 	Capability capability.Capability
 	Name       string
 	Slots      int
 	ExtraSlots int
 	Teams      bool
-	Containers bool   // the machine can run and isolate them
-	Settings   string // further ones, in YAML
+	Containers bool   // the machine can run isolated containers
+	Settings   string // extra settings, as YAML
 }
 
 func workerConfig(w Worker) config {
@@ -81,7 +81,8 @@ func (m Machine) IsWorker() bool {
 	return err == nil
 }
 
-// HasTeams reports whether the worker's configuration has --teams, which it then checks itself.
+// HasTeams reports whether the worker's configuration sets "teams: true". Such a worker checks by
+// itself that the machine supports teams.
 func (m Machine) HasTeams() bool {
 	value, _ := m.Setting(WorkerConfig, "teams")
 	return value == "true"
@@ -89,10 +90,10 @@ func (m Machine) HasTeams() bool {
 
 // workerChange is what InstallWorker has to do.
 type workerChange struct {
-	have       capability.Capability // zero: the machine has none
+	have       capability.Capability // the machine's current capability; zero if it has none
 	config     config
 	isEdited   bool
-	isExtended bool // the configuration is from weir setup, and gains containers or teams
+	isExtended bool // an unedited configuration is rewritten to enable containers or teams
 }
 
 func (m Machine) planWorker(w Worker) (c workerChange, err error) {
@@ -126,18 +127,21 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 	return c, err
 }
 
-// readUneditedWorker returns the choices in a configuration that is still as weir setup wrote it.
+// readUneditedWorker reads the worker's settings back from its configuration. ok reports whether
+// the file is still exactly as weir setup wrote it.
 func (m Machine) readUneditedWorker() (w Worker, ok bool) {
 	setting := func(key string) string { value, _ := m.Setting(WorkerConfig, key); return value }
 	w = Worker{Name: setting("name"), Teams: m.HasTeams(), Containers: setting("allow-sandbox") == "true", Settings: m.readAddedSettings(WorkerConfig)}
-	w.Slots, _ = strconv.Atoi(setting("slots")) // if it is no number, the texts differ
+	// If the value is not a number, the comparison of the texts below fails.
+	w.Slots, _ = strconv.Atoi(setting("slots"))
 	w.ExtraSlots, _ = strconv.Atoi(setting("extra-slots"))
 	have, _ := m.readIfExists(WorkerConfigPath)
 	return w, string(have) == workerConfig(w).text
 }
 
-// CheckWorker refuses what InstallWorker would, and changes nothing. needsRestart means that
-// InstallWorker will change the configuration of an existing worker.
+// CheckWorker returns the error that InstallWorker's checks would return, without changing
+// anything. needsRestart reports that InstallWorker will change the configuration of an existing
+// worker.
 func (m Machine) CheckWorker(w Worker) (needsRestart bool, err error) {
 	c, err := m.planWorker(w)
 	return c.isExtended, err

@@ -14,13 +14,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// File is an open snapshot that has been read once, and is whole.
+// File is an open snapshot file that has been read completely once, and so is known to be intact.
 type File struct {
 	Header *pb.SnapshotFile
 	State  *fsm.State
 	Close  func()
 
-	content *os.File // at its start
+	content *os.File // positioned at the start of the file
 }
 
 // Open reads the snapshot at source: a file, an object in a bucket, or - for standard input.
@@ -56,7 +56,8 @@ func isEmpty(state *fsm.State) bool {
 	return true
 }
 
-// RestoreIntoEmpty restores the snapshot into a new cluster. It refuses any other, so it saves no state for an undo.
+// RestoreIntoEmpty restores the snapshot into an empty cluster. It fails if the cluster has any
+// data, and so does not save the previous state for an undo.
 func (f *File) RestoreIntoEmpty(ctx context.Context, e *cmdenv.Env, cl *client.Client) error {
 	wasEmpty, err := IsClusterEmpty(ctx, cl)
 	if err != nil {

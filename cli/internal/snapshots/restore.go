@@ -55,7 +55,9 @@ func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) 
 		if err := confirmRestore(e, f.Header, header, describeLoss(now, next)+strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")); err != nil {
 			return err
 		}
-		o.OtherCluster = true // the question names both
+		// The confirmation has named both clusters, so the user has accepted a snapshot of another
+		// cluster.
+		o.OtherCluster = true
 	}
 	return o.replaceState(ctx, e, cl, f.content, next)
 }
@@ -64,7 +66,9 @@ func (o *RestoreOptions) Run(ctx context.Context, e *cmdenv.Env, source string) 
 func (o *RestoreOptions) replaceState(ctx context.Context, e *cmdenv.Env, cl *client.Client, file io.Reader, next *fsm.State) error {
 	e.ShowProgress("saving the present state")
 	defer e.EndProgress()
-	undoFile, now, err := o.saveUndoFile(ctx, e, cl) // after the question, which may have been open for long
+	// Fetch the state again now, because it may have changed while the confirmation prompt was
+	// open.
+	undoFile, now, err := o.saveUndoFile(ctx, e, cl)
 	if err != nil {
 		return err
 	}
@@ -87,7 +91,8 @@ func (o *RestoreOptions) replaceState(ctx context.Context, e *cmdenv.Env, cl *cl
 	return nil
 }
 
-// printUndoCommand does not wrap the command, so that it can be copied.
+// printUndoCommand prints the command that undoes the restore. It does not wrap the line, so that
+// it can be copied.
 func (o *RestoreOptions) printUndoCommand(e *cmdenv.Env, file string) {
 	e.EndProgress()
 	fmt.Fprintf(e.Stderr, "  %s\n", o.undoCommand(e, file))
@@ -100,7 +105,8 @@ func (o *RestoreOptions) newClient(e *cmdenv.Env) (*client.Client, error) {
 	return tlsdir.ClientAsNode(e, o.TLSDir, o.Nodes, client.DefaultRetryFor)
 }
 
-// confirmRestore compares the snapshot with the cluster's state, and asks.
+// confirmRestore prints a comparison of the snapshot with the cluster's current state, and asks for
+// confirmation.
 func confirmRestore(e *cmdenv.Env, snapshot, now *pb.SnapshotFile, loss string) error {
 	err := ui.Text{W: e.Stderr, Now: e.Now()}.Print(nil, func(t *ui.Table) {
 		t.Row("", "SNAPSHOT", "CLUSTER NOW")
@@ -137,7 +143,8 @@ func confirmRestore(e *cmdenv.Env, snapshot, now *pb.SnapshotFile, loss string) 
 
 // restoreSnapshot sends a snapshot file to the cluster.
 func restoreSnapshot(ctx context.Context, cl *client.Client, file io.Reader, otherCluster bool) (*pb.RestoreSnapshotReply, error) {
-	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil { // waits for a leader, which a stream does not
+	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil {
+		// Make a unary call first: it waits for a leader, which the streaming call below does not.
 		return nil, err
 	}
 	stream, err := cl.Backups().Restore(ctx)
@@ -147,7 +154,7 @@ func restoreSnapshot(ctx context.Context, cl *client.Client, file io.Reader, oth
 	for buf := make([]byte, 256<<10); ; {
 		n, err := io.ReadFull(file, buf)
 		if n > 0 && stream.Send(&pb.RestoreSnapshotRequest{Data: buf[:n], OtherCluster: otherCluster}) != nil {
-			break // the answer says why
+			break // CloseAndRecv returns the reason why Send failed.
 		}
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			break

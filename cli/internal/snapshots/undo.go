@@ -22,7 +22,8 @@ import (
 
 // loadClusterState returns the cluster's state as it is now, and writes its snapshot file to w.
 func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.SnapshotFile, *fsm.State, error) {
-	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil { // waits for a leader, which a stream does not
+	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil {
+		// Make a unary call first: it waits for a leader, which the streaming call below does not.
 		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -71,10 +72,13 @@ func (o *RestoreOptions) undoCommand(e *cmdenv.Env, file string) string {
 	if o.Yes {
 		args = append(args, "--yes")
 	}
-	if info, err := os.Stat(e.Connect); err == nil && info.Mode().IsRegular() { // not a capability itself, which is a secret
+	if info, err := os.Stat(e.Connect); err == nil && info.Mode().IsRegular() {
+		// Repeat --connect only if it names a file. Otherwise it may be the capability itself,
+		// which is secret.
 		args = append(args, "--connect", e.Connect)
 	}
-	if proxy, _ := dial.ParseProxy(e.HTTPProxy); proxy != nil && proxy.User != nil { // the command may end up in a log
+	if proxy, _ := dial.ParseProxy(e.HTTPProxy); proxy != nil && proxy.User != nil {
+		// Hide the proxy's credentials, because the printed command may end up in a log.
 		args = append(args, "--http-proxy", "http://USER:PASSWORD@"+proxy.Host)
 	} else if e.HTTPProxy != "" {
 		args = append(args, "--http-proxy", e.HTTPProxy)
@@ -117,13 +121,15 @@ func describeLoss(now, snapshot *fsm.State) string {
 		text += fmt.Sprintf(" A snapshot does not contain build logs: those that the cluster no longer lists (%d) "+
 			"come back only if they are still on the nodes' disks.", n)
 	}
-	if isEmpty(now) && !isEmpty(snapshot) { // there is nothing to compare the snapshot's keys with
+	if isEmpty(now) && !isEmpty(snapshot) {
+		// An empty cluster has no keys to compare with the snapshot's, so give a general warning.
 		text += " Revocations and rotations of keys since the snapshot are undone: repeat them."
 	}
 	return text + describeKeyChanges(now, snapshot)
 }
 
-// describeKeyChanges names the pools that the restore gives another key for secrets, or returns "".
+// describeKeyChanges returns a warning that names the pools whose key for secrets the restore would
+// change, or "" if there are none.
 func describeKeyChanges(now, snapshot *fsm.State) string {
 	var pools []string
 	for p := range now.Pools() {
@@ -161,7 +167,9 @@ func describeWorkerRestarts(now, snapshot *fsm.State) (text string) {
 	for p := range now.Pools() {
 		pools[p.Name] = true
 	}
-	for c := range snapshot.Capabilities() { // a revoked one comes back only with its pool
+	for c := range snapshot.Capabilities() {
+		// A capability that has been revoked stays revoked after a restore, unless the restore also
+		// brings back its deleted pool.
 		if own, known := now.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || (own.Revoked != 0 && len(c.Pools) > 0 && !pools[c.Pools[0]])) {
 			returned++
 		}

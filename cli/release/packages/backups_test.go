@@ -9,7 +9,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// One agent cannot start, and another has a full disk. Set-up names both, and they recover.
+// One snapshot agent cannot start, and another has a full disk. weir setup must warn about both,
+// and both must recover.
 func TestSetupChecksEachBackupAgent(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	const command = sshCommand + threeNodes + " --worker admin@n1 --profile local"

@@ -11,11 +11,13 @@ import (
 
 const (
 	reclaimCluster = "weir setup reclaim n1 n2 n3"
-	// reclaimSteps is a pattern for interruptAtEachStep.
+	// reclaimSteps matches the output lines at which interruptAtEachStep interrupts weir setup
+	// reclaim.
 	reclaimSteps = `^weir: (node n[12] (trusts .|uses)|wrote [^ ]*|worker linux/n3 trusts .|revoked|the nodes use a new gossip key)`
 )
 
-// emptyMachine removes all that set-up has put on a node without the package.
+// emptyMachine is a script that removes everything that weir setup has put on a node that has no
+// weir package.
 const emptyMachine = `systemctl disable --now --quiet weir-server weir-backup
 rm -r /etc/weir /var/lib/weir /var/lib/weir-backups /usr/local/bin/weir /etc/systemd/system/weir-*; systemctl daemon-reload; userdel weir`
 
@@ -45,7 +47,8 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 
 	own.expect("weir setup reclaim n1 --stolen --yes --dir second", 0, "No key or capability of the old directory works any more")
 	own.expect("echo hidden >secret; weir submit --connect second/ci.cap --pool linux --secret s:secret -- sh -c 'wc -c <$WEIR_SECRETS/s'", 0, "\n7\n")
-	own.run(`sed -i "s|ca=[^&]*|$(grep -o 'ca=[^&]*' second/admin.cap)|" weir-cluster/*.cap`) // a thief would not check the nodes' CA
+	// Give the stolen capabilities the new CA pin, because a thief would not verify the nodes' CA.
+	own.run(`sed -i "s|ca=[^&]*|$(grep -o 'ca=[^&]*' second/admin.cap)|" weir-cluster/*.cap`)
 	for _, file := range []string{"admin.cap", "ci.cap", "worker.cap", "backup-agent.cap"} {
 		own.expect("weir cap refresh weir-cluster/"+file+" || echo refused", 0, "revoked")
 	}
@@ -53,7 +56,8 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 	n1.await("ls /var/lib/weir-backups/*.snap")
 }
 
-// The directory of an old cluster is lost under load, and the next one is stolen. Each command is killed at every step.
+// The directory of a cluster from an old release is lost while jobs run, and the directory that
+// replaces it is stolen. Each command is killed at every step.
 func TestSetupReclaim(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := setUpOldCluster(t, buildReleases(t, false), threeNodes+" --worker admin@n3 --worker admin@w1")
@@ -133,7 +137,8 @@ func (c *oldCluster) checkAbsentWorkers() {
 	own.await("[ $(weir worker list linux --connect second/admin.cap | grep -c ready) = 2 ]")
 }
 
-// checkBackupAgents restarts the agents, which then store a snapshot at once. They must trust only the CA of a directory.
+// checkBackupAgents checks that the snapshot agents trust only the CA of the cluster directory dir.
+// It then restarts them, and waits for the snapshot that each stores at startup.
 func (c *oldCluster) checkBackupAgents(dir string) {
 	pin := strings.TrimSpace(c.own.run("grep -o 'ca=[^&]*' " + dir + "/backup-agent.cap"))
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -144,7 +149,8 @@ func (c *oldCluster) checkBackupAgents(dir string) {
 	}
 }
 
-// checkLostDirectory leaves two capabilities in the old directory, as a colleague and CI would have them.
+// checkLostDirectory tests weir setup reclaim after the loss of the cluster directory. It keeps two
+// capabilities in the old directory, to stand for the copies that a colleague and CI would have.
 func (c *oldCluster) checkLostDirectory() {
 	const command = reclaimCluster + " --dir second"
 	own := c.own
@@ -180,7 +186,7 @@ func (c *oldCluster) checkStolenDirectory() {
 	c.t.Log(own.run("cat log"))
 	checkSays(c.t, said, "No key or capability of the old directory works any more", "ssh keys")
 
-	// The thief would not check the nodes' CA.
+	// Give the stolen capabilities the new CA pin, because a thief would not verify the nodes' CA.
 	own.run(`pin=$(grep -o 'ca=[^&]*' third/admin.cap); for file in thief.cap second/*.cap; do sed -i "s|ca=[^&]*|$pin|" $file; done`)
 	for _, file := range []string{"thief.cap", "second/admin.cap", "second/ci.cap", "second/worker.cap", "second/backup-agent.cap"} {
 		own.expect("weir cap refresh "+file+" || echo refused", 0, "revoked")
@@ -198,7 +204,8 @@ func (c *oldCluster) checkStolenDirectory() {
 	own.expect("weir job show "+job+" -o json=v2"+asNewAdmin+` | grep -o '"worker"' | wc -l`, 0, "1\n")
 }
 
-// checkExpiredCertificates loses the directory of a cluster that has already stopped.
+// checkExpiredCertificates tests weir setup reclaim on a cluster that has stopped because its
+// certificates have expired.
 func (c *oldCluster) checkExpiredCertificates() {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		c.own.run(strings.ReplaceAll(`weir tls cert create --dir third/tls --name NODE --host NODE.example.org --valid 10s

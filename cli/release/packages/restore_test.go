@@ -44,7 +44,8 @@ func TestSetupRestore(t *testing.T) {
 	checkSays(t, said, "unfinished jobs run again", "of client saved")
 	own.run("weir worker unpause linux w1" + asAdmin + "; weir wait $(cat job)" + asAdmin)
 
-	// These configurations name n4, and let no node begin a cluster.
+	// The nodes' configurations now list n4 and do not allow bootstrapping. The restore must work
+	// anyway.
 	onNodes(emptyData, "n1", "n2", "n3", "n4")
 	checkSays(t, own.expect(restoreCluster+" --yes", 0, "restored the snapshot"), "you have not named: n4")
 	own.run("weir worker unpause linux w1" + asAdmin + "; " + submit + "-- true; ! grep n4 weir-cluster/plan.json weir-cluster/admin.cap")

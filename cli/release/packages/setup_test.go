@@ -17,8 +17,9 @@ type step struct{ machine, command string }
 
 const addClient = "weir client add team-b --connect admin.cap --file team-b.cap"
 
-// readInstallSteps returns the commands of the manual's first page that need no ssh. They run on the operator's own
-// machine, unless a comment in their block names another.
+// readInstallSteps returns the commands in docs/operate/install.md that set up a cluster without
+// ssh. They run on the operator's machine, unless a comment in their code block names another
+// machine.
 func readInstallSteps(t *testing.T) (steps []step) {
 	page, err := os.ReadFile("../../../docs/operate/install.md")
 	testenv.Must(t, err)
@@ -36,7 +37,8 @@ func readInstallSteps(t *testing.T) (steps []step) {
 	return steps
 }
 
-// checkSetup runs whatever readInstallSteps finds, so a page that it misreads must not pass as an empty set-up.
+// This test checks that readInstallSteps finds the commands for every machine. checkSetup runs
+// whatever it finds, and would also pass if a misread page gave no commands.
 func TestInstallPageSetsUpEveryMachine(t *testing.T) {
 	steps := readInstallSteps(t)
 	find := func(machine, command string) int {
@@ -95,7 +97,8 @@ func checkSetup(t *testing.T, program, deb string) {
 	checkWorkersThatLeave(own, named["w1"])
 }
 
-// checkRefusals runs while n1 and n2 are nodes, and n3 has only the package and its file.
+// checkRefusals checks that weir setup rejects common mistakes. It expects n1 and n2 to be nodes
+// already, and n3 to have only the package and its set-up file.
 func checkRefusals(own, n3 *machine) {
 	own.expect("weir setup finish --wait 1s", 3, "n3.example.org:7000: connect: connection refused: check that")
 	own.expect("weir setup apply weir-cluster/n1.setup", 2, "the file is for n1.example.org")
@@ -109,7 +112,8 @@ func checkRefusals(own, n3 *machine) {
 	n3.run(`[ -z "$(ls -A /etc/weir/tls)" ]; cmp /etc/weir/node.yaml /usr/share/weir/node.yaml`)
 }
 
-// checkRepeats runs weir's commands again. They restart nothing, and keep what the operator has changed.
+// checkRepeats runs the manual's weir commands again. It checks that they restart nothing and keep
+// the operator's changes.
 func checkRepeats(steps []step, named map[string]*machine) {
 	const describe = "systemctl show --property MainPID weir-server weir-worker; cat /etc/weir/*.yaml; cksum /etc/weir/tls/*"
 	n1 := named["n1"]
@@ -125,7 +129,8 @@ func checkRepeats(steps []step, named map[string]*machine) {
 	}
 }
 
-// checkWorkersThatLeave has w1 hand a job back to a new worker, which runs only that job.
+// checkWorkersThatLeave checks that w1 returns its running job to the queue when it stops, and that
+// a new worker then runs only that job and exits.
 func checkWorkersThatLeave(own, w1 *machine) {
 	const admin, dropIn = " --connect weir-cluster/admin.cap", "mkdir -p /etc/systemd/system/weir-worker.service.d; printf '[Service]\\nRestart=on-failure\\nEnvironment=WEIR_FORGET_ON_EXIT=true %s\\n' "
 	const install = " >/etc/systemd/system/weir-worker.service.d/autoscale.conf; systemctl daemon-reload"
@@ -141,7 +146,8 @@ func checkWorkersThatLeave(own, w1 *machine) {
 	own.expect("weir setup apply weir-cluster/worker.cap", 2, "a worker needs git")
 	own.run("mv /usr/bin/git.away /usr/bin/git")
 	own.expect("weir setup apply weir-cluster/worker.cap", 0, "has the key of the cluster's CA")
-	own.await("weir job show " + job + admin + "; systemctl is-active weir-worker | grep inactive") // not failed
+	// The service must have exited cleanly: "inactive", not "failed".
+	own.await("weir job show " + job + admin + "; systemctl is-active weir-worker | grep inactive")
 	own.expect("weir job show "+job+admin, 0, "succeeded")
 	own.expect("weir logs "+job+admin, 0, "on own\n")
 	own.expect("weir worker list"+admin+" | grep -E 'w1|own'", 1, "")

@@ -51,7 +51,8 @@ func readText(t *testing.T, file string) string {
 	return string(text)
 }
 
-// quirks makes each machine awkward in its own way. All have sshd and the user admin.
+// quirks has a script for each machine that gives it a different unusual configuration. All
+// machines have sshd and the user admin.
 var quirks = map[string]string{
 	"n1": `sed -i '1i echo Welcome; printf "no newline"; echo oops >&2' /root/.bashrc`,
 	"n2": `for dir in /tmp /var/tmp; do mount -t tmpfs -o noexec tmpfs $dir; done; echo 'umask 077' >>/etc/profile`,
@@ -62,7 +63,8 @@ var quirks = map[string]string{
 	"w3": `groupadd -f docker; useradd --system --groups docker weir-build; mkdir /var/lib/weir-worker/.weir-check-1`,
 }
 
-// offerRunc gives apt a source for the runc that a quirk has moved away, and makes dpkg look interrupted.
+// offerRunc is a script that creates an apt repository with the runc that w2's quirk has moved
+// away. It also makes dpkg look as if it had been interrupted.
 const offerRunc = `mkdir -p /srv/apt/runc/DEBIAN /srv/apt/runc/usr/sbin; cd /srv/apt; cp /root/runc runc/usr/sbin/
 printf 'Package: runc\nVersion: 99\nArchitecture: all\nMaintainer: test\nDescription: runc\n' | tee runc/DEBIAN/control >Packages
 dpkg-deb -Znone --build runc; echo "Filename: runc.deb
@@ -98,7 +100,7 @@ func bootSSHMachines(t *testing.T, program, deb string) (own *machine, named map
 	key := own.run(fmt.Sprintf(`cp /srv/packages/%s weir_1.2.3_amd64.deb; mount -t tmpfs -o mode=700 tmpfs /root; mkdir /root/.ssh
 		printf %%s '%s' >/root/.ssh/config; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub`, filepath.Base(deb), sshConfig))
 	for name, m := range named {
-		// Containers need a disk of a kind that can map ids.
+		// Containers need a file system that supports id-mapped mounts.
 		m.run(fmt.Sprintf(`mount -t tmpfs -o mode=700 tmpfs /root; echo >/root/.bashrc; rm -rf /etc/apt/sources.list* /etc/ssh/sshd_config.d /run/nologin
 			for dir in weir-worker weir-work; do mkdir -p /srv/packages/$dir /var/lib/$dir; mount --bind /srv/packages/$dir /var/lib/$dir; done
 			useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
@@ -144,7 +146,7 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	own.expect(addWorker, 2, "--teams would not work on this machine: job user weir-build is in the group docker")
 	named["w3"].run("gpasswd --delete weir-build docker")
 	checkAddingToPausedPool(own, named)
-	named["n4"].run("rm /usr/bin/apt-get") // so it gets the program
+	named["n4"].run("rm /usr/bin/apt-get") // Without apt-get, n4 gets the plain program instead of the package.
 	own.expect(addNode, 2, "sudo wants a password")
 	own.expect(`printf 'wrong\nopen-sesame\n' | script --quiet --return --command '`+addNode+"' typescript", 0, "that was wrong")
 	named["n4"].run("[ -x /usr/local/bin/weir ]")
@@ -194,7 +196,8 @@ func checkBackups(own *machine, named map[string]*machine, said string) {
 	own.run("weir submit --connect weir-cluster/ci.cap --pool linux -- true")
 }
 
-// checkRefusalsOverSSH runs while all machines are bare, and leaves them so.
+// checkRefusalsOverSSH checks that weir setup ssh rejects wrong command lines. It runs before weir
+// is installed on any machine, and leaves the machines unchanged.
 func checkRefusalsOverSSH(own *machine, named map[string]*machine) {
 	own.run("cp weir_1.2.3_amd64.deb weir_1.2.3_s390x.deb; head -c 100000 weir_1.2.3_amd64.deb >short.deb")
 	for arguments, says := range map[string]string{
@@ -231,7 +234,8 @@ func checkChangesByHand(own, w1 *machine) {
 	own.expect("weir client list"+asAdmin+" | grep '^ci '", 1, "")
 }
 
-// checkNothingIsLeft looks for the directories of set-up, and for keys outside /etc/weir.
+// checkNothingIsLeft checks that weir setup has left no temporary directories on the machines, and
+// no keys outside /etc/weir.
 func checkNothingIsLeft(own *machine, named map[string]*machine) {
 	keys := strings.Fields(own.run(`cd weir-cluster; for key in tls/ca-key.pem tls/*/node-key.pem; do sed -n 3p $key; done; grep -o 'AGE-SECRET-KEY-[A-Z0-9]*' worker.cap`))
 	for _, m := range named {
@@ -241,7 +245,8 @@ func checkNothingIsLeft(own *machine, named map[string]*machine) {
 	}
 }
 
-// checkAutoscaledWorker installs the manual's drop-in, with a file in the place of the power switch.
+// checkAutoscaledWorker tests the manual's systemd drop-in for autoscaled workers. It changes the
+// drop-in to create a file instead of powering off.
 func checkAutoscaledWorker(own, w *machine) {
 	blocks := strings.Split(readText(own.t, "../../../docs/operate/autoscaling.md"), "```")
 	dropIn := blocks[slices.IndexFunc(blocks, func(b string) bool { return strings.Contains(b, "[Service]") })]
@@ -256,6 +261,6 @@ func checkAutoscaledWorker(own, w *machine) {
 	w.await("[ -e /run/powered-off ]")
 
 	w.run("rm " + file + ` "$(command -v runc)"; systemctl daemon-reload; systemctl restart weir-worker`)
-	w.await("systemctl is-failed weir-worker") // and is not started again
+	w.await("systemctl is-failed weir-worker") // The service stays failed: systemd does not restart it.
 	w.expect("systemctl show --property ExecMainStatus weir-worker", 0, "=2\n")
 }

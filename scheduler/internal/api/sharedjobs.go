@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// ShareJobs lets clients see the jobs of another, or takes that away.
+// ShareJobs gives clients access to another client's jobs, or withdraws that access.
 func (s *Server) ShareJobs(ctx context.Context, req *pb.ShareJobsRequest) (*pb.ShareJobsReply, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
@@ -33,8 +33,8 @@ func (s *Server) ShareJobs(ctx context.Context, req *pb.ShareJobsRequest) (*pb.S
 	return reply, nil
 }
 
-// findSharedUse checks that the caller may read the inputs of a new job, and returns what that job takes from
-// shared jobs, or nil.
+// findSharedUse checks that the caller may read the inputs of a new job. It returns a record of
+// what the job uses from other clients' shared jobs, or nil if it uses nothing.
 func (s *Server) findSharedUse(id auth.Identity, req *pb.SubmitRequest) (_ *pb.SharedUse, err error) {
 	if len(req.Spec.Inputs) == 0 && req.Spec.Reopens == 0 {
 		return nil, nil
@@ -51,8 +51,10 @@ func (s *Server) findSharedUse(id auth.Identity, req *pb.SubmitRequest) (_ *pb.S
 	return use, nil
 }
 
-// findInputOwners refuses inputs whose artifacts the caller may not read, and returns the clients that share
-// some. An input that has been removed is left to the state, which still answers a repeated submit.
+// findInputOwners returns the other clients whose shared jobs are among the inputs. It returns an
+// error if the caller may not read an input's artifacts. An input job that has expired is skipped
+// and left for the state machine to refuse, because a repeated submit must still get its original
+// answer.
 func findInputOwners(st *fsm.State, id auth.Identity, inputs []uint64) (owners []string, _ error) {
 	for _, input := range inputs {
 		job, err := st.Job(fsm.JobID(input))
@@ -72,10 +74,12 @@ func findInputOwners(st *fsm.State, id auth.Identity, inputs []uint64) (owners [
 	return owners, nil
 }
 
-// addSharedSource lets a job that looks into a shared one, and has its source, use that job's uploads and
-// kept directory. Any other job finds only those of its own client.
+// addSharedSource handles a job that reopens another client's shared job and has the same source.
+// It records in use that the new job may read the old job's uploads and, if it asks for that, copy
+// its kept directory. All other jobs can only use their own client's uploads and directories.
 //
-// A kept directory is refused as expired, since clients of all releases then start from the source.
+// Access to a kept directory is denied with an Expired refusal, because clients of all releases
+// then fall back to starting from the source.
 func addSharedSource(use *pb.SharedUse, st *fsm.State, id auth.Identity, req *pb.SubmitRequest) error {
 	old, err := st.Job(fsm.JobID(req.Spec.Reopens))
 	if err != nil {
@@ -92,7 +96,9 @@ func addSharedSource(use *pb.SharedUse, st *fsm.State, id auth.Identity, req *pb
 	case req.Spec.KeptOn == "":
 	case oldSpec.Sealed != nil:
 		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d had secrets or credentials, so only client %s gets its kept directory", old.ID, old.Client)}
-	case !slices.Equal(req.Spec.Inputs, oldSpec.Inputs): // which the directory has, and which may be a third client's
+	case !slices.Equal(req.Spec.Inputs, oldSpec.Inputs):
+		// The kept directory contains the old job's inputs, which may belong to a third client. The
+		// new job must name the same inputs, so that access to them is checked.
 		return invalidError("a copy of the directory of job %d needs that job's inputs", old.ID)
 	case access < keptAccess:
 		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d has a kept directory, but for a copy an admin must run `%s`",

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	useInterval = time.Hour // between two records of the use of a cache
+	useInterval = time.Hour // minimum time between two recorded uses of the same cache
 	cachesPage  = 1000
 )
 
@@ -29,7 +29,8 @@ func (s *Service) FindBundle(ctx context.Context, req *pb.FindBundleRequest) (*p
 	}
 	if b.Kind == cacheKind && s.Store.Now()-b.UsedMs >= useInterval.Milliseconds() {
 		use := &pb.Command{MinLevel: fsm.BundleLevel, Op: &pb.Command_UseBundle{UseBundle: &pb.UseBundle{Id: b.Id}}}
-		s.Store.ProposeAsync(use, func(fsm.Result, error) {}) // if it fails, the next use is recorded
+		// Ignore a failure: the next use of the cache tries again.
+		s.Store.ProposeAsync(use, func(fsm.Result, error) {})
 	}
 	if req.WithPieces {
 		return s.addSmallPieces(ctx, b), nil
