@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// dialTimeout is how long a connection may take to come up. No other address waits for that.
+	// dialTimeout is how long connecting to a node may take. The worker tries other addresses in
+	// the meantime.
 	dialTimeout = 5 * time.Second
 	// ackTimeout is how long the other side may leave sent data unacknowledged
 	// (TCP_USER_TIMEOUT) before the kernel closes the connection.
@@ -37,8 +38,8 @@ const (
 type conn struct {
 	*grpc.ClientConn
 	raw     *tls.Conn
-	pins    []mtls.Pin // that the node's certificate was checked against
-	expires time.Time  // when the first certificate of the node's chain does
+	pins    []mtls.Pin // the CA pins that the node's certificate was verified against
+	expires time.Time  // the earliest expiry time in the node's certificate chain
 
 	missedHello bool // the node has left a hello on this connection unanswered
 }
@@ -59,7 +60,8 @@ func newDialer(proxy *url.URL) dial.Dialer {
 	}}
 }
 
-// dialNode connects to addr and checks that it is a node of the pinned cluster. It offers protocols besides the usual ones.
+// dialNode connects to addr and verifies that it is a node of the cluster with the given CA pins.
+// protocols are extra ALPN protocols to offer in the TLS handshake.
 func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, agent string, timeout time.Duration, protocols ...string) (*conn, error) {
 	timeout += d.ExtraTime()
 	raw, err := dialTLS(ctx, d, addr, pins, timeout, protocols)
@@ -80,7 +82,7 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 		}),
 		grpc.WithUserAgent(agent),
 		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow),
-		grpc.WithReadBufferSize(0), // TLS has a buffer
+		grpc.WithReadBufferSize(0), // gRPC needs no read buffer, because the TLS connection has its own.
 		grpc.WithIdleTimeout(0),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
 	)
@@ -92,7 +94,8 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 	return &conn{ClientConn: channel, raw: raw, pins: pins, expires: first.NotAfter}, nil
 }
 
-// isUsable reports whether a connection is still open, and a new handshake would accept what its own did.
+// isUsable reports whether the connection is still open and still trusted: the CA pins have not
+// changed since its handshake, and the node's certificate has not expired.
 func (c *conn) isUsable(pins []mtls.Pin) bool {
 	state := c.GetState()
 	isOpen := state == connectivity.Ready || state == connectivity.Connecting

@@ -17,7 +17,7 @@ func addressWithHost(n *sessiontest.Node, host string) string {
 	return strings.Replace(n.Addr, "127.0.0.1", host, 1)
 }
 
-// useAddresses gives a session that has not started a capability with other addresses.
+// useAddresses replaces the node addresses of a session that has not started yet.
 func useAddresses(t *testing.T, s *Session, addrs ...string) {
 	c, err := capability.New(capability.NewToken(), addrs, s.Capability().Pins())
 	testenv.Must(t, err)
@@ -25,8 +25,8 @@ func useAddresses(t *testing.T, s *Session, addrs ...string) {
 	s.route = newRoute(addrs, nil)
 }
 
-// The worker knows one node by name and learns of the other. It has never dialed the second when the
-// first dies together with the name server.
+// The worker starts with the host name of one node, and learns the second node's name from it. Then
+// the first node and the name server both die, before the worker has ever dialed the second node.
 func TestWorkerSurvivesItsNameServer(t *testing.T) {
 	server := dialtest.UseNameServer(t)
 	server.Set(dialtest.Answer{IPs: dialtest.Loopback.IPs, Delay: minSilenceLimit + 200*time.Millisecond})

@@ -11,11 +11,11 @@ type Host interface {
 	HighestLease() uint64
 	// Status reports whether the worker accepts new jobs.
 	Status() *pb.WorkerStatus
-	// Results returns every result that the cluster has not acknowledged. Until then, an
-	// attempt is always in Running or in Results.
+	// Results returns every result that the cluster has not acknowledged. Until its result is
+	// acknowledged, an attempt is always listed by either Running or Results.
 	Results() []*pb.FinishedAttempt
-	// Pruned returns up to most cache hints whose caches are gone and that the cluster has not
-	// acknowledged yet.
+	// Pruned returns the cache hints whose caches have been deleted and that the cluster has not
+	// acknowledged yet. The parameter most limits their number.
 	Pruned(most int) []*pb.PrunedHint
 
 	// Welcome is called when the cluster accepts the worker. An error means that this is

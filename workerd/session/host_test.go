@@ -110,7 +110,8 @@ type worker struct {
 	err  error
 }
 
-// startSession runs a session until the test ends. change, if any, may alter it first.
+// startSession runs a session until the test ends. If change is not nil, it is called first to
+// modify the session.
 func startSession(t *testing.T, c *sessiontest.Cluster, change func(*Session), nodes ...*sessiontest.Node) *worker {
 	t.Helper()
 	host := &fakeHost{}

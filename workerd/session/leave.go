@@ -8,18 +8,22 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// errForgotten ends the last session: another one would register the worker again.
+// errForgotten means that the cluster has removed the worker at its request. The worker must not
+// reconnect, because that would register it again.
 var errForgotten = errors.New("the cluster has forgotten the worker")
 
-// LeaderKnowsLeaving reports whether the latest leader takes jobs back, and forgets workers that ask.
+// LeaderKnowsLeaving reports whether the most recent leader supports workers that leave: it takes
+// their jobs back, and forgets them on request.
 func (s *Session) LeaderKnowsLeaving() bool { return s.leaderKnowsLeaving.Load() }
 
-// AskToLeave asks the leader to forget the worker. The request may get lost: repeat it until Forgotten.
+// AskToLeave asks the leader to forget the worker. The request may get lost, so repeat it until the
+// channel from Forgotten is closed.
 func (s *Session) AskToLeave() {
 	s.out.put(func() { s.out.leave = true })
 }
 
-// Forgotten is closed once the cluster has forgotten the worker. Run has then ended.
+// Forgotten returns a channel that is closed once the cluster has forgotten the worker. Run returns
+// at that point.
 func (s *Session) Forgotten() <-chan struct{} { return s.forgotten }
 
 // isAwaitingSetup reports whether a refusal only means that weir setup has not registered the

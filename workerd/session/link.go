@@ -11,7 +11,7 @@ import (
 
 // Link is the connection to the leader during one session.
 type Link struct {
-	Addr  string // of the leader, or of the node that relays
+	Addr  string // address of the leader, or of the follower that relays to it
 	Relay bool
 
 	ctx     context.Context // ends with the session
@@ -23,7 +23,7 @@ type Link struct {
 type links struct {
 	mu      sync.Mutex
 	current *Link
-	changed chan struct{} // closed at each change
+	changed chan struct{} // closed and replaced whenever current changes
 }
 
 func (l *links) set(to *Link) {

@@ -24,7 +24,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Name: "weir_worker_sessions_lost_total", Help: "Sessions that ended, by reason: broken, silent, redirect, direct, renewed."}, []string{"why"}),
 	}
 	for _, why := range []string{"broken", "silent", "redirect", "direct", "renewed"} {
-		m.lost.WithLabelValues(why) // begins at 0, so that the first loss is an increase
+		// Create the series with the value 0, so that the first lost session shows as an increase.
+		m.lost.WithLabelValues(why)
 	}
 	if reg != nil {
 		reg.MustRegister(m.connected, m.relayed, m.sessions, m.redirects, m.lost)

@@ -14,10 +14,11 @@ const maxFinished = 256
 // maxPruned is how many cache hints go into one message.
 const maxPruned = 256
 
-// outbox collects outgoing events until the stream is ready, so that many share one message. While
-// closed, it discards everything: the next session begins with the host's full state.
+// outbox collects outgoing events until the stream is ready, so that many events share one message.
+// Between sessions it is closed and discards all events, because the next session begins by sending
+// the host's full state.
 type outbox struct {
-	wake chan struct{} // buffer 1
+	wake chan struct{} // wakes the sender; has a buffer of 1
 
 	mu       sync.Mutex
 	open     bool
@@ -32,8 +33,8 @@ type outbox struct {
 
 func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 
-// resetAndOpen opens the outbox. The status may have changed since the hello, so it is sent
-// again.
+// resetAndOpen empties the outbox and opens it for a new session. It queues the worker's status,
+// which may have changed since the hello message was sent.
 func (o *outbox) resetAndOpen() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -6,11 +6,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxPages is how many requests for pages may wait; more are refused at once.
+// maxPages is how many requests for metrics pages may be queued. Further requests are refused at
+// once.
 const maxPages = 16
 
-// pageServer answers requests for metrics pages, one at a time, so that they delay nothing
-// else.
+// pageServer answers the leader's requests for metrics pages. It handles one request at a time in
+// its own goroutine, so that they do not delay other messages.
 type pageServer struct {
 	session  *Session
 	requests chan *pb.PageRequest
@@ -34,7 +35,7 @@ func (p *pageServer) sendPage(page *pb.Page) {
 	out.put(func() { out.pages = append(out.pages, page) })
 }
 
-// run answers until ctx ends.
+// run answers queued requests for metrics pages until ctx ends.
 func (p *pageServer) run(ctx context.Context) {
 	for {
 		select {

@@ -10,7 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// attempt is a dial, or a probe on an open connection. Neither tells the node anything about the worker.
+// attempt is one try to reach a node: a dial, or a probe on an open connection. Neither identifies
+// the worker to the node, so several attempts can run at once.
 type attempt struct {
 	addr    string
 	started time.Time
@@ -19,8 +20,9 @@ type attempt struct {
 	err     error
 }
 
-// race holds the attempts since the last session. They continue while the worker asks a node, so that a near
-// node without a leader cannot keep the worker from a distant leader.
+// race holds the concurrent connection attempts since the last session. They keep running while the
+// worker sends its hello to a node that has answered. Otherwise a nearby node that knows no leader
+// would always win, and the worker would never reach a distant leader.
 type race struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -28,7 +30,7 @@ type race struct {
 	results chan *attempt
 
 	pending     map[string]*attempt  // the latest attempt at each address, until it ends
-	silentSince map[string]time.Time // when the first dial began that the address has not answered
+	silentSince map[string]time.Time // for each address, when the oldest unanswered dial began
 }
 
 func newRace(ctx context.Context) *race {
@@ -43,10 +45,11 @@ func (r *race) stop() {
 	r.running.Wait()
 }
 
-// findNode returns the address of the first node that answers, whose connection is then in s.conns. It starts one
-// attempt after another, and gives up none for that. The only error is ctx's.
+// findNode returns the address of the first node that answers, and leaves the connection to it in
+// s.conns. It starts attempts one after another, without cancelling the earlier ones. It fails only
+// if ctx ends.
 func (s *Session) findNode(ctx context.Context) (string, error) {
-	if s.race.ctx.Err() != nil { // a welcome has ended the last race
+	if s.race.ctx.Err() != nil { // The previous race was stopped when a session began, so start a new one.
 		s.race = newRace(ctx)
 	}
 	next := time.NewTimer(0)
@@ -80,7 +83,7 @@ func (s *Session) delayWithoutAttempt() time.Duration {
 	switch {
 	case untilTurn <= 0:
 		return s.attemptDelay()
-	case len(s.race.pending) == 0: // nothing can change before the worker's turn
+	case len(s.race.pending) == 0: // No attempt is running, so nothing can change before the worker may dial again.
 		return untilTurn
 	}
 	return min(untilTurn, s.attemptDelay())
@@ -106,14 +109,17 @@ func (s *Session) startNextAttempt(latest *attempt) *attempt {
 	return nil
 }
 
-// isSilent reports whether dials have brought no answer from an address for so long that it counts as out of reach.
+// isSilent reports whether dials to addr have gone unanswered for so long that it counts as
+// unreachable.
 func (s *Session) isSilent(addr string) bool {
 	since, ok := s.race.silentSince[addr]
 	return ok && time.Since(since) >= s.silenceLimit()
 }
 
-// startAttempt probes the open connection to addr. If there is none, or its probe is still unanswered, it dials.
-// It also dials again beside a silent dial, which a load balancer may have given to a frozen node.
+// startAttempt probes the open connection to addr. If there is no connection, or an earlier probe
+// is still unanswered, it dials instead. If a dial has been unanswered for too long, it starts a
+// second dial, because a load balancer may have sent the first to a frozen node. It returns nil if
+// no attempt may start now.
 func (s *Session) startAttempt(addr string) *attempt {
 	r, earlier := s.race, s.race.pending[addr]
 	a := &attempt{addr: addr, started: time.Now()}
@@ -148,7 +154,8 @@ func (s *Session) startAttempt(addr string) *attempt {
 	return a
 }
 
-// finishAttempt records how an attempt has ended, and reports whether the worker can ask its node now.
+// finishAttempt records the result of an attempt, and reports whether its connection is ready for
+// the worker's hello.
 func (s *Session) finishAttempt(a *attempt) bool {
 	if s.race.pending[a.addr] == a {
 		delete(s.race.pending, a.addr)
@@ -169,21 +176,26 @@ func (s *Session) finishAttempt(a *attempt) bool {
 	if took := time.Since(a.started); a.err == nil && took > minAttemptDelay {
 		s.recordSlowAnswer(took)
 	}
-	isTrusted := a.err == nil && slices.Equal(a.conn.pins, s.Capability().Pins()) // the capability may have been reloaded meanwhile
+	// Check the pins again, because the capability may have been reloaded during the attempt.
+	isTrusted := a.err == nil && slices.Equal(a.conn.pins, s.Capability().Pins())
 	if !isTrusted || s.conns[a.addr] != a.conn {
 		return false
 	}
 	delete(s.race.silentSince, a.addr)
-	delete(s.race.pending, a.addr) // if another dial is silent, it says nothing about this connection
+	// Forget any other pending dial to this address: its silence says nothing about this
+	// connection.
+	delete(s.race.pending, a.addr)
 	return true
 }
 
-// handleFailedAttempt returns the pause after the latest attempt has failed.
+// handleFailedAttempt is called when the most recent attempt has failed. It returns the pause
+// before the next attempt.
 func (s *Session) handleFailedAttempt(a *attempt) time.Duration {
 	if a.addr != s.route.leader || a.isProbe {
 		return s.nextBackoff()
 	}
-	// A leader that has just died is still named until the election, and a busy one may have been replaced.
+	// Stop preferring this leader and ask again who leads. Followers keep naming a dead leader
+	// until the election, and a busy leader may have been replaced.
 	s.route.giveUpLeader(s.isSilent(a.addr))
 	return s.helloPause()
 }

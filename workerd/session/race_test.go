@@ -26,7 +26,8 @@ var (
 	histories = flag.Int("histories", 0, "number of random histories; 0: a few")
 )
 
-// The promise of docs/design/workerd.md. A seed fixes the faults, but not the worker's own jitter.
+// This test checks, with random sequences of faults, that a worker reconnects as
+// docs/design/workerd.md promises. A seed determines the faults, but not the worker's own jitter.
 func TestHistoriesKeepThePromise(t *testing.T) {
 	t.Parallel()
 	count := *histories
@@ -58,7 +59,7 @@ func playHistory(t *testing.T, random *rand.Rand) {
 	w.runWorker(s)
 	w.awaitLink(s, true)
 	for range 5 {
-		time.Sleep(2*window + 7*time.Second) // for the spare connections
+		time.Sleep(2*window + 7*time.Second) // Give the worker time to open its spare connections.
 		conditions, leader := drawConditions(random, nodes, hasBalancer)
 		forgets, election := random.IntN(2) == 0, pickOne(random, 0, 0, time.Second, 12*time.Second)
 		t.Logf("window %v, balancer %v, nodes %q, leader %d after %v, connections forgotten: %v",
@@ -66,7 +67,8 @@ func playHistory(t *testing.T, random *rand.Rand) {
 		link := w.awaitLink(s, true)
 		w.change(func() {
 			w.leads, w.named = -1, pickOne(random, -1, w.leads)
-			for _, c := range w.conns { // the session ends in any case
+			for _, c := range w.conns {
+				// Always break the current session's connection, so that the worker must reconnect.
 				if forgets || c.isBalanced || w.addrs[c.node] == link.Addr {
 					c.isDead.Store(true)
 				}
@@ -83,7 +85,9 @@ func playHistory(t *testing.T, random *rand.Rand) {
 		if took, promised := time.Since(begun), max(3*time.Second, window); took > promised {
 			t.Errorf("the worker is back after %v, but was promised %v", took, promised)
 		}
-		if link.Relay && conditions[leader] == works && election == 0 { // an election may end just before a hello for a relay
+		if link.Relay && conditions[leader] == works && election == 0 {
+			// Check this only if there was no election. If an election ends just before the worker
+			// asks for a relay, a relayed session is legitimate.
 			t.Errorf("%s relays the session, although the leader can be reached", link.Addr)
 		}
 	}
@@ -93,7 +97,7 @@ func playHistory(t *testing.T, random *rand.Rand) {
 func drawConditions(random *rand.Rand, nodes int, hasBalancer bool) (conditions []condition, leader int) {
 	for {
 		conditions, leader = nil, random.IntN(nodes)
-		useless := 0 // nodes that the balancer cannot tell from working ones
+		useless := 0 // number of faulty nodes that the load balancer takes for working ones
 		for range nodes {
 			c := pickOne(random, works, cutOff, killed, frozen, hidden, hidden, hidden, rejected)
 			conditions = append(conditions, c)
@@ -150,7 +154,8 @@ func TestSmallClusterGetsNoSpareConns(t *testing.T) {
 	})
 }
 
-// The near node answers first every time. That must not end the slow handshake with the leader.
+// A nearby node that knows no leader always answers first. That must not cancel the slow handshake
+// with the distant leader.
 func TestNearNodeWithoutLeaderDoesNotHideADistantLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -184,7 +189,8 @@ func TestNodesThatNameEachOtherAreAskedWithPauses(t *testing.T) {
 	})
 }
 
-// A node that is short of file descriptors stays busy, also after another node has become the leader.
+// A node that is short of file descriptors keeps refusing handshakes as busy, even after another
+// node has become the leader. The worker must move on to the new leader.
 func TestWorkerLeavesABusyNodeThatNoLongerLeads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -205,7 +211,8 @@ func TestWorkerLeavesABusyNodeThatNoLongerLeads(t *testing.T) {
 	})
 }
 
-// Every new connection takes so long that the leader seems silent. The worker must not go from relay to relay.
+// Behind a slow proxy, every new connection takes so long that the leader seems unreachable. The
+// worker must still end up connected to the leader, instead of switching from relay to relay.
 func TestWorkerBehindASlowProxySettlesAtTheLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -247,7 +254,8 @@ func TestReloadedAddressIsKept(t *testing.T) {
 	})
 }
 
-// Each worker stands for 50 of a pool of 10,000, whose nodes admit 500 handshakes a second and 200 at once.
+// Each simulated worker stands for 50 workers of a pool of 10,000. The nodes accept 500 handshakes
+// a second, with bursts of 200.
 func TestLargePoolReturnsSoon(t *testing.T) {
 	t.Parallel()
 	const workers, window, election = 200, 25 * time.Second, 4 * time.Second
@@ -300,7 +308,8 @@ func TestLargePoolReturnsSoon(t *testing.T) {
 				if len(times) < workers {
 					t.Fatalf("only %d workers are back at the leader", len(times))
 				}
-				// The election may end just before a worker's hello for a relay, which then leads to the new leader.
+				// Allow a few relayed workers. If the election ends just before a worker asks for a
+				// relay, the follower relays it to the new leader.
 				relayed := slices.DeleteFunc(slices.Clone(pool), func(s *Session) bool { return s.Link() == nil || !s.Link().Relay })
 				if len(relayed) > workers/20 {
 					t.Errorf("%d workers are relayed, although they can reach the leader", len(relayed))

@@ -74,7 +74,8 @@ func TestRelayedSessionReturnsToLeader(t *testing.T) {
 		t.Fatalf("first hello: %v", hello)
 	}
 	leader.Heal()
-	for receiveWithin(t, l.Hellos, "a direct session").Relay { // a busy machine may lose the first one
+	for receiveWithin(t, l.Hellos, "a direct session").Relay {
+		// Skip relayed hellos: on a busy machine, the first direct attempt may fail.
 	}
 }
 
@@ -120,7 +121,7 @@ func TestSessionSurvivesShortPartition(t *testing.T) {
 	testenv.WaitUntil(t, "a heartbeat", func() bool { n, _ := l.Beats(); return n > 0 })
 	link := w.Link()
 	c.Nodes[0].Cut()
-	<-time.After(5 * time.Second) // the cut itself, not a wait for something
+	<-time.After(5 * time.Second) // This sleep is the duration of the partition, not a wait for an event.
 	before, _ := l.Beats()
 	c.Nodes[0].Heal()
 	testenv.WaitUntil(t, "heartbeats after the cut", func() bool { n, _ := l.Beats(); return n > before+1 })

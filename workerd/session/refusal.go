@@ -67,8 +67,8 @@ func errorText(err error) string {
 	return strings.ReplaceAll(strings.TrimSpace(said), "\n", "; ")
 }
 
-// fatalRefusals counts refusals in a row. A single one may come from a node that is still
-// catching up.
+// fatalRefusals counts consecutive refusals of class classFatal. The worker does not give up at the
+// first, because that may come from a node that is still catching up.
 type fatalRefusals struct {
 	first   time.Time
 	answers int
@@ -91,8 +91,8 @@ func (h *fatalRefusals) recordAndCheckLimit(now time.Time) bool {
 	return h.answers >= minFatalRefusals && now.Sub(h.first) >= minFatalDuration
 }
 
-// refusalBackoff returns the pause after the nth refusal in a row. The first ones are
-// short, because the leases of running jobs need renewal.
+// refusalBackoff returns the pause after the nth consecutive refusal. The first pauses are short,
+// because the leases of running jobs must be renewed before they expire.
 func refusalBackoff(n int) time.Duration {
 	if n <= fastRetries {
 		return jitter(maxBackoff)

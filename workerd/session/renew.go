@@ -15,7 +15,7 @@ type identity struct {
 	mu         sync.Mutex
 	capability capability.Capability
 	keys       []string
-	renewed    chan struct{} // closed at each change
+	renewed    chan struct{} // closed and replaced whenever the capability is reloaded
 }
 
 func newIdentity(c capability.Capability, keys []string) *identity {

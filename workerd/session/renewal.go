@@ -5,15 +5,17 @@ import (
 	"time"
 )
 
-// renewals tracks when the worker's leases were last renewed. It uses the time at which an
-// acknowledged heartbeat was sent, since the cluster may have received it right away.
+// renewals tracks when the worker's leases were last renewed. A renewal counts from when the
+// heartbeat was sent, not from when it was acknowledged, because the leader may have received it,
+// and restarted the lease's timer, right away.
 type renewals struct {
 	mu      sync.Mutex
-	last    time.Duration            // by Boottime; 0: never
-	pending map[uint64]time.Duration // heartbeats of this session, by number
+	last    time.Duration            // Boottime of the latest renewal, or 0 if there was none
+	pending map[uint64]time.Duration // send times of this session's unacknowledged heartbeats, by sequence number
 }
 
-// startSession starts a new session, whose hello was sent at asked.
+// startSession records the start of a session. Its hello, which was sent at the Boottime asked,
+// counts as a renewal.
 func (r *renewals) startSession(asked time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -42,7 +44,8 @@ func (r *renewals) recordAck(seq uint64) {
 	}
 }
 
-// Renewed returns when the latest acknowledged renewal was sent, by Boottime; 0: never.
+// Renewed returns the Boottime at which the latest acknowledged lease renewal was sent, or 0 if
+// there was none.
 func (s *Session) Renewed() time.Duration {
 	s.renewed.mu.Lock()
 	defer s.renewed.mu.Unlock()

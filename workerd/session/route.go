@@ -16,12 +16,13 @@ type dialTarget struct {
 	leader string // with relay: the leader's address
 }
 
-// route decides which address is the most promising: the leader's if a node has named it, and otherwise each in turn.
+// route decides which address the worker tries next. That is the leader's address if a node has
+// named the leader, and otherwise each known address in turn.
 type route struct {
-	given       []string // from the current capability; never removed
+	given       []string // addresses from the current capability; never removed from addrs
 	addrs       []string // all known addresses
-	at          int      // the place in addrs whose turn is next
-	preferred   string   // comes once before that, such as the node that has named the leader
+	at          int      // index in addrs of the next address to try
+	preferred   string   // tried once before addrs[at]; for example, the node that named the leader
 	leader      string   // the leader's address, from a redirect
 	unreachable string   // the leader's address, if the worker has given up on it since the last hello
 }
@@ -33,7 +34,8 @@ func newRoute(given, known []string) *route {
 	return r
 }
 
-// setGiven takes the addresses of the capability. New ones come next, in a random order.
+// setGiven sets the addresses from the capability. Addresses that were not known before are tried
+// next, in random order.
 func (r *route) setGiven(given []string) {
 	r.given = given
 	for _, i := range rand.Perm(len(given)) {
@@ -43,7 +45,7 @@ func (r *route) setGiven(given []string) {
 	}
 }
 
-// addAddresses adds addresses.
+// addAddresses appends the addresses that are not known yet, up to maxAddresses.
 func (r *route) addAddresses(addrs []string) {
 	for _, a := range addrs {
 		if a != "" && len(r.addrs) < maxAddresses && !slices.Contains(r.addrs, a) {
@@ -52,7 +54,8 @@ func (r *route) addAddresses(addrs []string) {
 	}
 }
 
-// setMembers replaces the learnt addresses with the current members'.
+// setMembers replaces the learnt addresses with addrs, the addresses of the cluster's current
+// members. The capability's addresses stay.
 func (r *route) setMembers(addrs []string) {
 	if len(addrs) == 0 {
 		return
@@ -74,7 +77,9 @@ func (r *route) nextAddress() string {
 	return addr
 }
 
-// giveUpLeader makes the worker ask the node again that has named the leader, which may know a newer one by now.
+// giveUpLeader forgets the leader's address. The worker then goes back to the node that named this
+// leader, which may know a newer one by now. With isUnreachable, the worker asks for a relay if
+// that node names the same leader again.
 func (r *route) giveUpLeader(isUnreachable bool) {
 	if isUnreachable {
 		r.unreachable = r.leader
@@ -82,7 +87,8 @@ func (r *route) giveUpLeader(isUnreachable bool) {
 	r.leader = ""
 }
 
-// recordLost records that the session with a node has ended. That node's turn comes last.
+// recordLost records that the session with the node at addr has ended. That node is tried last in
+// the next round.
 func (r *route) recordLost(addr string) {
 	r.leader, r.preferred = "", ""
 	r.at = slices.Index(r.addrs, addr) + 1
@@ -92,18 +98,20 @@ func (r *route) recordLost(addr string) {
 type backoff struct {
 	started time.Time
 	next    time.Duration
-	limit   time.Duration // 0: slowest
+	limit   time.Duration // the leader's limit on a round of attempts; if 0, maxBackoff
 }
 
 const (
-	minBackoff       = 100 * time.Millisecond
-	minBackoffPeriod = 5 * time.Second // an election takes less
+	minBackoff = 100 * time.Millisecond
+	// minBackoffPeriod is how long the delay stays at minBackoff. It is longer than an election.
+	minBackoffPeriod = 5 * time.Second
 	maxBackoff       = time.Second
 	refusedBackoff   = 10 * time.Second // after repeated persistent refusals
 )
 
-// nextDelay returns the time to wait before the next attempt: up to 100 ms during a possible
-// election, then growing until a round of all addresses takes a second. Jitter keeps workers apart.
+// nextDelay returns the time to wait before the next attempt. It is at most 100 ms while an
+// election may be in progress. After that it grows until trying all addresses takes a second.
+// Jitter keeps workers from retrying at the same moment.
 func (p *backoff) nextDelay(now time.Time, addresses int) time.Duration {
 	limit := maxBackoff
 	if p.limit > 0 {

@@ -87,7 +87,8 @@ func reasonOf(err error) string {
 
 type stream = grpc.BidiStreamingClient[pb.WorkerMessage, pb.NodeMessage]
 
-// askAndServe says hello on the open connection to one node, and holds a session with it until that ends.
+// askAndServe sends the worker's hello on the open connection to one node. If the node accepts the
+// worker, it runs the session until that ends.
 func (s *Session) askAndServe(ctx context.Context, st dialTarget) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -151,7 +152,7 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 		watchdog.Reset(silence)
 		select {
 		case acks <- ack:
-		default: // a spare connection is being opened
+		default: // Drop the ack: keepSpareConns is busy opening a connection, and will get a later one.
 		}
 	}
 	pager := newPageServer(s)
@@ -170,7 +171,9 @@ func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFu
 	err := s.sendLoop(ctx, up, beat, received)
 	cancel(err)
 	others.Wait()
-	if direct != nil { // another dial might be so slow that the worker asks for a relay again
+	if direct != nil {
+		// Keep the probe's connection to the leader. A new dial might be so slow that the worker
+		// would ask for a relay again.
 		s.closeConn(st.leader)
 		s.conns[st.leader] = direct
 	}
@@ -204,7 +207,8 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	return nil
 }
 
-// sendLoop sends heartbeats and the outbox until the receiver or ctx ends.
+// sendLoop sends heartbeats and the outbox's messages until ctx ends, or receiveLoop reports its
+// end on received.
 func (s *Session) sendLoop(ctx context.Context, up stream, beat time.Duration, received <-chan error) error {
 	timer := time.NewTimer(jitter(beat))
 	defer timer.Stop()
@@ -213,7 +217,7 @@ func (s *Session) sendLoop(ctx context.Context, up stream, beat time.Duration, r
 	for {
 		for m := s.out.nextMessage(s.host); m != nil; m = s.out.nextMessage(s.host) {
 			if err := up.Send(m); err != nil {
-				return <-received // the receiver knows the reason
+				return <-received // receiveLoop gets the reason why the stream broke
 			}
 		}
 		select {
@@ -292,7 +296,7 @@ func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServe
 		}
 		if len(m.PrunedAcks) > 0 {
 			s.host.PrunedAcks(m.PrunedAcks)
-			s.Pruned() // there may be more
+			s.Pruned() // Send the next batch of pruned cache hints, if there is one.
 		}
 		if len(m.Stops) > 0 {
 			s.host.Stops(m.Stops)

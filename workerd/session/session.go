@@ -44,23 +44,26 @@ type Config struct {
 	ClusterID   string   // "" until the first welcome
 	Proxy       *url.URL // an HTTP proxy for all connections; nil: none
 
-	// Dials limits the dials that the sessions of one process make at a time; nil: no limit.
+	// Dials limits the number of concurrent dials across all sessions of one process. If it is nil,
+	// there is no limit.
 	Dials *DialLimit
 
-	// Disk returns the disk space to report with a heartbeat. It must not block; nil: none is reported.
+	// Disk returns the disk space to report with a heartbeat. It must not block. If Disk is nil, no
+	// disk space is reported.
 	Disk func() *pb.Disk
 
-	// Page returns a metrics page by name, gzipped; nil: there are no pages.
+	// Page returns the gzipped metrics page with the given name. If Page is nil, the worker serves
+	// no metrics pages.
 	Page func(ctx context.Context, name string) ([]byte, error)
 
-	// Console is called with the ticket of a client that wants to attach to a job. It must not block; nil: no
-	// client is answered.
+	// Console is called with the ticket of a client that wants to attach to a job. It must not
+	// block. If Console is nil, such requests are ignored.
 	Console func(ticket string)
 
-	// Update is called when the cluster wants this process to update itself. It must not
-	// block; nil: the worker takes no updates.
+	// Update is called when the cluster wants this process to update itself. It must not block. If
+	// Update is nil, the worker does not accept updates.
 	Update      func()
-	UpdateError string // of the latest update, before this process started
+	UpdateError string // why the last update failed, before this process started
 }
 
 // Session keeps one worker connected to the cluster.
@@ -70,7 +73,7 @@ type Session struct {
 	host     Host
 	log      hclog.Logger
 	metrics  *metrics
-	boot     string // differs for each start of the process
+	boot     string // random id of this start of the process
 	out      *outbox
 	links    links
 	identity *identity
@@ -80,8 +83,9 @@ type Session struct {
 	leaderKnowsLeaving atomic.Bool
 	forgotten          chan struct{}
 
-	// Only Run's goroutine uses these. While it waits for a session to end, keepSpareConns has conns,
-	// and the receiver the others.
+	// The following fields have no lock, because only Run's goroutine uses them. The exception is
+	// during a session, while Run waits: then keepSpareConns owns conns, and receiveLoop owns the
+	// other fields.
 	route      *route
 	race       *race
 	backoff    backoff
@@ -167,7 +171,8 @@ func (s *Session) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if s.isBalancer(addr) && s.route.leader == "" { // the next connection may reach another node
+		if s.isBalancer(addr) && s.route.leader == "" {
+			// Drop the connection to the load balancer, because a new one may reach another node.
 			s.closeConn(addr)
 			s.drawTurn(s.spread.window / earlyTurnShare)
 		}
@@ -183,7 +188,9 @@ func (s *Session) askNode(ctx context.Context, addr string) (dialTarget, error) 
 	st, unreachable := dialTarget{addr: addr}, s.route.unreachable
 	s.route.unreachable = ""
 	err := s.askAndServe(ctx, st)
-	if to, ok := err.(*redirectError); ok && unreachable != "" && to.leader == unreachable { // not the redirect that ends a session
+	if to, ok := err.(*redirectError); ok && unreachable != "" && to.leader == unreachable {
+		// The type assertion matches only a redirect in answer to the hello. errors.As would also
+		// match a redirect that ended a running session.
 		st.relay, st.leader = true, unreachable
 		err = s.askAndServe(ctx, st)
 	}
@@ -203,7 +210,9 @@ func (s *Session) nextBackoff() time.Duration {
 // before the next attempt, or an error if the worker should give up.
 func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, error) {
 	now, wasNamedLeader := time.Now(), st.addr == s.route.leader
-	if wasNamedLeader && client.Reason(err) != reason.Busy { // a busy leader is worth waiting for
+	if wasNamedLeader && client.Reason(err) != reason.Busy {
+		// Keep the leader's address only if it was merely busy, because it is then worth trying
+		// again.
 		s.route.leader, s.route.preferred = "", ""
 	}
 	var elsewhere *redirectError
@@ -222,7 +231,9 @@ func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, err
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
 		return s.drawTurn(s.spread.recordBusy(false, now)), nil
 	case errors.As(err, &elsewhere):
-		if s.followRedirect(st, elsewhere, now) && !wasNamedLeader { // nodes that name each other get a pause
+		if s.followRedirect(st, elsewhere, now) && !wasNamedLeader {
+			// Follow a redirect at once, unless it came from the supposed leader. That way, nodes
+			// that name each other as leader do not cause a busy loop.
 			return 0, nil
 		}
 		return s.helloPause(), nil
@@ -246,7 +257,7 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 		s.followRedirect(dialTarget{addr: st.addr}, elsewhere, now)
 	case errors.Is(e, errRenewed):
 		s.log.Info("reconnecting with the reloaded capability")
-		s.closeConn(st.addr) // other authorities may be trusted now
+		s.closeConn(st.addr) // The reloaded capability may trust different CAs, so make a new handshake.
 		s.route.preferred = st.addr
 		return 0
 	case errors.Is(e, errDirect):
@@ -260,7 +271,8 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	if s.isBalancer(st.addr) {
 		s.route.preferred = st.addr
 	}
-	// All workers may be reconnecting now. Each asks on its spare connections before its turn for a handshake.
+	// All workers may be reconnecting now. To spread the load, this worker uses only its open spare
+	// connections at first, and makes no new handshake before a randomly chosen time.
 	s.spread.end, s.spread.lost = now.Add(s.spread.window), st.addr
 	s.drawTurn(s.spread.window / earlyTurnShare)
 	pause := s.firstPause()
@@ -270,18 +282,21 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	return pause
 }
 
-// followRedirect makes the leader that a redirect names the next address, and reports whether that is promising.
+// followRedirect records the addresses in a redirect. If the leader that it names is worth trying,
+// followRedirect makes that the next address, and returns true.
 func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time) bool {
 	s.metrics.redirects.Inc()
 	if s.logLimiter.allowMessage("redirect "+st.addr+to.leader+to.why, now) {
 		s.log.Info("redirected", "by", st.addr, "leader", to.leader, "why", to.why)
 	}
 	s.route.addAddresses(to.addresses)
-	if to.leader == "" { // without a leader, no refusal is final
+	if to.leader == "" { // The cluster has no leader, so earlier refusals are not final. Count them from zero again.
 		s.fatal.reset()
 		return false
 	}
-	mayBeGone := to.leader == s.spread.lost && now.Before(s.spread.turn) // to ask again is better than to wait for the turn
+	// The named leader may be dead if it is the node that the worker has just lost. Asking other
+	// nodes again is then better than waiting until the worker may dial it.
+	mayBeGone := to.leader == s.spread.lost && now.Before(s.spread.turn)
 	if st.relay || to.leader == st.addr || mayBeGone {
 		return false
 	}

@@ -80,7 +80,7 @@ func TestSessionSurvivesLeaderDeath(t *testing.T) {
 	for _, follower := range c.Nodes[1:] {
 		follower.OnSession(sessiontest.Redirect(c.Nodes[0].Addr))
 	}
-	w := startSession(t, c, nil, c.Nodes[0]) // it learns of the others from the welcome
+	w := startSession(t, c, nil, c.Nodes[0]) // The worker knows only one node, and learns the others from the welcome.
 	receiveWithin(t, leaders[0].Hellos, "the first session")
 	testenv.WaitUntil(t, "the welcome", func() bool { return w.Link() != nil })
 	w.host.mu.Lock()
@@ -88,7 +88,7 @@ func TestSessionSurvivesLeaderDeath(t *testing.T) {
 	w.host.mu.Unlock()
 	for round := range 6 {
 		old, now := round%3, (round+1)%3
-		c.Nodes[old].Kill() // the others go on naming the dead one for a while
+		c.Nodes[old].Kill() // The other nodes keep naming the dead node as leader for a while.
 		other := (round + 2) % 3
 		c.Nodes[now].OnSession(leaders[now].Serve)
 		c.Nodes[other].OnSession(sessiontest.Redirect(c.Nodes[now].Addr))
@@ -200,7 +200,7 @@ func TestWrongClusterIsFatal(t *testing.T) {
 func TestRevokedWorkerGivesUpWithReason(t *testing.T) {
 	c := sessiontest.Start(t, 2)
 	c.Nodes[0].OnSession(sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "the capability was revoked: ask for a new one"))
-	c.Nodes[1].OnSession(sessiontest.Redirect(c.Nodes[0].Addr)) // it only shows the way
+	c.Nodes[1].OnSession(sessiontest.Redirect(c.Nodes[0].Addr)) // This node only redirects to the node that refuses.
 	w := startSession(t, c, nil)
 	receiveWithin(t, w.done, "the end")
 	var refused *RefusedError

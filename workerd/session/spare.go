@@ -11,17 +11,21 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// spareRetryDelay is roughly how long a worker leaves a node alone that gave it no spare connection.
+// spareRetryDelay is roughly how long a worker waits before it dials a node again after failing to
+// open a spare connection to it.
 const spareRetryDelay = time.Minute
 
-// slowAnswer is how long the answer to a heartbeat may take before spare connections have to wait.
+// slowAnswer is how long a heartbeat's acknowledgement may take. If it takes longer, the worker
+// puts off opening spare connections.
 const slowAnswer = 500 * time.Millisecond
 
-// fillingGrowth is how much the window grows if 200 workers arrive between two heartbeats.
+// fillingGrowth is how much the leader's reconnect window grows if 200 workers connect between two
+// heartbeats. Faster growth means that the pool is still filling up.
 const fillingGrowth = 500 * time.Millisecond
 
-// keepSpareConns keeps a connection open to each node besides the session's own, until ctx ends. After
-// an election the worker then needs no handshake, which is most of what a returning worker costs.
+// keepSpareConns keeps a spare connection open to every node other than the session's node, until
+// ctx ends. After an election, the worker can then reconnect without a TLS handshake, which is the
+// main cost of a reconnect for the nodes.
 func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <-chan *pb.HeartbeatAck) {
 	plan := sparePlan{notBefore: s.spread.end, dialAt: map[string]time.Time{}}
 	for ctx.Err() == nil {
@@ -33,8 +37,9 @@ func (s *Session) keepSpareConns(ctx context.Context, sessionAddr string, acks <
 	}
 }
 
-// updateSpareConns opens and closes connections to match the members. A cluster whose workers may all
-// reconnect at once gets no spare connections.
+// updateSpareConns opens and closes spare connections to match the members listed in ack. It keeps
+// none if the reconnect window is 0, which means that the cluster is small enough for all workers
+// to reconnect at once.
 func (s *Session) updateSpareConns(ctx context.Context, sessionAddr string, ack *pb.HeartbeatAck, plan *sparePlan) {
 	window := time.Duration(ack.ReconnectWindowMs) * time.Millisecond
 	var wanted []string
@@ -70,16 +75,18 @@ func (s *Session) dialSpare(ctx context.Context, addr string, plan *sparePlan) {
 	delete(plan.dialAt, addr)
 }
 
-// sparePlan spreads the opening of spare connections over the window: all workers miss one together when a
-// node restarts. It reads no clock.
+// sparePlan schedules the dials for spare connections at random times within the reconnect window.
+// Otherwise all workers would dial a restarted node at the same moment. The caller passes in the
+// current time.
 type sparePlan struct {
 	window    time.Duration
-	isFilling bool      // new workers are still arriving, and need the nodes' handshakes more
+	isFilling bool      // new workers are still connecting, and their handshakes take priority
 	notBefore time.Time // no spare is dialled before this time, so that returning workers get the handshakes
 	dialAt    map[string]time.Time
 }
 
-// setWindow takes the leader's latest window, which grows with the number of workers.
+// setWindow records the leader's latest reconnect window, which grows with the number of workers.
+// Fast growth postpones all dials.
 func (p *sparePlan) setWindow(window time.Duration) {
 	p.isFilling = window-p.window > fillingGrowth
 	p.window = window
@@ -92,7 +99,8 @@ func (p *sparePlan) scheduleDial(addr string, earliest time.Time) {
 	p.dialAt[addr] = earliest.Add(rand.N(p.window))
 }
 
-// isDue reports whether it is time to open a connection that is missing.
+// isDue reports whether it is time to dial the missing spare connection to addr. The first call for
+// an address chooses that time.
 func (p *sparePlan) isDue(addr string, now time.Time) bool {
 	if p.isFilling || now.Before(p.notBefore) {
 		return false
@@ -103,8 +111,9 @@ func (p *sparePlan) isDue(addr string, now time.Time) bool {
 	return !now.Before(p.dialAt[addr])
 }
 
-// spareDelayAfter returns how long to leave a node alone after a failed dial. A node that is busy or
-// restarting is soon worth another try, whereas a firewall stays.
+// spareDelayAfter returns how long to wait before dialing a node again after the error err. A node
+// that is busy or restarting can be retried soon. Other errors suggest a firewall, which is
+// unlikely to go away.
 func spareDelayAfter(err error) time.Duration {
 	if mtls.Busy(err) || syserr.IsConnectionRefused(err) {
 		return 0

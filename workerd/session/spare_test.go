@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-// startLargeCluster starts three nodes, of which the first leads and tells its workers the window.
+// startLargeCluster starts three nodes. The first is the leader, and sends its workers the given
+// reconnect window, as a large cluster would.
 func startLargeCluster(t *testing.T, window time.Duration) (*sessiontest.Cluster, *sessiontest.Leader) {
 	c := sessiontest.Start(t, 3)
 	l := sessiontest.NewLeader(c.Addresses()...)
@@ -43,7 +44,8 @@ func awaitHeartbeats(t *testing.T, l *sessiontest.Leader) {
 	})
 }
 
-// A worker that waited for an answer on each dead connection in turn would lose its leases.
+// The worker must not send its hello on spare connections that have gone silent. If it waited for
+// an answer on each in turn, its leases would expire.
 func TestSilentSpareConnsAreNotUsed(t *testing.T) {
 	t.Parallel()
 	c, l := startLargeCluster(t, time.Millisecond)
@@ -93,7 +95,8 @@ func TestSpareConnReturnsAfterARestart(t *testing.T) {
 	awaitOpenConns(t, 1, c.Nodes[1])
 }
 
-// A connection that was opened under the old authority must not carry the new capability's token.
+// A spare connection that was verified against the old CA must be closed when the capability is
+// reloaded, so that it never carries the new token.
 func TestSpareConnsEndWithTheirAuthority(t *testing.T) {
 	t.Parallel()
 	c, l := startLargeCluster(t, time.Second)

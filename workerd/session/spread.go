@@ -14,27 +14,34 @@ const (
 	maxBusyDelay = 30 * time.Second
 	// maxExtraTimeout is roughly the nodes' handshake timeout.
 	maxExtraTimeout = 4 * time.Second
-	// dialLimitDelay is the longest delay of a simulated worker that Config.Dials has kept from dialling.
+	// dialLimitDelay is the longest time that a simulated worker waits after Config.Dials has
+	// refused it a dial.
 	dialLimitDelay = 4 * time.Second
-	// spareSpeedup is how much sooner than in the whole window all workers can ask on open connections.
+	// spareSpeedup divides the reconnect window for workers that use spare connections. They need
+	// no handshake, so the nodes can take them that many times faster.
 	spareSpeedup = 3
-	// earlyTurnShare is the part of the window in which a worker first tries a handshake. Usually few need one.
+	// earlyTurnShare divides the reconnect window for a worker's first handshake, which falls in
+	// the first quarter. That is safe because most workers have spare connections and need no
+	// handshake.
 	earlyTurnShare = 4
 )
 
 // reconnectSpread spreads the connection attempts of many workers over a window of time.
 type reconnectSpread struct {
-	window    time.Duration // the time that all workers need for a handshake each: the leader's value, or busyDelay
-	ttl       time.Duration // lease TTL of the last session; 0: there was none
-	busyDelay time.Duration // doubles whenever a node is busy; 0: none has been since the last session
+	// window is the time that the nodes need for one handshake with every worker. The leader sends
+	// it, and busyDelay can raise it.
+	window    time.Duration
+	ttl       time.Duration // lease TTL of the last session, or 0 if there was none
+	busyDelay time.Duration // doubles whenever a node is busy; reset to 0 by a new session
 
-	turn time.Time // before this time, the worker only asks on its open connections
-	end  time.Time // of the window since the last session
-	lost string    // the node of that session
+	turn time.Time // the worker may not dial before this time, but may use its open connections
+	end  time.Time // end of the window that began when the last session ended
+	lost string    // address of the last session's node
 }
 
-// recordBusy records that a busy node has refused a handshake or a hello, and returns the longest delay before the next.
-// A second refusal shows that many workers need a handshake, so they share the rest of the window.
+// recordBusy records that a busy node has refused a handshake or a hello, and returns the upper
+// limit for the random delay before the next try. A repeated refusal of a handshake shows that many
+// workers need one, so the limit then covers the rest of the reconnect window.
 func (c *reconnectSpread) recordBusy(isHandshake bool, now time.Time) time.Duration {
 	isRepeated := c.busyDelay > 0
 	c.busyDelay = min(max(2*c.busyDelay, time.Second), maxBusyDelay)
@@ -45,9 +52,10 @@ func (c *reconnectSpread) recordBusy(isHandshake bool, now time.Time) time.Durat
 	return max(c.busyDelay, c.window/earlyTurnShare)
 }
 
-// recordSlowAnswer makes an idle worker more patient after a node has taken this long to answer, or has not
-// answered a hello. The nodes may be overloaded by a large pool that is starting, and further attempts would add to
-// that. A worker with leases keeps its short delays. The next heartbeat restores the leader's window.
+// recordSlowAnswer widens an idle worker's reconnect window, and so slows its attempts, after a
+// node has answered slowly or not answered a hello. The nodes may be overloaded by a large pool
+// that is starting, and more attempts would add to the load. A worker with leases keeps its short
+// delays. The next heartbeat restores the leader's window.
 func (s *Session) recordSlowAnswer(took time.Duration) {
 	if !s.hasLeases() {
 		attemptDelay := min(2*took, maxExtraTimeout)
@@ -55,7 +63,9 @@ func (s *Session) recordSlowAnswer(took time.Duration) {
 	}
 }
 
-// limitDelay shortens a delay for a worker with leases, and most while a renewal can still save its builds.
+// limitDelay caps a reconnect delay if the worker has leases. unrenewed is the time since their
+// last renewal. The cap is tighter while that is below the TTL, because reconnecting can then still
+// save the builds.
 func (c *reconnectSpread) limitDelay(delay time.Duration, leases bool, unrenewed time.Duration) time.Duration {
 	switch {
 	case !leases:
@@ -72,7 +82,8 @@ func (s *Session) limitDelay(delay time.Duration) time.Duration {
 	return s.spread.limitDelay(delay, s.hasLeases(), Boottime()-s.Renewed())
 }
 
-// drawTurn chooses a random time for the worker's next handshake, and returns how far away it is.
+// drawTurn chooses a random time, at most longest from now, before which the worker may not dial.
+// It returns the delay until then.
 func (s *Session) drawTurn(longest time.Duration) time.Duration {
 	delay := rand.N(s.limitDelay(longest) + 1)
 	s.spread.turn = time.Now().Add(delay)
@@ -102,16 +113,18 @@ func (s *Session) spareDelay() time.Duration {
 // firstPause returns how long a worker waits after the end of its session before it asks a node.
 func (s *Session) firstPause() time.Duration { return rand.N(s.spareDelay() + 1) }
 
-// needsProbe reports whether an open connection must answer a probe before it gets a hello. An idle worker of a
-// very large pool waits as long for a probe as for a welcome, so a probe would only double the calls on the nodes.
+// needsProbe reports whether an open connection must answer a probe before the worker sends its
+// hello on it. An idle worker of a very large pool skips the probe. It would wait as long for the
+// probe as for a welcome, so probing would only double the calls to the nodes.
 func (s *Session) needsProbe(c *conn) bool {
 	return c.missedHello || s.attemptDelay() < defaultTiming.welcomeTimeout
 }
 
-// helloPause returns the pause after a node has not led the worker to a leader.
+// helloPause returns the pause after a hello that got neither a session nor a usable redirect.
 func (s *Session) helloPause() time.Duration { return max(s.nextBackoff(), jitter(s.spareDelay())) }
 
-// attemptDelay returns the time between two attempts. It is longer in a large pool, whose nodes are slow after an election.
+// attemptDelay returns the time between the starts of two connection attempts. It is longer in a
+// large pool, because the nodes are then slow after an election.
 func (s *Session) attemptDelay() time.Duration {
 	if s.hasLeases() {
 		return max(minAttemptDelay, s.spareDelay()/2)
@@ -121,7 +134,8 @@ func (s *Session) attemptDelay() time.Duration {
 
 func (s *Session) silenceLimit() time.Duration { return max(minSilenceLimit, 2*s.attemptDelay()) }
 
-// extraTimeout returns how much longer a welcome may take under load. Giving up early would waste the node's work.
+// extraTimeout returns the time to add to welcomeTimeout in a large pool, whose nodes may be
+// overloaded. Giving up early would waste the work that the node has already done.
 func (s *Session) extraTimeout() time.Duration {
 	return min(s.limitDelay(s.spread.window), maxExtraTimeout)
 }

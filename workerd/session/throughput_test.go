@@ -26,7 +26,8 @@ func (h *instantHost) Grants(grants []*pb.Grant) {
 
 func (h *instantHost) FinishAcks([]*pb.FinishAck) {}
 
-// keepBusy is a leader that keeps n leases in flight until total have ended.
+// keepBusy returns the session handler of a leader that keeps n leases in flight until total leases
+// have ended.
 func keepBusy(n, total int, done chan<- struct{}) func(sessiontest.Stream) error {
 	return func(s sessiontest.Stream) error {
 		if _, err := s.Recv(); err != nil {

@@ -49,18 +49,18 @@ type world struct {
 	mu         sync.Mutex
 	roundTrips []time.Duration
 	conditions []condition
-	admissions []*rate.Limiter // of handshakes
-	leads      int             // the node that leads; -1: none
-	named      int             // the node that followers name; -1: none
-	nextServed int             // the balancer's next node
+	admissions []*rate.Limiter // each node's rate limit on handshakes
+	leads      int             // index of the leader, or -1
+	named      int             // index of the node that followers name as leader, or -1
+	nextServed int             // index of the node that gets the load balancer's next connection
 	conns      []*worldConn
 	streams    map[string]context.Context // each worker's latest session stream
 	hellos     int
 	handshakes int
-	refusals   int // of handshakes
+	refusals   int // number of refused handshakes
 }
 
-// newWorld starts nodes, of which the first leads.
+// newWorld starts the given number of nodes. The first node is the leader.
 func newWorld(t *testing.T, nodes int, window time.Duration) *world {
 	w := &world{t: t, streams: map[string]context.Context{}}
 	w.cluster = sessiontest.StartInMemory(t, &w.memory, nodes)
@@ -76,14 +76,15 @@ func newWorld(t *testing.T, nodes int, window time.Duration) *world {
 	return w
 }
 
-// change alters the world at one instant.
+// change calls alter under the world's lock, so that its changes take effect together.
 func (w *world) change(alter func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	alter()
 }
 
-// setConditionLocked also breaks or silences the node's connections.
+// setConditionLocked sets a node's condition, and closes or silences its connections to match. The
+// caller holds w.mu.
 func (w *world) setConditionLocked(node int, to condition) {
 	w.conditions[node] = to
 	for _, c := range w.conns {
@@ -221,7 +222,7 @@ func (w *world) runWorker(s *Session) {
 	go func() { done <- s.Run(w.t.Context()) }()
 	w.t.Cleanup(func() {
 		testenv.Must(w.t, <-done)
-		time.Sleep(time.Second) // the clock must still run for the delayed readers
+		time.Sleep(time.Second) // Keep the fake clock running until the delayedReaders have finished.
 	})
 }
 

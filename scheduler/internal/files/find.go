@@ -99,7 +99,8 @@ func (s *Service) ListCaches(ctx context.Context, req *pb.ListCachesRequest) (*p
 	return reply, nil
 }
 
-// listedScope checks a request for a list, and returns the one scope that it is about, or "" for all.
+// listedScope validates a ListCaches request. It returns the cache scope that the listing is
+// restricted to, or "" for all scopes.
 func listedScope(st *fsm.State, id auth.Identity, req *pb.ListCachesRequest) (string, error) {
 	if req.Pool != "" {
 		if err := id.MayUsePool(req.Pool); err != nil {
@@ -123,7 +124,8 @@ func listedScope(st *fsm.State, id auth.Identity, req *pb.ListCachesRequest) (st
 	return client.CacheScope(), nil
 }
 
-// ClearCaches removes the saved caches of a client's scope in a pool, and voids the workers' copies.
+// ClearCaches removes the saved caches of a client's scope in a pool, and invalidates the workers'
+// copies of them.
 func (s *Service) ClearCaches(ctx context.Context, req *pb.ClearCachesRequest) (*pb.ClearCachesReply, error) {
 	c := callerOf(ctx, nil)
 	name, err := c.sourceOwner(req.Pool, req.Client)

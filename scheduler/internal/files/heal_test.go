@@ -49,7 +49,7 @@ func TestUploadHealsAllPiecesAfterOneFailedRead(t *testing.T) {
 	for _, fake := range []*s3test.Fake{nil, {}} {
 		n := startNode(t, fake)
 		b := n.storeDamagedSource(1 << 19)
-		n.wantUndurable(b) // it is too large to be read at each upload
+		n.wantUndurable(b) // The source is too large for its pieces to be verified at every upload.
 		if fake == nil {
 			n.scrubPiece(t.Context(), pieceID{b, 1})
 		} else if _, err := n.fetchFromBucket(t.Context(), pieceID{b, 1}); err == nil {

@@ -11,29 +11,37 @@ import (
 	"github.com/weirbuild/weir/internal/bytesize"
 )
 
-// maxListedJobs is how many jobs a warning names. The node's log has all.
+// maxListedJobs is the largest number of jobs that a warning about lost files names. The node's log
+// lists all lost files.
 const maxListedJobs = 30
 
-// shortfall counts the artifacts and sources that this node lacks. Caches can be made again, and do not
-// count. Its maps are by the ids of bundles, and never change once it is noted.
+// shortfall counts the bundles of artifacts and uploaded sources that this node lacks. Caches are
+// not counted, because builds can recreate them. The maps are keyed by bundle id, and must not be
+// changed after noteShortfall.
 type shortfall struct {
-	lacking int // all that another node has, or may have
-	scarce  int // of these: fewer than a majority of the other nodes have them
-	away    int // of these: only silent nodes may have them
+	lacking int // missing bundles that another node has, or may have
+	scarce  int // subset of lacking: fewer than a majority of the other nodes have them
+	away    int // subset of lacking: only nodes that do not answer may have them
 	silent  []string
 
-	lost        map[string]bool   // no member has them
-	awaited     map[string]string // says why no running node can read them now, although they may come back
-	lostCaches  map[string]bool   // no member has all their pieces, as after a restore onto new nodes
-	inBucket    int               // in a bucket, while this node has none
-	behindBytes int64             // of the pieces that other nodes have had for some seconds
-	neededBytes int64             // of all artifacts and sources
-	isSettled   bool              // no other node's disk matters more because of what this node lacks, or waiting does not help
-	isStuck     bool              // copying makes no progress
+	lost map[string]bool // bundles that no member has
+	// awaited has the bundles that no running node can read now but that may come back, each with
+	// the reason.
+	awaited map[string]string
+	// lostCaches has the caches with a piece that no member has, as after a restore onto new nodes.
+	lostCaches  map[string]bool
+	inBucket    int   // bundles that are in a bucket, if this node has no bucket configured
+	behindBytes int64 // size of the missing pieces that other nodes have had for some seconds
+	neededBytes int64 // size of all artifacts and sources that nodes must store
+	// isSettled means that the node may become ready: every bundle that it lacks is safe on enough
+	// other nodes, or waiting longer would not help.
+	isSettled bool
+	isStuck   bool // copying makes no progress
 }
 
-// countBundle adds a bundle whose rarest missing piece is on so many other nodes. One that was lost
-// before stays lost when a node falls silent.
+// countBundle counts a bundle that this node lacks. holders is the number of other nodes that have
+// its rarest missing piece. A bundle that was already lost stays lost, even if some node has since
+// stopped answering.
 func (f *shortfall) countBundle(b *fsm.Bundle, holders, majority int, wasLost bool, whyAwaited string) {
 	switch {
 	case holders == 0 && (len(f.silent) == 0 || wasLost):
@@ -51,7 +59,8 @@ func (f *shortfall) countBundle(b *fsm.Bundle, holders, majority int, wasLost bo
 	f.lacking++
 }
 
-// explainReturn says why a bundle that no node has may come back, or returns "".
+// explainReturn returns the reason why a bundle that no node has may still come back, or "" if
+// there is none.
 func explainReturn(st *fsm.State, b *fsm.Bundle, now int64) string {
 	switch {
 	case st.MayBeBroughtBack(b):
@@ -66,13 +75,15 @@ func describeAway(nodes []string) string {
 	return "no running node has it, and these nodes or their disks do not answer: " + strings.Join(nodes, ", ") + "; ask an operator to start them"
 }
 
-// health is what the background work has found last.
+// health holds the latest findings of the background checks of the disk and the bucket.
 type health struct {
 	mu         sync.Mutex
 	disk       shortfall
-	wasSettled bool // at some time since the node started
+	wasSettled bool // disk.isSettled has been true at least once since the node started
 	bucket     bucketHealth
-	badObjects map[string]pieceID // by bundle: missing or damaged when a reader asked this node
+	// badObjects has, by bundle id, a piece whose object in the bucket was missing or damaged when
+	// this node read it.
+	badObjects map[string]pieceID
 }
 
 func (s *Service) noteShortfall(now shortfall) {
@@ -118,8 +129,8 @@ func (s *Service) IsLost(id string) bool {
 	return s.health.currentShortfall().lost[id] || s.health.currentBucket().lost[id]
 }
 
-// Awaited says why some artifacts and sources cannot be read now, although they may come back. The map is
-// by the ids of bundles, and must not be changed.
+// Awaited returns the artifacts and sources that cannot be read now but may come back, as a map
+// from bundle id to the reason. The caller must not change the map.
 func (s *Service) Awaited() map[string]string { return s.health.currentShortfall().awaited }
 
 func (s *Service) nodeStorage() (use fsm.StorageUse) {
@@ -127,8 +138,8 @@ func (s *Service) nodeStorage() (use fsm.StorageUse) {
 	return use
 }
 
-// Incomplete says why a node that has started is not ready yet, or returns "". Until it is, another
-// node's disk may hold the only copy of some files.
+// Incomplete returns why a newly started node is not ready yet, or "" if it is ready. Until it is
+// ready, another node's disk may hold the only copy of some files.
 func (s *Service) Incomplete() string {
 	s.health.mu.Lock()
 	scarce, wasSettled := s.health.disk.scarce, s.health.wasSettled
@@ -170,7 +181,8 @@ func (s *Service) Warnings() (all []string) {
 	return all
 }
 
-// describeLostJobs names the jobs that have made lost bundles, and the unfinished ones that need them.
+// describeLostJobs returns a phrase that lists the jobs whose artifacts are lost, and the
+// unfinished jobs that need a lost bundle.
 func describeLostJobs(st *fsm.State, lost map[string]bool) (text string) {
 	var made, need []fsm.JobID
 	for id := range lost {

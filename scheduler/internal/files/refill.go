@@ -20,12 +20,14 @@ const (
 	refillRound       = 10 * time.Second
 	minRefillInterval = 100 * time.Millisecond
 	maxRefillInterval = 3 * time.Second
-	refillTries       = 5 // rounds in which a node does not answer, or sends nothing, before it counts as away
+	// refillTries is the number of rounds without progress after which this node stops waiting for
+	// nodes that do not answer or send nothing.
+	refillTries = 5
 )
 
-// Run does the work that every node does, until ctx ends: it copies the pieces that it lacks, checks
-// those that it has, and deletes those that the state does not know. It must end after the node has
-// stopped serving.
+// Run does every node's background work until ctx ends. It copies the pieces that the node lacks,
+// verifies the pieces that it has, and deletes pieces that the replicated state does not list.
+// Cancel ctx only after the node has stopped serving.
 func (s *Service) Run(ctx context.Context) error {
 	defer s.awaitStragglers()
 	g, ctx := errgroup.WithContext(ctx)
@@ -45,14 +47,15 @@ func (s *Service) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// awaitStragglers gives the copies that still run a moment, and then ends them.
+// awaitStragglers waits up to stragglerTimeout for the background copies that are still running,
+// and then cancels them.
 func (s *Service) awaitStragglers() {
 	defer s.stopBackground()
 	defer time.AfterFunc(stragglerTimeout, s.stopBackground).Stop()
 	s.stragglers.Wait()
 }
 
-// gap is a piece that this node lacks, and that others have.
+// gap is a piece that this node lacks and that other nodes have.
 type gap struct {
 	pieceID
 	holders []raftnode.NodeID
@@ -61,7 +64,7 @@ type gap struct {
 
 // The urgencies of gaps, in the order in which they are filled.
 const (
-	scarceGap = iota // of artifacts or a source; fewer than a majority of the other nodes have it
+	scarceGap = iota // a piece of artifacts or a source that fewer than a majority of the other nodes have
 	plainGap
 	cacheGap
 )
@@ -74,8 +77,9 @@ func (s *Service) refillDisk(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		// A node that misses one question is not down, and may be replaced as soon as this one is ready.
-		// This node's own full disk is no reason to be ready either.
+		// Wait several rounds for a node that does not answer. It may not be down, and the operator
+		// may replace it as soon as this node is ready. Never stop waiting for scarce pieces if the
+		// cause is this node's own full disk.
 		found.isSettled = found.scarce+found.away == 0 || (fruitless >= refillTries && (found.scarce == 0 || s.disk.recentFailure() == nil))
 		found.isStuck = len(gaps) > 0 && fruitless >= refillTries
 		s.noteShortfall(found)
@@ -94,8 +98,9 @@ func (s *Service) refillDisk(ctx context.Context) error {
 	}
 }
 
-// findLacking returns the pieces that are not on this node's disk, and counts the bundles. It reports
-// whether the disk has answered; if not, it may have these pieces.
+// findLacking returns, for each bundle, the pieces that are not on this node's disk, and adds the
+// bundles to the totals in found. hasAnswered is false if the disk could not be read, in which case
+// it may have these pieces after all.
 func (s *Service) findLacking(ctx context.Context, st *fsm.State, found *shortfall) (lacking map[*fsm.Bundle][]uint32, hasAnswered bool) {
 	lacking, hasAnswered = map[*fsm.Bundle][]uint32{}, true
 	former := s.formerClusters(s.disk.listClusters(ctx))
@@ -162,7 +167,8 @@ func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
 	return gaps, found
 }
 
-// fillGaps copies pieces for one round, and returns how many.
+// fillGaps copies pieces from other nodes for at most one refillRound, and returns the number of
+// pieces copied.
 func (s *Service) fillGaps(ctx context.Context, gaps []gap) int64 {
 	var copied atomic.Int64
 	var copies errgroup.Group
@@ -179,7 +185,7 @@ func (s *Service) fillGaps(ctx context.Context, gaps []gap) int64 {
 			break
 		}
 	}
-	_ = copies.Wait() // none fails
+	_ = copies.Wait() // the goroutines always return nil
 	return copied.Load()
 }
 

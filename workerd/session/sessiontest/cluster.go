@@ -41,7 +41,8 @@ func Start(t testing.TB, n int, hosts ...string) *Cluster {
 	return startOn(t, nil, n, hosts)
 }
 
-// StartInMemory is Start for a test on a fake clock. Its nodes cannot start again at the same address.
+// StartInMemory is like Start, but uses an in-memory network, for tests with a fake clock. Its
+// nodes cannot restart at the same address.
 func StartInMemory(t testing.TB, network *dialtest.Memory, n int) *Cluster {
 	t.Helper()
 	return startOn(t, network, n, nil)
@@ -161,7 +162,7 @@ func (n *Node) ShipLogs(s LogStream) error {
 	return f(s)
 }
 
-// Start runs the node, at the same address as before.
+// Start runs the node. A node that has run before gets the same address again.
 func (n *Node) Start(t testing.TB) {
 	t.Helper()
 	lis, err := n.listen()
@@ -174,7 +175,7 @@ func (n *Node) Start(t testing.TB) {
 	done, behind := make(chan struct{}), &firewallListener{Listener: lis, firewall: &n.firewall}
 	go func() {
 		defer close(done)
-		_ = server.Serve(behind) // ends with Kill
+		_ = server.Serve(behind) // Serve returns when Kill is called
 	}()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -198,7 +199,7 @@ func (n *Node) Kill() {
 		return
 	}
 	n.firewall.setBlocked(false)
-	_ = lis.Close() // before the connections, so that no new one slips in
+	_ = lis.Close() // Close the listener first, so that no new connection arrives while the old ones are closed.
 	lis.closeConns()
 	server.Stop()
 	<-done

@@ -59,7 +59,7 @@ func (l *firewallListener) closeConns() {
 	l.conns = nil
 }
 
-// forgetConns blocks the present connections for good.
+// forgetConns permanently blocks all traffic on the existing connections.
 func (l *firewallListener) forgetConns() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

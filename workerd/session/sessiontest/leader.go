@@ -17,11 +17,12 @@ import (
 type Leader struct {
 	Welcome *pb.Welcome
 	Hellos  chan *pb.WorkerHello
-	// Ups gets every message but heartbeats, hellos included.
+	// Ups receives every message from the worker except heartbeats. That includes hellos.
 	Ups chan *pb.WorkerMessage
 	// IgnoreHeartbeats leaves heartbeats unanswered.
 	IgnoreHeartbeats bool
-	// ReconnectWindow is what the leader of a large cluster tells its workers.
+	// ReconnectWindow, if set, is sent with every heartbeat acknowledgement, as in a large cluster.
+	// It is the time over which workers spread their reconnects.
 	ReconnectWindow time.Duration
 
 	mu           sync.Mutex

@@ -61,6 +61,6 @@ func chunkData(c *pb.LogChunk) []byte {
 	if len(c.Packed) == 0 {
 		return c.Data
 	}
-	plain, _ := logpack.Unpack(nil, c.Packed) // the missing bytes fail the test
+	plain, _ := logpack.Unpack(nil, c.Packed) // Ignore the error: the test fails anyway when the bytes are missing.
 	return plain
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
-// prepareDockerfile returns the path of the job's Dockerfile. It also writes a Dockerfile that came as
-// text to the context, for steps that copy it.
+// prepareDockerfile returns the path of the job's Dockerfile. If the job has the Dockerfile as
+// text, it writes the file, and also puts a copy into the build context for steps that COPY it.
 func prepareDockerfile(a *jobdir.Attempt, context string, job *pb.DockerJob) (string, error) {
 	if name := job.GetPath(); name != "" {
 		return filepath.Join(a.Checkout(), name), checkDockerfilePath(a.Checkout(), name)
@@ -82,7 +82,9 @@ func flattenDockerfile(dockerfile string) string {
 	return lineContinuation.ReplaceAllString(commentLine.ReplaceAllString(dockerfile, ""), "")
 }
 
-// describeSources lists the inputs of a step that uses the context, apart from the preceding steps.
+// describeSources returns a text that identifies what a build step gets from outside the
+// Dockerfile: the job's source, input jobs, context directory and build arguments. It does not
+// cover the preceding steps.
 func describeSources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)
@@ -120,11 +122,13 @@ func checkDockerfilePath(checkout, path string) error {
 	return err
 }
 
-// statBeneath returns the type of a file, such as unix.S_IFDIR. Its path must not leave dir, or have a link.
+// statBeneath returns the type of the file at path, such as unix.S_IFDIR. It fails if path leads
+// out of dir or through a symbolic link.
 func statBeneath(dir, path string) (kind uint32, err error) {
 	root, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return 0, fmt.Errorf("open checkout %s: %v", dir, err) // not %w: the cause says nothing about path
+		// Use %v, not %w, so that callers do not mistake this errno for a problem with path.
+		return 0, fmt.Errorf("open checkout %s: %v", dir, err)
 	}
 	defer unix.Close(root)
 	fd, err := inroot.Openat2(root, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC,

@@ -14,13 +14,13 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Place is the directory of a job's checkout.
+// Place describes where, and as which user, a job's checkout is made.
 type Place struct {
-	Dir  string   // the checkout
-	Home string   // a directory of the job
+	Dir  string   // directory of the checkout
+	Home string   // a directory of the job that serves as git's home directory
 	Hide []string // directories that git and the job cannot see: see supervise.Command
 	Keep string
-	User *supervise.User // that owns Dir; nil: Config.JobUser
+	User *supervise.User // the owner of Dir; if nil, Config.JobUser
 }
 
 // Checkout checks out the first commit, merges the others and updates the submodules. It runs
@@ -57,7 +57,8 @@ type worktree struct {
 	log io.Writer
 }
 
-// resolveCommits resolves tags for a merge, because git merges a tag differently than its commit.
+// resolveCommits replaces the hashes of annotated tags by those of their commits if there is a
+// merge, because git merges a tag differently than its commit.
 func (w *worktree) resolveCommits(ctx context.Context, hashes []string) ([]string, error) {
 	if len(hashes) == 1 {
 		return []string{strings.ToLower(hashes[0])}, nil
@@ -96,7 +97,9 @@ func (w *worktree) updateSubmodules(ctx context.Context) error {
 	if err != nil || ok {
 		return err
 	}
-	if strings.HasSuffix(errorLine(said), " not allowed") { // git would fetch a submodule now
+	if strings.HasSuffix(errorLine(said), " not allowed") {
+		// git has tried to fetch a submodule that Prepare left out, but the checkout allows no
+		// network access.
 		return newFailure("cannot update submodules: see above in the log which one could not be fetched; %s", noSubmodulesAdvice)
 	}
 	return w.failureError(said, "update submodules")

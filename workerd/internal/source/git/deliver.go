@@ -17,15 +17,15 @@ type checkoutBuilder struct {
 	*Source
 	log      io.Writer
 	merges   bool // the job merges commits
-	needsAll bool // see Request
-	modules  int  // submodules so far
-	fetched  bool // the cache may have grown
+	needsAll bool // copy of Request.NeedsAll
+	modules  int  // number of submodules seen so far
+	fetched  bool // something was fetched, so the cache may need pruning
 }
 
 // Limits on submodules.
 const (
 	maxModules = 1000
-	maxDepth   = 16 // of nested submodules
+	maxDepth   = 16 // maximum nesting of submodules
 )
 
 const noSubmodulesAdvice = "if the build needs no submodules, submit it with --no-submodules"
@@ -82,7 +82,8 @@ func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir 
 	return modules, c.addBaseLinks(ctx, modules)
 }
 
-// lockClone returns the clone that suits a request, locked, with all that the request needs.
+// lockClone chooses the cached clone for a request, with or without history. It locks the clone and
+// fetches whatever the request needs.
 func (s *Source) lockClone(ctx context.Context, r Request, rebuild bool, log io.Writer) (c *clone, unlock func(), err error) {
 	c = s.cloneOf(r, log)
 	if !r.needsHistory() && !c.existsOnDisk() {
@@ -105,7 +106,7 @@ func (d *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m 
 		return nil
 	case !errors.As(err, &fault):
 		return fmt.Errorf("submodule %s: %w", m.path, err)
-	case len(m.commits) > 1: // the merge may not need the commit that is at fault
+	case len(m.commits) > 1: // Try each commit on its own, because the merge may not need the commit that failed.
 		for _, commit := range m.commits {
 			m.commits = []string{commit}
 			if err := d.buildSubmodule(ctx, parent, m, dir, depth); err != nil {
@@ -133,7 +134,9 @@ func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Req
 	if err != nil {
 		return err
 	}
-	bare := parent.Bare || (m.shallow && len(m.commits) == 1) // a merge with history compares the commits in theirs
+	// A submodule that is marked shallow still needs its history if it has several commits, because
+	// merging them compares their ancestry.
+	bare := parent.Bare || (m.shallow && len(m.commits) == 1)
 	if len(m.commits) > 1 && !d.version.isAtLeast(submoduleReplaceVersion) {
 		bare = false
 	}

@@ -19,15 +19,16 @@ import (
 
 // Selection is a part of a checkout.
 type Selection struct {
-	Path    string   // a file or directory, clean and relative; ".": the whole checkout
+	Path    string   // a clean, relative path of a file or directory; "." for the whole checkout
 	Exclude []string // names that are left out at any depth below Path
 }
 
 // Fingerprint returns a hash for each selection, without making a checkout. Selections with equal
-// hashes have the same names, contents, modes and links once they are checked out; their times and
-// .git may differ. It fetches missing commits, and its errors are like those of Prepare. If it cannot
-// read the clone, or the job cannot fetch a submodule or a file in Git LFS, it returns nil: Prepare then
-// repairs the clone, or reports what is missing.
+// hashes have the same names, contents, modes and links when checked out; their times and .git may
+// differ. It fetches missing commits, and its errors are like those of Prepare.
+//
+// It returns nil and no error if the clone is damaged, or if the job cannot fetch a submodule or a
+// Git LFS file. A later call of Prepare then repairs the clone, or reports what is missing.
 func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Selection, log io.Writer) ([]string, error) {
 	_, err := gitaddress.Parse(r.URL)
 	if err == nil {
@@ -39,9 +40,11 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 	list := &treeList{}
 	for _, selection := range selections {
 		h := &selectionHash{Selection: selection, sum: sha256.New()}
-		// The address counts because it says where submodules and the files in Git LFS come from.
+		// Hash the URL too, because it determines where submodules and Git LFS files come from.
 		fmt.Fprintf(h.sum, "1 %q %t %q %q\n", r.URL, s.lfs, selection.Path, selection.Exclude)
-		if len(r.Commits) > 1 { // only a real merge obeys attributes and submodules, so its tree is not known yet
+		if len(r.Commits) > 1 {
+			// Hash the commits of a merge instead of its tree. The tree is not known yet, because
+			// only a real merge takes attributes and submodules into account.
 			fmt.Fprintf(h.sum, "merge %q\n", r.Commits)
 		}
 		if r.NoSubmodules {
@@ -73,19 +76,22 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 	return sums, nil
 }
 
-// errIncomplete means that a job cannot fetch a part of its source. Only a checkout shows whether it needs it.
+// errIncomplete means that a job cannot fetch a part of its source. Only a real checkout shows
+// whether the job needs that part.
 var errIncomplete = errors.New("a part of the source cannot be fetched")
 
 // treeReader reads a source without making a checkout.
 type treeReader struct {
 	*Source
 	log     io.Writer
-	modules int  // submodules so far
-	fetched bool // the cache may have grown
+	modules int  // number of submodules seen so far
+	fetched bool // something was fetched, so the cache may need pruning
 }
 
-// readSource writes the entries of a single commit to list, which is nil for a submodule. A fingerprint finds what
-// other jobs have made of the files. So readSource also fetches all that a checkout would, with this job's rights.
+// readSource writes the tree entries of a single commit to list, which is nil for a submodule. It
+// also fetches everything that a checkout would, with this job's credentials. That proves that the
+// job may read the files, because a fingerprint gives it access to what other jobs have built from
+// them.
 func (t *treeReader) readSource(ctx context.Context, r Request, list *treeList, depth int) error {
 	modules, err := t.readRepository(ctx, r, list)
 	if err != nil || r.NoSubmodules {
@@ -107,7 +113,8 @@ func (t *treeReader) readSource(ctx context.Context, r Request, list *treeList, 
 	return nil
 }
 
-// readRepository is readSource for one repository. It returns the submodules that are still to be read.
+// readRepository does the work of readSource for one repository. It returns the submodules that
+// remain to be read.
 func (t *treeReader) readRepository(ctx context.Context, r Request, list *treeList) ([]submodule, error) {
 	c, unlock, err := t.lockClone(ctx, r, false, t.log)
 	if err != nil {
@@ -123,7 +130,8 @@ func (t *treeReader) readRepository(ctx context.Context, r Request, list *treeLi
 	case list == nil || len(r.Commits) > 1:
 		return c.listSubmodules(ctx, c.commits)
 	}
-	// Both outputs share a pipe, and a warning must not end up inside an entry.
+	// Discard git's standard error. It shares a pipe with standard output, so a warning could end
+	// up inside an entry.
 	said, ok, err := c.runGit(ctx, command{program: "sh", dir: c.dir, env: []string{"GIT_DIR=" + c.bare}, log: list,
 		args: []string{"-c", `exec git ls-tree -r -z "$0" 2>/dev/null`, c.commits[0]}})
 	if err == nil && (!ok || len(list.rest) > 0) {
@@ -138,7 +146,7 @@ func (t *treeReader) readRepository(ctx context.Context, r Request, list *treeLi
 // treeList reads the output of git ls-tree -r -z: entries of the form MODE TYPE HASH, a tab and PATH.
 type treeList struct {
 	hashes []*selectionHash
-	rest   []byte // an incomplete entry
+	rest   []byte // the start of an entry whose end has not been written yet
 
 	hasSubmodules bool
 }
@@ -167,21 +175,22 @@ func (l *treeList) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// affectsOtherFiles reports whether an entry decides how other paths are checked out. It then counts
-// for every selection. A submodule's commit stands for all its files.
+// affectsOtherFiles reports whether a tree entry can change how other paths are checked out. Such
+// an entry is hashed into every selection. That includes a submodule's commit, which stands for all
+// the submodule's files.
 func affectsOtherFiles(entry, name string) bool {
 	return strings.HasPrefix(entry, "160000 ") || name == ".gitmodules" || name == ".lfsconfig" || path.Base(name) == ".gitattributes"
 }
 
-// selectionHash is the fingerprint of a selection, while the tree is read.
+// selectionHash accumulates the fingerprint of one selection while the tree is read.
 type selectionHash struct {
 	Selection
 	sum  hash.Hash
 	dirs []string // the directories, below Path, that lead to the previous entry
 }
 
-// visitPath reports whether a path belongs to the selection. It hashes the directories that
-// lead there, because one that has only excluded files still exists.
+// visitPath reports whether a path belongs to the selection. It also hashes the path's parent
+// directories, because a directory still exists in the checkout when all its files are excluded.
 func (h *selectionHash) visitPath(name string) bool {
 	if h.Path != "." {
 		rest, ok := strings.CutPrefix(name, h.Path)

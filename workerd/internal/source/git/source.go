@@ -31,7 +31,8 @@ type Config struct {
 	// Credentials is a file with credentials for the worker's fetches, or "". See
 	// checkCredentials.
 	Credentials string
-	// Clients names the clients that may use the worker's credentials, of any kind; nil: all.
+	// Clients names the clients whose jobs may use the worker's credentials, ssh keys and client
+	// certificates. If it is nil, all clients may.
 	Clients []string
 	Limit   int64         // total size of all unused clones, in bytes; 0: no limit
 	Outage  outage.Waiter // waits for unavailable git servers
@@ -43,20 +44,20 @@ type Config struct {
 type Request struct {
 	URL     string
 	Commits []string // the first is checked out, the others are merged into it
-	// Bare is set if the job does not need the history. The checkout then has none, and it is
-	// fetched only for a merge.
+	// Bare is set if the job does not need the git history. The checkout then has no history, and
+	// the history is fetched only if a merge needs it.
 	Bare bool
 	// Tags is set if the job may read refs. The checkout gets the server's current branches and tags
 	// or, with Bare, only the tags of its commits.
 	Tags bool
-	// NeedsAll makes Prepare fail if a server refuses a submodule or a file in Git LFS. Otherwise only
-	// Checkout fails, if it needs them.
+	// NeedsAll makes Prepare fail if a server refuses a submodule or a Git LFS file. Without it,
+	// Prepare succeeds, and Checkout fails only if it needs the missing part.
 	NeedsAll bool
 	// NoSubmodules leaves the directories of submodules empty. Their servers are not contacted.
 	NoSubmodules bool
 
 	Client Client
-	login  *jobLogin // see openLogin
+	login  *jobLogin // the job's own git credentials; set by openLogin
 }
 
 // needsHistory reports whether the clone needs the history, for the job or for its merge.
@@ -77,7 +78,7 @@ type Source struct {
 
 	credentials  string
 	clients      []string
-	logins       atomic.Uint64 // of jobs, so far
+	logins       atomic.Uint64 // number of job logins opened so far
 	outage       outage.Waiter
 	stallTimeout time.Duration
 	lfs          bool // git-lfs is installed
@@ -86,7 +87,7 @@ type Source struct {
 	metrics *metrics
 
 	pruning      sync.Mutex // held to measure and remove clones
-	knownServers sync.Map   // names of the servers from which a job has got its commits
+	knownServers sync.Map   // names of the servers from which some job has fetched its commits successfully
 
 	mu    sync.Mutex
 	memos map[string]memo // by the clone's directory

@@ -28,14 +28,14 @@ import (
 
 const nobody = 65534
 
-// fixture is a Source with room for checkouts.
+// fixture is a Source plus a directory for its checkouts.
 type fixture struct {
 	*Source
 	work   string
 	client Client
 	count  atomic.Int64
-	bare   bool // no checkout needs its history
-	tags   bool // with the server's tags, for which each checkout starts eight more processes
+	bare   bool // sets Request.Bare for every checkout
+	tags   bool // sets Request.Tags, which costs eight more processes for each checkout
 
 	noSubmodules bool
 }
@@ -147,7 +147,8 @@ func TestFetchSkipsCachedCommits(t *testing.T) {
 		}
 	}
 	before := s.fetches.Load()
-	dir, _ := b.mustCheckout(t, r.url, first) // an ancestor came along
+	// This commit is an ancestor of the one fetched before, so it is already in the cache.
+	dir, _ := b.mustCheckout(t, r.url, first)
 	wantFile(t, dir, "file", "one")
 	if s.fetches.Load() != before {
 		t.Error("fetched what was there")
@@ -305,7 +306,7 @@ func TestFailureClassification(t *testing.T) {
 		t.Errorf("a job that would see old branches and tags: %v", err)
 	}
 	b.tags = false
-	b.mustCheckout(t, r.url, commit) // what is there needs no server
+	b.mustCheckout(t, r.url, commit) // A commit that is already cached needs no server.
 }
 
 func TestConcurrentCheckoutsFetchOnce(t *testing.T) {
@@ -331,7 +332,7 @@ func TestConcurrentCheckoutsFetchOnce(t *testing.T) {
 	if strings.Contains(log, "Fetching") {
 		t.Errorf("fetched again: %q", log)
 	}
-	if n := s.fetches.Load(); n > 2 { // protocol 2 asks twice
+	if n := s.fetches.Load(); n > 2 { // One fetch takes two requests in git's protocol version 2.
 		t.Errorf("%d requests for one commit", n)
 	}
 }

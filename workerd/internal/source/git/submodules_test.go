@@ -99,7 +99,7 @@ func TestHostileSubmodules(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	victim := r.commitAndPush("file", "x")
-	open := t.TempDir() // anybody may write here, so only git's own rules protect it
+	open := t.TempDir() // Anybody may write to this directory, so only git's own checks protect it.
 	for _, dir := range []string{open, filepath.Dir(open)} {
 		testenv.Must(t, os.Chmod(dir, 0o777))
 	}
@@ -174,8 +174,9 @@ func TestHostileNamesOfSubmodules(t *testing.T) {
 	}
 }
 
-// fetchFailing publishes the worktree's commit, whose checkout fails, and fetches it with
-// all before it: a fetch takes longer than the rest of a checkout.
+// fetchFailing pushes the current commit of r and checks that its checkout fails. As a side effect,
+// it fetches all earlier commits at once, which saves time because a fetch is the slowest part of a
+// checkout.
 func (b *fixture) fetchFailing(t *testing.T, r *repo) {
 	t.Helper()
 	r.push("refs/heads/main")
@@ -252,7 +253,7 @@ func TestPrivateSubmodules(t *testing.T) {
 	wantFile(t, dir, "lib/deep/file", "inner")
 }
 
-// wantNowhere checks that no file below some directories holds a text.
+// wantNowhere checks that no file below the directories roots contains secret.
 func wantNowhere(t *testing.T, secret string, roots ...string) {
 	t.Helper()
 	for _, root := range roots {
