@@ -110,9 +110,9 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	}
 	t.beginSection("Network and services")
 	t.adopt(inAll|commandKey, ofKinds, "network "+serviceFlags)
+	// Add the job kinds' remaining sections, such as the one for Dockerfiles. The first pair is the
+	// network section, which was added above.
 	for titleAndFlags := range slices.Chunk(kindSections[2:], 2) {
-		// Add the job kinds' remaining sections, such as the one for Dockerfiles. The first pair is
-		// the network section, which was added above.
 		t.beginSection(titleAndFlags[0])
 		t.adopt(inBuilds, ofKinds, titleAndFlags[1])
 	}

@@ -85,9 +85,9 @@ func playHistory(t *testing.T, random *rand.Rand) {
 		if took, promised := time.Since(begun), max(3*time.Second, window); took > promised {
 			t.Errorf("the worker is back after %v, but was promised %v", took, promised)
 		}
+		// Expect a direct session only if there was no election. If an election ends just before
+		// the worker asks for a relay, a relayed session is legitimate.
 		if link.Relay && conditions[leader] == works && election == 0 {
-			// Check this only if there was no election. If an election ends just before the worker
-			// asks for a relay, a relayed session is legitimate.
 			t.Errorf("%s relays the session, although the leader can be reached", link.Addr)
 		}
 	}

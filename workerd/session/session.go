@@ -188,9 +188,9 @@ func (s *Session) askNode(ctx context.Context, addr string) (dialTarget, error) 
 	st, unreachable := dialTarget{addr: addr}, s.route.unreachable
 	s.route.unreachable = ""
 	err := s.askAndServe(ctx, st)
+	// The type assertion matches only a redirect in answer to the hello. errors.As would also match
+	// a redirect that ended a running session.
 	if to, ok := err.(*redirectError); ok && unreachable != "" && to.leader == unreachable {
-		// The type assertion matches only a redirect in answer to the hello. errors.As would also
-		// match a redirect that ended a running session.
 		st.relay, st.leader = true, unreachable
 		err = s.askAndServe(ctx, st)
 	}
@@ -210,9 +210,8 @@ func (s *Session) nextBackoff() time.Duration {
 // before the next attempt, or an error if the worker should give up.
 func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, error) {
 	now, wasNamedLeader := time.Now(), st.addr == s.route.leader
+	// Keep the leader's address only if it was merely busy, because it is then worth trying again.
 	if wasNamedLeader && client.Reason(err) != reason.Busy {
-		// Keep the leader's address only if it was merely busy, because it is then worth trying
-		// again.
 		s.route.leader, s.route.preferred = "", ""
 	}
 	var elsewhere *redirectError
@@ -231,9 +230,9 @@ func (s *Session) handleDisconnect(st dialTarget, err error) (time.Duration, err
 		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
 		return s.drawTurn(s.spread.recordBusy(false, now)), nil
 	case errors.As(err, &elsewhere):
+		// Follow a redirect at once, unless it came from the supposed leader. That way, nodes that
+		// name each other as leader do not cause a busy loop.
 		if s.followRedirect(st, elsewhere, now) && !wasNamedLeader {
-			// Follow a redirect at once, unless it came from the supposed leader. That way, nodes
-			// that name each other as leader do not cause a busy loop.
 			return 0, nil
 		}
 		return s.helloPause(), nil

@@ -201,8 +201,8 @@ func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 	if err := service.Await(ctx, began, o.Wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
 		return errors.Join(err, unreached)
 	}
+	// Check again now that the service runs, this time through the service's own mounts.
 	if err := checkJobPrograms(ctx, m); err != nil {
-		// Check again now that the service runs, this time through the service's own mounts.
 		return err
 	}
 	fmt.Fprintf(e.Stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
@@ -212,8 +212,8 @@ func applyWorker(ctx context.Context, e *cmdenv.Env, o ApplyOptions) error {
 // installWorker writes a worker's configuration. It enables container jobs if the machine can
 // isolate them.
 func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.Worker) error {
+	// Check this first, so that nothing is tested on a machine that belongs to another cluster.
 	if _, err := m.CheckWorker(w); err != nil {
-		// Check this first, so that nothing is tested on a machine that belongs to another cluster.
 		return err
 	}
 	report, err := inspectMachine(ctx)

@@ -344,8 +344,8 @@ func (s *installer) startWorkers(ctx context.Context, admin *client.Client) (err
 		return nil
 	}
 	var files machineFiles
+	// Reload the capability: the pool now exists, so it is no longer marked as pending.
 	if files.worker, err = s.loadPoolCapability(); err != nil {
-		// Reload the capability: the pool now exists, so it is no longer marked as pending.
 		return err
 	}
 	s.PrintStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))

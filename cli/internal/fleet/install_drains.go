@@ -19,8 +19,8 @@ func (s *installer) reportDrains(ctx context.Context, admin health.JobCluster, w
 	drain := &health.DrainReporter{Env: s.Env, Cluster: admin, Pool: s.Pool, ConnectFile: s.dir.adminFile()}
 	var reporting sync.WaitGroup
 	reporting.Go(func() {
+		// The only possible error is the cancellation of ctx.
 		_ = cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
-			// The only possible error is the cancellation of ctx.
 			if busy := s.listDrainingWorkers(ctx, admin, workers); len(busy) > 0 {
 				drain.ReportProgress(ctx, "waiting for jobs to end before the restart of "+ui.AbbreviateNames(busy), busy...)
 			}

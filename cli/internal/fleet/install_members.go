@@ -84,9 +84,9 @@ func (s *installer) recognizeMachine(m *sshMachine) (err error) {
 	if m.workerName != "" {
 		m.workerName = cmp.Or(m.identity.Worker, m.workerName)
 	}
+	// Check this here, because weir 0.4.0 on the machine would not know the command that the error
+	// suggests.
 	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != s.Pool {
-		// Check this here, because weir 0.4.0 on the machine would not know the command that the
-		// error suggests.
 		return fmt.Errorf("it is already a worker of pool %s, and serves one pool: to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)
 	}
 	isMember := slices.ContainsFunc(s.members, func(member *pb.Member) bool { return member.Name == m.identity.Node })

@@ -271,8 +271,8 @@ const returningWorkersTimeout = 45 * time.Second
 // awaitReturningWorker waits a while for any worker of the pool, so that the test build can run.
 func (s *installer) awaitReturningWorker(ctx context.Context, f finisher, admin *client.Client) {
 	f.wait = min(f.wait, returningWorkersTimeout)
+	// Ignore a timeout: testCluster reports it if no worker has reconnected.
 	_ = f.awaitStep(ctx, "a worker", func() []string {
-		// Ignore a timeout: testCluster reports it if no worker has reconnected.
 		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.Pool})
 		isConnected := func(w *pb.Worker) bool { return w.Connected }
 		if err == nil && (len(list.Workers) == 0 || slices.ContainsFunc(list.Workers, isConnected)) {

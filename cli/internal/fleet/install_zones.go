@@ -190,8 +190,8 @@ func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
 	}
 	var report *pb.AutopilotStatus
 	f := finisher{Env: s.Env, wait: min(s.Wait, time.Minute)}
+	// Ignore a timeout: the report printed below shows what is still wrong.
 	_ = f.awaitStep(ctx, "autopilot", func() (problems []string) {
-		// Ignore a timeout: the report printed below shows what is still wrong.
 		report, _ = admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range report.GetMembers() {
 			isKnown := m.Role.GetZone() != "" && (m.Stable || len(report.ZoneTolerance.GetNotSurvived()) == 0)

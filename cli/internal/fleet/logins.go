@@ -56,8 +56,8 @@ func (u SSHUser) listLogins(plan setup.Plan, h setup.Host) []string {
 
 // withUserAdvice adds a hint about --ssh-user to err if ssh has refused the login.
 func withUserAdvice(err error) error {
+	// In ssh's message, the parenthesis starts the list of authentication methods.
 	if err == nil || !strings.Contains(err.Error(), "Permission denied (") {
-		// In ssh's message, the parenthesis starts the list of authentication methods.
 		return err
 	}
 	return fmt.Errorf("%w\nTo log in as another user, give --ssh-user", err)

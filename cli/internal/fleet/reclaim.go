@@ -213,8 +213,8 @@ func (r *reclaimer) replaceCertificates(ctx context.Context) error {
 		if !n.changesCA(r.ca) {
 			continue
 		}
+		// A node that is down is no error: it uses its new certificate when it starts.
 		if err := r.renewNode(ctx, r.ca, n.renewal); err != nil && !errors.Is(err, errNodeIsDown) {
-			// A node that is down is no error: it uses its new certificate when it starts.
 			return n.describeError(err)
 		}
 		renewed, err := n.remote.ReadNodeTLS()

@@ -135,9 +135,9 @@ func (r *reclaimer) beginDirectory(ctx context.Context) error {
 	if err := r.lockDirectory(ctx); err != nil {
 		return err
 	}
+	// Check again under the lock, because another run may have filled the directory in the
+	// meantime.
 	if err := r.dir.checkIsEmpty(); err != nil {
-		// Check again under the lock, because another run may have filled the directory in the
-		// meantime.
 		return err
 	}
 	r.state.Format = reclaimFormat

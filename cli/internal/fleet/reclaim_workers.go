@@ -47,9 +47,9 @@ func (r *reclaimer) findWorkers(ctx context.Context) error {
 		hosts[i].Node = nil // The nodes have been found already.
 		hosts[i].Workers = slices.DeleteFunc(hosts[i].Workers, func(w setup.HostWorker) bool { return w.Status == nil })
 	}
+	// Also look for workers on the nodes' machines, because such a worker's name need not match its
+	// host.
 	for _, n := range r.nodes {
-		// Also look for workers on the nodes' machines, because such a worker's name need not match
-		// its host.
 		if n.identity.Worker != "" {
 			r.Logins = append(r.Logins, n.login)
 		}

@@ -131,8 +131,8 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 // from another copy of the directory.
 func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
 	trust, err := smallfile.Read(s.dir.joinPath("tls", tlsdir.CAFile))
+	// ca.pem may be missing, because an upgrade works without the CA.
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		// ca.pem may be missing, because an upgrade works without the CA.
 		return nil, err
 	}
 	renewals, errs := make([]renewal, len(machines)), make([]error, len(machines))

@@ -158,8 +158,8 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 
 func (u *upgrader) renewDueCertificates(ctx context.Context) error {
 	for _, r := range u.renewals {
+		// A node that is down is no error: the upgrade starts it later.
 		if err := u.renewNode(ctx, u.ca, r); err != nil && !errors.Is(err, errNodeIsDown) {
-			// A node that is down is no error: the upgrade starts it later.
 			return r.describeError(err)
 		}
 	}

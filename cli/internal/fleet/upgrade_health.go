@@ -38,9 +38,9 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 		return v.describeError(err)
 	}
 	settle := settleTime
+	// This does not apply to workers, because systemd counts every upgrade of a worker as a
+	// restart.
 	if v.unit == setup.NodeService && first.Restarts > 0 {
-		// This does not apply to workers, because systemd counts every upgrade of a worker as a
-		// restart.
 		settle = settleTimeAfterCrash
 	}
 	if v.runsNew(first) && first.PID == v.found.PID && first.Age < settle {

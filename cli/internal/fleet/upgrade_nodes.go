@@ -128,9 +128,9 @@ func (u *upgrader) upgradeNodes(ctx context.Context) error {
 		}
 		waiting = slices.DeleteFunc(waiting, u.isNodeDown)
 	}
+	// First check the nodes that need no restart, because an earlier run may have failed at one of
+	// them.
 	for _, v := range u.nodes {
-		// First check the nodes that need no restart, because an earlier run may have failed at one
-		// of them.
 		if slices.Contains(waiting, v) {
 			continue
 		}

@@ -213,8 +213,8 @@ func (v *memberService) describeState() string {
 	default:
 		state = "is down"
 	}
+	// On an error isInstalled is false, so the state makes no claim about the installation.
 	if isInstalled, _ := v.remote.IsUpgradeInstalled(v.staged); isInstalled {
-		// On an error isInstalled is false, so the state makes no claim about the installation.
 		state += "; starts " + v.staged.New.Release() + " next"
 	}
 	return state

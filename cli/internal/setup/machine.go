@@ -59,8 +59,8 @@ func (m Machine) checkNoData(dir, of string) error {
 		return err
 	}
 	for _, e := range entries {
+		// .weir-check-* entries are left by an interrupted check of the machine.
 		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), ".weir-check-") {
-			// .weir-check-* entries are left by an interrupted check of the machine.
 			return fmt.Errorf("%s has the data of an earlier %s, which may belong to another cluster: move its content away if you no longer need it", dir, of)
 		}
 	}
@@ -108,8 +108,8 @@ func (m Machine) installConfig(c config, isEdited bool) error {
 		return nil
 	}
 	if _, err := os.Stat(m.underRoot(configDir)); errors.Is(err, fs.ErrNotExist) {
+		// Chmod sets the mode regardless of the umask.
 		if err := errors.Join(os.MkdirAll(m.underRoot(configDir), 0o755), os.Chmod(m.underRoot(configDir), 0o755)); err != nil {
-			// Chmod sets the mode regardless of the umask.
 			return err
 		}
 	}

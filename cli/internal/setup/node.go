@@ -217,9 +217,9 @@ func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
 	var here *Node
 	for _, n := range append(f.listPeers(), f.Node()) {
 		ips, err := n.LookUp(ctx)
+		// Once nodes have been added, a peer need not resolve, because it may be gone and have been
+		// replaced.
 		if err != nil && (!f.hasGrown() || n.Name == f.Name) {
-			// Once nodes have been added, a peer need not resolve, because it may be gone and have
-			// been replaced.
 			return err
 		}
 		if n.Name == f.Name {

@@ -143,8 +143,8 @@ func confirmRestore(e *cmdenv.Env, snapshot, now *pb.SnapshotFile, loss string) 
 
 // restoreSnapshot sends a snapshot file to the cluster.
 func restoreSnapshot(ctx context.Context, cl *client.Client, file io.Reader, otherCluster bool) (*pb.RestoreSnapshotReply, error) {
+	// Make a unary call first: it waits for a leader, which the streaming call below does not.
 	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil {
-		// Make a unary call first: it waits for a leader, which the streaming call below does not.
 		return nil, err
 	}
 	stream, err := cl.Backups().Restore(ctx)

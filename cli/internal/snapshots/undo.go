@@ -22,8 +22,8 @@ import (
 
 // loadClusterState returns the cluster's state as it is now, and writes its snapshot file to w.
 func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.SnapshotFile, *fsm.State, error) {
+	// Make a unary call first: it waits for a leader, which the streaming call below does not.
 	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil {
-		// Make a unary call first: it waits for a leader, which the streaming call below does not.
 		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -72,9 +72,9 @@ func (o *RestoreOptions) undoCommand(e *cmdenv.Env, file string) string {
 	if o.Yes {
 		args = append(args, "--yes")
 	}
+	// Repeat --connect only if it names a file. Otherwise it may be the capability itself, which is
+	// secret.
 	if info, err := os.Stat(e.Connect); err == nil && info.Mode().IsRegular() {
-		// Repeat --connect only if it names a file. Otherwise it may be the capability itself,
-		// which is secret.
 		args = append(args, "--connect", e.Connect)
 	}
 	if proxy, _ := dial.ParseProxy(e.HTTPProxy); proxy != nil && proxy.User != nil {
@@ -167,9 +167,9 @@ func describeWorkerRestarts(now, snapshot *fsm.State) (text string) {
 	for p := range now.Pools() {
 		pools[p.Name] = true
 	}
+	// A capability that has been revoked stays revoked after a restore, unless the restore also
+	// brings back its deleted pool.
 	for c := range snapshot.Capabilities() {
-		// A capability that has been revoked stays revoked after a restore, unless the restore also
-		// brings back its deleted pool.
 		if own, known := now.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || (own.Revoked != 0 && len(c.Pools) > 0 && !pools[c.Pools[0]])) {
 			returned++
 		}

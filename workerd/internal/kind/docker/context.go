@@ -82,9 +82,9 @@ func flattenDockerfile(dockerfile string) string {
 	return lineContinuation.ReplaceAllString(commentLine.ReplaceAllString(dockerfile, ""), "")
 }
 
-// describeSources returns a text that identifies what a build step gets from outside the
-// Dockerfile: the job's source, input jobs, context directory and build arguments. It does not
-// cover the preceding steps.
+// describeSources returns a text that lists the inputs of a step that uses the build context: the
+// job's source, input jobs, context directory and build arguments. It does not cover the preceding
+// steps.
 func describeSources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)
