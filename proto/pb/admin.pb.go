@@ -25,8 +25,8 @@ const (
 
 type AdminInitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TokenSha256   []byte                 `protobuf:"bytes,1,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"` // the caller made the token; the cluster never sees it
-	Again         bool                   `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`                               // make one even if the cluster has had one
+	TokenSha256   []byte                 `protobuf:"bytes,1,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"` // hash of a token that the caller made; the cluster never sees the token
+	Again         bool                   `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`                               // make an admin capability even if the cluster has had one before
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,10 +137,11 @@ func (x *NewCapability) GetCaPins() []string {
 }
 
 type CreatePoolRequest struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Config            *PoolConfig            `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
-	WorkerTokenSha256 []byte                 `protobuf:"bytes,3,opt,name=worker_token_sha256,json=workerTokenSha256,proto3" json:"worker_token_sha256,omitempty"` // of the pool's first worker capability; absent: make none
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Config *PoolConfig            `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
+	// token hash for the pool's first worker capability; absent: no capability is made
+	WorkerTokenSha256 []byte `protobuf:"bytes,3,opt,name=worker_token_sha256,json=workerTokenSha256,proto3" json:"worker_token_sha256,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -593,7 +594,7 @@ func (x *PausePoolRequest) GetReason() string {
 type SetClientLimitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // in each pool; 0: the pool's limit
+	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // limit on the client's running jobs in each pool; 0: the pool's limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -646,9 +647,9 @@ func (x *SetClientLimitRequest) GetMaxRunning() int64 {
 type SetAllowanceRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Client           string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // empty: every pool for which the client has no values of its own
-	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // 0, with a pool: the client's general rate
-	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: the pool's limit or, with a pool, the client's general limit
+	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // empty: all pools in which the client has no pool-specific values
+	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // if pool is set, 0 resets it to the client's general rate
+	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: use the pool's limit or, if pool is set, the client's general limit
 	MaxRunning       *int64                 `protobuf:"varint,5,opt,name=max_running,json=maxRunning,proto3,oneof" json:"max_running,omitempty"`
 	MaxUrgentPerHour *int64                 `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3,oneof" json:"max_urgent_per_hour,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -730,7 +731,7 @@ func (x *SetAllowanceRequest) GetMaxUrgentPerHour() int64 {
 type SetCacheReaderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Reads         string                 `protobuf:"bytes,2,opt,name=reads,proto3" json:"reads,omitempty"` // a client; empty: nobody
+	Reads         string                 `protobuf:"bytes,2,opt,name=reads,proto3" json:"reads,omitempty"` // the client whose caches may be read; empty: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -781,9 +782,9 @@ func (x *SetCacheReaderRequest) GetReads() string {
 
 type ShareJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`                         // whose jobs
-	Viewers       []string               `protobuf:"bytes,2,rep,name=viewers,proto3" json:"viewers,omitempty"`                       // other clients
-	Access        JobAccess              `protobuf:"varint,3,opt,name=access,proto3,enum=weir.v1.JobAccess" json:"access,omitempty"` // replaces what they had; unspecified: nothing
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`                         // the owner of the jobs
+	Viewers       []string               `protobuf:"bytes,2,rep,name=viewers,proto3" json:"viewers,omitempty"`                       // the clients that get or lose access
+	Access        JobAccess              `protobuf:"varint,3,opt,name=access,proto3,enum=weir.v1.JobAccess" json:"access,omitempty"` // replaces the viewers' earlier access; unspecified: no access
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -840,8 +841,9 @@ func (x *ShareJobsRequest) GetAccess() JobAccess {
 }
 
 type ShareJobsReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cancelled     []uint64               `protobuf:"varint,1,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"` // the viewers' jobs that needed a right which they have lost
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the viewers' jobs that were cancelled because they depended on a withdrawn right
+	Cancelled     []uint64 `protobuf:"varint,1,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -991,7 +993,7 @@ type AddClientRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Rate          *float64               `protobuf:"fixed64,2,opt,name=rate,proto3,oneof" json:"rate,omitempty"` // above 0; default 1
-	Pools         []string               `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`       // empty: every pool
+	Pools         []string               `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`       // pools that the client may submit to; empty: every pool
 	TokenSha256   []byte                 `protobuf:"bytes,4,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1101,7 +1103,7 @@ func (x *RemoveClientRequest) GetName() string {
 
 type RemoveClientReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revoked       []string               `protobuf:"bytes,1,rep,name=revoked,proto3" json:"revoked,omitempty"` // ids of its capabilities
+	Revoked       []string               `protobuf:"bytes,1,rep,name=revoked,proto3" json:"revoked,omitempty"` // ids of the client's capabilities, which were revoked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1309,7 +1311,7 @@ func (x *CreateCapabilityRequest) GetTokenSha256() []byte {
 
 type ListCapabilitiesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revoked       bool                   `protobuf:"varint,1,opt,name=revoked,proto3" json:"revoked,omitempty"` // include revoked ones
+	Revoked       bool                   `protobuf:"varint,1,opt,name=revoked,proto3" json:"revoked,omitempty"` // include revoked capabilities
 	Stale         bool                   `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1926,19 +1928,20 @@ func (x *PoolView) GetShares() []*ShareView {
 
 // JobView summarizes a job that waits or runs.
 type JobView struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
-	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
-	CacheHint     string                 `protobuf:"bytes,3,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
-	Urgent        bool                   `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"`
-	Slots         uint32                 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
-	SubmittedMs   int64                  `protobuf:"varint,6,opt,name=submitted_ms,json=submittedMs,proto3" json:"submitted_ms,omitempty"`
-	FairStartMs   int64                  `protobuf:"varint,7,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"`
-	Why           string                 `protobuf:"bytes,8,opt,name=why,proto3" json:"why,omitempty"`                                        // why it waits
-	Worker        string                 `protobuf:"bytes,9,opt,name=worker,proto3" json:"worker,omitempty"`                                  // the worker that runs it, or for which it is reserved
-	StartedMs     int64                  `protobuf:"varint,10,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`         // 0: the job waits
-	NotBeforeMs   int64                  `protobuf:"varint,12,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // end of its back-off; 0: it is not in back-off
-	CostMs        int64                  `protobuf:"varint,11,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`                  // expected duration divided by the client's rate: by how much the client's next job is delayed
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Job         uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	Client      string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	CacheHint   string                 `protobuf:"bytes,3,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
+	Urgent      bool                   `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Slots       uint32                 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
+	SubmittedMs int64                  `protobuf:"varint,6,opt,name=submitted_ms,json=submittedMs,proto3" json:"submitted_ms,omitempty"`
+	FairStartMs int64                  `protobuf:"varint,7,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"`
+	Why         string                 `protobuf:"bytes,8,opt,name=why,proto3" json:"why,omitempty"`                                        // why it waits
+	Worker      string                 `protobuf:"bytes,9,opt,name=worker,proto3" json:"worker,omitempty"`                                  // the worker that runs it, or for which it is reserved
+	StartedMs   int64                  `protobuf:"varint,10,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`         // 0: the job waits
+	NotBeforeMs int64                  `protobuf:"varint,12,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // end of its back-off; 0: it is not in back-off
+	// expected duration divided by the client's rate; the client's next job is delayed by this much
+	CostMs        int64 `protobuf:"varint,11,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2135,15 +2138,16 @@ func (x *WorkerView) GetReservedJobs() uint32 {
 
 // ShareView shows a client's share of a pool.
 type ShareView struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Rate          float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // 0: the client is removed
-	Waiting       int64                  `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	Running       int64                  `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
-	AheadMs       int64                  `protobuf:"varint,5,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"`              // how far the fair start time of its next job lies in the future; 0 under SHARE_RULE_LOAD
-	ShareSlots    float64                `protobuf:"fixed64,6,opt,name=share_slots,json=shareSlots,proto3" json:"share_slots,omitempty"`    // its part of the slots, by the rates of the clients that have jobs; 0: it has none
-	HeldSlots     int64                  `protobuf:"varint,7,opt,name=held_slots,json=heldSlots,proto3" json:"held_slots,omitempty"`        // slots of its running jobs
-	RecentSlots   float64                `protobuf:"fixed64,8,opt,name=recent_slots,json=recentSlots,proto3" json:"recent_slots,omitempty"` // the average of held_slots, with a half-life of five minutes
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Client  string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Rate    float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // 0: the client is removed
+	Waiting int64                  `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Running int64                  `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
+	AheadMs int64                  `protobuf:"varint,5,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"` // time until the fair start of the client's next job; 0 under SHARE_RULE_LOAD
+	// the client's fair share of the slots, by the rates of the clients that have jobs; 0: no share
+	ShareSlots    float64 `protobuf:"fixed64,6,opt,name=share_slots,json=shareSlots,proto3" json:"share_slots,omitempty"`
+	HeldSlots     int64   `protobuf:"varint,7,opt,name=held_slots,json=heldSlots,proto3" json:"held_slots,omitempty"`        // slots held by the client's running jobs
+	RecentSlots   float64 `protobuf:"fixed64,8,opt,name=recent_slots,json=recentSlots,proto3" json:"recent_slots,omitempty"` // the average of held_slots, with a half-life of five minutes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2410,7 +2414,7 @@ type UpdateWorkerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	BootId        string                 `protobuf:"bytes,3,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // of the worker's process; a later process ignores the call
+	BootId        string                 `protobuf:"bytes,3,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // identifies the worker process to update; a later process ignores the call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2636,7 +2640,7 @@ func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
 
 type ClusterSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	WebUrl        string                 `protobuf:"bytes,1,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"` // where people find the web pages; empty: nowhere
+	WebUrl        string                 `protobuf:"bytes,1,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"` // URL of the cluster's web pages; empty: there are none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2726,7 +2730,7 @@ type ListChangesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`                    // only changes with higher numbers
 	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`                    // default 100, at most 1,000
-	SinceMs       int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // cluster time
+	SinceMs       int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // only changes since this cluster time
 	Last          bool                   `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`                      // list the newest changes instead of the oldest
 	Stale         bool                   `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2801,7 +2805,7 @@ func (x *ListChangesRequest) GetStale() bool {
 type ListChangesReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	NextAfter     uint64                 `protobuf:"varint,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"` // for the next page; 0: this is the last
+	NextAfter     uint64                 `protobuf:"varint,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"` // the value of after for the next page; 0: this is the last page
 	Forgotten     uint64                 `protobuf:"varint,3,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                  // changes up to this number are no longer kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

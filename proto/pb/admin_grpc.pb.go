@@ -80,7 +80,7 @@ type AdminServiceClient interface {
 	SetCacheGroup(ctx context.Context, in *SetCacheGroupRequest, opts ...grpc.CallOption) (*Client, error)
 	// SetCacheReader lets a client's builds read the caches of another client.
 	SetCacheReader(ctx context.Context, in *SetCacheReaderRequest, opts ...grpc.CallOption) (*Client, error)
-	// ShareJobs lets clients see the jobs of another, or takes that away.
+	// ShareJobs grants or withdraws the right of some clients to see another client's jobs.
 	ShareJobs(ctx context.Context, in *ShareJobsRequest, opts ...grpc.CallOption) (*ShareJobsReply, error)
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsReply, error)
 	CreateCapability(ctx context.Context, in *CreateCapabilityRequest, opts ...grpc.CallOption) (*NewCapability, error)
@@ -99,8 +99,8 @@ type AdminServiceClient interface {
 	UpdateWorker(ctx context.Context, in *UpdateWorkerRequest, opts ...grpc.CallOption) (*UpdateWorkerReply, error)
 	// SetTime sets the cluster's time back to the clocks of most nodes, if it is ahead of them.
 	SetTime(ctx context.Context, in *SetTimeRequest, opts ...grpc.CallOption) (*SetTimeReply, error)
-	// GetSettings returns the settings of the whole cluster, and ChangeSettings changes those
-	// that are present.
+	// GetSettings returns the settings of the whole cluster. ChangeSettings changes the settings that
+	// are present in its request.
 	GetSettings(ctx context.Context, in *GetSettingsRequest, opts ...grpc.CallOption) (*ClusterSettings, error)
 	ChangeSettings(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ClusterSettings, error)
 	// ListChanges lists the audit of administrative changes, the oldest first.
@@ -442,7 +442,7 @@ type AdminServiceServer interface {
 	SetCacheGroup(context.Context, *SetCacheGroupRequest) (*Client, error)
 	// SetCacheReader lets a client's builds read the caches of another client.
 	SetCacheReader(context.Context, *SetCacheReaderRequest) (*Client, error)
-	// ShareJobs lets clients see the jobs of another, or takes that away.
+	// ShareJobs grants or withdraws the right of some clients to see another client's jobs.
 	ShareJobs(context.Context, *ShareJobsRequest) (*ShareJobsReply, error)
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsReply, error)
 	CreateCapability(context.Context, *CreateCapabilityRequest) (*NewCapability, error)
@@ -461,8 +461,8 @@ type AdminServiceServer interface {
 	UpdateWorker(context.Context, *UpdateWorkerRequest) (*UpdateWorkerReply, error)
 	// SetTime sets the cluster's time back to the clocks of most nodes, if it is ahead of them.
 	SetTime(context.Context, *SetTimeRequest) (*SetTimeReply, error)
-	// GetSettings returns the settings of the whole cluster, and ChangeSettings changes those
-	// that are present.
+	// GetSettings returns the settings of the whole cluster. ChangeSettings changes the settings that
+	// are present in its request.
 	GetSettings(context.Context, *GetSettingsRequest) (*ClusterSettings, error)
 	ChangeSettings(context.Context, *ChangeSettingsRequest) (*ClusterSettings, error)
 	// ListChanges lists the audit of administrative changes, the oldest first.

@@ -23,11 +23,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Autopilot is what one leader's autopilot leaves to the next, in the replicated state.
+// Autopilot is the autopilot's data in the replicated state, which each new leader takes over.
 type Autopilot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Settings      *AutopilotSettings     `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	Roles         []*MemberRole          `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"` // of the members that have one
+	Roles         []*MemberRole          `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"` // only for members that have a role
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,16 +76,19 @@ func (x *Autopilot) GetRoles() []*MemberRole {
 	return nil
 }
 
-// AutopilotSettings are an operator's choices. In the state, a missing field has its default. In a
-// request, it stays as it is.
+// AutopilotSettings are the operator's settings for autopilot. In the replicated state, a missing
+// field has its default. In a request, a missing field is left unchanged.
 type AutopilotSettings struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	StableAfterMs     *int64                 `protobuf:"varint,1,opt,name=stable_after_ms,json=stableAfterMs,proto3,oneof" json:"stable_after_ms,omitempty"`               // how long a node works before it votes, or fails before it is replaced
-	RemoveDeadAfterMs *int64                 `protobuf:"varint,2,opt,name=remove_dead_after_ms,json=removeDeadAfterMs,proto3,oneof" json:"remove_dead_after_ms,omitempty"` // 0: never
-	MinVoters         *uint32                `protobuf:"varint,3,opt,name=min_voters,json=minVoters,proto3,oneof" json:"min_voters,omitempty"`                             // autopilot never leaves fewer
-	LeaderZone        *string                `protobuf:"bytes,4,opt,name=leader_zone,json=leaderZone,proto3,oneof" json:"leader_zone,omitempty"`                           // empty: any; else the first of leader_zones
-	// The zones that are preferred for the leader, the best first. Several need feature level 15. A request
-	// with leader_zone alone replaces the whole list. The state has the list only if it has several names.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// how long a node must be healthy before it gets a vote, or unhealthy before it is replaced
+	StableAfterMs     *int64  `protobuf:"varint,1,opt,name=stable_after_ms,json=stableAfterMs,proto3,oneof" json:"stable_after_ms,omitempty"`
+	RemoveDeadAfterMs *int64  `protobuf:"varint,2,opt,name=remove_dead_after_ms,json=removeDeadAfterMs,proto3,oneof" json:"remove_dead_after_ms,omitempty"` // how long until a dead node is removed; 0: never
+	MinVoters         *uint32 `protobuf:"varint,3,opt,name=min_voters,json=minVoters,proto3,oneof" json:"min_voters,omitempty"`                             // autopilot never reduces the voters below this number
+	// the preferred zone for the leader, equal to the first of leader_zones; empty: any zone
+	LeaderZone *string `protobuf:"bytes,4,opt,name=leader_zone,json=leaderZone,proto3,oneof" json:"leader_zone,omitempty"`
+	// The zones that are preferred for the leader, the best first. More than one zone needs feature
+	// level 15. A request that sets only leader_zone replaces the whole list. The replicated state
+	// stores the list only if it has more than one zone.
 	LeaderZones   []string `protobuf:"bytes,5,rep,name=leader_zones,json=leaderZones,proto3" json:"leader_zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -159,9 +162,9 @@ func (x *AutopilotSettings) GetLeaderZones() []string {
 type MemberRole struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Zone          string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`        // one node of a zone votes
-	Standby       bool                   `protobuf:"varint,3,opt,name=standby,proto3" json:"standby,omitempty"` // other nodes of its zone go first
-	Demoted       bool                   `protobuf:"varint,4,opt,name=demoted,proto3" json:"demoted,omitempty"` // an operator wants it to have no vote
+	Zone          string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`        // only one node in each zone votes
+	Standby       bool                   `protobuf:"varint,3,opt,name=standby,proto3" json:"standby,omitempty"` // the other nodes of its zone are preferred as voters
+	Demoted       bool                   `protobuf:"varint,4,opt,name=demoted,proto3" json:"demoted,omitempty"` // an operator has taken away the node's vote
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -342,7 +345,7 @@ type ZoneTolerance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Survived      []string               `protobuf:"bytes,1,rep,name=survived,proto3" json:"survived,omitempty"`
 	NotSurvived   []string               `protobuf:"bytes,2,rep,name=not_survived,json=notSurvived,proto3" json:"not_survived,omitempty"`
-	Advice        string                 `protobuf:"bytes,3,opt,name=advice,proto3" json:"advice,omitempty"` // why these are not survived, and what to do
+	Advice        string                 `protobuf:"bytes,3,opt,name=advice,proto3" json:"advice,omitempty"` // why the zones in not_survived cannot be lost, and what to do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -405,8 +408,8 @@ type MemberHealth struct {
 	Voter         bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
 	Leader        bool                   `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	Health        string                 `protobuf:"bytes,5,opt,name=health,proto3" json:"health,omitempty"`             // ok, catching up, silent or unfit
-	ForMs         int64                  `protobuf:"varint,6,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"` // how long this leader has seen it so
-	Stable        bool                   `protobuf:"varint,7,opt,name=stable,proto3" json:"stable,omitempty"`            // it has worked long enough to vote
+	ForMs         int64                  `protobuf:"varint,6,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"` // how long the current leader has seen this health
+	Stable        bool                   `protobuf:"varint,7,opt,name=stable,proto3" json:"stable,omitempty"`            // the member has been healthy long enough to vote
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -494,7 +497,7 @@ type SetVoteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"` // name or node id
 	Voter         bool                   `protobuf:"varint,2,opt,name=voter,proto3" json:"voter,omitempty"`
-	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"` // take a vote even if no spare voter is left; never below a live quorum
+	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"` // demote even if no spare voter is left; never below a live quorum
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

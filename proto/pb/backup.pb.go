@@ -29,7 +29,7 @@ type Backup struct {
 	SavedMs       int64                  `protobuf:"varint,1,opt,name=saved_ms,json=savedMs,proto3" json:"saved_ms,omitempty"` // cluster time
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                           // its directory, or its place in an object store
+	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                           // the directory or object store location where the file was stored
 	EveryMs       int64                  `protobuf:"varint,5,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"` // the agent's time between snapshots
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -138,7 +138,7 @@ func (*NoteBackupReply) Descriptor() ([]byte, []int) {
 
 type SaveSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stale         bool                   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"` // the node's own state, which may be old: works without a quorum
+	Stale         bool                   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"` // save this node's own state, which may be old; works without a quorum
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,7 +227,7 @@ func (x *SnapshotPiece) GetData() []byte {
 type RestoreSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	OtherCluster  bool                   `protobuf:"varint,2,opt,name=other_cluster,json=otherCluster,proto3" json:"other_cluster,omitempty"` // in the first message: the snapshot may be of another cluster
+	OtherCluster  bool                   `protobuf:"varint,2,opt,name=other_cluster,json=otherCluster,proto3" json:"other_cluster,omitempty"` // in the first message: allow a snapshot from another cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,8 +277,9 @@ func (x *RestoreSnapshotRequest) GetOtherCluster() bool {
 }
 
 type RestoreSnapshotReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Snapshot      *SnapshotFile          `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // what was restored, with the content of the state now
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// the restored file's header; its content field describes the state after the restore
+	Snapshot      *SnapshotFile `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -323,15 +324,15 @@ func (x *RestoreSnapshotReply) GetSnapshot() *SnapshotFile {
 // SnapshotFile is the header of a snapshot file.
 type SnapshotFile struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"` // of what follows the header
+	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"` // format version of the data after the header
 	ClusterId     string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`                                      // that wrote it
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`                                      // the node that wrote the file
 	SavedMs       int64                  `protobuf:"varint,4,opt,name=saved_ms,json=savedMs,proto3" json:"saved_ms,omitempty"`                // cluster time
-	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`                                   // of the last Raft entry in it
-	Term          uint64                 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`                                     // of Raft, when it was written
-	FeatureLevel  uint32                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // a node needs at least this one to restore it
-	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`                                // of weir
-	Content       *SnapshotContent       `protobuf:"bytes,9,opt,name=content,proto3" json:"content,omitempty"`                                // not in the file: counted by who reads it
+	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`                                   // index of the last Raft entry in the snapshot
+	Term          uint64                 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`                                     // the Raft term when the file was written
+	FeatureLevel  uint32                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // a node needs at least this level to restore the file
+	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`                                // the version of weir that wrote the file
+	Content       *SnapshotContent       `protobuf:"bytes,9,opt,name=content,proto3" json:"content,omitempty"`                                // not stored in the file; the reader computes it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -433,13 +434,13 @@ type SnapshotContent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pools         int64                  `protobuf:"varint,1,opt,name=pools,proto3" json:"pools,omitempty"`
 	Clients       int64                  `protobuf:"varint,2,opt,name=clients,proto3" json:"clients,omitempty"`
-	Capabilities  int64                  `protobuf:"varint,3,opt,name=capabilities,proto3" json:"capabilities,omitempty"` // without revoked ones
+	Capabilities  int64                  `protobuf:"varint,3,opt,name=capabilities,proto3" json:"capabilities,omitempty"` // not counting revoked capabilities
 	Workers       int64                  `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`
 	JobsQueued    int64                  `protobuf:"varint,5,opt,name=jobs_queued,json=jobsQueued,proto3" json:"jobs_queued,omitempty"`
 	JobsInBackOff int64                  `protobuf:"varint,6,opt,name=jobs_in_back_off,json=jobsInBackOff,proto3" json:"jobs_in_back_off,omitempty"`
 	JobsRunning   int64                  `protobuf:"varint,7,opt,name=jobs_running,json=jobsRunning,proto3" json:"jobs_running,omitempty"`
 	JobsFinished  int64                  `protobuf:"varint,8,opt,name=jobs_finished,json=jobsFinished,proto3" json:"jobs_finished,omitempty"`
-	Logs          int64                  `protobuf:"varint,9,opt,name=logs,proto3" json:"logs,omitempty"` // complete build logs that the jobs refer to; the file has none of them
+	Logs          int64                  `protobuf:"varint,9,opt,name=logs,proto3" json:"logs,omitempty"` // complete build logs that the jobs refer to; the logs themselves are not in the file
 	LogBytes      int64                  `protobuf:"varint,10,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -32,7 +32,8 @@ const (
 type BackupServiceClient interface {
 	// Save returns a snapshot file in pieces. Every node can make one.
 	Save(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotPiece], error)
-	// Restore replaces the cluster's state by that in a snapshot file, which comes in pieces.
+	// Restore replaces the cluster's state with the state in a snapshot file, which is sent in
+	// pieces.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotReply], error)
 	// Note tells the cluster of a snapshot file that was stored as a backup.
 	Note(ctx context.Context, in *Backup, opts ...grpc.CallOption) (*NoteBackupReply, error)
@@ -94,7 +95,8 @@ func (c *backupServiceClient) Note(ctx context.Context, in *Backup, opts ...grpc
 type BackupServiceServer interface {
 	// Save returns a snapshot file in pieces. Every node can make one.
 	Save(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotPiece]) error
-	// Restore replaces the cluster's state by that in a snapshot file, which comes in pieces.
+	// Restore replaces the cluster's state with the state in a snapshot file, which is sent in
+	// pieces.
 	Restore(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotReply]) error
 	// Note tells the cluster of a snapshot file that was stored as a backup.
 	Note(context.Context, *Backup) (*NoteBackupReply, error)

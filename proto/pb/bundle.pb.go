@@ -81,9 +81,9 @@ type CacheSharing int32
 
 const (
 	CacheSharing_CACHE_SHARING_UNSPECIFIED CacheSharing = 0 // the default: CACHE_SHARING_ON
-	CacheSharing_CACHE_SHARING_ON          CacheSharing = 1 // those of JobSpec.caches
+	CacheSharing_CACHE_SHARING_ON          CacheSharing = 1 // share the caches in JobSpec.caches
 	CacheSharing_CACHE_SHARING_OFF         CacheSharing = 2
-	CacheSharing_CACHE_SHARING_ALL         CacheSharing = 3 // also those of OBuilder specs
+	CacheSharing_CACHE_SHARING_ALL         CacheSharing = 3 // also share the caches of OBuilder specs
 )
 
 // Enum value maps for CacheSharing.
@@ -136,7 +136,7 @@ type Manifest struct {
 	Pieces        []*Piece `protobuf:"bytes,1,rep,name=pieces,proto3" json:"pieces,omitempty"`
 	IndexPieces   uint32   `protobuf:"varint,2,opt,name=index_pieces,json=indexPieces,proto3" json:"index_pieces,omitempty"` // how many of the pieces, at the end, are the index
 	Files         int64    `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`                                // entries: files, links and directories
-	Bytes         int64    `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // of the files, unpacked
+	Bytes         int64    `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // total size of the files, unpacked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,7 +202,7 @@ func (x *Manifest) GetBytes() int64 {
 // Piece is at most 16 MiB of a bundle, compressed on its own with zstd.
 type Piece struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`                               // of the compressed bytes
+	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`                               // digest of the compressed bytes
 	StoredBytes   int64                  `protobuf:"varint,2,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"` // compressed
 	PlainBytes    int64                  `protobuf:"varint,3,opt,name=plain_bytes,json=plainBytes,proto3" json:"plain_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -266,19 +266,22 @@ type Bundle struct {
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 32 random hexadecimal digits; never used again
 	Kind       BundleKind             `protobuf:"varint,2,opt,name=kind,proto3,enum=weir.v1.BundleKind" json:"kind,omitempty"`
 	Pool       string                 `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
-	Client     string                 `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"` // whose quota it counts against
+	Client     string                 `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"` // the client whose quota the bundle counts against
 	Manifest   *Manifest              `protobuf:"bytes,5,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	Committed  bool                   `protobuf:"varint,6,opt,name=committed,proto3" json:"committed,omitempty"`               // its pieces are durable, and it may be read
 	InBucket   bool                   `protobuf:"varint,7,opt,name=in_bucket,json=inBucket,proto3" json:"in_bucket,omitempty"` // its pieces are in the S3 bucket, not on the nodes
 	CreatedMs  int64                  `protobuf:"varint,8,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	UsedMs     int64                  `protobuf:"varint,9,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
-	Job        uint64                 `protobuf:"varint,10,opt,name=job,proto3" json:"job,omitempty"`                                // artifacts and caches: the job that made it
-	Lease      uint64                 `protobuf:"varint,11,opt,name=lease,proto3" json:"lease,omitempty"`                            // and the lease of that attempt
-	CacheScope string                 `protobuf:"bytes,12,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // caches: as in Grant
-	CacheName  string                 `protobuf:"bytes,13,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"`    // caches: chosen by the worker, such as "linux/amd64 /go/pkg/mod"
-	Replaced   bool                   `protobuf:"varint,14,opt,name=replaced,proto3" json:"replaced,omitempty"`                      // caches: there is a newer one; this one stays a while for those who are reading it
-	Submitted  bool                   `protobuf:"varint,15,opt,name=submitted,proto3" json:"submitted,omitempty"`                    // sources: a job has been submitted with it since it was last uploaded; from level 13
-	// Only in the reply to FindBundle, and never stored: the content of some pieces, by their positions. The others are empty or left out.
+	Job        uint64                 `protobuf:"varint,10,opt,name=job,proto3" json:"job,omitempty"`                                // for artifacts and caches: the job that made the bundle
+	Lease      uint64                 `protobuf:"varint,11,opt,name=lease,proto3" json:"lease,omitempty"`                            // for artifacts and caches: the lease of the attempt that made the bundle
+	CacheScope string                 `protobuf:"bytes,12,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // for caches: as Grant.cache_scope
+	CacheName  string                 `protobuf:"bytes,13,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"`    // for caches: a name chosen by the worker, such as "linux/amd64 /go/pkg/mod"
+	// for caches: a newer bundle has replaced this one, which is kept a while for current readers
+	Replaced bool `protobuf:"varint,14,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// for sources: a job has been submitted with the bundle since it was last uploaded; from level 13
+	Submitted bool `protobuf:"varint,15,opt,name=submitted,proto3" json:"submitted,omitempty"`
+	// The content of some small pieces, indexed like Manifest.pieces. Entries for the other pieces
+	// are empty or missing. Set only in the reply to FindBundle, and never stored.
 	SmallPieces   [][]byte `protobuf:"bytes,16,rep,name=small_pieces,json=smallPieces,proto3" json:"small_pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -426,12 +429,14 @@ func (x *Bundle) GetSmallPieces() [][]byte {
 	return nil
 }
 
-// UploadDetails is what the digest of an uploaded directory leaves out. It is the only file of a second upload.
+// UploadDetails holds the facts about an uploaded directory that its digest leaves out. It is
+// uploaded as the only file of a second bundle.
 type UploadDetails struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The times of the directory's entries, in their order: each in nanoseconds after the one before.
+	// The modification times of the directory's entries, in bundle order. Each is encoded as
+	// nanoseconds after the previous time.
 	TimeSteps     []int64 `protobuf:"zigzag64,1,rep,packed,name=time_steps,json=timeSteps,proto3" json:"time_steps,omitempty"`
-	Project       string  `protobuf:"bytes,2,opt,name=project,proto3" json:"project,omitempty"` // tells directories apart whose jobs got the same cache hint; may be empty
+	Project       string  `protobuf:"bytes,2,opt,name=project,proto3" json:"project,omitempty"` // distinguishes directories whose jobs have the same cache hint; may be empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -480,12 +485,13 @@ func (x *UploadDetails) GetProject() string {
 	return ""
 }
 
-// LayerListing says what one of a job's UploadLayers changes besides its files.
+// LayerListing lists the changes that one of a job's UploadLayers makes in addition to writing its
+// files: removals and modification times.
 type LayerListing struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Removed       [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`                                // names that earlier layers have
-	Dated         [][]byte               `protobuf:"bytes,2,rep,name=dated,proto3" json:"dated,omitempty"`                                    // names that get a time
-	TimeSteps     []int64                `protobuf:"zigzag64,3,rep,packed,name=time_steps,json=timeSteps,proto3" json:"time_steps,omitempty"` // of those: each in nanoseconds after the one before
+	Removed       [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`                                // paths from earlier layers that this layer removes
+	Dated         [][]byte               `protobuf:"bytes,2,rep,name=dated,proto3" json:"dated,omitempty"`                                    // paths whose modification time this layer sets
+	TimeSteps     []int64                `protobuf:"zigzag64,3,rep,packed,name=time_steps,json=timeSteps,proto3" json:"time_steps,omitempty"` // one time for each path in dated, in nanoseconds after the previous time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,20 +547,22 @@ func (x *LayerListing) GetTimeSteps() []int64 {
 	return nil
 }
 
-// TreeEdit brings a layer to the workspace of a running job. On its stream, it has its length before it, and
-// the layer's pieces after it. An EditReceipt answers it.
+// TreeEdit sends a layer of changed files to the workspace of a running job. On the stream, the
+// message is preceded by its length and followed by the layer's pieces. The worker answers with an
+// EditReceipt.
 type TreeEdit struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Layer     *Manifest              `protobuf:"bytes,1,opt,name=layer,proto3" json:"layer,omitempty"`
-	IsGit     bool                   `protobuf:"varint,2,opt,name=is_git,json=isGit,proto3" json:"is_git,omitempty"`         // the layer speaks for the names in .git, and not for the others
-	SavedNs   int64                  `protobuf:"zigzag64,3,opt,name=saved_ns,json=savedNs,proto3" json:"saved_ns,omitempty"` // when the first of its changes was made, by the client's clock
-	Delivered *EditsDelivered        `protobuf:"bytes,4,opt,name=delivered,proto3" json:"delivered,omitempty"`               // in place of all else; it gets no receipt
-	// In place of all else, with Workspace.has_prompts:
-	FetchesChanges bool         `protobuf:"varint,5,opt,name=fetches_changes,json=fetchesChanges,proto3" json:"fetches_changes,omitempty"` // after a Prompt; the receipt has the changes
-	WrittenBack    *WrittenBack `protobuf:"bytes,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`           // after those
-	// Releases before 0.7.0 neither write nor read the rest.
-	SaveWins      bool     `protobuf:"varint,7,opt,name=save_wins,json=saveWins,proto3" json:"save_wins,omitempty"` // the client copies each RefusedEdit.version, and sends that name again
-	Copied        [][]byte `protobuf:"bytes,8,rep,name=copied,proto3" json:"copied,omitempty"`                      // the ids of the versions that it has copied, which the layer may replace
+	IsGit     bool                   `protobuf:"varint,2,opt,name=is_git,json=isGit,proto3" json:"is_git,omitempty"`         // the layer affects only paths in .git; otherwise only paths outside .git
+	SavedNs   int64                  `protobuf:"zigzag64,3,opt,name=saved_ns,json=savedNs,proto3" json:"saved_ns,omitempty"` // when the layer's earliest change was saved, by the client's clock
+	Delivered *EditsDelivered        `protobuf:"bytes,4,opt,name=delivered,proto3" json:"delivered,omitempty"`               // if set, no other field is set, and the worker sends no receipt
+	// fetches_changes and written_back are each sent without other fields, and only with
+	// Workspace.has_prompts.
+	FetchesChanges bool         `protobuf:"varint,5,opt,name=fetches_changes,json=fetchesChanges,proto3" json:"fetches_changes,omitempty"` // asks for the changes that a Prompt announced; the receipt has them
+	WrittenBack    *WrittenBack `protobuf:"bytes,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`           // reports which of the fetched changes were written back
+	// Releases before 0.7.0 neither write nor read the fields below.
+	SaveWins      bool     `protobuf:"varint,7,opt,name=save_wins,json=saveWins,proto3" json:"save_wins,omitempty"` // on a conflict, the client backs up RefusedEdit.version and resends the path
+	Copied        [][]byte `protobuf:"bytes,8,rep,name=copied,proto3" json:"copied,omitempty"`                      // ids of the FileVersions that the client has backed up, which the layer may replace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -645,7 +653,8 @@ func (x *TreeEdit) GetCopied() [][]byte {
 	return nil
 }
 
-// WrittenBack lists the fetched changes that the user's tree now has. Both sides count them as sent from then on.
+// WrittenBack lists the fetched changes that the client has applied to the user's tree. From then
+// on, client and worker treat those files as if the client had sent them.
 type WrittenBack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Taken         []*TakenChange         `protobuf:"bytes,1,rep,name=taken,proto3" json:"taken,omitempty"`
@@ -690,12 +699,12 @@ func (x *WrittenBack) GetTaken() []*TakenChange {
 	return nil
 }
 
-// TakenChange is a name that was written, touched or removed.
+// TakenChange is a path that a write-back has written, touched or removed.
 type TakenChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	TimeNs        int64                  `protobuf:"zigzag64,2,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // by the client's clock
-	Digest        []byte                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`                  // of a written file or link, as it has arrived
+	TimeNs        int64                  `protobuf:"zigzag64,2,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // modification time, by the client's clock
+	Digest        []byte                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`                  // for a written file or link: digest of what the client received
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -751,11 +760,11 @@ func (x *TakenChange) GetDigest() []byte {
 	return nil
 }
 
-// Prompt says that a shell waits for its next line.
+// Prompt tells the client that the job's shell is waiting for its next command line.
 type Prompt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	HasChanges    bool                   `protobuf:"varint,1,opt,name=has_changes,json=hasChanges,proto3" json:"has_changes,omitempty"` // that the client has not fetched yet
-	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`                              // about changes that cannot come back
+	HasChanges    bool                   `protobuf:"varint,1,opt,name=has_changes,json=hasChanges,proto3" json:"has_changes,omitempty"` // there are changed files that the client has not fetched yet
+	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`                              // messages about changes that cannot be written back
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -804,10 +813,11 @@ func (x *Prompt) GetNotes() []string {
 	return nil
 }
 
-// EditsDelivered says that all that was saved before a worker's request has arrived, unless a warning says otherwise.
+// EditsDelivered answers EditReceipt.request. It says that all edits saved before that request have
+// been delivered, unless a warning says otherwise.
 type EditsDelivered struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Request       uint64                 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"` // it also answers the earlier ones
+	Request       uint64                 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"` // the request that is answered, along with all earlier requests
 	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -857,16 +867,19 @@ func (x *EditsDelivered) GetWarnings() []string {
 	return nil
 }
 
-// EditReceipt says that a workspace has got a TreeEdit, apart from some names.
+// EditReceipt confirms that a workspace has applied a TreeEdit, except for the refused paths. The
+// worker also uses this message for requests, prompts and changed files.
 type EditReceipt struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Refused []*RefusedEdit         `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
-	Error   string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why it has got nothing
-	// Unless 0, this is no receipt: a second process of the job waits for EditsDelivered. It counts from 1.
+	Error   string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // if set, why none of the edit was applied
+	// If not 0, this message is a request instead of a receipt: a second process in the job is
+	// waiting for EditsDelivered. Requests are numbered from 1.
 	Request uint64  `protobuf:"varint,3,opt,name=request,proto3" json:"request,omitempty"`
-	Prompt  *Prompt `protobuf:"bytes,4,opt,name=prompt,proto3" json:"prompt,omitempty"` // if present, this is no receipt either
-	// The answer to fetches_changes: a bundle like that of a job's artifacts; absent if there are no changes, or the
-	// shell is busy again. One message for each of its pieces follows.
+	Prompt  *Prompt `protobuf:"bytes,4,opt,name=prompt,proto3" json:"prompt,omitempty"` // if present, this message announces a prompt and is not a receipt
+	// The answer to TreeEdit.fetches_changes: a bundle in the format of a job's artifacts. It is
+	// absent if there are no changes, or if the shell is busy again. One message follows for each of
+	// its pieces.
 	Changes       *Manifest `protobuf:"bytes,5,opt,name=changes,proto3" json:"changes,omitempty"`
 	Piece         []byte    `protobuf:"bytes,6,opt,name=piece,proto3" json:"piece,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -945,14 +958,14 @@ func (x *EditReceipt) GetPiece() []byte {
 	return nil
 }
 
-// RefusedEdit is a name that stays as it is in a workspace.
+// RefusedEdit is a path that the worker has left unchanged in the workspace, despite an edit.
 type RefusedEdit struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// With TreeEdit.save_wins:
-	IsConflict    bool         `protobuf:"varint,3,opt,name=is_conflict,json=isConflict,proto3" json:"is_conflict,omitempty"` // a command has changed the name too, and the worker says so before each line
-	Version       *FileVersion `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                          // the command's; absent if it is a directory, or too large
+	// The fields below are set only with TreeEdit.save_wins.
+	IsConflict    bool         `protobuf:"varint,3,opt,name=is_conflict,json=isConflict,proto3" json:"is_conflict,omitempty"` // a command has also changed the path; the worker warns about it before each input line
+	Version       *FileVersion `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`                          // the command's version of the file; absent if it is a directory, or too large
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1015,13 +1028,13 @@ func (x *RefusedEdit) GetVersion() *FileVersion {
 	return nil
 }
 
-// FileVersion is what a command has left under a name.
+// FileVersion is the state in which a command has left one path in the workspace.
 type FileVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Type          uint32                 `protobuf:"varint,2,opt,name=type,proto3" json:"type,omitempty"` // as in tar: a regular file or a link; 0: the command has deleted it
+	Type          uint32                 `protobuf:"varint,2,opt,name=type,proto3" json:"type,omitempty"` // the tar type flag of a regular file or a link; 0: the command has deleted the path
 	IsExecutable  bool                   `protobuf:"varint,3,opt,name=is_executable,json=isExecutable,proto3" json:"is_executable,omitempty"`
-	Content       []byte                 `protobuf:"bytes,4,opt,name=content,proto3" json:"content,omitempty"` // or the link's target
+	Content       []byte                 `protobuf:"bytes,4,opt,name=content,proto3" json:"content,omitempty"` // the file's content, or the link's target
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1084,16 +1097,18 @@ func (x *FileVersion) GetContent() []byte {
 	return nil
 }
 
-// WorkspaceChanges lists what a job has done to its workspace, beside the files that it has written.
+// WorkspaceChanges lists a job's changes to its workspace, other than the content of written files.
 type WorkspaceChanges struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Removed [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
-	// Releases before 0.5.0 neither write nor read the rest.
-	MadeDirs      [][]byte       `protobuf:"bytes,2,rep,name=made_dirs,json=madeDirs,proto3" json:"made_dirs,omitempty"`             // those that are empty
-	Touched       []*FileTime    `protobuf:"bytes,3,rep,name=touched,proto3" json:"touched,omitempty"`                               // files with only a new time, by the worker's clock
-	OldFiles      []*FileTime    `protobuf:"bytes,4,rep,name=old_files,json=oldFiles,proto3" json:"old_files,omitempty"`             // written or touched files that are older than the job, by the client's clock
-	IgnoredMoves  []*IgnoredMove `protobuf:"bytes,5,rep,name=ignored_moves,json=ignoredMoves,proto3" json:"ignored_moves,omitempty"` // of removed files
-	BeforeEdits   []*FileTime    `protobuf:"bytes,6,rep,name=before_edits,json=beforeEdits,proto3" json:"before_edits,omitempty"`    // written or touched files that are older than a TreeEdit, by the client's clock
+	// Releases before 0.5.0 neither write nor read the fields below.
+	MadeDirs [][]byte    `protobuf:"bytes,2,rep,name=made_dirs,json=madeDirs,proto3" json:"made_dirs,omitempty"` // new directories that are empty
+	Touched  []*FileTime `protobuf:"bytes,3,rep,name=touched,proto3" json:"touched,omitempty"`                   // files where only the time changed, by the worker's clock
+	// written or touched files whose time is before the job's start, by the client's clock
+	OldFiles     []*FileTime    `protobuf:"bytes,4,rep,name=old_files,json=oldFiles,proto3" json:"old_files,omitempty"`
+	IgnoredMoves []*IgnoredMove `protobuf:"bytes,5,rep,name=ignored_moves,json=ignoredMoves,proto3" json:"ignored_moves,omitempty"` // removed files that were really moved to an ignored path
+	// written or touched files that were changed before a TreeEdit arrived, by the client's clock
+	BeforeEdits   []*FileTime `protobuf:"bytes,6,rep,name=before_edits,json=beforeEdits,proto3" json:"before_edits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1279,10 +1294,10 @@ func (x *IgnoredMove) GetNewName() []byte {
 // Artifacts describes the files that a finished job has produced.
 type Artifacts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"` // its id; empty once the files have expired
+	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"` // the bundle's id; empty once the files have expired
 	Files         int64                  `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
 	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Deleted       bool                   `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"` // they did not expire: somebody has deleted them; from level 13
+	Deleted       bool                   `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"` // the files were deleted on request, and did not expire; from level 13
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

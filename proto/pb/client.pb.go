@@ -31,11 +31,11 @@ type SubmitRequest struct {
 	Key    *RequestKey            `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	Client string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"` // admins and operators only: submit on behalf of this client
 	About  *JobAbout              `protobuf:"bytes,6,opt,name=about,proto3" json:"about,omitempty"`   // from level 12
-	// The digest of a second upload, which holds the UploadDetails of spec.upload. It is no part of the
-	// spec, so that equal files make an equal job. From level 13.
+	// The digest of a second upload, which holds the UploadDetails of spec.upload. It is not part of
+	// the spec, so that equal files make an equal job. From level 13.
 	UploadDetails string `protobuf:"bytes,7,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`
-	// spec.priority applies even if it is 0. Otherwise a job with streams and no priority goes before its
-	// client's other jobs without one. From level 14.
+	// If set, spec.priority applies even if it is 0. Otherwise a job with streams and no priority
+	// goes before its client's other jobs that have no priority. From level 14.
 	ExplicitPriority bool `protobuf:"varint,8,opt,name=explicit_priority,json=explicitPriority,proto3" json:"explicit_priority,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -131,7 +131,7 @@ type SubmitReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	Job           uint64                 `protobuf:"varint,2,opt,name=job,proto3" json:"job,omitempty"`
-	Repeat        bool                   `protobuf:"varint,3,opt,name=repeat,proto3" json:"repeat,omitempty"` // the request key was already used; this is its job
+	Repeat        bool                   `protobuf:"varint,3,opt,name=repeat,proto3" json:"repeat,omitempty"` // the request key was already used, and job is the earlier job
 	Lease         uint64                 `protobuf:"varint,4,opt,name=lease,proto3" json:"lease,omitempty"`   // set if the job started at once
 	Worker        string                 `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"`
 	Error         *SubmitError           `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // SubmitStream only; Submit returns a status
@@ -324,27 +324,30 @@ func (x *GetJobRequest) GetStale() bool {
 }
 
 type ListJobsRequest struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Pool       string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Client     string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"` // for a submit capability: its own (also when empty), or one that shares its jobs with it
-	States     []JobState             `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
-	Limit      uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
-	Before     uint64                 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
-	Stale      bool                   `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
-	CacheHint  string                 `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
-	Repository string                 `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted
-	Commit     string                 `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix
-	MaxAgeMs   int64                  `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // since the submit
-	Outcomes   []OutcomeKind          `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only jobs that settled with one of these
-	Search     string                 `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                      // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command
-	Name       string                 `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`                                          // JobAbout.name, exactly
-	Ref        string                 `protobuf:"bytes,14,opt,name=ref,proto3" json:"ref,omitempty"`                                            // JobAbout.ref, exactly
-	Worker     string                 `protobuf:"bytes,15,opt,name=worker,proto3" json:"worker,omitempty"`                                      // only jobs with an attempt on this worker
-	Unrunnable bool                   `protobuf:"varint,16,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                             // only jobs that Pool.unrunnable counts
-	// Nodes of 0.4.0 and older ignore the next two.
-	RequestKeyPrefix string `protobuf:"bytes,17,opt,name=request_key_prefix,json=requestKeyPrefix,proto3" json:"request_key_prefix,omitempty"` // only jobs whose request key begins with this; they then have Job.request_key
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// With a submit capability, this must be the caller's own client (the default) or a client that
+	// shares its jobs with the caller.
+	Client     string        `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	States     []JobState    `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
+	Limit      uint32        `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
+	Before     uint64        `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
+	Stale      bool          `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
+	CacheHint  string        `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
+	Repository string        `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted
+	Commit     string        `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix
+	MaxAgeMs   int64         `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // only jobs submitted at most this long ago
+	Outcomes   []OutcomeKind `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only finished jobs with one of these outcomes
+	Search     string        `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                      // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command
+	Name       string        `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`                                          // JobAbout.name, exactly
+	Ref        string        `protobuf:"bytes,14,opt,name=ref,proto3" json:"ref,omitempty"`                                            // JobAbout.ref, exactly
+	Worker     string        `protobuf:"bytes,15,opt,name=worker,proto3" json:"worker,omitempty"`                                      // only jobs with an attempt on this worker
+	Unrunnable bool          `protobuf:"varint,16,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                             // only jobs that Pool.unrunnable counts
+	// Nodes of 0.4.0 and older ignore request_key_prefix and last_finished.
+	RequestKeyPrefix string `protobuf:"bytes,17,opt,name=request_key_prefix,json=requestKeyPrefix,proto3" json:"request_key_prefix,omitempty"` // only jobs whose request key has this prefix; Job.request_key is then set
 	LastFinished     bool   `protobuf:"varint,18,opt,name=last_finished,json=lastFinished,proto3" json:"last_finished,omitempty"`              // one page of the jobs that finished last, the latest first; max_age_ms counts from their end
-	// For a submit capability that names no client: also the jobs that are shared with it. Nodes of 0.5.0 and older ignore it.
+	// If a submit capability names no client, also list the jobs that other clients share with the
+	// caller. Nodes of 0.5.0 and older ignore this field.
 	WithShared    bool `protobuf:"varint,19,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -514,12 +517,13 @@ func (x *ListJobsRequest) GetWithShared() bool {
 }
 
 type ListJobsReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"`         // for the next page; 0: this is the last
-	FilterLevel   uint32                 `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"`      // the feature level whose filters were applied; 0: those up to outcomes
-	SharedClients []string               `protobuf:"bytes,4,rep,name=shared_clients,json=sharedClients,proto3" json:"shared_clients,omitempty"` // the clients that share their jobs with the caller; sorted
-	WithShared    bool                   `protobuf:"varint,5,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`         // the jobs of those clients were listed too
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Jobs       []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	NextBefore uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // the value of before for the next page; 0: this is the last page
+	// the feature level whose filters the node applied; 0: only the request's fields up to outcomes
+	FilterLevel   uint32   `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"`
+	SharedClients []string `protobuf:"bytes,4,rep,name=shared_clients,json=sharedClients,proto3" json:"shared_clients,omitempty"` // the clients that share their jobs with the caller; sorted
+	WithShared    bool     `protobuf:"varint,5,opt,name=with_shared,json=withShared,proto3" json:"with_shared,omitempty"`         // the jobs of shared_clients were listed too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,8 +640,8 @@ func (x *ExplainRequest) GetId() uint64 {
 type ExplainReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"` // jobs ahead of it in the backlog; under SHARE_RULE_LOAD, only those of its client
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`      // one line, for people
+	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"` // jobs ahead of this job in the backlog; under SHARE_RULE_LOAD, only jobs of the same client
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`      // a one-line explanation for the user
 	Details       []string               `protobuf:"bytes,4,rep,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -820,7 +824,7 @@ type JobEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // why it waits, for people
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // why the job waits, as text for the user
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -991,10 +995,12 @@ type LogData struct {
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	Complete      bool                   `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`                               // the log is sealed and ends here
 	IncompleteWhy string                 `protobuf:"bytes,5,opt,name=incomplete_why,json=incompleteWhy,proto3" json:"incomplete_why,omitempty"` // the log ends here but is not sealed: why, and who has the rest
-	Note          string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                        // for people: why the log pauses
+	Note          string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                        // why the log is paused, as text for the user
 	Packed        []byte                 `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`                                    // instead of data: the data as an S2 block
-	Lease         uint64                 `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`                                     // the attempt's; it changes if a restore or recovery makes the attempt run again; 0: unknown
-	Times         []byte                 `protobuf:"bytes,9,opt,name=times,proto3" json:"times,omitempty"`                                      // when parts of the log were written, as package logtime encodes it
+	// The attempt's lease, or 0 if it is unknown. The lease changes if a restore or recovery makes
+	// the attempt run again.
+	Lease         uint64 `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`
+	Times         []byte `protobuf:"bytes,9,opt,name=times,proto3" json:"times,omitempty"` // when parts of the log were written, as package logtime encodes it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -82,8 +82,10 @@ type Command struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	IssuedAtMs int64                  `protobuf:"varint,1,opt,name=issued_at_ms,json=issuedAtMs,proto3" json:"issued_at_ms,omitempty"` // cluster time
 	MinLevel   uint32                 `protobuf:"varint,2,opt,name=min_level,json=minLevel,proto3" json:"min_level,omitempty"`
-	Actor      *Actor                 `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"`                           // who asked for the change, for the audit; absent: the leader itself
-	TimeEpoch  uint64                 `protobuf:"varint,4,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"` // how often time had been set back when the command was issued; issued_at_ms of an earlier epoch is ignored
+	Actor      *Actor                 `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"` // who asked for the change, for the audit; absent: the leader itself
+	// How many times the cluster's time had been set back when the command was issued. If the state's
+	// count is higher, issued_at_ms is ignored.
+	TimeEpoch uint64 `protobuf:"varint,4,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"`
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_SubmitJob
@@ -773,7 +775,7 @@ type Command_SetAutopilot struct {
 }
 
 type Command_BeginBundle struct {
-	BeginBundle *BeginBundle `protobuf:"bytes,48,opt,name=begin_bundle,json=beginBundle,proto3,oneof"` // this and the next four from level 11
+	BeginBundle *BeginBundle `protobuf:"bytes,48,opt,name=begin_bundle,json=beginBundle,proto3,oneof"` // begin_bundle to set_cache_reader: from level 11
 }
 
 type Command_CommitBundle struct {
@@ -898,7 +900,7 @@ func (*Command_SetFilesBudget) isCommand_Op() {}
 
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Capability    string                 `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"` // its id, or "node:NAME"
+	Capability    string                 `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"` // the caller's capability id, or "node:NAME"
 	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`             // remote address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1009,30 +1011,36 @@ type SubmitJob struct {
 	Key        *RequestKey            `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Spec       []byte                 `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"` // a JobSpec, marshalled once, never changed
 	SpecSha256 []byte                 `protobuf:"bytes,5,opt,name=spec_sha256,json=specSha256,proto3" json:"spec_sha256,omitempty"`
-	// Copied from the spec, so that nodes need not decode it.
+	// The next fields are copied from the spec, so that nodes need not decode it.
 	CacheHint      string       `protobuf:"bytes,6,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
 	Urgent         bool         `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	Slots          uint32       `protobuf:"varint,8,opt,name=slots,proto3" json:"slots,omitempty"`
 	Labels         []*Label     `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty"`
 	GrantTo        string       `protobuf:"bytes,10,opt,name=grant_to,json=grantTo,proto3" json:"grant_to,omitempty"`                // grant the job to this worker at once, if possible; ignored when the submit is a repeat
 	WaitLimitMs    int64        `protobuf:"varint,12,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"` // 0: the pool's limit
-	Sealed         []byte       `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"`                                 // the box with the job's secrets; kept until the job settles
+	Sealed         []byte       `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"`                                 // the job's encrypted secrets; kept until the job finishes
 	Concurrency    *Concurrency `protobuf:"bytes,13,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	Priority       uint32       `protobuf:"varint,14,opt,name=priority,proto3" json:"priority,omitempty"`
 	RetryExitCodes []int32      `protobuf:"varint,15,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"` // sorted
-	LeashMs        int64        `protobuf:"varint,16,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                               // with grant_to; see GrantLease
-	SlidingHour    bool         `protobuf:"varint,17,opt,name=sliding_hour,json=slidingHour,proto3" json:"sliding_hour,omitempty"`                   // count urgent jobs over the last hour, not in hours that begin with the first one
-	Upload         string       `protobuf:"bytes,18,opt,name=upload,proto3" json:"upload,omitempty"`                                                 // as in the spec; from level 11
-	Inputs         []uint64     `protobuf:"varint,19,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`
-	About          *JobAbout    `protobuf:"bytes,20,opt,name=about,proto3" json:"about,omitempty"`                                      // from level 12
-	UploadDetails  string       `protobuf:"bytes,21,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"` // as in SubmitRequest; from level 13
-	MoreLayers     []string     `protobuf:"bytes,23,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`          // of a spec with layers, upload is the first, and these are the others; from level 13
-	Interactive    bool         `protobuf:"varint,24,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // this and the next as in Job; from level 14
-	GoesFirst      bool         `protobuf:"varint,25,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`
-	SharedUse      *SharedUse   `protobuf:"bytes,26,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"` // from level 14
-	Beside         uint64       `protobuf:"varint,27,opt,name=beside,proto3" json:"beside,omitempty"`                       // a running job of the same client and cache hint: grant this one to its worker, even without a free slot; from level 15
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	LeashMs        int64        `protobuf:"varint,16,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                               // used with grant_to; see GrantLease.leash_ms
+	// Count urgent jobs over the last 60 minutes. Otherwise they are counted in fixed hours, which
+	// start with the first urgent job.
+	SlidingHour   bool      `protobuf:"varint,17,opt,name=sliding_hour,json=slidingHour,proto3" json:"sliding_hour,omitempty"`
+	Upload        string    `protobuf:"bytes,18,opt,name=upload,proto3" json:"upload,omitempty"` // as in the spec; from level 11
+	Inputs        []uint64  `protobuf:"varint,19,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`
+	About         *JobAbout `protobuf:"bytes,20,opt,name=about,proto3" json:"about,omitempty"`                                      // from level 12
+	UploadDetails string    `protobuf:"bytes,21,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"` // as in SubmitRequest; from level 13
+	// For a spec with layers, upload is the digest of the first layer, and these are the digests of
+	// the other layers. From level 13.
+	MoreLayers  []string   `protobuf:"bytes,23,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`
+	Interactive bool       `protobuf:"varint,24,opt,name=interactive,proto3" json:"interactive,omitempty"` // interactive and goes_first are as in Job; from level 14
+	GoesFirst   bool       `protobuf:"varint,25,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`
+	SharedUse   *SharedUse `protobuf:"bytes,26,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"` // from level 14
+	// A running job with the same client and cache hint, whose workspace the new job shares. The new
+	// job is granted to that job's worker, even without a free slot. From level 15.
+	Beside        uint64 `protobuf:"varint,27,opt,name=beside,proto3" json:"beside,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubmitJob) Reset() {
@@ -1247,13 +1255,13 @@ func (x *SubmitJob) GetBeside() uint64 {
 	return 0
 }
 
-// SharedUse is what a job takes from jobs that other clients share with its own. The job is cancelled
-// when its client loses one of these rights.
+// SharedUse records what a job uses from jobs that other clients have shared with its client. The
+// job is cancelled if its client loses one of these rights.
 type SharedUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	InputsOf      []string               `protobuf:"bytes,1,rep,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"`        // clients whose artifacts it starts with
-	SourceOf      string                 `protobuf:"bytes,2,opt,name=source_of,json=sourceOf,proto3" json:"source_of,omitempty"`        // the client of the job that it looks into, who owns its uploads
-	CopiesKept    bool                   `protobuf:"varint,3,opt,name=copies_kept,json=copiesKept,proto3" json:"copies_kept,omitempty"` // it gets a copy of that job's kept directory
+	InputsOf      []string               `protobuf:"bytes,1,rep,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"`        // clients whose artifacts the job has as inputs
+	SourceOf      string                 `protobuf:"bytes,2,opt,name=source_of,json=sourceOf,proto3" json:"source_of,omitempty"`        // the client of the job that this job reopens; that client owns the uploads
+	CopiesKept    bool                   `protobuf:"varint,3,opt,name=copies_kept,json=copiesKept,proto3" json:"copies_kept,omitempty"` // the job gets a copy of the reopened job's kept directory
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1390,7 +1398,7 @@ type Holder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Worker        string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	KeySha256     []byte                 `protobuf:"bytes,3,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"` // of the worker's instance key
+	KeySha256     []byte                 `protobuf:"bytes,3,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"` // hash of the worker's instance key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1859,7 +1867,7 @@ func (x *Trim) GetJobs() []uint64 {
 	return nil
 }
 
-// Tick only moves time forward, which ends back-offs and waits that are due.
+// Tick only moves the state's time forward, which ends the back-offs and wait limits that are due.
 type Tick struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1904,7 +1912,7 @@ type RegisterWorker struct {
 	Slots         uint32                 `protobuf:"varint,4,opt,name=slots,proto3" json:"slots,omitempty"`
 	Labels        []*Label               `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`                         // take over the name: its old worker has been silent for a TTL and has no leases
+	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`                         // take over the name from a worker that has been silent for a lease TTL and has no leases
 	Capability    string                 `protobuf:"bytes,8,opt,name=capability,proto3" json:"capability,omitempty"`                    // id of the capability that the worker used
 	ExtraSlots    uint32                 `protobuf:"varint,9,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // from level 14
 	Resources     *WorkerResources       `protobuf:"bytes,10,opt,name=resources,proto3" json:"resources,omitempty"`                     // from level 15
@@ -2064,8 +2072,8 @@ func (x *ForgetWorker) GetName() string {
 	return ""
 }
 
-// PauseWorkers stops workers of a pool from getting new jobs, or lets them have jobs again.
-// If one of them does not exist, it changes none.
+// PauseWorkers stops workers of a pool from getting new jobs, or lets them have jobs again. If any
+// named worker does not exist, no worker is changed.
 type PauseWorkers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -2439,10 +2447,12 @@ func (x *CreatePool) GetConfig() *PoolConfig {
 }
 
 type UpdatePool struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Config        *PoolConfig            `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
-	Base          *PoolConfig            `protobuf:"bytes,3,opt,name=base,proto3" json:"base,omitempty"` // the configuration that config is based on; refused if the pool's has changed since
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Config *PoolConfig            `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
+	// the configuration that config was derived from; the update is refused if the pool's
+	// configuration has changed since
+	Base          *PoolConfig `protobuf:"bytes,3,opt,name=base,proto3" json:"base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2693,7 +2703,7 @@ func (x *SetClientRate) GetRate() float64 {
 type SetClientLimit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // in each pool; 0: the pool's limit
+	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // limit on the client's running jobs in each pool; 0: the pool's limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2742,13 +2752,14 @@ func (x *SetClientLimit) GetMaxRunning() int64 {
 	return 0
 }
 
-// SetAllowance changes a client's rate and limits, those that are present. From level 5.
+// SetAllowance changes a client's rate and limits. Fields that are absent stay unchanged. From
+// level 5.
 type SetAllowance struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Client           string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // empty: every pool for which the client has no values of its own
-	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // 0, with a pool: the client's general rate
-	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: the pool's limit or, with a pool, the client's general limit
+	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // empty: all pools in which the client has no pool-specific values
+	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // if pool is set, 0 resets it to the client's general rate
+	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: use the pool's limit or, if pool is set, the client's general limit
 	MaxRunning       *int64                 `protobuf:"varint,5,opt,name=max_running,json=maxRunning,proto3,oneof" json:"max_running,omitempty"`
 	MaxUrgentPerHour *int64                 `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3,oneof" json:"max_urgent_per_hour,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -2881,7 +2892,7 @@ func (x *SetCacheGroup) GetGroup() string {
 	return ""
 }
 
-// SetWebUrl changes where people find the cluster's web pages; empty: nowhere.
+// SetWebUrl sets the URL of the cluster's web pages. An empty URL means that there are none.
 type SetWebUrl struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Url           string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
@@ -3033,8 +3044,8 @@ func (x *ForgetHints) GetHints() []*PrunedHint {
 	return nil
 }
 
-// FreePermit frees the concurrency key of an attempt whose lease has ended, once its worker
-// must have killed the build.
+// FreePermit releases the concurrency key of an attempt whose lease has ended. It is proposed once
+// the renewal timeout guarantees that the worker has killed the build.
 type FreePermit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -3231,8 +3242,8 @@ func (x *SetFeatureLevel) GetLevel() uint32 {
 // that the lost part of the log may have used.
 type BumpEpoch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Above         uint64                 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`                       // a lease from the lost part that a worker reported; from level 7
-	SkipJobs      uint32                 `protobuf:"varint,2,opt,name=skip_jobs,json=skipJobs,proto3" json:"skip_jobs,omitempty"` // ids to leave out, since lost jobs may have them; from level 9
+	Above         uint64                 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`                       // a lease number from the lost part of the log, as reported by a worker; from level 7
+	SkipJobs      uint32                 `protobuf:"varint,2,opt,name=skip_jobs,json=skipJobs,proto3" json:"skip_jobs,omitempty"` // how many job ids to skip, because lost jobs may have used them; from level 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3281,13 +3292,14 @@ func (x *BumpEpoch) GetSkipJobs() uint32 {
 	return 0
 }
 
-// StageSnapshot stores a part of the state in a snapshot file, for RestoreSnapshot. From level 8.
+// StageSnapshot stores one part of a snapshot file in the replicated state, for a later
+// RestoreSnapshot. From level 8.
 type StageSnapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"` // chosen by the node that reads the file; 0: drop what is staged
-	Part          uint64                 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`     // from 0, which drops an earlier upload
+	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"` // upload id, chosen by the node that reads the file; 0: drop the staged parts
+	Part          uint64                 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`     // numbered from 0; part 0 drops any earlier upload
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`      // at most 256 KiB
-	Packed        []byte                 `protobuf:"bytes,4,opt,name=packed,proto3" json:"packed,omitempty"`  // in place of data: as package logpack packs it
+	Packed        []byte                 `protobuf:"bytes,4,opt,name=packed,proto3" json:"packed,omitempty"`  // instead of data: the data compressed by package logpack
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3350,15 +3362,17 @@ func (x *StageSnapshot) GetPacked() []byte {
 	return nil
 }
 
-// RestoreSnapshot replaces the state by the one that is staged. From level 8.
+// RestoreSnapshot replaces the state with the snapshot that StageSnapshot has staged. From level 8.
 type RestoreSnapshot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
-	Parts         uint64                 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
-	Cluster       string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`                    // the cluster that the snapshot is of, if it is another one
-	Origin        string                 `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`                      // where the snapshot is from, for the audit
-	SkipJobs      uint32                 `protobuf:"varint,5,opt,name=skip_jobs,json=skipJobs,proto3" json:"skip_jobs,omitempty"` // as in BumpEpoch
-	Undoable      bool                   `protobuf:"varint,6,opt,name=undoable,proto3" json:"undoable,omitempty"`                 // note the time, and which admins are of another cluster; from level 10
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Upload   uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
+	Parts    uint64                 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
+	Cluster  string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`                    // id of the snapshot's cluster, if that is another cluster
+	Origin   string                 `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`                      // where the snapshot is from, for the audit
+	SkipJobs uint32                 `protobuf:"varint,5,opt,name=skip_jobs,json=skipJobs,proto3" json:"skip_jobs,omitempty"` // as in BumpEpoch
+	// Allow the restore to be undone: keep the displaced logs and bundles for a while, and mark the
+	// admin capabilities that come from another cluster. From level 10.
+	Undoable      bool `protobuf:"varint,6,opt,name=undoable,proto3" json:"undoable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3435,8 +3449,8 @@ func (x *RestoreSnapshot) GetUndoable() bool {
 	return false
 }
 
-// NoteBegun records that workers have begun to run these leases, and so all their earlier
-// ones. From level 7.
+// NoteBegun records that workers have begun to run these leases. This implies that each of those
+// workers has also begun all its earlier leases. From level 7.
 type NoteBegun struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Leases        []uint64               `protobuf:"varint,1,rep,packed,name=leases,proto3" json:"leases,omitempty"`
@@ -3481,12 +3495,12 @@ func (x *NoteBegun) GetLeases() []uint64 {
 	return nil
 }
 
-// BeginBundle reserves room for a bundle, and removes caches and unused sources to make it.
-// If the same bundle exists already, it only renews that one.
+// BeginBundle reserves storage for a bundle, and evicts caches and unused sources to make room. If
+// an identical bundle exists already, the command only renews that bundle.
 type BeginBundle struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bundle        *Bundle                `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`                               // the state fills in the times and, with a holder, the pool, client and scope
-	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`                               // artifacts and caches: the worker of the bundle's lease
+	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`                               // for artifacts and caches: the worker that holds the bundle's lease
 	BudgetBytes   int64                  `protobuf:"varint,3,opt,name=budget_bytes,json=budgetBytes,proto3" json:"budget_bytes,omitempty"` // room on a node for all bundles outside the bucket; 0: no limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3752,7 +3766,7 @@ func (x *DeleteArtifacts) GetJob() uint64 {
 type SetCacheReader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Reads         string                 `protobuf:"bytes,2,opt,name=reads,proto3" json:"reads,omitempty"` // a client; empty: nobody
+	Reads         string                 `protobuf:"bytes,2,opt,name=reads,proto3" json:"reads,omitempty"` // the client whose caches may be read; empty: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

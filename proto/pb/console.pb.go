@@ -28,19 +28,21 @@ type ConsoleMessage struct {
 	Attach *AttachRequest         `protobuf:"bytes,1,opt,name=attach,proto3" json:"attach,omitempty"`
 	Hello  *ConsoleHello          `protobuf:"bytes,2,opt,name=hello,proto3" json:"hello,omitempty"`
 	// Each direction is a sequence of frames, numbered from 0.
-	Offset   uint64          `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // the number of the first of frames
+	Offset   uint64          `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // the sequence number of frames[0]
 	Frames   []*ConsoleFrame `protobuf:"bytes,4,rep,name=frames,proto3" json:"frames,omitempty"`
 	Consumed uint64          `protobuf:"varint,5,opt,name=consumed,proto3" json:"consumed,omitempty"`           // the sender has passed on this many of the other side's frames
 	HasEnd   bool            `protobuf:"varint,6,opt,name=has_end,json=hasEnd,proto3" json:"has_end,omitempty"` // the sender has received all of the other side's frames
-	// Probes measure the line, so that little data waits on a slow one. They are numbered from 1 on each stream, and
-	// its first message has one. 0.4.0 neither sends nor answers them.
-	Probe         uint64 `protobuf:"varint,40,opt,name=probe,proto3" json:"probe,omitempty"`                                      // asks for an answer at once; 0: this message does not
+	// Probes measure the speed of the network link, so that little data queues on a slow link. They
+	// are numbered from 1 on each stream, and a stream's first message has a probe. Release 0.4.0
+	// neither sends nor answers probes.
+	Probe         uint64 `protobuf:"varint,40,opt,name=probe,proto3" json:"probe,omitempty"`                                      // number of a probe to answer at once; 0: no probe
 	AnsweredProbe uint64 `protobuf:"varint,41,opt,name=answered_probe,json=answeredProbe,proto3" json:"answered_probe,omitempty"` // the latest probe that the sender has received
-	// The client repeats these on every stream. They do not wait behind input that nobody reads.
-	Start         bool        `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"` // the command may start; a client says so to one attempt only
+	// The client repeats the next fields on every stream. They are out of band, so they do not wait
+	// behind unread input.
+	Start         bool        `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"` // the command may start; a client sends this to only one attempt
 	Size          *WindowSize `protobuf:"bytes,8,opt,name=size,proto3" json:"size,omitempty"`
 	HangUp        bool        `protobuf:"varint,9,opt,name=hang_up,json=hangUp,proto3" json:"hang_up,omitempty"` // end the process
-	Resumed       uint64      `protobuf:"varint,11,opt,name=resumed,proto3" json:"resumed,omitempty"`            // how many suspended frames the client has answered; the process then goes on
+	Resumed       uint64      `protobuf:"varint,11,opt,name=resumed,proto3" json:"resumed,omitempty"`            // how many suspended frames the client has answered; each answer resumes the process
 	Signal        string      `protobuf:"bytes,12,opt,name=signal,proto3" json:"signal,omitempty"`               // with hang_up: SIGINT, SIGQUIT or SIGTERM, in place of SIGHUP
 	Hurry         bool        `protobuf:"varint,13,opt,name=hurry,proto3" json:"hurry,omitempty"`                // a process that is being stopped gets no more time to clean up
 	Refusal       string      `protobuf:"bytes,10,opt,name=refusal,proto3" json:"refusal,omitempty"`             // from the worker: why the client cannot attach
@@ -186,11 +188,12 @@ func (x *ConsoleMessage) GetRefusal() string {
 type AttachRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Job    uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
-	Lease  uint64                 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`   // of the running attempt
+	Lease  uint64                 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`   // the lease of the running attempt
 	Id     string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`          // random, at most 64 bytes; the same in every stream for one process
 	Resume bool                   `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"` // the worker has answered this id before
 	Guest  *GuestProcess          `protobuf:"bytes,5,opt,name=guest,proto3" json:"guest,omitempty"`    // absent: the job's own command
-	// With the id of the job's command: the data are TreeEdits, and their receipts. From level 14.
+	// If set, the stream's data are TreeEdits and EditReceipts. id must be the same as for the job's
+	// command. From level 14.
 	Edits         bool `protobuf:"varint,20,opt,name=edits,proto3" json:"edits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -273,8 +276,9 @@ type GuestProcess struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Argv     []string               `protobuf:"bytes,1,rep,name=argv,proto3" json:"argv,omitempty"`         // empty: a shell
 	Terminal *Terminal              `protobuf:"bytes,2,opt,name=terminal,proto3" json:"terminal,omitempty"` // absent: pipes
-	// With ports, the process is weir's own relay to them, and its input and output carry the connections
-	// (package forward). argv is then one zero byte, which older nodes and workers refuse. From level 14.
+	// If set, the process is weir's own relay to these ports, and its input and output carry the
+	// connections (package forward). argv is then one zero byte, which older nodes and workers
+	// refuse. From level 14.
 	ForwardedPorts []uint32 `protobuf:"varint,30,rep,packed,name=forwarded_ports,json=forwardedPorts,proto3" json:"forwarded_ports,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -532,7 +536,8 @@ type ConsoleFrame_Notice struct {
 }
 
 type ConsoleFrame_Ready struct {
-	Ready string `protobuf:"bytes,4,opt,name=ready,proto3,oneof"` // the command waits for start; this is the checkout's path as it sees it
+	// the command is waiting for start; the value is the checkout's path as the command sees it
+	Ready string `protobuf:"bytes,4,opt,name=ready,proto3,oneof"`
 }
 
 type ConsoleFrame_End struct {
@@ -544,7 +549,7 @@ type ConsoleFrame_Suspended struct {
 }
 
 type ConsoleFrame_Signalled struct {
-	Signalled bool `protobuf:"varint,12,opt,name=signalled,proto3,oneof"` // the process has got the signal that stops it
+	Signalled bool `protobuf:"varint,12,opt,name=signalled,proto3,oneof"` // the process has received its stop signal
 }
 
 func (*ConsoleFrame_Data) isConsoleFrame_Content() {}
@@ -563,8 +568,8 @@ func (*ConsoleFrame_Signalled) isConsoleFrame_Content() {}
 
 type ConsoleEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcome       *Outcome               `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"` // of a guest; the cluster has the outcome of a job
-	Cut           bool                   `protobuf:"varint,2,opt,name=cut,proto3" json:"cut,omitempty"`        // the process was stopped while nobody read its output, and some is missing
+	Outcome       *Outcome               `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"` // only for a guest process; a job's outcome comes from the cluster
+	Cut           bool                   `protobuf:"varint,2,opt,name=cut,proto3" json:"cut,omitempty"`        // some output is missing, because the process was stopped while nobody was reading
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

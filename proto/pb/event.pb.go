@@ -33,7 +33,7 @@ type Change struct {
 	Target        string                 `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
 	Detail        string                 `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
 	Who           string                 `protobuf:"bytes,7,opt,name=who,proto3" json:"who,omitempty"`                                // the caller's capability id, or node:NAME
-	Kind          CapabilityKind         `protobuf:"varint,8,opt,name=kind,proto3,enum=weir.v1.CapabilityKind" json:"kind,omitempty"` // of the caller's capability
+	Kind          CapabilityKind         `protobuf:"varint,8,opt,name=kind,proto3,enum=weir.v1.CapabilityKind" json:"kind,omitempty"` // kind of the caller's capability
 	KnownAs       string                 `protobuf:"bytes,9,opt,name=known_as,json=knownAs,proto3" json:"known_as,omitempty"`         // client or note of the caller's capability
 	From          string                 `protobuf:"bytes,10,opt,name=from,proto3" json:"from,omitempty"`                             // the caller's address
 	unknownFields protoimpl.UnknownFields
@@ -143,8 +143,8 @@ func (x *Change) GetFrom() string {
 // Event is one thing that happened.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`           // of the entry in the Raft log
-	Position      uint32                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`     // in that entry
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`           // index of the event's entry in the Raft log
+	Position      uint32                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`     // position among the events of that entry
 	AtMs          int64                  `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // cluster time
 	Kind          string                 `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`              // such as job-started
 	Job           uint64                 `protobuf:"varint,5,opt,name=job,proto3" json:"job,omitempty"`
@@ -345,7 +345,7 @@ func (x *WatchEventsRequest) GetKinds() []string {
 type Events struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // with skip: where to resume after these events, on any node
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // from and skip resume the stream after these events, on any node
 	Skip          uint32                 `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// LeaseProof shows for which attempt a worker calls. Clients send none.
+// LeaseProof proves on behalf of which attempt a worker is calling. Clients do not send it.
 type LeaseProof struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -104,11 +104,12 @@ type BeginUploadRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Kind      BundleKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.BundleKind" json:"kind,omitempty"`
 	Manifest  *Manifest              `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	Proof     *LeaseProof            `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`                          // artifacts and caches
-	Pool      string                 `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`                            // sources: the pool of the jobs that will use it
-	Client    string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`                        // sources: as in SubmitRequest
-	CacheName string                 `protobuf:"bytes,6,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"` // caches
-	// All pieces of a small bundle, or none. The node may store and commit them at once; the reply tells.
+	Proof     *LeaseProof            `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`                          // for artifacts and caches
+	Pool      string                 `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`                            // for sources: the pool of the jobs that will use the bundle
+	Client    string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`                        // for sources: as SubmitRequest.client
+	CacheName string                 `protobuf:"bytes,6,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"` // for caches
+	// All pieces of a small bundle, or none. The node may store and commit them at once. The reply
+	// shows whether it did.
 	Pieces        [][]byte `protobuf:"bytes,7,rep,name=pieces,proto3" json:"pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -249,7 +250,7 @@ func (x *BeginUploadReply) GetMissing() []uint32 {
 type PieceRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`
-	Piece         uint32                 `protobuf:"varint,2,opt,name=piece,proto3" json:"piece,omitempty"` // its position in the manifest
+	Piece         uint32                 `protobuf:"varint,2,opt,name=piece,proto3" json:"piece,omitempty"` // the piece's index in the manifest
 	Proof         *LeaseProof            `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -307,13 +308,16 @@ func (x *PieceRef) GetProof() *LeaseProof {
 }
 
 type PutPieceRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Ref    *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`       // in the first message only
-	Data   []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`     // at most 1 MiB
-	Local  bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`  // between nodes, in the first message: store it on this node only
-	Record *Bundle                `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"` // between nodes, in the first message: the piece's bundle, which this node may not know yet
-	// Between nodes, in the only message: no data follows, and the node fetches the piece from one of these nodes, by id.
-	// Before feature level 15, a node refuses that as an invalid piece.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ref   *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`      // in the first message only
+	Data  []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`    // at most 1 MiB
+	Local bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"` // between nodes, in the first message: store it on this node only
+	// between nodes, in the first message: the record of the piece's bundle, which the receiver may
+	// not know yet
+	Record *Bundle `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
+	// Between nodes: the ids of nodes from which the receiver should fetch the piece itself. This is
+	// then the stream's only message, and it has no data. Before feature level 15, a node refuses it
+	// as an invalid piece.
 	FetchFrom     []string `protobuf:"bytes,5,rep,name=fetch_from,json=fetchFrom,proto3" json:"fetch_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -475,7 +479,7 @@ func (x *CommitUploadRequest) GetProof() *LeaseProof {
 type CommitUploadReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bundle        *Bundle                `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`
-	Missing       []uint32               `protobuf:"varint,2,rep,packed,name=missing,proto3" json:"missing,omitempty"` // if any, nothing was committed: send these pieces and call again
+	Missing       []uint32               `protobuf:"varint,2,rep,packed,name=missing,proto3" json:"missing,omitempty"` // if not empty, nothing was committed: send these pieces and call again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -533,7 +537,7 @@ type FindBundleRequest struct {
 	//	*FindBundleRequest_CacheName
 	By            isFindBundleRequest_By `protobuf_oneof:"by"`
 	Proof         *LeaseProof            `protobuf:"bytes,4,opt,name=proof,proto3" json:"proof,omitempty"`
-	CacheScope    string                 `protobuf:"bytes,5,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`  // one of the grant's two scopes
+	CacheScope    string                 `protobuf:"bytes,5,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`  // Grant.cache_scope or GrantFiles.read_scope
 	WithPieces    bool                   `protobuf:"varint,6,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"` // the node may fill in Bundle.small_pieces
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -629,15 +633,15 @@ type isFindBundleRequest_By interface {
 }
 
 type FindBundleRequest_ArtifactsOf struct {
-	ArtifactsOf uint64 `protobuf:"varint,1,opt,name=artifacts_of,json=artifactsOf,proto3,oneof"` // a job
+	ArtifactsOf uint64 `protobuf:"varint,1,opt,name=artifacts_of,json=artifactsOf,proto3,oneof"` // a job id
 }
 
 type FindBundleRequest_Id struct {
-	Id string `protobuf:"bytes,2,opt,name=id,proto3,oneof"` // workers: the source or an input of the proof's job
+	Id string `protobuf:"bytes,2,opt,name=id,proto3,oneof"` // for workers: the bundle id of the source or an input of the proof's job
 }
 
 type FindBundleRequest_CacheName struct {
-	CacheName string `protobuf:"bytes,3,opt,name=cache_name,json=cacheName,proto3,oneof"` // workers: the newest in cache_scope
+	CacheName string `protobuf:"bytes,3,opt,name=cache_name,json=cacheName,proto3,oneof"` // for workers: the newest cache with this name in cache_scope
 }
 
 func (*FindBundleRequest_ArtifactsOf) isFindBundleRequest_By() {}
@@ -647,11 +651,13 @@ func (*FindBundleRequest_Id) isFindBundleRequest_By() {}
 func (*FindBundleRequest_CacheName) isFindBundleRequest_By() {}
 
 type GetPieceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ref           *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`                                   // between nodes: only if this node stores it
-	AwaitArrival  bool                   `protobuf:"varint,3,opt,name=await_arrival,json=awaitArrival,proto3" json:"await_arrival,omitempty"` // within a zone: wait for the piece if another node is sending it to this one
-	FetchFrom     []string               `protobuf:"bytes,4,rep,name=fetch_from,json=fetchFrom,proto3" json:"fetch_from,omitempty"`           // within a zone: if this node lacks the piece, it fetches it from one of these nodes, by id
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ref   *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
+	Local bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"` // between nodes: send the piece only if the receiving node stores it
+	// within a zone: if another node is still sending the piece to the receiver, wait for it
+	AwaitArrival bool `protobuf:"varint,3,opt,name=await_arrival,json=awaitArrival,proto3" json:"await_arrival,omitempty"`
+	// within a zone: ids of nodes from which the receiver fetches the piece if it lacks it
+	FetchFrom     []string `protobuf:"bytes,4,rep,name=fetch_from,json=fetchFrom,proto3" json:"fetch_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,7 +767,7 @@ func (x *PieceData) GetData() []byte {
 type SignPieceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ref           *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	Put           bool                   `protobuf:"varint,2,opt,name=put,proto3" json:"put,omitempty"` // to upload it; otherwise to download it
+	Put           bool                   `protobuf:"varint,2,opt,name=put,proto3" json:"put,omitempty"` // true: sign an upload; false: sign a download
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -810,7 +816,8 @@ func (x *SignPieceRequest) GetPut() bool {
 	return false
 }
 
-// SignedRequest is an HTTP request that works without keys for some minutes.
+// SignedRequest is a presigned HTTP request for the S3 bucket. It works without keys for some
+// minutes.
 type SignedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Url           string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
@@ -1027,7 +1034,7 @@ func (x *ListCachesReply) GetNextAfter() string {
 	return ""
 }
 
-// SavedCache is a cache that a worker has saved for the others.
+// SavedCache is a cache that a worker has saved in the cluster for other workers.
 type SavedCache struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -1294,7 +1301,7 @@ func (x *DeleteArtifactsRequest) GetJob() uint64 {
 
 type DeleteArtifactsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	StoredBytes   int64                  `protobuf:"varint,1,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"` // the room that this frees; 0: they were gone already
+	StoredBytes   int64                  `protobuf:"varint,1,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"` // the storage that was freed; 0: the artifacts were already gone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -39,8 +39,8 @@ const (
 // FileService is for clients and workers. Every call may be repeated. Any node serves
 // PutPiece, GetPiece and SignPiece itself; followers forward the others to the leader.
 type FileServiceClient interface {
-	// BeginUpload reserves room for a bundle and says which of its pieces are missing. If the
-	// cluster has the same bundle already, whole or in part, it returns that one.
+	// BeginUpload reserves room for a bundle and says which of its pieces are missing. If the cluster
+	// already has the same bundle, whole or in part, it returns the existing bundle.
 	BeginUpload(ctx context.Context, in *BeginUploadRequest, opts ...grpc.CallOption) (*BeginUploadReply, error)
 	// PutPiece returns once the piece is durable.
 	PutPiece(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PutPieceRequest, PutPieceReply], error)
@@ -176,8 +176,8 @@ func (c *fileServiceClient) DeleteArtifacts(ctx context.Context, in *DeleteArtif
 // FileService is for clients and workers. Every call may be repeated. Any node serves
 // PutPiece, GetPiece and SignPiece itself; followers forward the others to the leader.
 type FileServiceServer interface {
-	// BeginUpload reserves room for a bundle and says which of its pieces are missing. If the
-	// cluster has the same bundle already, whole or in part, it returns that one.
+	// BeginUpload reserves room for a bundle and says which of its pieces are missing. If the cluster
+	// already has the same bundle, whole or in part, it returns the existing bundle.
 	BeginUpload(context.Context, *BeginUploadRequest) (*BeginUploadReply, error)
 	// PutPiece returns once the piece is durable.
 	PutPiece(grpc.ClientStreamingServer[PutPieceRequest, PutPieceReply]) error

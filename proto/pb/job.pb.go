@@ -32,7 +32,7 @@ const (
 	JobState_JOB_STATE_QUEUED      JobState = 1 // waits in its pool's backlog
 	JobState_JOB_STATE_BACKOFF     JobState = 2 // waits for its next attempt
 	JobState_JOB_STATE_RUNNING     JobState = 3 // a worker holds a lease on it
-	JobState_JOB_STATE_SETTLED     JobState = 4 // over; outcome says how
+	JobState_JOB_STATE_SETTLED     JobState = 4 // finished; outcome has the result
 )
 
 // Enum value maps for JobState.
@@ -92,7 +92,7 @@ const (
 	OutcomeKind_OUTCOME_WORKER_RESTARTED OutcomeKind = 6  // the worker restarted and no longer runs the attempt
 	OutcomeKind_OUTCOME_WORKER_ERROR     OutcomeKind = 7  // the worker could not run it (disk, git server, ...)
 	OutcomeKind_OUTCOME_WORKER_REVOKED   OutcomeKind = 8  // the worker's capability was revoked; not a failed attempt
-	OutcomeKind_OUTCOME_LOST             OutcomeKind = 9  // of a job: no attempt produced a result
+	OutcomeKind_OUTCOME_LOST             OutcomeKind = 9  // only for a job: no attempt produced a result
 	OutcomeKind_OUTCOME_EVICTED          OutcomeKind = 10 // an operator took the job off the worker, or the worker gave it back unstarted; not a failed attempt
 )
 
@@ -208,8 +208,8 @@ type ShareRule int32
 
 const (
 	ShareRule_SHARE_RULE_UNSPECIFIED ShareRule = 0
-	ShareRule_SHARE_RULE_LOAD        ShareRule = 1 // a free slot goes to the client that uses the fewest for its rate
-	ShareRule_SHARE_RULE_OCLUSTER    ShareRule = 2 // a job's place is fixed at the submit, from its estimated duration
+	ShareRule_SHARE_RULE_LOAD        ShareRule = 1 // a free slot goes to the client that uses the fewest slots relative to its rate
+	ShareRule_SHARE_RULE_OCLUSTER    ShareRule = 2 // a job's place in the queue is fixed at the submit, from estimated durations
 )
 
 // Enum value maps for ShareRule.
@@ -302,12 +302,13 @@ func (Switch) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
-// JobAccess is how much of its jobs a client shares with another. Each value includes those before it.
+// JobAccess is how much of its jobs a client shares with another client. Each value includes the
+// values before it.
 type JobAccess int32
 
 const (
-	JobAccess_JOB_ACCESS_UNSPECIFIED      JobAccess = 0 // nothing
-	JobAccess_JOB_ACCESS_JOBS             JobAccess = 1 // their descriptions, logs and artifacts, and new jobs with their sources
+	JobAccess_JOB_ACCESS_UNSPECIFIED      JobAccess = 0 // no access
+	JobAccess_JOB_ACCESS_JOBS             JobAccess = 1 // read the jobs' descriptions, logs and artifacts, and submit new jobs with their sources
 	JobAccess_JOB_ACCESS_KEPT_DIRECTORIES JobAccess = 2 // also copies of the directories that failed jobs have kept
 )
 
@@ -413,9 +414,9 @@ func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
-// JobSpec describes what to build. It never changes after the submit. Nodes and workers
-// refuse a spec with fields that they do not know. A new field needs an entry in the table of
-// features in proto/jobkind, which keeps it away from those of earlier releases.
+// JobSpec describes what to build. It never changes after the submit. Nodes and workers refuse a
+// spec with fields that they do not know. A new field needs an entry in the table of features in
+// proto/jobkind, so that it is never sent to nodes and workers of earlier releases.
 type JobSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -425,43 +426,57 @@ type JobSpec struct {
 	//	*JobSpec_Sandbox
 	//	*JobSpec_Docker
 	//	*JobSpec_Custom
-	Kind               isJobSpec_Kind `protobuf_oneof:"kind"`
-	Git                *GitContext    `protobuf:"bytes,10,opt,name=git,proto3" json:"git,omitempty"`                                                            // absent: the job runs in an empty directory
-	CacheHint          string         `protobuf:"bytes,11,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`                               // prefer workers that have run jobs with the same hint
-	Urgent             bool           `protobuf:"varint,12,opt,name=urgent,proto3" json:"urgent,omitempty"`                                                     // goes before all jobs that are not urgent
-	Slots              uint32         `protobuf:"varint,13,opt,name=slots,proto3" json:"slots,omitempty"`                                                       // slots that it takes on its worker; 0 means 1
-	TimeLimitMs        int64          `protobuf:"varint,14,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                      // longest running time of one attempt; 0: the pool's limit
-	Labels             []*Label       `protobuf:"bytes,15,rep,name=labels,proto3" json:"labels,omitempty"`                                                      // the worker must have all of these; sorted by name
-	LogLimitBytes      int64          `protobuf:"varint,16,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                // log size to keep; 0: the pool's limit
-	Sealed             *SealedSecrets `protobuf:"bytes,17,opt,name=sealed,proto3" json:"sealed,omitempty"`                                                      // absent: the job has no secrets
-	WaitLimitMs        int64          `protobuf:"varint,18,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                      // longest time it may wait for a worker, each time; 0: the pool's limit
-	Concurrency        *Concurrency   `protobuf:"bytes,19,opt,name=concurrency,proto3" json:"concurrency,omitempty"`                                            // absent: it may run alongside any other job
-	Priority           uint32         `protobuf:"varint,20,opt,name=priority,proto3" json:"priority,omitempty"`                                                 // among the client's waiting jobs; higher goes first
-	RetryExitCodes     []int32        `protobuf:"varint,21,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`      // retry builds that fail with one of these; sorted
-	Limits             *Limits        `protobuf:"bytes,22,opt,name=limits,proto3" json:"limits,omitempty"`                                                      // absent: only the worker's own limits apply
-	CancelOnDisconnect bool           `protobuf:"varint,23,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"` // cancel it when no stream with WatchRequest.cancel_on_disconnect has followed it for ten seconds (thirty after a change of leader)
-	Pull               bool           `protobuf:"varint,24,opt,name=pull,proto3" json:"pull,omitempty"`                                                         // resolve the tags of base images again
-	ShmBytes           int64          `protobuf:"varint,25,opt,name=shm_bytes,json=shmBytes,proto3" json:"shm_bytes,omitempty"`                                 // size of /dev/shm in the job's containers; 0: the default
-	Artifacts          []string       `protobuf:"bytes,26,rep,name=artifacts,proto3" json:"artifacts,omitempty"`                                                // patterns of the files to keep, relative to the job's working directory
-	Inputs             []uint64       `protobuf:"varint,27,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`                                              // finished jobs whose artifacts are unpacked into the working directory, in this order
-	Upload             string         `protobuf:"bytes,28,opt,name=upload,proto3" json:"upload,omitempty"`                                                      // instead of git: the digest of a directory that the client has uploaded
-	Caches             []string       `protobuf:"bytes,29,rep,name=caches,proto3" json:"caches,omitempty"`                                                      // directories that are kept from one job to the next
-	CacheKey           string         `protobuf:"bytes,32,opt,name=cache_key,json=cacheKey,proto3" json:"cache_key,omitempty"`                                  // only jobs with the same key share caches; from level 13
-	Services           []*Service     `protobuf:"bytes,30,rep,name=services,proto3" json:"services,omitempty"`                                                  // containers that run beside the job, in its private network
-	RequireArtifacts   bool           `protobuf:"varint,31,opt,name=require_artifacts,json=requireArtifacts,proto3" json:"require_artifacts,omitempty"`         // a build that succeeds fails if a pattern of artifacts matches nothing
-	Layers             *UploadLayers  `protobuf:"bytes,33,opt,name=layers,proto3" json:"layers,omitempty"`                                                      // the bundles that make up the uploaded directory; upload then only identifies it; from level 13
-	Workspace          *Workspace     `protobuf:"bytes,34,opt,name=workspace,proto3" json:"workspace,omitempty"`                                                // the job runs in a directory that its worker keeps; needs layers; from level 13
-	Streams            bool           `protobuf:"varint,36,opt,name=streams,proto3" json:"streams,omitempty"`                                                   // the command starts when its client has attached (ConsoleService), and uses that client's input and output
-	Terminal           *Terminal      `protobuf:"bytes,37,opt,name=terminal,proto3" json:"terminal,omitempty"`                                                  // with streams: the command gets a terminal instead of pipes
-	JoinsErrors        bool           `protobuf:"varint,45,opt,name=joins_errors,json=joinsErrors,proto3" json:"joins_errors,omitempty"`                        // with streams: errors go to the output, in order, as with 2>&1
-	AllowShell         bool           `protobuf:"varint,38,opt,name=allow_shell,json=allowShell,proto3" json:"allow_shell,omitempty"`                           // its client may start a second process in it, and send it input although it has secrets
-	ForwardsPorts      bool           `protobuf:"varint,50,opt,name=forwards_ports,json=forwardsPorts,proto3" json:"forwards_ports,omitempty"`                  // its client will forward ports into it, so its pool and worker must allow that; from level 14
-	KeepFailedMs       int64          `protobuf:"varint,39,opt,name=keep_failed_ms,json=keepFailedMs,proto3" json:"keep_failed_ms,omitempty"`                   // how long the worker keeps the job's directory if the build fails; from level 13
-	Reopens            uint64         `protobuf:"varint,40,opt,name=reopens,proto3" json:"reopens,omitempty"`                                                   // the finished job that this one looks into; such a job saves no cache; from level 13
-	KeptOn             string         `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`                                        // the worker that has kept the directory of that job; empty: start from the source
-	Prepare            string         `protobuf:"bytes,51,opt,name=prepare,proto3" json:"prepare,omitempty"`                                                    // a shell command that runs before the job's own; in a workspace, until it has succeeded there; from level 15
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	Kind           isJobSpec_Kind `protobuf_oneof:"kind"`
+	Git            *GitContext    `protobuf:"bytes,10,opt,name=git,proto3" json:"git,omitempty"`                                                       // absent: the job runs in an empty directory
+	CacheHint      string         `protobuf:"bytes,11,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`                          // prefer workers that have run jobs with the same hint
+	Urgent         bool           `protobuf:"varint,12,opt,name=urgent,proto3" json:"urgent,omitempty"`                                                // goes before all jobs that are not urgent
+	Slots          uint32         `protobuf:"varint,13,opt,name=slots,proto3" json:"slots,omitempty"`                                                  // slots that it takes on its worker; 0 means 1
+	TimeLimitMs    int64          `protobuf:"varint,14,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                 // longest running time of one attempt; 0: the pool's limit
+	Labels         []*Label       `protobuf:"bytes,15,rep,name=labels,proto3" json:"labels,omitempty"`                                                 // the worker must have all of these; sorted by name
+	LogLimitBytes  int64          `protobuf:"varint,16,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`           // log size to keep; 0: the pool's limit
+	Sealed         *SealedSecrets `protobuf:"bytes,17,opt,name=sealed,proto3" json:"sealed,omitempty"`                                                 // absent: the job has no secrets
+	WaitLimitMs    int64          `protobuf:"varint,18,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                 // longest time that each attempt may wait for a worker; 0: the pool's limit
+	Concurrency    *Concurrency   `protobuf:"bytes,19,opt,name=concurrency,proto3" json:"concurrency,omitempty"`                                       // absent: the job may run alongside any other job
+	Priority       uint32         `protobuf:"varint,20,opt,name=priority,proto3" json:"priority,omitempty"`                                            // orders the client's own waiting jobs; higher goes first
+	RetryExitCodes []int32        `protobuf:"varint,21,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"` // retry builds that fail with one of these; sorted
+	Limits         *Limits        `protobuf:"bytes,22,opt,name=limits,proto3" json:"limits,omitempty"`                                                 // absent: only the worker's own limits apply
+	// Cancel the job when no stream with WatchRequest.cancel_on_disconnect has followed it for ten
+	// seconds (thirty after a change of leader).
+	CancelOnDisconnect bool       `protobuf:"varint,23,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"`
+	Pull               bool       `protobuf:"varint,24,opt,name=pull,proto3" json:"pull,omitempty"`                                                 // resolve the tags of base images again
+	ShmBytes           int64      `protobuf:"varint,25,opt,name=shm_bytes,json=shmBytes,proto3" json:"shm_bytes,omitempty"`                         // size of /dev/shm in the job's containers; 0: the default
+	Artifacts          []string   `protobuf:"bytes,26,rep,name=artifacts,proto3" json:"artifacts,omitempty"`                                        // patterns of the files to keep, relative to the job's working directory
+	Inputs             []uint64   `protobuf:"varint,27,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`                                      // finished jobs whose artifacts are unpacked into the working directory, in this order
+	Upload             string     `protobuf:"bytes,28,opt,name=upload,proto3" json:"upload,omitempty"`                                              // instead of git: the digest of a directory that the client has uploaded
+	Caches             []string   `protobuf:"bytes,29,rep,name=caches,proto3" json:"caches,omitempty"`                                              // directories that are kept from one job to the next
+	CacheKey           string     `protobuf:"bytes,32,opt,name=cache_key,json=cacheKey,proto3" json:"cache_key,omitempty"`                          // only jobs with the same key share caches; from level 13
+	Services           []*Service `protobuf:"bytes,30,rep,name=services,proto3" json:"services,omitempty"`                                          // containers that run beside the job, in its private network
+	RequireArtifacts   bool       `protobuf:"varint,31,opt,name=require_artifacts,json=requireArtifacts,proto3" json:"require_artifacts,omitempty"` // fail a successful build if an artifacts pattern matches nothing
+	// The bundles that make up the uploaded directory. If set, upload only identifies the directory.
+	// From level 13.
+	Layers      *UploadLayers `protobuf:"bytes,33,opt,name=layers,proto3" json:"layers,omitempty"`
+	Workspace   *Workspace    `protobuf:"bytes,34,opt,name=workspace,proto3" json:"workspace,omitempty"`                         // the job runs in a directory that its worker keeps; needs layers; from level 13
+	Streams     bool          `protobuf:"varint,36,opt,name=streams,proto3" json:"streams,omitempty"`                            // the command starts when its client has attached (ConsoleService), and uses that client's input and output
+	Terminal    *Terminal     `protobuf:"bytes,37,opt,name=terminal,proto3" json:"terminal,omitempty"`                           // with streams: the command gets a terminal instead of pipes
+	JoinsErrors bool          `protobuf:"varint,45,opt,name=joins_errors,json=joinsErrors,proto3" json:"joins_errors,omitempty"` // with streams: stderr goes to stdout, in order, as with 2>&1
+	// The client may start a second process in the job, and may send input even if the job has
+	// secrets.
+	AllowShell bool `protobuf:"varint,38,opt,name=allow_shell,json=allowShell,proto3" json:"allow_shell,omitempty"`
+	// The client will forward ports into the job, so the pool and the worker must allow that. From
+	// level 14.
+	ForwardsPorts bool  `protobuf:"varint,50,opt,name=forwards_ports,json=forwardsPorts,proto3" json:"forwards_ports,omitempty"`
+	KeepFailedMs  int64 `protobuf:"varint,39,opt,name=keep_failed_ms,json=keepFailedMs,proto3" json:"keep_failed_ms,omitempty"` // how long the worker keeps the job's directory if the build fails; from level 13
+	// The finished job whose environment this job reopens for inspection. A job that reopens another
+	// saves no cache. From level 13.
+	Reopens uint64 `protobuf:"varint,40,opt,name=reopens,proto3" json:"reopens,omitempty"`
+	// With reopens: the worker that has kept the finished job's directory. Empty: start from the
+	// source.
+	KeptOn string `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`
+	// A shell command that runs before the job's command. In a workspace, it is skipped once it has
+	// succeeded there. From level 15.
+	Prepare       string `protobuf:"bytes,51,opt,name=prepare,proto3" json:"prepare,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
@@ -923,14 +938,16 @@ func (x *WindowSize) GetColumns() uint32 {
 	return 0
 }
 
-// UploadLayers are the uploads that together make a directory. Each has a part of the files, and may have
-// a LayerListing. A later one overrides an earlier one.
+// UploadLayers lists the uploads that together make a directory. Each layer has some of the files,
+// and may have a LayerListing. A later layer overrides an earlier layer.
 type UploadLayers struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Files         []string               `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`     // their digests
-	Git           []string               `protobuf:"bytes,2,rep,name=git,proto3" json:"git,omitempty"`         // those with the .git directories, if the job gets them
-	Tree          string                 `protobuf:"bytes,3,opt,name=tree,proto3" json:"tree,omitempty"`       // the digest of the result, which the worker checks
-	Project       string                 `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"` // as in UploadDetails; for a job without a cache hint, the name of its project, then " #" and that
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Files []string               `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"` // digests of the layers with the files outside .git
+	Git   []string               `protobuf:"bytes,2,rep,name=git,proto3" json:"git,omitempty"`     // digests of the layers with the .git directories, if the job gets them
+	Tree  string                 `protobuf:"bytes,3,opt,name=tree,proto3" json:"tree,omitempty"`   // digest of the merged tree, which the worker checks
+	// As UploadDetails.project. For a job without a cache hint, the format is "NAME #PROJECT", where
+	// NAME is the project's name.
+	Project       string `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -993,20 +1010,27 @@ func (x *UploadLayers) GetProject() string {
 	return ""
 }
 
-// Workspace names the kept directory of one working tree. Only the jobs of the same client get it.
+// Workspace identifies the directory that a worker keeps for one working tree. Only jobs of the
+// same client get that directory.
 type Workspace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                               // 32 random hexadecimal digits
-	Command       uint64                 `protobuf:"varint,2,opt,name=command,proto3" json:"command,omitempty"`                                    // counts the working tree's jobs from 1
-	Fresh         bool                   `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`                                        // start with an empty one
-	WriteBack     bool                   `protobuf:"varint,4,opt,name=write_back,json=writeBack,proto3" json:"write_back,omitempty"`               // store the files that the job changes with its artifacts
+	Command       uint64                 `protobuf:"varint,2,opt,name=command,proto3" json:"command,omitempty"`                                    // sequence number of this job among the working tree's jobs, from 1
+	Fresh         bool                   `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`                                        // start with an empty workspace
+	WriteBack     bool                   `protobuf:"varint,4,opt,name=write_back,json=writeBack,proto3" json:"write_back,omitempty"`               // store the files that the job changes, together with its artifacts
 	LastWorker    string                 `protobuf:"bytes,5,opt,name=last_worker,json=lastWorker,proto3" json:"last_worker,omitempty"`             // where the tree's last job ran, for messages
-	WrittenBack   uint64                 `protobuf:"varint,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`         // the last command whose changes have reached the working tree
-	WrittenBackNs int64                  `protobuf:"varint,7,opt,name=written_back_ns,json=writtenBackNs,proto3" json:"written_back_ns,omitempty"` // the latest time that one of those files got there
-	FollowsEdits  bool                   `protobuf:"varint,20,opt,name=follows_edits,json=followsEdits,proto3" json:"follows_edits,omitempty"`     // its client changes the files while it runs, so the upload is only its beginning; from level 14
-	HasPrompts    bool                   `protobuf:"varint,21,opt,name=has_prompts,json=hasPrompts,proto3" json:"has_prompts,omitempty"`           // with follows_edits and write_back: the command is a shell, whose changes come back at each prompt; from level 15
-	IsLive        bool                   `protobuf:"varint,23,opt,name=is_live,json=isLive,proto3" json:"is_live,omitempty"`                       // with shares: it would follow edits in a workspace of its own too
-	Shares        uint64                 `protobuf:"varint,22,opt,name=shares,proto3" json:"shares,omitempty"`                                     // with follows_edits and write_back: a running job that has both, in whose workspace this one runs if it can; from level 15
+	WrittenBack   uint64                 `protobuf:"varint,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`         // number of the last command whose changes were written back to the working tree
+	WrittenBackNs int64                  `protobuf:"varint,7,opt,name=written_back_ns,json=writtenBackNs,proto3" json:"written_back_ns,omitempty"` // the latest modification time that a written-back file got in the working tree
+	// The client sends edits while the job runs, so the upload is only the initial state.
+	// From level 14.
+	FollowsEdits bool `protobuf:"varint,20,opt,name=follows_edits,json=followsEdits,proto3" json:"follows_edits,omitempty"`
+	// The command is a shell whose changes are written back at each prompt. Needs follows_edits and
+	// write_back. From level 15.
+	HasPrompts bool `protobuf:"varint,21,opt,name=has_prompts,json=hasPrompts,proto3" json:"has_prompts,omitempty"`
+	IsLive     bool `protobuf:"varint,23,opt,name=is_live,json=isLive,proto3" json:"is_live,omitempty"` // with shares: the command would also follow edits if it had a workspace of its own
+	// A running job in whose workspace this job runs, if possible. Both jobs need follows_edits and
+	// write_back. From level 15.
+	Shares        uint64 `protobuf:"varint,22,opt,name=shares,proto3" json:"shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1120,14 +1144,15 @@ func (x *Workspace) GetShares() uint64 {
 
 // Service is a container that runs as long as a job does. The job reaches it by its name.
 type Service struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Image         string                 `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`
-	Env           []*EnvVar              `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty"`
-	Ports         []uint32               `protobuf:"varint,4,rep,packed,name=ports,proto3" json:"ports,omitempty"` // the job starts when these TCP ports answer; empty: those that the image exposes
-	Args          []string               `protobuf:"bytes,5,rep,name=args,proto3" json:"args,omitempty"`           // for the image's entry point, in place of the image's command
-	After         []string               `protobuf:"bytes,6,rep,name=after,proto3" json:"after,omitempty"`         // names of the services that must be ready before this one starts
-	Files         []*ServiceFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Image string                 `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`
+	Env   []*EnvVar              `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty"`
+	// the job starts when these TCP ports answer; empty: the ports that the image exposes
+	Ports         []uint32       `protobuf:"varint,4,rep,packed,name=ports,proto3" json:"ports,omitempty"`
+	Args          []string       `protobuf:"bytes,5,rep,name=args,proto3" json:"args,omitempty"`   // arguments for the image's entry point, in place of the image's command
+	After         []string       `protobuf:"bytes,6,rep,name=after,proto3" json:"after,omitempty"` // names of the services that must be ready before this one starts
+	Files         []*ServiceFile `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1264,13 +1289,14 @@ func (x *ServiceFile) GetTarget() string {
 	return ""
 }
 
-// JobAbout tells people what a job is. It is no part of the spec, and workers never see it.
+// JobAbout holds labels that tell users what a job is. It is not part of the spec, and workers
+// never see it.
 type JobAbout struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                       // such as "unit tests"
 	Ref           string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`                         // the branch, tag or pull request
 	Link          string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`                       // http or https URL of the CI run that submitted it
-	RerunOf       uint64                 `protobuf:"varint,4,opt,name=rerun_of,json=rerunOf,proto3" json:"rerun_of,omitempty"` // the job that it repeats
+	RerunOf       uint64                 `protobuf:"varint,4,opt,name=rerun_of,json=rerunOf,proto3" json:"rerun_of,omitempty"` // the earlier job that this job repeats
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1461,7 +1487,7 @@ func (x *Limits) GetPids() int64 {
 type Concurrency struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Most          uint32                 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"` // the limit, at least 1; the same for all jobs with the key
+	Most          uint32                 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"` // the limit, at least 1; must be equal for all jobs with the key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1516,7 +1542,7 @@ func (x *Concurrency) GetMost() uint32 {
 type SealedSecrets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // id of the pool's key
-	Ids           []string               `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"` // of the secrets, sorted
+	Ids           []string               `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"` // ids of the secrets, sorted
 	Box           []byte                 `protobuf:"bytes,3,opt,name=box,proto3" json:"box,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1579,7 +1605,7 @@ type CommandJob struct {
 	Argv          []string               `protobuf:"bytes,1,rep,name=argv,proto3" json:"argv,omitempty"`
 	Env           []*EnvVar              `protobuf:"bytes,2,rep,name=env,proto3" json:"env,omitempty"`         // added to the documented minimal environment
 	Dir           string                 `protobuf:"bytes,3,opt,name=dir,proto3" json:"dir,omitempty"`         // relative to the checkout
-	Network       string                 `protobuf:"bytes,4,opt,name=network,proto3" json:"network,omitempty"` // of a job on the host: host (also when empty), or private
+	Network       string                 `protobuf:"bytes,4,opt,name=network,proto3" json:"network,omitempty"` // for a job on the host: host (the default) or private
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2107,8 +2133,8 @@ type GitContext struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Url     string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"` // http, https, git or ssh, also as USER@HOST:PATH
 	Commits []string               `protobuf:"bytes,2,rep,name=commits,proto3" json:"commits,omitempty"`
-	// Fetch the only commit without its history if the git server supports that. Builds that
-	// do not see .git always do.
+	// Fetch only the commit, without its history, if the job has a single commit and the git server
+	// supports that. Builds that do not see .git are always fetched this way.
 	NoHistory         bool   `protobuf:"varint,3,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
 	CredentialsSecret string `protobuf:"bytes,4,opt,name=credentials_secret,json=credentialsSecret,proto3" json:"credentials_secret,omitempty"` // id of the job's secret with which the worker fetches; the build does not get it
 	NoSubmodules      bool   `protobuf:"varint,5,opt,name=no_submodules,json=noSubmodules,proto3" json:"no_submodules,omitempty"`               // fetch no submodule, and leave their directories empty; from feature level 16
@@ -2183,16 +2209,18 @@ func (x *GitContext) GetNoSubmodules() bool {
 
 // Outcome is how an attempt, or a job, ended.
 type Outcome struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Kind            OutcomeKind            `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.OutcomeKind" json:"kind,omitempty"`
-	ExitCode        int32                  `protobuf:"varint,2,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`                               // of the build's program, when it exited
-	Signal          string                 `protobuf:"bytes,3,opt,name=signal,proto3" json:"signal,omitempty"`                                                    // such as "SIGKILL", when a signal ended the program
-	Message         string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                                                  // one line for people, at most 1 KiB
-	Output          string                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`                                                    // the build's result, such as an image digest; above 4 KiB, where in the log it is (client.Output reads it)
-	Phases          []*Phase               `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                                                    // where the attempt's time went on the worker; from level 11
-	ArtifactsBundle *string                `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"`     // only in a worker's report: the id of the bundle that the attempt has stored
-	Usage           *Usage                 `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`                                                      // absent: unknown; from level 15
-	MemoryKill      MemoryKill             `protobuf:"varint,9,opt,name=memory_kill,json=memoryKill,proto3,enum=weir.v1.MemoryKill" json:"memory_kill,omitempty"` // set if the attempt failed because the kernel killed a process for memory; from level 15
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Kind     OutcomeKind            `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.OutcomeKind" json:"kind,omitempty"`
+	ExitCode int32                  `protobuf:"varint,2,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"` // of the build's program, when it exited
+	Signal   string                 `protobuf:"bytes,3,opt,name=signal,proto3" json:"signal,omitempty"`                      // such as "SIGKILL", when a signal ended the program
+	Message  string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                    // one line for people, at most 1 KiB
+	// The build's result, such as an image digest. Above 4 KiB, this is a reference into the log
+	// instead, which client.Output resolves.
+	Output          string     `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`
+	Phases          []*Phase   `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                                                    // where the attempt's time went on the worker; from level 11
+	ArtifactsBundle *string    `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"`     // only in a worker's report: the id of the bundle that the attempt has stored
+	Usage           *Usage     `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`                                                      // absent: unknown; from level 15
+	MemoryKill      MemoryKill `protobuf:"varint,9,opt,name=memory_kill,json=memoryKill,proto3,enum=weir.v1.MemoryKill" json:"memory_kill,omitempty"` // set if the attempt failed because the kernel killed a process for memory; from level 15
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2293,7 +2321,7 @@ func (x *Outcome) GetMemoryKill() MemoryKill {
 // Usage is what the processes of an attempt have used. Zero means unknown.
 type Usage struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	PeakMemoryBytes int64                  `protobuf:"varint,1,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"` // without the page cache, which the kernel takes back when it needs to
+	PeakMemoryBytes int64                  `protobuf:"varint,1,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"` // without the page cache, which the kernel can reclaim
 	CpuMs           int64                  `protobuf:"varint,2,opt,name=cpu_ms,json=cpuMs,proto3" json:"cpu_ms,omitempty"`                                 // processor time, in user and kernel mode
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2398,18 +2426,20 @@ func (x *Phase) GetDurationMs() int64 {
 
 // Attempt is one run of a job on a worker, under one lease.
 type Attempt struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // from 1
-	Lease         uint64                 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
-	Worker        string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
-	StartedMs     int64                  `protobuf:"varint,4,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
-	EndedMs       int64                  `protobuf:"varint,5,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
-	Outcome       *Outcome               `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`                 // absent while it runs
-	Log           *LogInfo               `protobuf:"bytes,7,opt,name=log,proto3" json:"log,omitempty"`                         // absent until sealed
-	Cached        bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`                  // the worker had run jobs with the cache hint before
-	LeashMs       int64                  `protobuf:"varint,9,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"` // renewal timeout of a job with a concurrency key: the worker kills it if no renewal is acknowledged for this long
-	Held          bool                   `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`                     // the lease has ended but the build may still run, so the attempt still counts for its concurrency key
-	Reservation   *Reservation           `protobuf:"bytes,11,opt,name=reservation,proto3" json:"reservation,omitempty"`        // absent: it takes the job's slots, and no memory is set aside; from level 15
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Number    uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // from 1
+	Lease     uint64                 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	Worker    string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
+	StartedMs int64                  `protobuf:"varint,4,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
+	EndedMs   int64                  `protobuf:"varint,5,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	Outcome   *Outcome               `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`                 // absent while it runs
+	Log       *LogInfo               `protobuf:"bytes,7,opt,name=log,proto3" json:"log,omitempty"`                         // absent until sealed
+	Cached    bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`                  // the worker had run jobs with the cache hint before
+	LeashMs   int64                  `protobuf:"varint,9,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"` // renewal timeout of a job with a concurrency key: the worker kills it if no renewal is acknowledged for this long
+	// the lease has ended but the build may still run, so the attempt still holds its concurrency key
+	Held bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	// absent: the attempt takes the job's slots, and no memory is reserved; from level 15
+	Reservation   *Reservation `protobuf:"bytes,11,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2521,10 +2551,11 @@ func (x *Attempt) GetReservation() *Reservation {
 	return nil
 }
 
-// Reservation is the part of its worker that an attempt holds because the job asks for memory.
+// Reservation is the share of a worker's slots and memory that an attempt holds because its job
+// asks for memory.
 type Reservation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slots         uint32                 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`                                // in place of the job's own; never extra slots
+	Slots         uint32                 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`                                // slots held instead of JobSpec.slots; never taken from the worker's extra slots
 	MemoryBytes   int64                  `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // for the job and its services; less than they ask for if no worker was large enough
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2576,12 +2607,13 @@ func (x *Reservation) GetMemoryBytes() int64 {
 
 // LogInfo describes a sealed log: a complete log that a majority of nodes had on disk.
 type LogInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Bytes         int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	Holders       []string               `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`  // node ids, sorted
-	Expired       bool                   `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"` // removed to stay within the nodes' log budget
-	Times         []byte                 `protobuf:"bytes,5,opt,name=times,proto3" json:"times,omitempty"`      // when its parts were written, as package logtime encodes it; not in replies; from level 12
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Bytes   int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Sha256  []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Holders []string               `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`  // node ids, sorted
+	Expired bool                   `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"` // removed to stay within the nodes' log budget
+	// when the log's parts were written, as package logtime encodes it; not in replies; from level 12
+	Times         []byte `protobuf:"bytes,5,opt,name=times,proto3" json:"times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2668,20 +2700,21 @@ type Job struct {
 	CacheHint       string                 `protobuf:"bytes,12,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
 	Urgent          bool                   `protobuf:"varint,13,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	Slots           uint32                 `protobuf:"varint,14,opt,name=slots,proto3" json:"slots,omitempty"`
-	FairStartMs     int64                  `protobuf:"varint,15,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"` // under SHARE_RULE_OCLUSTER, it orders the backlog, after urgency
+	FairStartMs     int64                  `protobuf:"varint,15,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"` // under SHARE_RULE_OCLUSTER, the backlog is ordered by urgency and then by this time
 	Concurrency     *Concurrency           `protobuf:"bytes,16,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	Priority        uint32                 `protobuf:"varint,17,opt,name=priority,proto3" json:"priority,omitempty"`
-	Artifacts       *Artifacts             `protobuf:"bytes,18,opt,name=artifacts,proto3" json:"artifacts,omitempty"`                              // absent: it has none, or no result yet
+	Artifacts       *Artifacts             `protobuf:"bytes,18,opt,name=artifacts,proto3" json:"artifacts,omitempty"`                              // absent: the job has no artifacts, or no result yet
 	About           *JobAbout              `protobuf:"bytes,19,opt,name=about,proto3" json:"about,omitempty"`                                      // from level 12
 	Summary         *JobSummary            `protobuf:"bytes,20,opt,name=summary,proto3" json:"summary,omitempty"`                                  // only set in replies
 	UploadDetails   string                 `protobuf:"bytes,22,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"` // as in SubmitRequest
-	Interactive     bool                   `protobuf:"varint,23,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // it has streams, and may use extra slots; from level 14
-	GoesFirst       bool                   `protobuf:"varint,24,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`            // it goes before its client's jobs that have no priority; from level 14
-	Shared          JobAccess              `protobuf:"varint,25,opt,name=shared,proto3,enum=weir.v1.JobAccess" json:"shared,omitempty"`            // only set in replies, if the caller sees the job because its client shares it
-	RequestKey      string                 `protobuf:"bytes,26,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`          // only set in listings by request_key_prefix
-	FirstError      *FirstError            `protobuf:"bytes,27,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`          // only set by weir job show, which searches the log of a failed build
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Interactive     bool                   `protobuf:"varint,23,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // the job has streams, and may use a worker's extra slots; from level 14
+	GoesFirst       bool                   `protobuf:"varint,24,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`            // the job goes before its client's jobs that have no priority; from level 14
+	// the caller's access, if it sees the job only because the owner shares it; only set in replies
+	Shared        JobAccess   `protobuf:"varint,25,opt,name=shared,proto3,enum=weir.v1.JobAccess" json:"shared,omitempty"`
+	RequestKey    string      `protobuf:"bytes,26,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"` // only set in listings by request_key_prefix
+	FirstError    *FirstError `protobuf:"bytes,27,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"` // only set by weir job show, which searches the log of a failed build
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
@@ -2899,8 +2932,8 @@ func (x *Job) GetFirstError() *FirstError {
 // FirstError is the part of a log that best explains why the build failed.
 type FirstError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Line          uint32                 `protobuf:"varint,1,opt,name=line,proto3" json:"line,omitempty"`  // of the log, from 1
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`   // that line and those that belong to it
+	Line          uint32                 `protobuf:"varint,1,opt,name=line,proto3" json:"line,omitempty"`  // line number in the log, from 1
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`   // that line and the related lines that follow
 	Place         string                 `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"` // FILE:LINE, as the tool named it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2972,13 +3005,13 @@ type Pool struct {
 	WorkersKnown     int32       `protobuf:"varint,14,opt,name=workers_known,json=workersKnown,proto3" json:"workers_known,omitempty"`
 	FreeSlots        int64       `protobuf:"varint,15,opt,name=free_slots,json=freeSlots,proto3" json:"free_slots,omitempty"`
 	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`                            // the configuration with every default filled in
-	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                   // of the connected workers
+	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                   // total slots of the connected workers
 	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                         // waiting jobs that no worker known to the pool could run
-	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`    // it has workers, and those that may get a job understand JobSpec.layers
-	TakesEdits       bool        `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`       // likewise for Workspace.follows_edits
-	TakesPrompts     bool        `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"` // likewise for Workspace.has_prompts
-	TakesPrepare     bool        `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"` // likewise for JobSpec.prepare
-	TakesSharing     bool        `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"` // likewise for Workspace.shares
+	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"`    // the pool has workers, and all that may get a job support JobSpec.layers
+	TakesEdits       bool        `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`       // the pool's workers support Workspace.follows_edits
+	TakesPrompts     bool        `protobuf:"varint,21,opt,name=takes_prompts,json=takesPrompts,proto3" json:"takes_prompts,omitempty"` // the pool's workers support Workspace.has_prompts
+	TakesPrepare     bool        `protobuf:"varint,22,opt,name=takes_prepare,json=takesPrepare,proto3" json:"takes_prepare,omitempty"` // the pool's workers support JobSpec.prepare
+	TakesSharing     bool        `protobuf:"varint,23,opt,name=takes_sharing,json=takesSharing,proto3" json:"takes_sharing,omitempty"` // the pool's workers support Workspace.shares
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3139,43 +3172,52 @@ func (x *Pool) GetTakesSharing() bool {
 	return false
 }
 
-// PoolConfig holds a pool's settings; zero means the default. time_limit_ms, log_limit_bytes
-// and wait_limit_ms apply to jobs that do not set their own. If the pool sets one, no job
-// may ask for more.
+// PoolConfig holds a pool's settings; zero means the default. time_limit_ms, log_limit_bytes and
+// wait_limit_ms apply to jobs that do not set their own. If the pool sets one of these limits, no
+// job may ask for more.
 type PoolConfig struct {
-	state                   protoimpl.MessageState `protogen:"open.v1"`
-	LeaseTtlMs              int64                  `protobuf:"varint,1,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                                             // default: the profile's (4 s local, 15 s, 30 s wan)
-	Attempts                uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`                                                                     // default 3
-	BackoffMs               int64                  `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`                                                  // wait before the second attempt, doubled for each later one; default 1 s
-	MaxBackoffMs            int64                  `protobuf:"varint,4,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`                                       // default 60 s
-	MaxQueued               int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                                                  // default 100,000
-	MaxQueuedPerClient      int64                  `protobuf:"varint,6,opt,name=max_queued_per_client,json=maxQueuedPerClient,proto3" json:"max_queued_per_client,omitempty"`                   // default a quarter of max_queued
-	KeepJobs                int64                  `protobuf:"varint,7,opt,name=keep_jobs,json=keepJobs,proto3" json:"keep_jobs,omitempty"`                                                     // finished jobs kept; default 10,000
-	KeepForMs               int64                  `protobuf:"varint,8,opt,name=keep_for_ms,json=keepForMs,proto3" json:"keep_for_ms,omitempty"`                                                // how long finished jobs are kept; default 30 days
-	TimeLimitMs             int64                  `protobuf:"varint,9,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                                          // longest running time of an attempt; default 1 h
-	LogLimitBytes           int64                  `protobuf:"varint,10,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                                   // default 256 MiB
-	CachedCostMs            int64                  `protobuf:"varint,11,opt,name=cached_cost_ms,json=cachedCostMs,proto3" json:"cached_cost_ms,omitempty"`                                      // default 10 s
-	UncachedCostMs          int64                  `protobuf:"varint,12,opt,name=uncached_cost_ms,json=uncachedCostMs,proto3" json:"uncached_cost_ms,omitempty"`                                // default 600 s
-	Learn                   Switch                 `protobuf:"varint,13,opt,name=learn,proto3,enum=weir.v1.Switch" json:"learn,omitempty"`                                                      // estimate costs from measured durations; default on
-	Steal                   Switch                 `protobuf:"varint,14,opt,name=steal,proto3,enum=weir.v1.Switch" json:"steal,omitempty"`                                                      // idle workers take jobs reserved for busy ones; default on
-	WaitLimitMs             int64                  `protobuf:"varint,16,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                                         // longest time a job may wait for a worker, each time; default: no limit
-	MaxUrgentPerHour        int64                  `protobuf:"varint,17,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"`                        // urgent jobs of one client; default: no limit
-	MaxRunning              int64                  `protobuf:"varint,18,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                                              // default: no limit
-	MaxRunningPerClient     int64                  `protobuf:"varint,19,opt,name=max_running_per_client,json=maxRunningPerClient,proto3" json:"max_running_per_client,omitempty"`               // default: no limit
-	WideAfterMs             int64                  `protobuf:"varint,20,opt,name=wide_after_ms,json=wideAfterMs,proto3" json:"wide_after_ms,omitempty"`                                         // how long a job that needs several slots waits at the head of the queue before a worker keeps slots free for it; default 60 s
-	MaxUrgentPerHourTotal   int64                  `protobuf:"varint,21,opt,name=max_urgent_per_hour_total,json=maxUrgentPerHourTotal,proto3" json:"max_urgent_per_hour_total,omitempty"`       // urgent jobs of all clients; default: no limit
-	MaxUploadBytes          int64                  `protobuf:"varint,22,opt,name=max_upload_bytes,json=maxUploadBytes,proto3" json:"max_upload_bytes,omitempty"`                                // of a job's artifacts, its uploaded source or one cache, unpacked; default 20 GiB
-	MaxUploadFiles          int64                  `protobuf:"varint,23,opt,name=max_upload_files,json=maxUploadFiles,proto3" json:"max_upload_files,omitempty"`                                // the same in files; default 1,000,000
-	MaxStoredPerClientBytes int64                  `protobuf:"varint,24,opt,name=max_stored_per_client_bytes,json=maxStoredPerClientBytes,proto3" json:"max_stored_per_client_bytes,omitempty"` // of all artifacts, sources and caches of one client, compressed; default 200 GiB
-	KeepFilesForMs          int64                  `protobuf:"varint,25,opt,name=keep_files_for_ms,json=keepFilesForMs,proto3" json:"keep_files_for_ms,omitempty"`                              // how long artifacts and unused caches are kept; default 14 days
-	ShareCaches             CacheSharing           `protobuf:"varint,26,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`                 // default on
-	Terminals               Switch                 `protobuf:"varint,27,opt,name=terminals,proto3,enum=weir.v1.Switch" json:"terminals,omitempty"`                                              // jobs may have terminals and second processes; default on
-	Shares                  ShareRule              `protobuf:"varint,28,opt,name=shares,proto3,enum=weir.v1.ShareRule" json:"shares,omitempty"`                                                 // default for new pools from level 14: load; in the stored configuration, 0 is ocluster
-	HoldBack                Switch                 `protobuf:"varint,30,opt,name=hold_back,json=holdBack,proto3,enum=weir.v1.Switch" json:"hold_back,omitempty"`                                // workers that fail work which succeeds elsewhere get no jobs for a while; default for new pools from level 15: on
-	Recipient               string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                                   // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
-	ReserveMemory           Switch                 `protobuf:"varint,29,opt,name=reserve_memory,json=reserveMemory,proto3,enum=weir.v1.Switch" json:"reserve_memory,omitempty"`                 // a job's memory takes its part of a worker's slots; default for new pools from level 15: on
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	state                 protoimpl.MessageState `protogen:"open.v1"`
+	LeaseTtlMs            int64                  `protobuf:"varint,1,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                                       // default by timing profile: 4 s (local), 15 s (default), 30 s (wan)
+	Attempts              uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`                                                               // default 3
+	BackoffMs             int64                  `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`                                            // wait before the second attempt, doubled for each later one; default 1 s
+	MaxBackoffMs          int64                  `protobuf:"varint,4,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`                                 // default 60 s
+	MaxQueued             int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                                            // default 100,000
+	MaxQueuedPerClient    int64                  `protobuf:"varint,6,opt,name=max_queued_per_client,json=maxQueuedPerClient,proto3" json:"max_queued_per_client,omitempty"`             // default a quarter of max_queued
+	KeepJobs              int64                  `protobuf:"varint,7,opt,name=keep_jobs,json=keepJobs,proto3" json:"keep_jobs,omitempty"`                                               // finished jobs kept; default 10,000
+	KeepForMs             int64                  `protobuf:"varint,8,opt,name=keep_for_ms,json=keepForMs,proto3" json:"keep_for_ms,omitempty"`                                          // how long finished jobs are kept; default 30 days
+	TimeLimitMs           int64                  `protobuf:"varint,9,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                                    // longest running time of an attempt; default 1 h
+	LogLimitBytes         int64                  `protobuf:"varint,10,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                             // default 256 MiB
+	CachedCostMs          int64                  `protobuf:"varint,11,opt,name=cached_cost_ms,json=cachedCostMs,proto3" json:"cached_cost_ms,omitempty"`                                // default 10 s
+	UncachedCostMs        int64                  `protobuf:"varint,12,opt,name=uncached_cost_ms,json=uncachedCostMs,proto3" json:"uncached_cost_ms,omitempty"`                          // default 600 s
+	Learn                 Switch                 `protobuf:"varint,13,opt,name=learn,proto3,enum=weir.v1.Switch" json:"learn,omitempty"`                                                // estimate costs from measured durations; default on
+	Steal                 Switch                 `protobuf:"varint,14,opt,name=steal,proto3,enum=weir.v1.Switch" json:"steal,omitempty"`                                                // idle workers take jobs that are reserved for busy workers; default on
+	WaitLimitMs           int64                  `protobuf:"varint,16,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                                   // longest time that each attempt may wait for a worker; default: no limit
+	MaxUrgentPerHour      int64                  `protobuf:"varint,17,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"`                  // urgent jobs of one client; default: no limit
+	MaxRunning            int64                  `protobuf:"varint,18,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                                        // default: no limit
+	MaxRunningPerClient   int64                  `protobuf:"varint,19,opt,name=max_running_per_client,json=maxRunningPerClient,proto3" json:"max_running_per_client,omitempty"`         // default: no limit
+	WideAfterMs           int64                  `protobuf:"varint,20,opt,name=wide_after_ms,json=wideAfterMs,proto3" json:"wide_after_ms,omitempty"`                                   // how long a job that needs several slots waits at the head of the queue before a worker keeps slots free for it; default 60 s
+	MaxUrgentPerHourTotal int64                  `protobuf:"varint,21,opt,name=max_urgent_per_hour_total,json=maxUrgentPerHourTotal,proto3" json:"max_urgent_per_hour_total,omitempty"` // urgent jobs of all clients; default: no limit
+	// largest unpacked size of a job's artifacts, its uploaded source or one cache; default 20 GiB
+	MaxUploadBytes int64 `protobuf:"varint,22,opt,name=max_upload_bytes,json=maxUploadBytes,proto3" json:"max_upload_bytes,omitempty"`
+	// most files in a job's artifacts, its uploaded source or one cache; default 1,000,000
+	MaxUploadFiles int64 `protobuf:"varint,23,opt,name=max_upload_files,json=maxUploadFiles,proto3" json:"max_upload_files,omitempty"`
+	// compressed size of one client's artifacts, sources and caches; default 200 GiB
+	MaxStoredPerClientBytes int64        `protobuf:"varint,24,opt,name=max_stored_per_client_bytes,json=maxStoredPerClientBytes,proto3" json:"max_stored_per_client_bytes,omitempty"`
+	KeepFilesForMs          int64        `protobuf:"varint,25,opt,name=keep_files_for_ms,json=keepFilesForMs,proto3" json:"keep_files_for_ms,omitempty"`              // how long artifacts and unused caches are kept; default 14 days
+	ShareCaches             CacheSharing `protobuf:"varint,26,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"` // default on
+	Terminals               Switch       `protobuf:"varint,27,opt,name=terminals,proto3,enum=weir.v1.Switch" json:"terminals,omitempty"`                              // jobs may have terminals and second processes; default on
+	// From level 14, new pools default to SHARE_RULE_LOAD. In the stored configuration, 0 means
+	// SHARE_RULE_OCLUSTER.
+	Shares ShareRule `protobuf:"varint,28,opt,name=shares,proto3,enum=weir.v1.ShareRule" json:"shares,omitempty"`
+	// If on, a worker that keeps failing jobs which succeed on other workers gets no jobs for a
+	// while. From level 15, new pools default to on.
+	HoldBack  Switch `protobuf:"varint,30,opt,name=hold_back,json=holdBack,proto3,enum=weir.v1.Switch" json:"hold_back,omitempty"`
+	Recipient string `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"` // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
+	// If on, a job that asks for memory takes a matching share of its worker's slots. From level 15,
+	// new pools default to on.
+	ReserveMemory Switch `protobuf:"varint,29,opt,name=reserve_memory,json=reserveMemory,proto3,enum=weir.v1.Switch" json:"reserve_memory,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PoolConfig) Reset() {
@@ -3481,27 +3523,31 @@ type Worker struct {
 	FirstSeenMs int64                  `protobuf:"varint,6,opt,name=first_seen_ms,json=firstSeenMs,proto3" json:"first_seen_ms,omitempty"`
 	Pause       *Pause                 `protobuf:"bytes,7,opt,name=pause,proto3" json:"pause,omitempty"`                              // present while the worker is paused: it gets no new jobs
 	ExtraSlots  uint32                 `protobuf:"varint,8,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // further slots, only for interactive jobs; from level 14
-	// Known to the leader only, set in replies.
-	Connected       bool              `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
-	State           string            `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
-	Running         uint32            `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
-	LastHeardMsAgo  int64             `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
-	RelayedBy       string            `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // the node that relays its session, when it cannot reach the leader
-	BootId          string            `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // identifies its process
-	Updates         bool              `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has an update command, see UpdateWorker
-	UpdateError     string            `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed
-	Kinds           []string          `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that it runs, by their names in JobSpec; empty: all
-	Why             string            `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
-	Revision        *Revision         `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
-	Disk            *Disk             `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // of its disks, the one with the least free space; absent: it has not reported any
-	Missing         []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
-	ClientIsolation *ClientIsolation  `protobuf:"bytes,23,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"` // absent: the worker is not connected, or it or the leader is of an older release
-	Resources       *WorkerResources  `protobuf:"bytes,24,opt,name=resources,proto3" json:"resources,omitempty"`                                    // absent: it has not reported any; from level 15
-	Failing         *FailureStreak    `protobuf:"bytes,25,opt,name=failing,proto3" json:"failing,omitempty"`                                        // present while the worker keeps failing, be it through its jobs' fault; state does not show this
-	Blame           *WorkerBlame      `protobuf:"bytes,26,opt,name=blame,proto3" json:"blame,omitempty"`                                            // present while the worker fails work that succeeds on others; state does not show this
-	UsedSlots       uint32            `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"`                  // slots that its running jobs hold, extra slots included; 0 from a node of an older release
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The fields below are known only to the leader, and are set only in replies.
+	Connected      bool              `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
+	State          string            `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
+	Running        uint32            `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
+	LastHeardMsAgo int64             `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
+	RelayedBy      string            `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // the node that relays its session, when it cannot reach the leader
+	BootId         string            `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // identifies the worker's current process
+	Updates        bool              `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has an update command, see UpdateWorker
+	UpdateError    string            `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed
+	Kinds          []string          `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that the worker runs, by their names in JobSpec; empty: all
+	Why            string            `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
+	Revision       *Revision         `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
+	Disk           *Disk             `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // the worker's disk with the least free space; absent: it has not reported any
+	Missing        []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
+	// absent if the worker is not connected, or if the worker or the leader runs an older release
+	ClientIsolation *ClientIsolation `protobuf:"bytes,23,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
+	Resources       *WorkerResources `protobuf:"bytes,24,opt,name=resources,proto3" json:"resources,omitempty"` // absent: it has not reported any; from level 15
+	// Present while the worker's attempts keep failing, even if the jobs are at fault. The state
+	// field does not show this.
+	Failing *FailureStreak `protobuf:"bytes,25,opt,name=failing,proto3" json:"failing,omitempty"`
+	// present while the worker fails work that succeeds on other workers; not shown in state
+	Blame         *WorkerBlame `protobuf:"bytes,26,opt,name=blame,proto3" json:"blame,omitempty"`
+	UsedSlots     uint32       `protobuf:"varint,27,opt,name=used_slots,json=usedSlots,proto3" json:"used_slots,omitempty"` // slots that its running jobs hold, extra slots included; 0 from a node of an older release
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
@@ -3719,9 +3765,9 @@ func (x *Worker) GetUsedSlots() uint32 {
 // WorkerBlame describes a worker on which work keeps failing that succeeds on other workers.
 type WorkerBlame struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
-	Failures         uint32                 `protobuf:"varint,1,opt,name=failures,proto3" json:"failures,omitempty"`                                               // attempts of such work that have failed there
-	HeldBack         bool                   `protobuf:"varint,2,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`                               // as in FailureStreak
-	NextTryMsFromNow int64                  `protobuf:"varint,3,opt,name=next_try_ms_from_now,json=nextTryMsFromNow,proto3" json:"next_try_ms_from_now,omitempty"` // likewise
+	Failures         uint32                 `protobuf:"varint,1,opt,name=failures,proto3" json:"failures,omitempty"`                                               // failed attempts of such work on this worker
+	HeldBack         bool                   `protobuf:"varint,2,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`                               // as FailureStreak.held_back
+	NextTryMsFromNow int64                  `protobuf:"varint,3,opt,name=next_try_ms_from_now,json=nextTryMsFromNow,proto3" json:"next_try_ms_from_now,omitempty"` // as FailureStreak.next_try_ms_from_now
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3777,12 +3823,13 @@ func (x *WorkerBlame) GetNextTryMsFromNow() int64 {
 	return 0
 }
 
-// FailureStreak describes a worker whose latest attempts have all failed, five or more of them.
+// FailureStreak describes a worker whose last five or more attempts have all failed.
 type FailureStreak struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Failures         uint32                 `protobuf:"varint,1,opt,name=failures,proto3" json:"failures,omitempty"`                                               // since its last success, or since the leader was elected
-	HeldBack         bool                   `protobuf:"varint,2,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`                               // other workers get the jobs: see PoolConfig.hold_back
-	NextTryMsFromNow int64                  `protobuf:"varint,3,opt,name=next_try_ms_from_now,json=nextTryMsFromNow,proto3" json:"next_try_ms_from_now,omitempty"` // while it is held back: how long until it gets a job again; 0: it gets one at a time
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Failures uint32                 `protobuf:"varint,1,opt,name=failures,proto3" json:"failures,omitempty"`                 // failures since the worker's last success, or since the leader was elected
+	HeldBack bool                   `protobuf:"varint,2,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"` // the worker gets no jobs for now: see PoolConfig.hold_back
+	// while held back: the time until the worker gets a job again; 0: it gets one job at a time
+	NextTryMsFromNow int64 `protobuf:"varint,3,opt,name=next_try_ms_from_now,json=nextTryMsFromNow,proto3" json:"next_try_ms_from_now,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3894,7 +3941,7 @@ func (x *WorkerResources) GetStepLimits() *Limits {
 // ClientIsolation says whether a worker keeps the jobs of different clients apart.
 type ClientIsolation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gaps          []string               `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"` // why it does not; empty: it does
+	Gaps          []string               `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"` // reasons why clients are not isolated; empty: they are isolated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3992,7 +4039,7 @@ func (x *MissingFeature) GetWhy() string {
 // Disk is the space on a file system.
 type Disk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	FreeBytes     int64                  `protobuf:"varint,1,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // for users other than root
+	FreeBytes     int64                  `protobuf:"varint,1,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // space available to users other than root
 	SizeBytes     int64                  `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4098,16 +4145,16 @@ func (x *Revision) GetCommittedMs() int64 {
 type Client struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Rate             float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // its weight in fair sharing; default 1
+	Rate             float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // the client's weight in fair sharing; default 1
 	CreatedMs        int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	MaxRunning       int64                  `protobuf:"varint,4,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                       // running jobs in each pool; 0: the pool's limit
-	MaxQueued        int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                          // waiting jobs in each pool; 0: the pool's limit
-	MaxUrgentPerHour int64                  `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"` // in each pool; 0: the pool's limit
-	Pools            []*ClientInPool        `protobuf:"bytes,7,rep,name=pools,proto3" json:"pools,omitempty"`                                                    // pools in which other values apply; sorted
+	MaxRunning       int64                  `protobuf:"varint,4,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                       // limit on running jobs in each pool; 0: the pool's limit
+	MaxQueued        int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                          // limit on waiting jobs in each pool; 0: the pool's limit
+	MaxUrgentPerHour int64                  `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"` // applies in each pool; 0: the pool's limit
+	Pools            []*ClientInPool        `protobuf:"bytes,7,rep,name=pools,proto3" json:"pools,omitempty"`                                                    // pool-specific overrides of the values above; sorted
 	CacheGroup       string                 `protobuf:"bytes,8,opt,name=cache_group,json=cacheGroup,proto3" json:"cache_group,omitempty"`                        // clients in the same group share the caches that their builds fill; empty: it shares with nobody
 	FirstJob         uint64                 `protobuf:"varint,9,opt,name=first_job,json=firstJob,proto3" json:"first_job,omitempty"`                             // jobs with lower ids belong to an earlier client with this name
-	ReadsCachesOf    string                 `protobuf:"bytes,10,opt,name=reads_caches_of,json=readsCachesOf,proto3" json:"reads_caches_of,omitempty"`            // a client whose caches its builds may read, but not write
-	Sees             []*SharedJobs          `protobuf:"bytes,11,rep,name=sees,proto3" json:"sees,omitempty"`                                                     // the clients that share their jobs with it; sorted; from level 14
+	ReadsCachesOf    string                 `protobuf:"bytes,10,opt,name=reads_caches_of,json=readsCachesOf,proto3" json:"reads_caches_of,omitempty"`            // another client whose caches this client's builds may read, but not write
+	Sees             []*SharedJobs          `protobuf:"bytes,11,rep,name=sees,proto3" json:"sees,omitempty"`                                                     // the clients that share their jobs with this client; sorted; from level 14
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -4219,10 +4266,10 @@ func (x *Client) GetSees() []*SharedJobs {
 	return nil
 }
 
-// SharedJobs is a client's right to the jobs of another.
+// SharedJobs is a client's right to access the jobs of another client.
 type SharedJobs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"` // whose jobs
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"` // the owner of the jobs
 	Access        JobAccess              `protobuf:"varint,2,opt,name=access,proto3,enum=weir.v1.JobAccess" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4272,7 +4319,8 @@ func (x *SharedJobs) GetAccess() JobAccess {
 	return JobAccess_JOB_ACCESS_UNSPECIFIED
 }
 
-// ClientInPool holds a client's rate and limits in one pool. Zero: its general value.
+// ClientInPool holds a client's rate and limits in one pool. Zero means that the client's general
+// value applies.
 type ClientInPool struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Pool             string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`

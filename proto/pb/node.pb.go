@@ -25,7 +25,7 @@ const (
 
 type MissingPiecesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`                      // empty: of all committed bundles
+	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`                      // id of one bundle; empty: all committed bundles
 	After         string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`                        // next_after of the previous page
 	MinIndex      uint64                 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"` // answer only from a state that has applied this index
 	unknownFields protoimpl.UnknownFields
@@ -85,7 +85,7 @@ func (x *MissingPiecesRequest) GetMinIndex() uint64 {
 
 type MissingPiecesReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Bundles       []*MissingPieces       `protobuf:"bytes,1,rep,name=bundles,proto3" json:"bundles,omitempty"`                      // sorted; those that the node has whole are left out
+	Bundles       []*MissingPieces       `protobuf:"bytes,1,rep,name=bundles,proto3" json:"bundles,omitempty"`                      // sorted; bundles that the node has completely are left out
 	NextAfter     string                 `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"` // empty: this is the last page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -372,12 +372,12 @@ type HelloReply struct {
 	NodeId          string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Name            string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Address         string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	ClusterId       string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty: this node is empty
+	ClusterId       string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty: this node does not belong to a cluster yet
 	LeaderAddress   string                 `protobuf:"bytes,5,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
 	LeaderName      string                 `protobuf:"bytes,6,opt,name=leader_name,json=leaderName,proto3" json:"leader_name,omitempty"`
 	NowMs           int64                  `protobuf:"varint,7,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	BootstrapExpect uint32                 `protobuf:"varint,8,opt,name=bootstrap_expect,json=bootstrapExpect,proto3" json:"bootstrap_expect,omitempty"`
-	Says            string                 `protobuf:"bytes,9,opt,name=says,proto3" json:"says,omitempty"` // its state in one line, for people
+	Says            string                 `protobuf:"bytes,9,opt,name=says,proto3" json:"says,omitempty"` // a one-line description of the node's state, for users
 	Timings         *Timings               `protobuf:"bytes,10,opt,name=timings,proto3" json:"timings,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -483,10 +483,10 @@ func (x *HelloReply) GetTimings() *Timings {
 	return nil
 }
 
-// Timings are a node's Raft timeouts. All nodes of a cluster should have the same.
+// Timings are a node's Raft timeouts. All nodes of a cluster should have the same timings.
 type Timings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Profile       string                 `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`                             // its name: local, default or wan
+	Profile       string                 `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`                             // name of the timing profile: local, default or wan
 	HeartbeatMs   int64                  `protobuf:"varint,2,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"` // how long the leader may be silent before a follower starts an election
 	ElectionMs    int64                  `protobuf:"varint,3,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`    // how long a candidate waits for votes
 	LeaseMs       int64                  `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`             // a leader that reaches no majority for this long steps down
@@ -557,7 +557,7 @@ type JoinRequest struct {
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	FeatureLevel  uint32                 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // not sent yet: there is one level
+	FeatureLevel  uint32                 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // unused: nodes do not set it
 	Timings       *Timings               `protobuf:"bytes,5,opt,name=timings,proto3" json:"timings,omitempty"`                                // must equal the leader's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -631,10 +631,10 @@ func (x *JoinRequest) GetTimings() *Timings {
 type JoinReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	LeaderAddress string                 `protobuf:"bytes,2,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"` // set if this node does not lead: where to ask instead
+	LeaderAddress string                 `protobuf:"bytes,2,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"` // set if this node is not the leader: the address to ask instead
 	Added         bool                   `protobuf:"varint,3,opt,name=added,proto3" json:"added,omitempty"`
 	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`
-	NoVote        bool                   `protobuf:"varint,5,opt,name=no_vote,json=noVote,proto3" json:"no_vote,omitempty"` // with added: the caller is a member, and gets no vote for now
+	NoVote        bool                   `protobuf:"varint,5,opt,name=no_vote,json=noVote,proto3" json:"no_vote,omitempty"` // with added: the caller is now a member, but not yet a voter
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -765,8 +765,8 @@ type NodeStatus struct {
 	Disk                 string                 `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                           // the disk error that the node has now; empty: none
 	Revision             *Revision              `protobuf:"bytes,22,opt,name=revision,proto3" json:"revision,omitempty"`                                   // the commit that its program was built from
 	AgreedLevel          uint32                 `protobuf:"varint,23,opt,name=agreed_level,json=agreedLevel,proto3" json:"agreed_level,omitempty"`         // the feature level that the cluster uses
-	DiskFreeBytes        int64                  `protobuf:"varint,24,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"` // of the data directory's disk
-	DiskBytes            int64                  `protobuf:"varint,25,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`               // size of that disk
+	DiskFreeBytes        int64                  `protobuf:"varint,24,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"` // free space on the data directory's disk
+	DiskBytes            int64                  `protobuf:"varint,25,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`               // size of the data directory's disk
 	SnapshotMs           int64                  `protobuf:"varint,26,opt,name=snapshot_ms,json=snapshotMs,proto3" json:"snapshot_ms,omitempty"`            // when the newest Raft snapshot was written; 0: none yet
 	SnapshotIndex        uint64                 `protobuf:"varint,27,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
 	ClockSkewMs          int64                  `protobuf:"varint,28,opt,name=clock_skew_ms,json=clockSkewMs,proto3" json:"clock_skew_ms,omitempty"`    // how far most voters' clocks are ahead of this node's
@@ -774,7 +774,7 @@ type NodeStatus struct {
 	LastBackupMs         int64                  `protobuf:"varint,30,opt,name=last_backup_ms,json=lastBackupMs,proto3" json:"last_backup_ms,omitempty"` // when weir snapshot agent last stored a snapshot; 0: it never did
 	Zone                 string                 `protobuf:"bytes,31,opt,name=zone,proto3" json:"zone,omitempty"`
 	Standby              bool                   `protobuf:"varint,32,opt,name=standby,proto3" json:"standby,omitempty"`
-	LastTerm             uint64                 `protobuf:"varint,33,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`         // of the entry at last_index
+	LastTerm             uint64                 `protobuf:"varint,33,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`         // term of the entry at last_index
 	Keys                 *NodeKeys              `protobuf:"bytes,34,opt,name=keys,proto3" json:"keys,omitempty"`                                  // missing: the node's release does not report them
 	BucketError          string                 `protobuf:"bytes,35,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"` // why the node cannot use the bucket for files now; empty: no failure is known
 	Unreachable          []string               `protobuf:"bytes,36,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                    // ids of the members that do not answer this node; only nodes with a zone look
@@ -1149,17 +1149,18 @@ func (x *NodeStorage) GetLogBudgetBytes() int64 {
 	return 0
 }
 
-// NodeKeys says whom a node trusts. It has fingerprints only.
+// NodeKeys describes the CAs and gossip keys that a node trusts. It contains only fingerprints.
 type NodeKeys struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
 	CaPins              []string               `protobuf:"bytes,1,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"` // sha256:HEX of each CA
 	RevokedCertificates uint32                 `protobuf:"varint,2,opt,name=revoked_certificates,json=revokedCertificates,proto3" json:"revoked_certificates,omitempty"`
-	RevokedFingerprint  string                 `protobuf:"bytes,3,opt,name=revoked_fingerprint,json=revokedFingerprint,proto3" json:"revoked_fingerprint,omitempty"` // equal on nodes that know the same certificates as revoked
-	TlsRefusal          string                 `protobuf:"bytes,4,opt,name=tls_refusal,json=tlsRefusal,proto3" json:"tls_refusal,omitempty"`                         // why the node does not use the TLS files that it has now; empty: it does
-	GossipKeyIds        []string               `protobuf:"bytes,5,rep,name=gossip_key_ids,json=gossipKeyIds,proto3" json:"gossip_key_ids,omitempty"`                 // it encrypts with the first and accepts all; none: it does not gossip
-	GossipRefusal       string                 `protobuf:"bytes,6,opt,name=gossip_refusal,json=gossipRefusal,proto3" json:"gossip_refusal,omitempty"`                // what is wrong with its gossip key; empty: nothing
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	RevokedFingerprint  string                 `protobuf:"bytes,3,opt,name=revoked_fingerprint,json=revokedFingerprint,proto3" json:"revoked_fingerprint,omitempty"` // equal on nodes that know the same set of revoked certificates
+	TlsRefusal          string                 `protobuf:"bytes,4,opt,name=tls_refusal,json=tlsRefusal,proto3" json:"tls_refusal,omitempty"`                         // why the node refuses its current TLS files; empty: it uses them
+	// the node encrypts with the first key and accepts all; empty: it does not gossip
+	GossipKeyIds  []string `protobuf:"bytes,5,rep,name=gossip_key_ids,json=gossipKeyIds,proto3" json:"gossip_key_ids,omitempty"`
+	GossipRefusal string   `protobuf:"bytes,6,opt,name=gossip_refusal,json=gossipRefusal,proto3" json:"gossip_refusal,omitempty"` // what is wrong with its gossip key; empty: nothing
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeKeys) Reset() {
@@ -1234,13 +1235,13 @@ func (x *NodeKeys) GetGossipRefusal() string {
 	return ""
 }
 
-// StateHash sums up a node's state after a log entry. Only nodes that run the same program can
-// compare theirs.
+// StateHash is a hash of a node's state after a log entry. Hashes are comparable only between nodes
+// that run the same program.
 type StateHash struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	BuildSha256   []byte                 `protobuf:"bytes,3,opt,name=build_sha256,json=buildSha256,proto3" json:"build_sha256,omitempty"` // of the program
+	BuildSha256   []byte                 `protobuf:"bytes,3,opt,name=build_sha256,json=buildSha256,proto3" json:"build_sha256,omitempty"` // hash of the node's program
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1398,8 +1399,8 @@ func (x *Member) GetMatchIndex() uint64 {
 
 type ReadNodeLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Level         string                 `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`    // lowest level: trace, debug, info, warn or error; empty: what the node logs itself
-	Follow        bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"` // go on with new lines
+	Level         string                 `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`    // lowest level to send: trace, debug, info, warn or error; empty: the node's own log level
+	Follow        bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"` // keep the stream open and send new lines
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1451,7 +1452,7 @@ func (x *ReadNodeLogRequest) GetFollow() bool {
 type NodeLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lines         []*NodeLogLine         `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
-	Lost          uint64                 `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`     // lines left out before these because the caller was too slow
+	Lost          uint64                 `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`     // lines dropped before these because the caller was too slow
 	Recent        bool                   `protobuf:"varint,3,opt,name=recent,proto3" json:"recent,omitempty"` // all recent lines have been sent
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1668,7 +1669,7 @@ type ListMembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stale         bool                   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
 	CheckStop     bool                   `protobuf:"varint,2,opt,name=check_stop,json=checkStop,proto3" json:"check_stop,omitempty"` // ask for stop_checks; not with stale
-	VotesOnly     bool                   `protobuf:"varint,3,opt,name=votes_only,json=votesOnly,proto3" json:"votes_only,omitempty"` // with check_stop: leave build logs out of the answers
+	VotesOnly     bool                   `protobuf:"varint,3,opt,name=votes_only,json=votesOnly,proto3" json:"votes_only,omitempty"` // with check_stop: check only the quorum, and ignore build logs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1806,10 +1807,10 @@ type StopCheck struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Answer        string                 `protobuf:"bytes,3,opt,name=answer,proto3" json:"answer,omitempty"`                         // yes, no or unknown
-	Reasons       []string               `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"`                       // unless the answer is yes
-	VotesLeft     uint32                 `protobuf:"varint,5,opt,name=votes_left,json=votesLeft,proto3" json:"votes_left,omitempty"` // the other voters that are ready
+	Reasons       []string               `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"`                       // set unless the answer is yes
+	VotesLeft     uint32                 `protobuf:"varint,5,opt,name=votes_left,json=votesLeft,proto3" json:"votes_left,omitempty"` // how many other voters are ready
 	VotesNeeded   uint32                 `protobuf:"varint,6,opt,name=votes_needed,json=votesNeeded,proto3" json:"votes_needed,omitempty"`
-	Logs          *LogCounts             `protobuf:"bytes,7,opt,name=logs,proto3" json:"logs,omitempty"` // missing: they were not counted
+	Logs          *LogCounts             `protobuf:"bytes,7,opt,name=logs,proto3" json:"logs,omitempty"` // missing: the logs were not counted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1895,12 +1896,13 @@ func (x *StopCheck) GetLogs() *LogCounts {
 
 // LogCounts counts the build logs that depend on one node.
 type LogCounts struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	OnlyCopies     uint32                 `protobuf:"varint,1,opt,name=only_copies,json=onlyCopies,proto3" json:"only_copies,omitempty"`             // complete logs that no other running node has
-	OnlyUnfinished uint32                 `protobuf:"varint,2,opt,name=only_unfinished,json=onlyUnfinished,proto3" json:"only_unfinished,omitempty"` // logs without a worker, of which no other running node has as much
-	BeingWritten   uint32                 `protobuf:"varint,3,opt,name=being_written,json=beingWritten,proto3" json:"being_written,omitempty"`       // logs that arrive at this node, and that their workers still keep
-	OnlyBundles    uint32                 `protobuf:"varint,4,opt,name=only_bundles,json=onlyBundles,proto3" json:"only_bundles,omitempty"`          // artifacts and sources with a piece that no other running node has
-	ScarceBundles  uint32                 `protobuf:"varint,5,opt,name=scarce_bundles,json=scarceBundles,proto3" json:"scarce_bundles,omitempty"`    // artifacts and sources with a piece that would keep too few copies on the other running nodes
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	OnlyCopies uint32                 `protobuf:"varint,1,opt,name=only_copies,json=onlyCopies,proto3" json:"only_copies,omitempty"` // complete logs that no other running node has
+	// incomplete logs whose worker is gone, and of which no other running node has as many bytes
+	OnlyUnfinished uint32 `protobuf:"varint,2,opt,name=only_unfinished,json=onlyUnfinished,proto3" json:"only_unfinished,omitempty"`
+	BeingWritten   uint32 `protobuf:"varint,3,opt,name=being_written,json=beingWritten,proto3" json:"being_written,omitempty"`    // logs that this node is receiving, and that their workers still keep
+	OnlyBundles    uint32 `protobuf:"varint,4,opt,name=only_bundles,json=onlyBundles,proto3" json:"only_bundles,omitempty"`       // artifacts and sources with a piece that no other running node has
+	ScarceBundles  uint32 `protobuf:"varint,5,opt,name=scarce_bundles,json=scarceBundles,proto3" json:"scarce_bundles,omitempty"` // artifacts and sources with a piece that would keep too few copies on the other running nodes
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2087,11 +2089,11 @@ type isChangeGossipKeysRequest_Change interface {
 }
 
 type ChangeGossipKeysRequest_Add struct {
-	Add []byte `protobuf:"bytes,1,opt,name=add,proto3,oneof"` // a key of 32 bytes
+	Add []byte `protobuf:"bytes,1,opt,name=add,proto3,oneof"` // add this key of 32 bytes
 }
 
 type ChangeGossipKeysRequest_Use struct {
-	Use string `protobuf:"bytes,2,opt,name=use,proto3,oneof"` // the id of a key
+	Use string `protobuf:"bytes,2,opt,name=use,proto3,oneof"` // encrypt with the key that has this id
 }
 
 type ChangeGossipKeysRequest_Remove struct {
@@ -2108,7 +2110,7 @@ func (*ChangeGossipKeysRequest_Remove) isChangeGossipKeysRequest_Change() {}
 type GossipKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Ids           []string               `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`   // it encrypts with the first and accepts all; none: it does not gossip
+	Ids           []string               `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`   // the node encrypts with the first key and accepts all; empty: it does not gossip
 	Sees          []string               `protobuf:"bytes,3,rep,name=sees,proto3" json:"sees,omitempty"` // names of the other nodes that gossip finds alive
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2214,7 +2216,7 @@ type AddMemberRequest struct {
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"` // make it a voter once it has caught up
+	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"` // make the node a voter once it has caught up
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2593,7 +2595,7 @@ type LogReplica struct {
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Offset        int64                  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
-	Sync          bool                   `protobuf:"varint,5,opt,name=sync,proto3" json:"sync,omitempty"`                            // acknowledge only once it is on disk
+	Sync          bool                   `protobuf:"varint,5,opt,name=sync,proto3" json:"sync,omitempty"`                            // acknowledge only once the data is on disk
 	SealBytes     int64                  `protobuf:"varint,6,opt,name=seal_bytes,json=sealBytes,proto3" json:"seal_bytes,omitempty"` // with seal_sha256: size of the complete log
 	SealSha256    []byte                 `protobuf:"bytes,7,opt,name=seal_sha256,json=sealSha256,proto3" json:"seal_sha256,omitempty"`
 	Drop          bool                   `protobuf:"varint,8,opt,name=drop,proto3" json:"drop,omitempty"`    // forget this log
@@ -3023,7 +3025,7 @@ func (x *MissingLogs) GetNextBefore() uint64 {
 type StatusOfNodes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*StatusOfNode        `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Workers       []*Worker              `protobuf:"bytes,2,rep,name=workers,proto3" json:"workers,omitempty"` // those that the capability may see
+	Workers       []*Worker              `protobuf:"bytes,2,rep,name=workers,proto3" json:"workers,omitempty"` // the workers that the capability may see
 	StopChecks    []*StopCheck           `protobuf:"bytes,3,rep,name=stop_checks,json=stopChecks,proto3" json:"stop_checks,omitempty"`
 	Quorum        bool                   `protobuf:"varint,4,opt,name=quorum,proto3" json:"quorum,omitempty"`                                   // a leader has just reached a majority of the voters
 	ZoneTolerance *ZoneTolerance         `protobuf:"bytes,5,opt,name=zone_tolerance,json=zoneTolerance,proto3" json:"zone_tolerance,omitempty"` // missing without a leader, or if no node has a zone

@@ -55,7 +55,7 @@ type MembershipClient interface {
 	// SetVote promotes or demotes a member.
 	SetVote(ctx context.Context, in *SetVoteRequest, opts ...grpc.CallOption) (*MemberHealth, error)
 	GetAutopilot(ctx context.Context, in *GetAutopilotRequest, opts ...grpc.CallOption) (*AutopilotStatus, error)
-	// SetAutopilot changes the settings that the request has, and returns all of them.
+	// SetAutopilot changes the settings that are present in the request, and returns all settings.
 	SetAutopilot(ctx context.Context, in *AutopilotSettings, opts ...grpc.CallOption) (*AutopilotSettings, error)
 	ListGossipKeys(ctx context.Context, in *ListGossipKeysRequest, opts ...grpc.CallOption) (*GossipKeys, error)
 	ChangeGossipKeys(ctx context.Context, in *ChangeGossipKeysRequest, opts ...grpc.CallOption) (*GossipKeys, error)
@@ -249,7 +249,7 @@ type MembershipServer interface {
 	// SetVote promotes or demotes a member.
 	SetVote(context.Context, *SetVoteRequest) (*MemberHealth, error)
 	GetAutopilot(context.Context, *GetAutopilotRequest) (*AutopilotStatus, error)
-	// SetAutopilot changes the settings that the request has, and returns all of them.
+	// SetAutopilot changes the settings that are present in the request, and returns all settings.
 	SetAutopilot(context.Context, *AutopilotSettings) (*AutopilotSettings, error)
 	ListGossipKeys(context.Context, *ListGossipKeysRequest) (*GossipKeys, error)
 	ChangeGossipKeys(context.Context, *ChangeGossipKeysRequest) (*GossipKeys, error)

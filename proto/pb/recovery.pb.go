@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/recovery.proto
 
-// What commands on a stopped node print.
+// The output of the commands that inspect and recover a stopped node.
 
 package pb
 
@@ -38,11 +38,12 @@ type Survivor struct {
 	Jobs               []*SurvivorJobs        `protobuf:"bytes,9,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	Members            []*SurvivorMember      `protobuf:"bytes,10,rep,name=members,proto3" json:"members,omitempty"`
 	RecoveredClusterId string                 `protobuf:"bytes,11,opt,name=recovered_cluster_id,json=recoveredClusterId,proto3" json:"recovered_cluster_id,omitempty"` // set once the node has been recovered
-	OldData            string                 `protobuf:"bytes,12,opt,name=old_data,json=oldData,proto3" json:"old_data,omitempty"`                                    // where its data was moved, if it follows another survivor
-	StoredBundles      uint64                 `protobuf:"varint,13,opt,name=stored_bundles,json=storedBundles,proto3" json:"stored_bundles,omitempty"`                 // artifacts and uploaded directories that its state lists, outside a bucket
-	MissingBundles     uint64                 `protobuf:"varint,14,opt,name=missing_bundles,json=missingBundles,proto3" json:"missing_bundles,omitempty"`              // those of them that its disk lacks, in whole or in part
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	OldData            string                 `protobuf:"bytes,12,opt,name=old_data,json=oldData,proto3" json:"old_data,omitempty"`                                    // where the node's old data was moved, if the node follows another survivor
+	// artifacts and uploaded directories in the node's state that are not stored in a bucket
+	StoredBundles  uint64 `protobuf:"varint,13,opt,name=stored_bundles,json=storedBundles,proto3" json:"stored_bundles,omitempty"`
+	MissingBundles uint64 `protobuf:"varint,14,opt,name=missing_bundles,json=missingBundles,proto3" json:"missing_bundles,omitempty"` // how many of stored_bundles are missing from the node's disk, in whole or in part
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Survivor) Reset() {
@@ -225,17 +226,17 @@ func (x *SurvivorJobs) GetJobs() uint64 {
 	return 0
 }
 
-// SurvivorMember is a member of the lost cluster, as it answers now.
+// SurvivorMember is a member of the lost cluster, with the status that it reports now.
 type SurvivorMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	Suffrage      string                 `protobuf:"bytes,4,opt,name=suffrage,proto3" json:"suffrage,omitempty"`                     // voter, nonvoter
-	State         string                 `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`                           // leader, follower, candidate; this node; empty: no answer
-	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // of its log; 0: unknown
+	State         string                 `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`                           // "leader", "follower", "candidate" or "this node"; empty: no answer
+	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // last index of the member's log; 0: unknown
 	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`                           // why there is no answer
-	LastTerm      uint64                 `protobuf:"varint,8,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`    // of the last entry; 0: unknown
+	LastTerm      uint64                 `protobuf:"varint,8,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`    // term of the member's last entry; 0: unknown
 	ClusterId     string                 `protobuf:"bytes,9,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`  // differs from the survivor's once the member is recovered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -28,7 +28,7 @@ type ReportPoolRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Pool             string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	MaxAgeMs         int64                  `protobuf:"varint,2,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`                         // length of the period, which ends now; default 7 days, at most 366
-	UtcOffsetMinutes int32                  `protobuf:"varint,3,opt,name=utc_offset_minutes,json=utcOffsetMinutes,proto3" json:"utc_offset_minutes,omitempty"` // of the time zone in which hours begin; positive east of Greenwich
+	UtcOffsetMinutes int32                  `protobuf:"varint,3,opt,name=utc_offset_minutes,json=utcOffsetMinutes,proto3" json:"utc_offset_minutes,omitempty"` // UTC offset of the time zone for the report's hours; positive east of Greenwich
 	Stale            bool                   `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -92,34 +92,36 @@ func (x *ReportPoolRequest) GetStale() bool {
 	return false
 }
 
-// PoolReport covers the jobs that the caller may list. Its lists have a limited length, and the
-// counts beside them say how many entries there are in all.
+// PoolReport covers the jobs that the caller may list. Its lists are truncated, and the count field
+// next to each list has the total number of entries.
 type PoolReport struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Pool             string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	SinceMs          int64                  `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // start of the period
-	NowMs            int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`       // its end
+	NowMs            int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`       // end of the period
 	Shortened        bool                   `protobuf:"varint,4,opt,name=shortened,proto3" json:"shortened,omitempty"`            // the period is shorter than requested, because the pool may have removed earlier jobs
 	UtcOffsetMinutes int32                  `protobuf:"varint,5,opt,name=utc_offset_minutes,json=utcOffsetMinutes,proto3" json:"utc_offset_minutes,omitempty"`
-	OnlyClients      []string               `protobuf:"bytes,6,rep,name=only_clients,json=onlyClients,proto3" json:"only_clients,omitempty"` // for a submit capability: its client and those that share their jobs with it; empty: all
-	Jobs             int64                  `protobuf:"varint,7,opt,name=jobs,proto3" json:"jobs,omitempty"`                                 // that waited or ran in the period
-	Slots            int64                  `protobuf:"varint,8,opt,name=slots,proto3" json:"slots,omitempty"`                               // of the workers that are connected now; 0 in a stale answer
-	Load             *PoolLoad              `protobuf:"bytes,9,opt,name=load,proto3" json:"load,omitempty"`                                  // in the whole period
-	Hours            []*ReportHour          `protobuf:"bytes,10,rep,name=hours,proto3" json:"hours,omitempty"`                               // the oldest first; the first and the last may be partial
-	HoursOfDay       []*ReportHourOfDay     `protobuf:"bytes,11,rep,name=hours_of_day,json=hoursOfDay,proto3" json:"hours_of_day,omitempty"` // those that the period has, from midnight
-	Clients          []*ClientReport        `protobuf:"bytes,12,rep,name=clients,proto3" json:"clients,omitempty"`                           // most slot time first
-	ClientCount      int64                  `protobuf:"varint,13,opt,name=client_count,json=clientCount,proto3" json:"client_count,omitempty"`
-	NamesByTime      []*NameReport          `protobuf:"bytes,14,rep,name=names_by_time,json=namesByTime,proto3" json:"names_by_time,omitempty"`       // most slot time first
-	NamesByMemory    []*NameReport          `protobuf:"bytes,15,rep,name=names_by_memory,json=namesByMemory,proto3" json:"names_by_memory,omitempty"` // highest peak first; only those with a measurement
-	NameCount        int64                  `protobuf:"varint,16,opt,name=name_count,json=nameCount,proto3" json:"name_count,omitempty"`
-	FlakyNames       []*NameReport          `protobuf:"bytes,17,rep,name=flaky_names,json=flakyNames,proto3" json:"flaky_names,omitempty"` // most flaky builds first
-	FlakyNameCount   int64                  `protobuf:"varint,18,opt,name=flaky_name_count,json=flakyNameCount,proto3" json:"flaky_name_count,omitempty"`
-	Workers          []*WorkerReport        `protobuf:"bytes,19,rep,name=workers,proto3" json:"workers,omitempty"` // those that stand out first, then by name
-	WorkerCount      int64                  `protobuf:"varint,20,opt,name=worker_count,json=workerCount,proto3" json:"worker_count,omitempty"`
-	FullPoolWaits    *FullPoolWaits         `protobuf:"bytes,21,opt,name=full_pool_waits,json=fullPoolWaits,proto3" json:"full_pool_waits,omitempty"` // absent: the caller does not see all jobs, or the node is of an older release
-	Repeats          []*RepeatReport        `protobuf:"bytes,22,rep,name=repeats,proto3" json:"repeats,omitempty"`                                    // the most frequent cause first
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// With a submit capability, the report covers only these clients: the caller's own, and those
+	// that share their jobs with it. Empty: all clients.
+	OnlyClients    []string           `protobuf:"bytes,6,rep,name=only_clients,json=onlyClients,proto3" json:"only_clients,omitempty"`
+	Jobs           int64              `protobuf:"varint,7,opt,name=jobs,proto3" json:"jobs,omitempty"`                                 // jobs that waited or ran in the period
+	Slots          int64              `protobuf:"varint,8,opt,name=slots,proto3" json:"slots,omitempty"`                               // slots of the workers that are connected now; 0 in a stale answer
+	Load           *PoolLoad          `protobuf:"bytes,9,opt,name=load,proto3" json:"load,omitempty"`                                  // load over the whole period
+	Hours          []*ReportHour      `protobuf:"bytes,10,rep,name=hours,proto3" json:"hours,omitempty"`                               // the oldest first; the first and the last may be partial
+	HoursOfDay     []*ReportHourOfDay `protobuf:"bytes,11,rep,name=hours_of_day,json=hoursOfDay,proto3" json:"hours_of_day,omitempty"` // the hours of the day that occur in the period, from midnight
+	Clients        []*ClientReport    `protobuf:"bytes,12,rep,name=clients,proto3" json:"clients,omitempty"`                           // most slot time first
+	ClientCount    int64              `protobuf:"varint,13,opt,name=client_count,json=clientCount,proto3" json:"client_count,omitempty"`
+	NamesByTime    []*NameReport      `protobuf:"bytes,14,rep,name=names_by_time,json=namesByTime,proto3" json:"names_by_time,omitempty"`       // most slot time first
+	NamesByMemory  []*NameReport      `protobuf:"bytes,15,rep,name=names_by_memory,json=namesByMemory,proto3" json:"names_by_memory,omitempty"` // highest peak memory first; only names with a measurement
+	NameCount      int64              `protobuf:"varint,16,opt,name=name_count,json=nameCount,proto3" json:"name_count,omitempty"`
+	FlakyNames     []*NameReport      `protobuf:"bytes,17,rep,name=flaky_names,json=flakyNames,proto3" json:"flaky_names,omitempty"` // most flaky builds first
+	FlakyNameCount int64              `protobuf:"varint,18,opt,name=flaky_name_count,json=flakyNameCount,proto3" json:"flaky_name_count,omitempty"`
+	Workers        []*WorkerReport    `protobuf:"bytes,19,rep,name=workers,proto3" json:"workers,omitempty"` // workers that fail more or are slower come first; then by name
+	WorkerCount    int64              `protobuf:"varint,20,opt,name=worker_count,json=workerCount,proto3" json:"worker_count,omitempty"`
+	FullPoolWaits  *FullPoolWaits     `protobuf:"bytes,21,opt,name=full_pool_waits,json=fullPoolWaits,proto3" json:"full_pool_waits,omitempty"` // absent: the caller does not see all jobs, or the node is of an older release
+	Repeats        []*RepeatReport    `protobuf:"bytes,22,rep,name=repeats,proto3" json:"repeats,omitempty"`                                    // the most frequent cause first
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PoolReport) Reset() {
@@ -311,7 +313,7 @@ type FullPoolWaits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slots         int64                  `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`                               // the pool's assumed size: PoolReport.slots or, if that is 0, the period's peak
 	WaitTimeMs    int64                  `protobuf:"varint,2,opt,name=wait_time_ms,json=waitTimeMs,proto3" json:"wait_time_ms,omitempty"` // the sum of all waits within the period
-	FullTimeMs    int64                  `protobuf:"varint,3,opt,name=full_time_ms,json=fullTimeMs,proto3" json:"full_time_ms,omitempty"` // of that: too few of those slots were free for the waiting job
+	FullTimeMs    int64                  `protobuf:"varint,3,opt,name=full_time_ms,json=fullTimeMs,proto3" json:"full_time_ms,omitempty"` // the part of wait_time_ms in which too few slots were free for the waiting job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -441,9 +443,9 @@ type PoolLoad struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	JobsRun       int64                  `protobuf:"varint,1,opt,name=jobs_run,json=jobsRun,proto3" json:"jobs_run,omitempty"` // jobs that held a slot in this time
 	SlotTimeMs    int64                  `protobuf:"varint,2,opt,name=slot_time_ms,json=slotTimeMs,proto3" json:"slot_time_ms,omitempty"`
-	MeanSlots     float64                `protobuf:"fixed64,3,opt,name=mean_slots,json=meanSlots,proto3" json:"mean_slots,omitempty"` // in use
+	MeanSlots     float64                `protobuf:"fixed64,3,opt,name=mean_slots,json=meanSlots,proto3" json:"mean_slots,omitempty"` // average number of slots in use
 	PeakSlots     int64                  `protobuf:"varint,4,opt,name=peak_slots,json=peakSlots,proto3" json:"peak_slots,omitempty"`
-	Waits         *WaitTimes             `protobuf:"bytes,5,opt,name=waits,proto3" json:"waits,omitempty"` // those that ended in this time
+	Waits         *WaitTimes             `protobuf:"bytes,5,opt,name=waits,proto3" json:"waits,omitempty"` // the waits that ended in this time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,12 +515,13 @@ func (x *PoolLoad) GetWaits() *WaitTimes {
 	return nil
 }
 
-// WaitTimes summarizes how long jobs waited for their first attempt, without the time until their
-// concurrency key was free. The wait of a job that has not started ends with the job, or now.
+// WaitTimes summarizes how long jobs waited for their first attempt. Time spent waiting for a
+// concurrency key does not count. For a job that has not started, the wait ends when the job ended,
+// or now.
 type WaitTimes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          int64                  `protobuf:"varint,1,opt,name=jobs,proto3" json:"jobs,omitempty"`
-	NotStarted    int64                  `protobuf:"varint,2,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"` // of those
+	NotStarted    int64                  `protobuf:"varint,2,opt,name=not_started,json=notStarted,proto3" json:"not_started,omitempty"` // how many of these jobs have not started
 	MedianMs      int64                  `protobuf:"varint,3,opt,name=median_ms,json=medianMs,proto3" json:"median_ms,omitempty"`
 	P95Ms         int64                  `protobuf:"varint,4,opt,name=p95_ms,json=p95Ms,proto3" json:"p95_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -585,7 +588,7 @@ func (x *WaitTimes) GetP95Ms() int64 {
 
 type ReportHour struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // a full hour in the report's time zone
+	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // start of the hour, aligned in the report's time zone
 	Load          *PoolLoad              `protobuf:"bytes,2,opt,name=load,proto3" json:"load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -689,13 +692,15 @@ func (x *ReportHourOfDay) GetLoad() *PoolLoad {
 }
 
 type ClientReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Jobs          int64                  `protobuf:"varint,2,opt,name=jobs,proto3" json:"jobs,omitempty"` // that waited or ran in the period
-	SlotTimeMs    int64                  `protobuf:"varint,3,opt,name=slot_time_ms,json=slotTimeMs,proto3" json:"slot_time_ms,omitempty"`
-	UsedFraction  float64                `protobuf:"fixed64,4,opt,name=used_fraction,json=usedFraction,proto3" json:"used_fraction,omitempty"`    // of the report's slot time
-	ShareFraction float64                `protobuf:"fixed64,5,opt,name=share_fraction,json=shareFraction,proto3" json:"share_fraction,omitempty"` // by today's rates of the report's clients; 0: it is removed, or the caller may not see shares
-	Waits         *WaitTimes             `protobuf:"bytes,6,opt,name=waits,proto3" json:"waits,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Client       string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Jobs         int64                  `protobuf:"varint,2,opt,name=jobs,proto3" json:"jobs,omitempty"` // jobs that waited or ran in the period
+	SlotTimeMs   int64                  `protobuf:"varint,3,opt,name=slot_time_ms,json=slotTimeMs,proto3" json:"slot_time_ms,omitempty"`
+	UsedFraction float64                `protobuf:"fixed64,4,opt,name=used_fraction,json=usedFraction,proto3" json:"used_fraction,omitempty"` // the client's fraction of all slot time in the report
+	// the client's fair share, by the current rates of the report's clients; 0: the client was
+	// removed, or the caller may not see shares
+	ShareFraction float64    `protobuf:"fixed64,5,opt,name=share_fraction,json=shareFraction,proto3" json:"share_fraction,omitempty"`
+	Waits         *WaitTimes `protobuf:"bytes,6,opt,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -780,20 +785,22 @@ type NameReport struct {
 	Command           string                 `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"` // as in JobSummary; only if there is no name
 	Client            string                 `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`
 	Repository        string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"` // as in JobSummary
-	Jobs              int64                  `protobuf:"varint,5,opt,name=jobs,proto3" json:"jobs,omitempty"`            // that held a slot in the period
+	Jobs              int64                  `protobuf:"varint,5,opt,name=jobs,proto3" json:"jobs,omitempty"`            // jobs that held a slot in the period
 	SlotTimeMs        int64                  `protobuf:"varint,6,opt,name=slot_time_ms,json=slotTimeMs,proto3" json:"slot_time_ms,omitempty"`
-	Runs              int64                  `protobuf:"varint,7,opt,name=runs,proto3" json:"runs,omitempty"`                                                       // that ended in the period
-	FailedRuns        int64                  `protobuf:"varint,8,opt,name=failed_runs,json=failedRuns,proto3" json:"failed_runs,omitempty"`                         // of those: failed or timed out
-	MedianSuccessMs   int64                  `protobuf:"varint,9,opt,name=median_success_ms,json=medianSuccessMs,proto3" json:"median_success_ms,omitempty"`        // duration of the others
+	Runs              int64                  `protobuf:"varint,7,opt,name=runs,proto3" json:"runs,omitempty"`                                                       // runs that ended in the period
+	FailedRuns        int64                  `protobuf:"varint,8,opt,name=failed_runs,json=failedRuns,proto3" json:"failed_runs,omitempty"`                         // how many of these runs failed or timed out
+	MedianSuccessMs   int64                  `protobuf:"varint,9,opt,name=median_success_ms,json=medianSuccessMs,proto3" json:"median_success_ms,omitempty"`        // median duration of the successful runs
 	MeasuredJobs      int64                  `protobuf:"varint,10,opt,name=measured_jobs,json=measuredJobs,proto3" json:"measured_jobs,omitempty"`                  // jobs whose memory was measured
-	MedianMemoryBytes int64                  `protobuf:"varint,11,opt,name=median_memory_bytes,json=medianMemoryBytes,proto3" json:"median_memory_bytes,omitempty"` // of their peaks
+	MedianMemoryBytes int64                  `protobuf:"varint,11,opt,name=median_memory_bytes,json=medianMemoryBytes,proto3" json:"median_memory_bytes,omitempty"` // median of the measured jobs' peak memory
 	PeakMemoryBytes   int64                  `protobuf:"varint,12,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"`
-	RepeatedBuilds    int64                  `protobuf:"varint,13,opt,name=repeated_builds,json=repeatedBuilds,proto3" json:"repeated_builds,omitempty"` // builds, that is, combinations of source, command, image, variables and labels, with several runs
-	FlakyBuilds       int64                  `protobuf:"varint,14,opt,name=flaky_builds,json=flakyBuilds,proto3" json:"flaky_builds,omitempty"`          // of those: both failed and succeeded
-	FlakyExample      *FlakyExample          `protobuf:"bytes,15,opt,name=flaky_example,json=flakyExample,proto3" json:"flaky_example,omitempty"`        // the one that failed last; absent: there is none
-	Project           string                 `protobuf:"bytes,16,opt,name=project,proto3" json:"project,omitempty"`                                      // of jobs that upload their source: usually its repository or directory; empty: unknown
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Builds that had more than one run. A build is a combination of source, command, image,
+	// variables and labels.
+	RepeatedBuilds int64         `protobuf:"varint,13,opt,name=repeated_builds,json=repeatedBuilds,proto3" json:"repeated_builds,omitempty"`
+	FlakyBuilds    int64         `protobuf:"varint,14,opt,name=flaky_builds,json=flakyBuilds,proto3" json:"flaky_builds,omitempty"`   // how many of repeated_builds both failed and succeeded
+	FlakyExample   *FlakyExample `protobuf:"bytes,15,opt,name=flaky_example,json=flakyExample,proto3" json:"flaky_example,omitempty"` // the flaky build that failed most recently; absent: there is none
+	Project        string        `protobuf:"bytes,16,opt,name=project,proto3" json:"project,omitempty"`                               // for jobs that upload their source: usually its repository or directory; empty: unknown
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NameReport) Reset() {
@@ -991,24 +998,25 @@ func (x *FlakyExample) GetSucceededJob() uint64 {
 	return 0
 }
 
-// WorkerReport compares a worker with the others, on the work that they have run too.
+// WorkerReport compares a worker with the other workers, on work that both have run.
 type WorkerReport struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Worker           string                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Jobs             int64                  `protobuf:"varint,2,opt,name=jobs,proto3" json:"jobs,omitempty"` // that held a slot in the period
+	Jobs             int64                  `protobuf:"varint,2,opt,name=jobs,proto3" json:"jobs,omitempty"` // jobs that held a slot in the period
 	SlotTimeMs       int64                  `protobuf:"varint,3,opt,name=slot_time_ms,json=slotTimeMs,proto3" json:"slot_time_ms,omitempty"`
-	Attempts         int64                  `protobuf:"varint,4,opt,name=attempts,proto3" json:"attempts,omitempty"`                                          // that ended in the period, without cancelled and evicted ones
-	FailedRuns       int64                  `protobuf:"varint,5,opt,name=failed_runs,json=failedRuns,proto3" json:"failed_runs,omitempty"`                    // of those: the build failed or timed out
-	WorkerErrors     int64                  `protobuf:"varint,6,opt,name=worker_errors,json=workerErrors,proto3" json:"worker_errors,omitempty"`              // of those: the worker was lost, restarted or could not run the job
+	Attempts         int64                  `protobuf:"varint,4,opt,name=attempts,proto3" json:"attempts,omitempty"`                                          // attempts that ended in the period, except cancelled and evicted attempts
+	FailedRuns       int64                  `protobuf:"varint,5,opt,name=failed_runs,json=failedRuns,proto3" json:"failed_runs,omitempty"`                    // attempts in which the build failed or timed out
+	WorkerErrors     int64                  `protobuf:"varint,6,opt,name=worker_errors,json=workerErrors,proto3" json:"worker_errors,omitempty"`              // attempts in which the worker was lost, restarted or could not run the job
 	ComparedAttempts int64                  `protobuf:"varint,7,opt,name=compared_attempts,json=comparedAttempts,proto3" json:"compared_attempts,omitempty"`  // attempts with a name that other workers have run too
-	ComparedFailures int64                  `protobuf:"varint,8,opt,name=compared_failures,json=comparedFailures,proto3" json:"compared_failures,omitempty"`  // of those: failed runs and worker errors
-	ExpectedFailures float64                `protobuf:"fixed64,9,opt,name=expected_failures,json=expectedFailures,proto3" json:"expected_failures,omitempty"` // of those, at the other workers' rates
+	ComparedFailures int64                  `protobuf:"varint,8,opt,name=compared_failures,json=comparedFailures,proto3" json:"compared_failures,omitempty"`  // failed runs and worker errors among compared_attempts
+	ExpectedFailures float64                `protobuf:"fixed64,9,opt,name=expected_failures,json=expectedFailures,proto3" json:"expected_failures,omitempty"` // failures expected among compared_attempts at the other workers' failure rates
 	TimedRuns        int64                  `protobuf:"varint,10,opt,name=timed_runs,json=timedRuns,proto3" json:"timed_runs,omitempty"`                      // successful runs that could be compared with those of other workers
-	TimeRatio        float64                `protobuf:"fixed64,11,opt,name=time_ratio,json=timeRatio,proto3" json:"time_ratio,omitempty"`                     // median of their durations, each divided by the other workers' usual one; 0: unknown
-	FailsMore        bool                   `protobuf:"varint,12,opt,name=fails_more,json=failsMore,proto3" json:"fails_more,omitempty"`                      // by more than chance explains
-	Slower           bool                   `protobuf:"varint,13,opt,name=slower,proto3" json:"slower,omitempty"`                                             // likewise
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// median over timed_runs of the duration divided by the other workers' usual duration; 0: unknown
+	TimeRatio     float64 `protobuf:"fixed64,11,opt,name=time_ratio,json=timeRatio,proto3" json:"time_ratio,omitempty"`
+	FailsMore     bool    `protobuf:"varint,12,opt,name=fails_more,json=failsMore,proto3" json:"fails_more,omitempty"` // the worker fails more than others, beyond what chance explains
+	Slower        bool    `protobuf:"varint,13,opt,name=slower,proto3" json:"slower,omitempty"`                        // the worker is slower than others, beyond what chance explains
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerReport) Reset() {

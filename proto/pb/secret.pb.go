@@ -26,7 +26,7 @@ const (
 // SecretSet is a job's secrets, bound to the job.
 type SecretSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	JobSha256     []byte                 `protobuf:"bytes,1,opt,name=job_sha256,json=jobSha256,proto3" json:"job_sha256,omitempty"` // of the pool's name and the job's description, so that no other job can use the secrets
+	JobSha256     []byte                 `protobuf:"bytes,1,opt,name=job_sha256,json=jobSha256,proto3" json:"job_sha256,omitempty"` // hash of the pool's name and the job's spec, so that no other job can use the secrets
 	Secrets       []*Secret              `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`                      // sorted by id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

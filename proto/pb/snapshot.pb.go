@@ -321,17 +321,17 @@ type SnapshotHeader struct {
 	NowMs           int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	LastJob         uint64                 `protobuf:"varint,4,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
 	Epoch           uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	LastLease       uint64                 `protobuf:"varint,6,opt,name=last_lease,json=lastLease,proto3" json:"last_lease,omitempty"` // the counter within the epoch
+	LastLease       uint64                 `protobuf:"varint,6,opt,name=last_lease,json=lastLease,proto3" json:"last_lease,omitempty"` // the lease counter within the current epoch
 	LastCapability  uint64                 `protobuf:"varint,7,opt,name=last_capability,json=lastCapability,proto3" json:"last_capability,omitempty"`
 	AdminMade       bool                   `protobuf:"varint,8,opt,name=admin_made,json=adminMade,proto3" json:"admin_made,omitempty"`
 	LastChange      uint64                 `protobuf:"varint,20,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`                    // number of the newest audit entry
-	TimeEpoch       uint64                 `protobuf:"varint,21,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"`                       // how often time was set back
+	TimeEpoch       uint64                 `protobuf:"varint,21,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"`                       // how many times the cluster's time has been set back
 	FormerClusters  []string               `protobuf:"bytes,24,rep,name=former_clusters,json=formerClusters,proto3" json:"former_clusters,omitempty"`         // ids of other clusters whose state was restored here; from level 8
-	Upload          uint64                 `protobuf:"varint,25,opt,name=upload,proto3" json:"upload,omitempty"`                                              // of the staged parts; from level 8
-	StagedMs        int64                  `protobuf:"varint,26,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`                          // when the last of them came
+	Upload          uint64                 `protobuf:"varint,25,opt,name=upload,proto3" json:"upload,omitempty"`                                              // upload id of the parts staged by StageSnapshot; from level 8
+	StagedMs        int64                  `protobuf:"varint,26,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`                          // when the last staged part arrived
 	LastBackup      *Backup                `protobuf:"bytes,27,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`                     // from level 8
 	Autopilot       *Autopilot             `protobuf:"bytes,28,opt,name=autopilot,proto3" json:"autopilot,omitempty"`                                         // from level 8
-	SkippedJobs     uint64                 `protobuf:"varint,29,opt,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`                 // ids up to last_job that were left out; from level 9
+	SkippedJobs     uint64                 `protobuf:"varint,29,opt,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`                 // how many job ids up to last_job were skipped; from level 9
 	KeepLogsUntilMs int64                  `protobuf:"varint,30,opt,name=keep_logs_until_ms,json=keepLogsUntilMs,proto3" json:"keep_logs_until_ms,omitempty"` // until then, nodes keep the logs that the last restore displaced; from level 10
 	FilesBudget     *FilesBudget           `protobuf:"bytes,31,opt,name=files_budget,json=filesBudget,proto3" json:"files_budget,omitempty"`                  // from level 16
 	KeysFromMs      int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`                  // request keys made before this may have been dropped
@@ -518,7 +518,8 @@ func (x *SnapshotHeader) GetRecords() uint64 {
 	return 0
 }
 
-// StagedPart is a part of a snapshot file on its way into the state. See StageSnapshot.
+// StagedPart is one part of a snapshot file that is being uploaded for a restore. See
+// StageSnapshot.
 type StagedPart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
@@ -574,8 +575,8 @@ func (x *StagedPart) GetPacked() []byte {
 type PoolRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          *Pool                  `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`                                 // kept until its last finished job is trimmed
-	UrgentMinutes []*UrgentMinute        `protobuf:"bytes,3,rep,name=urgent_minutes,json=urgentMinutes,proto3" json:"urgent_minutes,omitempty"` // of all clients
+	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`                                 // a deleted pool is kept until its last finished job is trimmed
+	UrgentMinutes []*UrgentMinute        `protobuf:"bytes,3,rep,name=urgent_minutes,json=urgentMinutes,proto3" json:"urgent_minutes,omitempty"` // urgent jobs of all clients
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -679,12 +680,14 @@ type ShareRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
-	NextMs        int64                  `protobuf:"varint,3,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`                        // the fair start time of its next job
-	UrgentSinceMs int64                  `protobuf:"varint,4,opt,name=urgent_since_ms,json=urgentSinceMs,proto3" json:"urgent_since_ms,omitempty"` // start of the hour in which urgent is counted
+	NextMs        int64                  `protobuf:"varint,3,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`                        // the fair start time of the client's next job
+	UrgentSinceMs int64                  `protobuf:"varint,4,opt,name=urgent_since_ms,json=urgentSinceMs,proto3" json:"urgent_since_ms,omitempty"` // start of the fixed hour in which urgent jobs are counted
 	Urgent        int64                  `protobuf:"varint,5,opt,name=urgent,proto3" json:"urgent,omitempty"`                                      // urgent jobs in that hour
-	UrgentMinutes []*UrgentMinute        `protobuf:"bytes,6,rep,name=urgent_minutes,json=urgentMinutes,proto3" json:"urgent_minutes,omitempty"`    // with SubmitJob.sliding_hour, instead of the two above
-	ReturnedMs    int64                  `protobuf:"varint,7,opt,name=returned_ms,json=returnedMs,proto3" json:"returned_ms,omitempty"`            // how far cancelled jobs have moved later ones forward; from level 6
-	UsedMs        int64                  `protobuf:"varint,8,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`                        // what next_ms would be if jobs were charged when they start; from level 6
+	UrgentMinutes []*UrgentMinute        `protobuf:"bytes,6,rep,name=urgent_minutes,json=urgentMinutes,proto3" json:"urgent_minutes,omitempty"`    // with SubmitJob.sliding_hour: replaces urgent_since_ms and urgent
+	// total refunds for cancelled jobs, by which later jobs moved forward in the queue; from level 6
+	ReturnedMs int64 `protobuf:"varint,7,opt,name=returned_ms,json=returnedMs,proto3" json:"returned_ms,omitempty"`
+	// what next_ms would be if jobs were charged when they start, not at the submit; from level 6
+	UsedMs        int64 `protobuf:"varint,8,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -778,7 +781,7 @@ func (x *ShareRecord) GetUsedMs() int64 {
 // UrgentMinute counts the urgent jobs submitted within one minute.
 type UrgentMinute struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Minute        int64                  `protobuf:"varint,1,opt,name=minute,proto3" json:"minute,omitempty"` // since the epoch
+	Minute        int64                  `protobuf:"varint,1,opt,name=minute,proto3" json:"minute,omitempty"` // minutes since the Unix epoch
 	Jobs          int64                  `protobuf:"varint,2,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -829,10 +832,12 @@ func (x *UrgentMinute) GetJobs() int64 {
 }
 
 type CapabilityRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Capability    *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"`
-	TokenSha256   []byte                 `protobuf:"bytes,2,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
-	FromCluster   string                 `protobuf:"bytes,3,opt,name=from_cluster,json=fromCluster,proto3" json:"from_cluster,omitempty"` // it came with a snapshot of this other cluster, or its maker did; from level 10
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Capability  *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"`
+	TokenSha256 []byte                 `protobuf:"bytes,2,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
+	// the other cluster whose snapshot brought this capability, or the capability that created it;
+	// from level 10
+	FromCluster   string `protobuf:"bytes,3,opt,name=from_cluster,json=fromCluster,proto3" json:"from_cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -893,7 +898,7 @@ type WorkerRecord struct {
 	Worker        *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
 	KeySha256     []byte                 `protobuf:"bytes,2,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"`
 	Capability    string                 `protobuf:"bytes,3,opt,name=capability,proto3" json:"capability,omitempty"`
-	Begun         uint64                 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"` // the highest lease that it has begun to run
+	Begun         uint64                 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"` // the highest lease that the worker has begun to run
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1039,22 +1044,24 @@ type JobRecord struct {
 	SpecSha256     []byte                 `protobuf:"bytes,3,opt,name=spec_sha256,json=specSha256,proto3" json:"spec_sha256,omitempty"`
 	RequestKey     string                 `protobuf:"bytes,4,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`
 	Labels         []*Label               `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
-	Lease          uint64                 `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`                               // of the running attempt
-	CostMs         int64                  `protobuf:"varint,7,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`               // charged to its client's share
+	Lease          uint64                 `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`                               // the lease of the running attempt
+	CostMs         int64                  `protobuf:"varint,7,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`               // the time charged to the client's fair share for this job
 	AttemptKeys    [][]byte               `protobuf:"bytes,8,rep,name=attempt_keys,json=attemptKeys,proto3" json:"attempt_keys,omitempty"` // hash of the worker's instance key for each of job.attempts
 	Failures       uint32                 `protobuf:"varint,9,opt,name=failures,proto3" json:"failures,omitempty"`                         // failed attempts that count towards the pool's limit
 	CancelReason   string                 `protobuf:"bytes,10,opt,name=cancel_reason,json=cancelReason,proto3" json:"cancel_reason,omitempty"`
 	WaitLimitMs    int64                  `protobuf:"varint,12,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`
-	Sealed         []byte                 `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"` // the box with its secrets, until it settles
+	Sealed         []byte                 `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"` // the job's encrypted secrets, until the job finishes
 	RetryExitCodes []int32                `protobuf:"varint,13,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`
-	ChargedToMs    int64                  `protobuf:"varint,14,opt,name=charged_to_ms,json=chargedToMs,proto3" json:"charged_to_ms,omitempty"` // the share's next_ms after that charge, plus its returned_ms; 0: from before level 6
-	SourceBundle   string                 `protobuf:"bytes,15,opt,name=source_bundle,json=sourceBundle,proto3" json:"source_bundle,omitempty"` // until it settles, as are the next
-	InputBundles   []string               `protobuf:"bytes,16,rep,name=input_bundles,json=inputBundles,proto3" json:"input_bundles,omitempty"`
-	DetailsBundle  string                 `protobuf:"bytes,17,opt,name=details_bundle,json=detailsBundle,proto3" json:"details_bundle,omitempty"`
-	LayerBundles   []string               `protobuf:"bytes,19,rep,name=layer_bundles,json=layerBundles,proto3" json:"layer_bundles,omitempty"`
-	SharedUse      *SharedUse             `protobuf:"bytes,20,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The share's next_ms plus its returned_ms, just after cost_ms was charged. It is 0 for a job
+	// from before level 6.
+	ChargedToMs   int64      `protobuf:"varint,14,opt,name=charged_to_ms,json=chargedToMs,proto3" json:"charged_to_ms,omitempty"`
+	SourceBundle  string     `protobuf:"bytes,15,opt,name=source_bundle,json=sourceBundle,proto3" json:"source_bundle,omitempty"` // this and the next bundle ids are kept until the job finishes
+	InputBundles  []string   `protobuf:"bytes,16,rep,name=input_bundles,json=inputBundles,proto3" json:"input_bundles,omitempty"`
+	DetailsBundle string     `protobuf:"bytes,17,opt,name=details_bundle,json=detailsBundle,proto3" json:"details_bundle,omitempty"`
+	LayerBundles  []string   `protobuf:"bytes,19,rep,name=layer_bundles,json=layerBundles,proto3" json:"layer_bundles,omitempty"`
+	SharedUse     *SharedUse `protobuf:"bytes,20,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobRecord) Reset() {
@@ -1310,7 +1317,7 @@ type CostRecord struct {
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	Hint          string                 `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	Plain         bool                   `protobuf:"varint,4,opt,name=plain,proto3" json:"plain,omitempty"`                       // for the client's builds without a hint
+	Plain         bool                   `protobuf:"varint,4,opt,name=plain,proto3" json:"plain,omitempty"`                       // the record covers the client's builds that have no hint
 	CachedMs      int64                  `protobuf:"varint,5,opt,name=cached_ms,json=cachedMs,proto3" json:"cached_ms,omitempty"` // moving averages; 0: not measured
 	UncachedMs    int64                  `protobuf:"varint,6,opt,name=uncached_ms,json=uncachedMs,proto3" json:"uncached_ms,omitempty"`
 	UsedMs        int64                  `protobuf:"varint,7,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
@@ -1402,8 +1409,8 @@ type ClearedRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	CacheScope    string                 `protobuf:"bytes,2,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`
-	Lease         uint64                 `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"` // what this lease and earlier ones have cached is void
-	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`    // as in ClearCachesRequest
+	Lease         uint64                 `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"` // caches filled under this or an earlier lease are invalid
+	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`    // as ClearCachesRequest.name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

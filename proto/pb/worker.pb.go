@@ -4,9 +4,9 @@
 // 	protoc        (unknown)
 // source: weir/v1/worker.proto
 
-// Calls between workers and the cluster. Messages carry state, not orders: the worker
-// reports what it runs and the node what it should run. So a lost stream, a new leader and
-// a restart are handled in the same way.
+// Calls between workers and the cluster. Messages carry state, not orders: the worker reports what
+// it runs, and the node says what the worker should run. So a lost stream, a new leader and a
+// restart are all handled in the same way.
 
 package pb
 
@@ -83,8 +83,8 @@ type WorkerMessage struct {
 	Status        *WorkerStatus          `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	ProbeReply    *ProbeReply            `protobuf:"bytes,6,opt,name=probe_reply,json=probeReply,proto3" json:"probe_reply,omitempty"`
 	Pages         []*Page                `protobuf:"bytes,7,rep,name=pages,proto3" json:"pages,omitempty"`
-	Pruned        []*PrunedHint          `protobuf:"bytes,8,rep,name=pruned,proto3" json:"pruned,omitempty"` // repeated until acknowledged
-	Leave         bool                   `protobuf:"varint,9,opt,name=leave,proto3" json:"leave,omitempty"`  // it has no jobs or logs left, and will not return: forget it
+	Pruned        []*PrunedHint          `protobuf:"bytes,8,rep,name=pruned,proto3" json:"pruned,omitempty"` // cache hints that the worker has pruned; repeated until acknowledged
+	Leave         bool                   `protobuf:"varint,9,opt,name=leave,proto3" json:"leave,omitempty"`  // the worker has no jobs or logs left and will not return, so the cluster can forget it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -186,22 +186,22 @@ type WorkerHello struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Pool         string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Name         string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	InstanceKey  []byte                 `protobuf:"bytes,3,opt,name=instance_key,json=instanceKey,proto3" json:"instance_key,omitempty"` // the secret of the state directory; the cluster keeps its hash
+	InstanceKey  []byte                 `protobuf:"bytes,3,opt,name=instance_key,json=instanceKey,proto3" json:"instance_key,omitempty"` // a secret from the worker's state directory; the cluster keeps its hash
 	Slots        uint32                 `protobuf:"varint,4,opt,name=slots,proto3" json:"slots,omitempty"`
 	Labels       []*Label               `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
 	Version      string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	FeatureLevel uint32                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`  // the newest level that it understands
+	FeatureLevel uint32                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`  // the newest level that the worker understands
 	Running      []*RunningAttempt      `protobuf:"bytes,8,rep,name=running,proto3" json:"running,omitempty"`                                 // all leases whose process is alive
 	Relay        bool                   `protobuf:"varint,9,opt,name=relay,proto3" json:"relay,omitempty"`                                    // the worker cannot reach the leader: relay this session
 	BootId       string                 `protobuf:"bytes,10,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                    // random for each start of the worker process
 	HighestLease uint64                 `protobuf:"varint,11,opt,name=highest_lease,json=highestLease,proto3" json:"highest_lease,omitempty"` // the highest lease number it has ever recorded
 	Status       *WorkerStatus          `protobuf:"bytes,12,opt,name=status,proto3" json:"status,omitempty"`
-	// The kinds of job that it runs, by the names of the fields in JobSpec. Empty: all kinds
+	// The kinds of job that the worker runs, by the names of the fields in JobSpec. Empty: all kinds
 	// (workers of old releases).
 	Kinds           []string          `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	Keys            []string          `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's keys that it holds
+	Keys            []string          `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's secret keys that the worker holds
 	Updates         bool              `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
-	UpdateError     string            `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed; empty: it did not
+	UpdateError     string            `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why the worker's latest update failed; empty: no failure
 	Revision        *Revision         `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
 	Features        []string          `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
 	Missing         []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
@@ -399,7 +399,7 @@ func (x *WorkerHello) GetResources() *WorkerResources {
 type RunningAttempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	LogBytes      int64                  `protobuf:"varint,2,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"` // spooled so far
+	LogBytes      int64                  `protobuf:"varint,2,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"` // log bytes in the worker's spool so far
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,10 +450,10 @@ func (x *RunningAttempt) GetLogBytes() int64 {
 
 type WorkerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"` // it takes new jobs
+	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"` // the worker accepts new jobs
 	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`                               // why it is not ready
-	MaxJobs       *uint32                `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3,oneof" json:"max_jobs,omitempty"` // it takes no job beyond this many at a time, even with free slots
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`                               // why the worker is not ready
+	MaxJobs       *uint32                `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3,oneof" json:"max_jobs,omitempty"` // the most jobs that the worker runs at a time, even if slots are free
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -519,8 +519,8 @@ func (x *WorkerStatus) GetMaxJobs() uint32 {
 type Heartbeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	Running       []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases that it runs
-	Disk          *Disk                  `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`               // as in Worker
+	Running       []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases that the worker is running
+	Disk          *Disk                  `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`               // as Worker.disk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -868,7 +868,7 @@ func (x *NodeMessage) GetConsoles() []string {
 // UpdateOrder makes a worker finish its jobs, run its own update command and restart.
 type UpdateOrder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	BootId        string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // of the worker's process; a later process ignores the order
+	BootId        string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // identifies the worker process to update; a later process ignores the order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -973,7 +973,7 @@ type Welcome struct {
 	HeartbeatMs    int64                  `protobuf:"varint,6,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ReconnectMaxMs int64                  `protobuf:"varint,7,opt,name=reconnect_max_ms,json=reconnectMaxMs,proto3" json:"reconnect_max_ms,omitempty"`
 	ClusterId      string                 `protobuf:"bytes,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	FeatureLevel   uint32                 `protobuf:"varint,9,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the cluster's; 0: below 12
+	FeatureLevel   uint32                 `protobuf:"varint,9,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the cluster's feature level; 0 if it is below 12
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1138,10 +1138,10 @@ type Grant struct {
 	Attempt        uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Spec           []byte                 `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"` // a JobSpec
 	Pool           string                 `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
-	TimeLimitMs    int64                  `protobuf:"varint,6,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"` // the job's own or the pool's
+	TimeLimitMs    int64                  `protobuf:"varint,6,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"` // the job's own limit, or else the pool's
 	LogLimitBytes  int64                  `protobuf:"varint,7,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`
 	Cached         bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
-	Sealed         []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                                         // the box of the job's secrets
+	Sealed         []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                                         // the job's encrypted secrets
 	CacheScope     string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`              // builds with the same scope may share writable caches; empty: unknown
 	LeashMs        int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                      // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
 	Files          *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`                                          // absent below feature level 11
@@ -1150,7 +1150,8 @@ type Grant struct {
 	Reservation    *Reservation           `protobuf:"bytes,15,opt,name=reservation,proto3" json:"reservation,omitempty"`                              // as in Attempt
 	MemoryReserved bool                   `protobuf:"varint,16,opt,name=memory_reserved,json=memoryReserved,proto3" json:"memory_reserved,omitempty"` // the reservation covers all the memory that the job and its services ask for
 	MayRepeat      bool                   `protobuf:"varint,17,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`                // the pool would allow another attempt
-	EarlierFailure string                 `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`  // which earlier attempt's build has failed through its worker's fault, and why; empty: none
+	// describes an earlier attempt whose build failed through its worker's fault; empty: none
+	EarlierFailure string `protobuf:"bytes,18,opt,name=earlier_failure,json=earlierFailure,proto3" json:"earlier_failure,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1313,21 +1314,24 @@ func (x *Grant) GetEarlierFailure() string {
 
 // GrantFiles tells a worker about the files of an attempt.
 type GrantFiles struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	Source             string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`                                          // id of the bundle with JobSpec.upload
-	Inputs             []string               `protobuf:"bytes,2,rep,name=inputs,proto3" json:"inputs,omitempty"`                                          // ids of the bundles of JobSpec.inputs
-	MaxUploadBytes     int64                  `protobuf:"varint,3,opt,name=max_upload_bytes,json=maxUploadBytes,proto3" json:"max_upload_bytes,omitempty"` // the pool's limits on one bundle
-	MaxUploadFiles     int64                  `protobuf:"varint,4,opt,name=max_upload_files,json=maxUploadFiles,proto3" json:"max_upload_files,omitempty"`
-	ShareCaches        CacheSharing           `protobuf:"varint,5,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`
-	ClearedAtLease     uint64                 `protobuf:"varint,6,opt,name=cleared_at_lease,json=clearedAtLease,proto3" json:"cleared_at_lease,omitempty"`               // caches of Grant.cache_scope that this lease or an earlier one filled are void
-	ReadScope          string                 `protobuf:"bytes,7,opt,name=read_scope,json=readScope,proto3" json:"read_scope,omitempty"`                                 // a scope whose caches the build may start from, but not write
-	ReadClearedAtLease uint64                 `protobuf:"varint,8,opt,name=read_cleared_at_lease,json=readClearedAtLease,proto3" json:"read_cleared_at_lease,omitempty"` // as cleared_at_lease, for read_scope
-	UploadDetails      string                 `protobuf:"bytes,9,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`                     // id of the bundle with the source's UploadDetails; empty: there is none
-	Cleared            []*ClearedCache        `protobuf:"bytes,10,rep,name=cleared,proto3" json:"cleared,omitempty"`                                                     // single caches of both scopes that were cleared since all were
-	MoreLayers         []string               `protobuf:"bytes,11,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`                             // ids of the bundles of JobSpec.layers after the first, which is source
-	KeptOwner          *KeptOwner             `protobuf:"bytes,12,opt,name=kept_owner,json=keptOwner,proto3" json:"kept_owner,omitempty"`                                // present: the job gets a copy of the directory that this other client's job has kept
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Source         string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`                                          // id of the bundle with JobSpec.upload
+	Inputs         []string               `protobuf:"bytes,2,rep,name=inputs,proto3" json:"inputs,omitempty"`                                          // ids of the bundles of JobSpec.inputs
+	MaxUploadBytes int64                  `protobuf:"varint,3,opt,name=max_upload_bytes,json=maxUploadBytes,proto3" json:"max_upload_bytes,omitempty"` // the pool's limits on one bundle
+	MaxUploadFiles int64                  `protobuf:"varint,4,opt,name=max_upload_files,json=maxUploadFiles,proto3" json:"max_upload_files,omitempty"`
+	ShareCaches    CacheSharing           `protobuf:"varint,5,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`
+	// caches of Grant.cache_scope that were filled under this or an earlier lease are invalid
+	ClearedAtLease     uint64 `protobuf:"varint,6,opt,name=cleared_at_lease,json=clearedAtLease,proto3" json:"cleared_at_lease,omitempty"`
+	ReadScope          string `protobuf:"bytes,7,opt,name=read_scope,json=readScope,proto3" json:"read_scope,omitempty"`                                 // a scope whose caches the build may start from, but not write
+	ReadClearedAtLease uint64 `protobuf:"varint,8,opt,name=read_cleared_at_lease,json=readClearedAtLease,proto3" json:"read_cleared_at_lease,omitempty"` // as cleared_at_lease, for read_scope
+	UploadDetails      string `protobuf:"bytes,9,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`                     // id of the bundle with the source's UploadDetails; empty: there is none
+	// individual caches of either scope that were cleared after the scope's last full clear
+	Cleared    []*ClearedCache `protobuf:"bytes,10,rep,name=cleared,proto3" json:"cleared,omitempty"`
+	MoreLayers []string        `protobuf:"bytes,11,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"` // ids of the bundles of JobSpec.layers after the first, which is source
+	// if present, the job gets a copy of a directory that was kept by a job of this other client
+	KeptOwner     *KeptOwner `protobuf:"bytes,12,opt,name=kept_owner,json=keptOwner,proto3" json:"kept_owner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GrantFiles) Reset() {
@@ -1444,7 +1448,8 @@ func (x *GrantFiles) GetKeptOwner() *KeptOwner {
 	return nil
 }
 
-// KeptOwner says how to find the kept directory of another client's job. The fields are that client's, as in Grant and GrantFiles.
+// KeptOwner says how to find the kept directory of another client's job. Its fields mean the same
+// as in Grant and GrantFiles, but for that other client.
 type KeptOwner struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Client         string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -1513,12 +1518,12 @@ func (x *KeptOwner) GetCleared() []*ClearedCache {
 	return nil
 }
 
-// ClearedCache voids some caches of a scope.
+// ClearedCache invalidates some caches of a scope.
 type ClearedCache struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Scope         string                 `protobuf:"bytes,1,opt,name=scope,proto3" json:"scope,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`    // as in ClearCachesRequest
-	Lease         uint64                 `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"` // what this lease or an earlier one filled is void
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`    // as ClearCachesRequest.name
+	Lease         uint64                 `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"` // caches filled under this or an earlier lease are invalid
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1637,7 +1642,7 @@ func (x *Stop) GetMessage() string {
 type HeartbeatAck struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Seq               uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	ReconnectWindowMs int64                  `protobuf:"varint,2,opt,name=reconnect_window_ms,json=reconnectWindowMs,proto3" json:"reconnect_window_ms,omitempty"` // if the session ends, come again at a random moment within this time
+	ReconnectWindowMs int64                  `protobuf:"varint,2,opt,name=reconnect_window_ms,json=reconnectWindowMs,proto3" json:"reconnect_window_ms,omitempty"` // if the session ends, reconnect at a random moment within this time
 	Addresses         []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`                                             // advertised addresses of all members, as they are now
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -2076,8 +2081,8 @@ type LogEnd struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Bytes  int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Sha256 []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// This stream has sent the whole log, and the worker has verified what it read against
-	// what it had written: the leader need not compute the digest.
+	// This stream has carried the whole log, and the worker has checked the bytes that it read from
+	// its spool against those that it wrote. So the leader need not compute the digest.
 	Vouched       bool `protobuf:"varint,3,opt,name=vouched,proto3" json:"vouched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2189,7 +2194,7 @@ func (x *LogDown) GetAcks() []*LogAck {
 type LogAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Want          int64                  `protobuf:"varint,2,opt,name=want,proto3" json:"want,omitempty"`       // the offset to send from; this leader has all before it
+	Want          int64                  `protobuf:"varint,2,opt,name=want,proto3" json:"want,omitempty"`       // the offset to send from; this leader has all earlier bytes
 	Sealed        bool                   `protobuf:"varint,3,opt,name=sealed,proto3" json:"sealed,omitempty"`   // the worker may remove its spool
 	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // the lease is not the worker's, or the log has expired: remove the spool
 	Why           string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`

@@ -4,9 +4,9 @@
 // - protoc             (unknown)
 // source: weir/v1/worker.proto
 
-// Calls between workers and the cluster. Messages carry state, not orders: the worker
-// reports what it runs and the node what it should run. So a lost stream, a new leader and
-// a restart are handled in the same way.
+// Calls between workers and the cluster. Messages carry state, not orders: the worker reports what
+// it runs, and the node says what the worker should run. So a lost stream, a new leader and a
+// restart are all handled in the same way.
 
 package pb
 

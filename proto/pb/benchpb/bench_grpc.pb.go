@@ -33,7 +33,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type BenchClient interface {
-	// Propose commits commands and returns the numbers of those committed.
+	// Propose commits commands through Raft and returns the seq of each committed command.
 	Propose(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Commands, Committed], error)
 	// Bytes sends the requested number of bytes in chunks of 256 KiB.
 	Bytes(ctx context.Context, in *BytesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
@@ -118,7 +118,7 @@ func (c *benchClient) Memory(ctx context.Context, in *MemoryRequest, opts ...grp
 // All implementations must embed UnimplementedBenchServer
 // for forward compatibility.
 type BenchServer interface {
-	// Propose commits commands and returns the numbers of those committed.
+	// Propose commits commands through Raft and returns the seq of each committed command.
 	Propose(grpc.BidiStreamingServer[Commands, Committed]) error
 	// Bytes sends the requested number of bytes in chunks of 256 KiB.
 	Bytes(*BytesRequest, grpc.ServerStreamingServer[Chunk]) error
