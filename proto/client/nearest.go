@@ -10,8 +10,17 @@ import (
 	"time"
 )
 
-// A client finds the nearest node by racing connections to the nodes. If all are on the client's
-// site, the first node tried wins, and no other node is dialed.
+// This file chooses the node that a client calls: the nearest node that works. There are two ways
+// to find that node.
+//
+//   - connectNearest races connections to the nodes. If all nodes are on the client's site, the first
+//     node tried wins, and no other node is dialed.
+//   - findNearest asks every node for its status, and so also learns which nodes have a leader. It
+//     chooses the node for file transfers, and replaces a far node in reviewChoiceLocked.
+//
+// The first answer need not come from the nearest node, which may be busy. So both ways wait a
+// little longer for a node whose TCP connect was clearly quicker.
+
 const (
 	// nearRoundTrip is the difference in round-trip time up to which two nodes count as equally
 	// near.
@@ -39,7 +48,8 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync
 	defer dialing.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results, started := make(chan result, len(nodes)), 0
+	results := make(chan result, len(nodes))
+	started := 0 // nodes[:started] have been dialed
 	startUpTo := func(count int) {
 		for _, n := range nodes[started:count] {
 			dialing.Go(func() { results <- result{n, n.awaitAnswer(ctx)} })
@@ -54,7 +64,9 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync
 	for pending := slices.Clone(nodes); len(pending) > 0; {
 		select {
 		case <-headStart.C:
-			rest, hasDialed := nearHandshake-time.Since(begun), nodes[0].dialTime.Load() > 0
+			// If the TCP connect shows that the first node is near, give its handshake time to finish.
+			rest := nearHandshake - time.Since(begun)
+			hasDialed := nodes[0].dialTime.Load() > 0
 			if rest > 0 && hasDialed && nodes[0].isNear() {
 				headStart.Reset(rest)
 				continue
@@ -66,7 +78,9 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync
 				failures.Store(r.node, r.err)
 			case best == nil:
 				best = r.node
-				defer time.AfterFunc(nearerTimeout, cancel).Stop()
+				// The other nodes now have nearerTimeout to answer. After that, their dials fail.
+				giveUp := time.AfterFunc(nearerTimeout, cancel)
+				defer giveUp.Stop()
 			case r.node.isNearerThan(best):
 				best = r.node
 			}
@@ -74,6 +88,7 @@ func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures *sync
 				return best
 			}
 		}
+		// The head start is over, or the first node has failed: dial all remaining nodes.
 		startUpTo(len(nodes))
 	}
 	return best
@@ -119,10 +134,11 @@ func (r timedReport) isAboutAsNear(nearest timedReport) bool {
 	return r.roundTrip <= nearest.roundTrip+nearRoundTrip && !nearest.node.isNearerThan(r.node)
 }
 
-// findNearest queries all nodes concurrently. Of the nodes that have a leader and are not in
-// failed, it returns the nearest, or a preferred node that is about as near, with works set to
-// true. If there is no such node, it returns any node that answers, preferring the oldest failure,
-// or nil. failed lists addresses, with the latest failure last.
+// findNearest asks all nodes for their status at once, and returns the nearest working node and true.
+// A node works if it has a leader and is not in failed. A preferred node wins if it is about as near.
+//
+// If no node works, findNearest returns false and the answering node that has gone longest without a
+// failure, or nil. failed lists addresses, with the latest failure last.
 func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred func(timedReport) bool) (_ *node, works bool) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -146,19 +162,21 @@ func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred fun
 		if r.Status == nil || r.isEmptyNode() {
 			continue
 		}
-		if rank := slices.Index(failed, r.Address); rank >= 0 || !hasRecentLeader(r.Status) {
-			if fallback == nil || rank < slices.Index(failed, fallback.addr) {
+		failureRank := slices.Index(failed, r.Address) // -1 if the node has not failed; higher is more recent
+		if failureRank >= 0 || !hasRecentLeader(r.Status) {
+			if fallback == nil || failureRank < slices.Index(failed, fallback.addr) {
 				fallback = r.node
 			}
 			continue
 		}
 		working = append(working, r)
-		switch best := chooseAmong(working, isPreferred); {
-		case hasNearerNode(pending, best.node):
+		best := chooseAmong(working, isPreferred)
+		switch {
+		case hasNearerNode(pending, best.node): // wait for the nearer node
 			giveUp = time.After(nearerTimeout)
 		case isPreferred(best):
 			return best.node, true
-		case best.node == r.node:
+		case best.node == r.node: // wait briefly for a preferred node that is about as near
 			giveUp = time.After(nearHandshake)
 		}
 	}
@@ -215,7 +233,8 @@ func (p *pool) reviewChoiceLocked() {
 		failed = append(failed, n.addr)
 	}
 	p.reviewing.Go(func() {
-		best, works := p.findNearest(p.lifetime, failed, func(r timedReport) bool { return r.node == current })
+		isCurrent := func(r timedReport) bool { return r.node == current }
+		best, works := p.findNearest(p.lifetime, failed, isCurrent)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if works && p.nodes[p.current] == current {
