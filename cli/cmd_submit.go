@@ -54,9 +54,16 @@ func newSubmit(e *cmdenv.Env) *cobra.Command {
 
 func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRequest, error) {
 	spec := &pb.JobSpec{
-		CacheHint: o.hint, Urgent: o.urgent, Slots: o.slots, Priority: o.priority,
-		TimeLimitMs: o.timeout.Milliseconds(), WaitLimitMs: o.wait.Milliseconds(), LogLimitBytes: o.logLimit,
-		CancelOnDisconnect: o.disconnect, AllowShell: o.allowShell, KeepFailedMs: o.keepFailed.Milliseconds(),
+		CacheHint:          o.hint,
+		Urgent:             o.urgent,
+		Slots:              o.slots,
+		Priority:           o.priority,
+		TimeLimitMs:        o.timeout.Milliseconds(),
+		WaitLimitMs:        o.wait.Milliseconds(),
+		LogLimitBytes:      o.logLimit,
+		CancelOnDisconnect: o.disconnect,
+		AllowShell:         o.allowShell,
+		KeepFailedMs:       o.keepFailed.Milliseconds(),
 	}
 	job := &kinds.Submission{Spec: spec, Stdin: e.Stdin}
 	o.files.IncludeGit = o.files.Upload != "" && o.kindOptions.UseIncludeGit()
@@ -184,10 +191,12 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 	if e.Output != "text" && !o.detach {
 		return cmdenv.UsageError("-o %s: want --detach; without it, the output is the build's log", e.Output)
 	}
-	if dash := slices.Index(argv, "--"); c.ArgsLenAtDash() < 0 && dash > 0 && slices.Contains(switchValues, argv[0]) {
+	// Flags end at the first word that is no flag. A later -- then stays in argv.
+	hasWordBeforeDash := c.ArgsLenAtDash() < 0 && slices.Index(argv, "--") > 0
+	if hasWordBeforeDash && slices.Contains(switchValues, argv[0]) {
 		return cmdenv.UsageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
-	if slices.Index(argv, "--") > 0 && c.ArgsLenAtDash() < 0 && c.Flags().Changed("artifact") && isLocalFile(argv[0]) {
+	if hasWordBeforeDash && c.Flags().Changed("artifact") && isLocalFile(argv[0]) {
 		return cmdenv.UsageError("%q comes before --, and would become the command: put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
 	}
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {

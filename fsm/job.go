@@ -78,14 +78,29 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 		return nil, err
 	}
 	return &Job{
-		Pool: c.GetPool(), Urgent: c.GetUrgent(), Sealed: c.GetSealed(), State: pb.JobState_JOB_STATE_QUEUED,
+		Pool:   c.GetPool(),
+		Urgent: c.GetUrgent(),
+		Sealed: c.GetSealed(),
+		State:  pb.JobState_JOB_STATE_QUEUED,
 		Submission: &Submission{
-			Client: c.GetClient(), Spec: c.GetSpec(), SpecSHA256: sum,
-			RequestKey: c.GetKey().GetId(), Hint: c.GetCacheHint(), About: KnownAbout(c.GetAbout()), UploadDetails: c.GetUploadDetails(),
-			Slots: max(c.GetSlots(), 1), WaitLimit: c.GetWaitLimitMs(), SharedUse: c.GetSharedUse(),
+			Client:        c.GetClient(),
+			Spec:          c.GetSpec(),
+			SpecSHA256:    sum,
+			RequestKey:    c.GetKey().GetId(),
+			Hint:          c.GetCacheHint(),
+			About:         KnownAbout(c.GetAbout()),
+			UploadDetails: c.GetUploadDetails(),
+			Slots:         max(c.GetSlots(), 1),
+			WaitLimit:     c.GetWaitLimitMs(),
+			SharedUse:     c.GetSharedUse(),
 			Terms: Terms{
-				Labels: labelsOf(c.GetLabels()), Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
-				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(), Interactive: c.GetInteractive(), GoesFirst: c.GetGoesFirst(),
+				Labels:      labelsOf(c.GetLabels()),
+				Concurrency: c.GetConcurrency().GetKey(),
+				AtMost:      c.GetConcurrency().GetMost(),
+				Priority:    c.GetPriority(),
+				RetryExits:  c.GetRetryExitCodes(),
+				Interactive: c.GetInteractive(),
+				GoesFirst:   c.GetGoesFirst(),
 			},
 		},
 	}, nil

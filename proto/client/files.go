@@ -66,7 +66,8 @@ func (c *Client) UploadDir(ctx context.Context, req *pb.SubmitRequest, dir strin
 	if err != nil {
 		return ExplainUploadError(err, dir, req.Pool)
 	}
-	if _, err := c.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_SOURCE, Pool: req.Pool, Client: req.Client}, packed, o.Sending); err != nil {
+	begin := &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_SOURCE, Pool: req.Pool, Client: req.Client}
+	if _, err := c.UploadBundle(ctx, begin, packed, o.Sending); err != nil {
 		return err
 	}
 	req.Spec.Upload = bundle.Digest(packed.Manifest)

@@ -2,6 +2,11 @@ package plan
 
 import "github.com/tidwall/btree"
 
+// This file matches jobs and workers from both sides: placeJob finds a worker for a new job, and
+// fillWorker finds jobs for a worker with free slots. A job waits in the backlog, or is reserved in
+// one worker's own queue. A job that needs more slots than are free may claim a worker, which then
+// gathers slots for the job as its running jobs end.
+
 // matchWorkers makes all grants that are possible now. It fills extra slots, finds jobs for the
 // workers in workerQueue, and steals jobs, until none of these makes progress.
 func (p *Pool) matchWorkers() {
@@ -112,8 +117,9 @@ func (p *Pool) firstReserved(w *worker) *job {
 	if own == nil || w.prioritized.Len() == 0 {
 		return own
 	}
-	most := max(w.freeSlots(), own.slotsOn(w))
-	if best := higherPriorityMatching(w.prioritized, own, func(j *job) bool { return j.slotsOn(w) <= most && !p.isParked(w, j) }); best != nil {
+	maxSlots := max(w.freeSlots(), own.slotsOn(w))
+	couldStart := func(j *job) bool { return j.slotsOn(w) <= maxSlots && !p.isParked(w, j) }
+	if best := higherPriorityMatching(w.prioritized, own, couldStart); best != nil {
 		p.tradePlaces(best, own)
 		return best
 	}

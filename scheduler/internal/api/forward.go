@@ -19,6 +19,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
+// A client may call any node. A node answers the call itself if it leads, or if any node may serve
+// the method. Otherwise it forwards the call to the leader, with the caller's token. A forwarded
+// call is never forwarded again.
+
 // Without a leader, a caller gets an error within five seconds. The node waits leaderWait for a
 // leader, and then asks the other nodes for their state for up to surveyWait.
 const (

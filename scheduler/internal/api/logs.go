@@ -14,7 +14,7 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 	ctx := stream.Context()
 	id := auth.From(ctx)
 	job, refusal := s.localJob(req.Job)
-	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || (!req.Stale && (!isAttemptFixed(job, req.Attempt) || !s.isVisible(id, job)))) {
+	if s.needsLeaderToRead(id, job, req) {
 		name := pb.JobService_ReadLog_FullMethodName
 		to, err := s.Forwarder.awaitLeader(ctx)
 		if err != nil {
@@ -49,6 +49,20 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 		}
 	}
 	return s.Logs.Read(ctx, req, stream.Send)
+}
+
+// needsLeaderToRead reports whether this node's state, which may lag behind, is not enough to answer
+// a request for a log. job is nil if this node does not know the job.
+func (s *Server) needsLeaderToRead(id auth.Identity, job *fsm.Job, req *pb.ReadLogRequest) bool {
+	switch {
+	case id.Kind == auth.Node:
+		return false
+	case id.Kind == auth.Unverified, job == nil:
+		return true
+	case req.Stale:
+		return false
+	}
+	return !isAttemptFixed(job, req.Attempt) || !s.isVisible(id, job)
 }
 
 // isAttemptFixed reports whether this node's record of a job is enough to tell which attempt's log is

@@ -81,21 +81,8 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkKeptRights(id, req); err != nil {
 		return submission{}, err
 	}
-	slots, about := max(req.Spec.Slots, 1), fsm.KnownAbout(req.About)
-	level := submitLevel(req.Spec)
-	if about != nil {
-		level = max(level, fsm.AboutLevel)
-	}
-	if req.UploadDetails != "" {
-		level = max(level, fsm.UploadDetailsLevel)
-	}
-	if sharedUse != nil {
-		level = max(level, fsm.SharedJobsLevel)
-	}
+	about := fsm.KnownAbout(req.About)
 	isInteractive := req.Spec.Streams && s.hasLevel(fsm.InteractiveLevel)
-	if isInteractive {
-		level = max(level, fsm.InteractiveLevel)
-	}
 	if req.Spec.Workspace != nil && id.Kind != auth.Submit {
 		return submission{}, invalidError("a workspace is private to its client: use the client's own capability instead of --client, or weir run")
 	}
@@ -104,6 +91,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 		uploads = slices.Concat(layers.Files, layers.Git)
 	}
 	beside := req.Spec.Workspace.GetShares()
+	// If the job shares a running job's workspace, the state grants it to that job's worker. The planner is not asked.
 	var worker string
 	var release func(granted bool)
 	if beside == 0 {
@@ -113,18 +101,39 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if req.Spec.CancelOnDisconnect {
 		await = s.absences.markAway
 	}
-	return submission{
-		release: release, await: await,
-		command: &pb.Command{MinLevel: level, Actor: onBehalf(id), Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
-			Client: client, Pool: req.Pool, Key: req.Key, Spec: spec, SpecSha256: digest[:],
-			CacheHint: jobkind.CacheHint(req.Spec), Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
-			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
-			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
-			SlidingHour: req.Spec.Urgent, Upload: uploads[0], MoreLayers: uploads[1:], Inputs: req.Spec.Inputs,
-			About: about, UploadDetails: req.UploadDetails, SharedUse: sharedUse, Beside: beside,
-			Interactive: isInteractive, GoesFirst: isInteractive && req.Spec.Priority == 0 && !req.ExplicitPriority,
-		}}},
-	}, nil
+	job := &pb.SubmitJob{
+		Client:         client,
+		Pool:           req.Pool,
+		Key:            req.Key,
+		Spec:           spec,
+		SpecSha256:     digest[:],
+		CacheHint:      jobkind.CacheHint(req.Spec),
+		Urgent:         req.Spec.Urgent,
+		Slots:          max(req.Spec.Slots, 1),
+		Labels:         req.Spec.Labels,
+		GrantTo:        worker,
+		Sealed:         req.Spec.Sealed.GetBox(),
+		WaitLimitMs:    req.Spec.WaitLimitMs,
+		Concurrency:    req.Spec.Concurrency,
+		Priority:       req.Spec.Priority,
+		RetryExitCodes: req.Spec.RetryExitCodes,
+		SlidingHour:    req.Spec.Urgent,
+		Upload:         uploads[0],
+		MoreLayers:     uploads[1:],
+		Inputs:         req.Spec.Inputs,
+		About:          about,
+		UploadDetails:  req.UploadDetails,
+		SharedUse:      sharedUse,
+		Beside:         beside,
+		Interactive:    isInteractive,
+		GoesFirst:      isInteractive && req.Spec.Priority == 0 && !req.ExplicitPriority,
+	}
+	command := &pb.Command{
+		MinLevel: commandLevel(req.Spec, job),
+		Actor:    onBehalf(id),
+		Op:       &pb.Command_SubmitJob{SubmitJob: job},
+	}
+	return submission{command: command, release: release, await: await}, nil
 }
 
 // hasLevel reports whether the cluster uses a feature level.
@@ -133,6 +142,25 @@ func (s *Server) hasLevel(level uint32) (has bool) {
 	return has
 }
 
+// commandLevel returns the feature level that the cluster needs to apply a submit command.
+func commandLevel(spec *pb.JobSpec, job *pb.SubmitJob) uint32 {
+	level := submitLevel(spec)
+	if job.About != nil {
+		level = max(level, fsm.AboutLevel)
+	}
+	if job.UploadDetails != "" {
+		level = max(level, fsm.UploadDetailsLevel)
+	}
+	if job.SharedUse != nil {
+		level = max(level, fsm.SharedJobsLevel)
+	}
+	if job.Interactive {
+		level = max(level, fsm.InteractiveLevel)
+	}
+	return level
+}
+
+// submitLevel returns the feature level that a job's spec needs.
 func submitLevel(spec *pb.JobSpec) uint32 {
 	switch required := jobkind.Required(spec); {
 	case required != 0:
