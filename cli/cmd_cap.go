@@ -52,7 +52,7 @@ func newCapCreate(e *cmdenv.Env) *cobra.Command {
 			}
 			req.Kind = kind
 			return e.WithClient(func(cl *client.Client) error {
-				finish, err := finishCap(c.Context(), e, cl, &req, keysFrom, poolKeys)
+				finish, err := capabilityFinishers(c.Context(), e, cl, &req, keysFrom, poolKeys)
 				if err != nil {
 					return err
 				}
@@ -102,10 +102,10 @@ func probeBalancers(ctx context.Context, e *cmdenv.Env, c capability.Capability,
 	}
 }
 
-// finishCap returns the steps that complete a new capability on this machine: they add a pool's
+// capabilityFinishers returns the steps that complete a new capability on this machine: they add a pool's
 // keys to a worker capability, or the ids of the pools' keys to a submit capability. The cluster
 // must not choose these values.
-func finishCap(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]capfile.Finisher, error) {
+func capabilityFinishers(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]capfile.Finisher, error) {
 	switch {
 	case keysFrom != "" && req.Kind != pb.CapabilityKind_CAPABILITY_WORKER:
 		return nil, cmdenv.UsageError("--keys-from is only for worker capabilities")

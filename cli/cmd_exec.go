@@ -136,7 +136,7 @@ func (o *execOptions) translatePaths(e *cmdenv.Env, spec *pb.JobSpec) {
 		if localpaths.IsPathInTree(argument, top) {
 			firstPath = cmp.Or(firstPath, argument)
 		}
-		hasOtherMention = hasOtherMention || localpaths.LeavesMention(argument, top)
+		hasOtherMention = hasOtherMention || localpaths.MentionsTreeAfterTranslation(argument, top)
 	}
 	isOnTerminal := spec.Terminal != nil || tty.File(e.Stdout) != nil
 	// A Windows client's worker may well run Windows too, and so lack the Unix shell that

@@ -30,20 +30,20 @@ func (s *State) Apply(c *pb.Command) Result {
 // ended.
 func (s *State) Begin() {
 	s.batch++
-	s.batchEvents, s.uncutFrom = s.batchEvents[:0], len(s.events)
+	s.batchEvents, s.firstUnbatchedEvent = s.batchEvents[:0], len(s.events)
 }
 
 // Events returns the events of the batch in order, split over a few slices. The outer slice is valid
 // until the next batch begins. The events themselves never change.
 func (s *State) Events() [][]Event {
-	s.cutEvents()
+	s.flushBatchEvents()
 	return s.batchEvents
 }
 
-func (s *State) cutEvents() {
-	if n := len(s.events); n > s.uncutFrom {
-		s.batchEvents = append(s.batchEvents, s.events[s.uncutFrom:n:n])
-		s.uncutFrom = n
+func (s *State) flushBatchEvents() {
+	if n := len(s.events); n > s.firstUnbatchedEvent {
+		s.batchEvents = append(s.batchEvents, s.events[s.firstUnbatchedEvent:n:n])
+		s.firstUnbatchedEvent = n
 	}
 }
 
@@ -52,8 +52,8 @@ func (s *State) ApplyNext(c *pb.Command) Result {
 	mustUnderstand(c)
 	if s.events == nil || len(s.events) > eventSliceSize-minFreeEvents {
 		// Compare len, not cap, because a command with many events may have grown the slice.
-		s.cutEvents()
-		s.events, s.uncutFrom = make([]Event, 0, eventSliceSize), 0
+		s.flushBatchEvents()
+		s.events, s.firstUnbatchedEvent = make([]Event, 0, eventSliceSize), 0
 	}
 	from := len(s.events)
 	s.advanceTime(c)

@@ -130,7 +130,7 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	next.inheritFrom(s, c.GetCluster() == "")
 	next.skipJobs(c.GetSkipJobs())
 	next.addFormerCluster(c.GetCluster())
-	next.batch, next.events, next.batchEvents, next.uncutFrom = s.batch, s.events, s.batchEvents, s.uncutFrom
+	next.batch, next.events, next.batchEvents, next.firstUnbatchedEvent = s.batch, s.events, s.batchEvents, s.firstUnbatchedEvent
 	*s = *next
 	s.emitEvent(Event{Kind: StateRestored, Message: clipText(c.GetOrigin(), MaxReasonLen)})
 	return Result{}

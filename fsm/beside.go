@@ -11,9 +11,9 @@ import "slices"
 // wait for a free slot.
 const MaxJobsBeside = 16
 
-// findWorkerBeside returns the worker that runs the job with the given id, if the new job j shares
+// findWorkspaceWorker returns the worker that runs the job with the given id, if the new job j shares
 // that job's workspace and may start there at once. Otherwise it returns nil.
-func (s *State) findWorkerBeside(j *Job, id JobID) *Worker {
+func (s *State) findWorkspaceWorker(j *Job, id JobID) *Worker {
 	if id == 0 || !j.Interactive || j.Hint == "" || j.Concurrency != "" {
 		return nil
 	}

@@ -33,11 +33,11 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 	return had
 }
 
-// settleHint corrects the cache hint that was recorded for the worker at the grant, now that the
+// correctHint corrects the cache hint that was recorded for the worker at the grant, now that the
 // attempt has ended. If the worker had no cache before and the build was cut short, the hint is
 // removed, unless the worker's latest build with this hint has run to its end. If a build made a
 // cache and the hint is missing, the hint is recorded again.
-func (s *State) settleHint(j *Job, a *Attempt) {
+func (s *State) correctHint(j *Job, a *Attempt) {
 	if j.Hint == "" || !s.measuresCacheWorth(j.Pool) {
 		return
 	}

@@ -29,7 +29,7 @@ func (s *State) submitJob(c *pb.SubmitJob) Result {
 	s.acceptJob(j, p, client, c.GetSlidingHour())
 	s.countPins(j, +1)
 	s.rememberKey(j, c.GetKey())
-	if w := s.findWorkerBeside(j, JobID(c.GetBeside())); w != nil {
+	if w := s.findWorkspaceWorker(j, JobID(c.GetBeside())); w != nil {
 		return s.startAttempt(nil, j, w, 0, nil)
 	}
 	if to := c.GetGrantTo(); to != "" {

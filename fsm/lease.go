@@ -136,7 +136,7 @@ func (s *State) endMeasuredAttempt(j *Job, out *pb.Outcome, m Phases) {
 	next.Lease = 0
 	a := next.Last()
 	a.Ended, a.Outcome, a.Phases = s.now, out, m
-	s.settleHint(j, a)
+	s.correctHint(j, a)
 	s.learnDuration(j, a)
 	s.correctCharge(j, a)
 	s.holdConcurrencyKey(next, a)

@@ -31,7 +31,7 @@ func (s *State) setTime(c *pb.SetTime) Result {
 	}
 	next.now, next.timeEpoch = to, s.timeEpoch+1
 	next.keysFrom = min(max(s.keysFrom, s.now-KeyWindow), to)
-	next.batch, next.events, next.batchEvents, next.uncutFrom, next.holders = s.batch, s.events, s.batchEvents, s.uncutFrom, s.holders
+	next.batch, next.events, next.batchEvents, next.firstUnbatchedEvent, next.holders = s.batch, s.events, s.batchEvents, s.firstUnbatchedEvent, s.holders
 	*s = *next
 	s.emitEvent(Event{Kind: TimeSet, Message: fmt.Sprintf("back by %v", millis(t.by))})
 	return Result{}

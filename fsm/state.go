@@ -71,9 +71,9 @@ type State struct {
 	probe   lookupKeys // reusable keys for Apply's lookups
 	holders []string   // nodes that hold the most recently completed log; see internHolders
 
-	events      []Event   // events of the latest commands; the elements never change
-	batchEvents [][]Event // events of the batch
-	uncutFrom   int       // index of the first event that is not in batchEvents
+	events              []Event   // events of the latest commands; the elements never change
+	batchEvents         [][]Event // events of the batch
+	firstUnbatchedEvent int       // index of the first event that is not in batchEvents
 }
 
 type runningJob struct {
@@ -153,7 +153,7 @@ func New() *State {
 // concurrently with other calls. The copy may then be read while the original changes.
 func (s *State) Clone() *State {
 	c := *s
-	c.events, c.batchEvents, c.uncutFrom = nil, nil, 0
+	c.events, c.batchEvents, c.firstUnbatchedEvent = nil, nil, 0
 	c.jobs = s.jobs.copy()
 	c.pools = s.pools.copy()
 	c.clients = s.clients.copy()

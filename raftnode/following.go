@@ -27,14 +27,14 @@ func (n *Node) WhileLed(ctx context.Context, leader NodeID) (led context.Context
 	led, end := context.WithCancelCause(ctx)
 	b := &leaderWatch{leader, end}
 	n.following.addWatch(b)
-	n.checkBond(b)
+	n.cancelIfLeaderChanged(b)
 	return led, func() {
 		n.following.removeWatch(b)
 		end(nil)
 	}
 }
 
-func (n *Node) checkBond(b *leaderWatch) {
+func (n *Node) cancelIfLeaderChanged(b *leaderWatch) {
 	if now, ok := n.Leader(); ok && now.ID != b.leader {
 		b.end(fmt.Errorf("%w: node %s leads now", ErrNotLeader, now.Name))
 	}
@@ -79,7 +79,7 @@ func (n *Node) followLeaders(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		case <-changes:
-			n.following.forEachWatch(n.checkBond)
+			n.following.forEachWatch(n.cancelIfLeaderChanged)
 		}
 	}
 }

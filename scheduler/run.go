@@ -88,14 +88,14 @@ func (s *Server) runLeaderTerm(leadership context.Context) error {
 	g.Go(func() error { // the audit attributes autopilot's changes to this node
 		return s.pilot.Lead(auth.With(ctx, auth.Identity{Kind: auth.Node, Node: s.cfg.Name, Remote: s.cfg.advertisedAddress()}))
 	})
-	g.Go(func() error { return noticeSetTime(ctx, set.Ready()) })
+	g.Go(func() error { return endOnTimeSetOrRestore(ctx, set.Ready()) })
 	return g.Wait()
 }
 
-// noticeSetTime ends a leader's work when the cluster's time is set back, or its state is
+// endOnTimeSetOrRestore ends a leader's work when the cluster's time is set back, or its state is
 // restored from a snapshot, because the leader's memory contains the old time or state. This
 // node or the next leader then starts again.
-func noticeSetTime(leadership context.Context, set <-chan struct{}) error {
+func endOnTimeSetOrRestore(leadership context.Context, set <-chan struct{}) error {
 	select {
 	case <-set:
 		return errors.New("the cluster's time was set back, or its state was restored")

@@ -61,14 +61,14 @@ func (r *release) checkReproducible(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !r.trial && !hasPage(changelog, r.version) {
+	if !r.trial && !hasVersionHeading(changelog, r.version) {
 		return fmt.Errorf("CHANGELOG.md has no heading \"## %s\": describe the changes of this version there", r.version)
 	}
 	return nil
 }
 
-// hasPage reports whether a changelog has a heading for a version. More may follow it, such as a date.
-func hasPage(changelog []byte, version string) bool {
+// hasVersionHeading reports whether a changelog has a heading for a version. More may follow it, such as a date.
+func hasVersionHeading(changelog []byte, version string) bool {
 	for line := range bytes.Lines(changelog) {
 		words := strings.Fields(string(line))
 		if len(words) > 1 && words[0] == "##" && strings.Trim(words[1], "[]v") == version {

@@ -19,7 +19,7 @@ import (
 func TestChangelogHasAPage(t *testing.T) {
 	changelog := []byte("# Changelog\n\n## Unreleased\n\n## [1.2.0] 2026-12-21\n\nas in 1.1.0\n\n## v1.0.0\n")
 	for version, want := range map[string]bool{"1.2.0": true, "1.0.0": true, "1.1.0": false, "1.2": false, "": false} {
-		if got := hasPage(changelog, version); got != want {
+		if got := hasVersionHeading(changelog, version); got != want {
 			t.Errorf("%q: %v", version, got)
 		}
 	}

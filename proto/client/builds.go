@@ -160,7 +160,7 @@ func (b *Builds) submitWithKey(ctx context.Context, req *pb.SubmitRequest) (*pb.
 		req.Key = NewRequestKey(time.Now())
 		var before retryHistory
 		reply, err := b.client.Jobs().Submit(ctx, req, &before)
-		if Reason(err) != reason.TooOld || !before.failed || before.doubtful {
+		if Reason(err) != reason.TooOld || !before.failed || before.mayHaveChanged {
 			return reply, err
 		}
 	}

@@ -138,7 +138,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 }
 
 func (c *Client) invokeWithRetries(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) error {
-	t := c.newTry(ctx)
+	t := c.newRetryState(ctx)
 	defer t.stop()
 	defer c.warnIfSlow(t)()
 	repeat := mayRepeat(method, args)
@@ -196,7 +196,7 @@ func (c *Client) invokeOnce(t *retryState, method string, args, reply any, opts 
 // NewStream opens a stream on any node that answers. The caller must reopen a stream that
 // breaks later, as Watch, Tail and Follow do.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	t := c.newTry(ctx)
+	t := c.newRetryState(ctx)
 	defer t.stop()
 	for {
 		s, err := c.openOnce(ctx, t.ctx, desc, method, opts)

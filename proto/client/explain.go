@@ -26,7 +26,7 @@ type UnavailableError struct {
 	Cause error
 	Nodes []NodeReport
 
-	doubtful bool // an earlier try may have changed something
+	mayHaveChanged bool // an earlier try may have changed something
 }
 
 // NodeReport is what a node reports about itself, or why it does not answer.
@@ -57,7 +57,7 @@ func (e *UnavailableError) headline() string {
 	if e.knowsMore() {
 		text = Message(e.Cause)
 	}
-	if e.doubtful {
+	if e.mayHaveChanged {
 		text = withoutClaim.Replace(text)
 	}
 	return text
@@ -71,7 +71,7 @@ var withoutClaim = strings.NewReplacer("; nothing was changed", "", ", nothing w
 // would read as if there were no job.
 func stripNothingChanged(err error) error {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
-		down.doubtful = true
+		down.mayHaveChanged = true
 	}
 	return err
 }

@@ -78,7 +78,7 @@ func (c *Client) awaitLevel(ctx context.Context, wanted uint32, wait time.Durati
 	if known := max(c.pool.level.Load(), oldestLevel); known >= wanted {
 		return known, nil
 	}
-	t := c.newTry(ctx)
+	t := c.newRetryState(ctx)
 	defer t.stop()
 	var deadline time.Time
 	for {

@@ -38,7 +38,7 @@ func watchForStall(ctx context.Context, timeout time.Duration, traffic *traffic,
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	isBusy := func() bool { return traffic.hasArrivedWithin(quietTimeout) }
-	timer := startPatientTimer(timeout, isBusy, func() { end(errStalled) })
+	timer := startExtendableTimer(timeout, isBusy, func() { end(errStalled) })
 	defer timer.cancelTimeout()
 	err := transfer(ctx, timer.restartTimeout)
 	if err != nil && ctx.Err() != nil {
@@ -142,7 +142,7 @@ func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Con
 	if err == nil {
 		return nil
 	}
-	t := c.newTry(ctx)
+	t := c.newRetryState(ctx)
 	defer t.stop()
 	defer c.warnIfSlow(t)()
 	for tries := 1; err != nil; tries, err = tries+1, try() {

@@ -77,7 +77,7 @@ func (n *notices) notifyIf(line string, still func() bool) {
 	}
 }
 
-func (c *Client) newTry(ctx context.Context) *retryState {
+func (c *Client) newRetryState(ctx context.Context) *retryState {
 	c.pool.awaitNames(ctx)
 	return c.tryFor(ctx, c.retryFor)
 }
@@ -222,8 +222,8 @@ func changedNothing(err error) bool {
 // try waits for outcomeTimeout, which gives the node enough time to report that there is no leader.
 type retryHistory struct {
 	grpc.EmptyCallOption
-	failed   bool // there were failed tries
-	doubtful bool // a failed try may have changed something
+	failed         bool // there were failed tries
+	mayHaveChanged bool // a failed try may have changed something
 }
 
 func triesOf(opts []grpc.CallOption) (t *retryHistory, timeout time.Duration) {
@@ -236,14 +236,14 @@ func triesOf(opts []grpc.CallOption) (t *retryHistory, timeout time.Duration) {
 }
 
 func (t *retryHistory) recordFailure(err error) {
-	t.failed, t.doubtful = true, t.doubtful || !changedNothing(err)
+	t.failed, t.mayHaveChanged = true, t.mayHaveChanged || !changedNothing(err)
 }
 
 // annotateError records in an UnavailableError whether earlier tries may have changed something.
 // The last node that was tried cannot know that.
 func (t *retryHistory) annotateError(err error) error {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
-		down.doubtful = t.doubtful
+		down.mayHaveChanged = t.mayHaveChanged
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func (l *slowLine) withTimeout(ctx context.Context, timeout time.Duration, delay
 	ctx, end := context.WithCancelCause(ctx)
 	due := time.Now().Add(timeout)
 	isExcused := func() bool { return time.Since(due) < time.Duration(delays)*l.recentDelay() }
-	timer := startPatientTimer(timeout, isExcused, func() { end(errLate) })
+	timer := startExtendableTimer(timeout, isExcused, func() { end(errLate) })
 	return ctx, func() {
 		timer.cancelTimeout()
 		end(nil)

@@ -145,8 +145,8 @@ func (s *stream) queryStatus(ctx context.Context) (status *pb.NodeStatus, answer
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	defer startPatientTimer(lateThreshold, isBusyWithin(silenceTimeout+lateThreshold), func() { s.client.notices.outage.suspectNoLeader(0) }).cancelTimeout()
-	defer startPatientTimer(statusTimeout, isBusyWithin(quietTimeout), func() { end(errLate) }).cancelTimeout()
+	defer startExtendableTimer(lateThreshold, isBusyWithin(silenceTimeout+lateThreshold), func() { s.client.notices.outage.suspectNoLeader(0) }).cancelTimeout()
+	defer startExtendableTimer(statusTimeout, isBusyWithin(quietTimeout), func() { end(errLate) }).cancelTimeout()
 	reply, err := pb.NewMembershipClient(s.node.conn).Status(pool.outgoingContext(ctx), &pb.StatusRequest{})
 	if err != nil {
 		return nil, context.Cause(ctx) != errLate

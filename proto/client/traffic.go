@@ -42,7 +42,7 @@ func (c watchedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// quietPollInterval is how often an expired patientTimer checks whether the link is still busy.
+// quietPollInterval is how often an expired extendableTimer checks whether the link is still busy.
 const quietPollInterval = 100 * time.Millisecond
 
 // A node may hang in one call and still send bytes for other calls. So a busy link delays a timeout
@@ -53,16 +53,16 @@ const (
 	patienceFactor = 20
 )
 
-// patientTimer is like time.AfterFunc, but postpones the call while the network link is busy.
-type patientTimer struct {
+// extendableTimer is like time.AfterFunc, but postpones the call while the network link is busy.
+type extendableTimer struct {
 	timeout   time.Duration
 	timer     *time.Timer
 	startedAt atomic.Pointer[time.Time]
 	isStopped atomic.Bool
 }
 
-func startPatientTimer(timeout time.Duration, isBusy func() bool, f func()) *patientTimer {
-	t := &patientTimer{timeout: timeout}
+func startExtendableTimer(timeout time.Duration, isBusy func() bool, f func()) *extendableTimer {
+	t := &extendableTimer{timeout: timeout}
 	t.startedAt.Store(new(time.Now()))
 	patience := max(minPatience, patienceFactor*timeout)
 	started := make(chan struct{})
@@ -80,12 +80,12 @@ func startPatientTimer(timeout time.Duration, isBusy func() bool, f func()) *pat
 	return t
 }
 
-func (t *patientTimer) restartTimeout() {
+func (t *extendableTimer) restartTimeout() {
 	t.startedAt.Store(new(time.Now()))
 	t.timer.Reset(t.timeout)
 }
 
-func (t *patientTimer) cancelTimeout() {
+func (t *extendableTimer) cancelTimeout() {
 	t.isStopped.Store(true)
 	t.timer.Stop()
 }

@@ -65,13 +65,13 @@ const servedThreshold = 7 * time.Second
 // streamWithRetries reopens a stream until it ends without an error, fails permanently, or makes no
 // progress for the client's retry period. prompt means that data arrives immediately if the node
 // can serve the stream.
-func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bool, life func(ctx context.Context, alive func()) error) error {
-	t := c.newTry(ctx)
+func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bool, serveStream func(ctx context.Context, alive func()) error) error {
+	t := c.newRetryState(ctx)
 	defer func() { t.stop() }()
 	defer c.watchOutage(ctx)()
 	for {
 		began := time.Now()
-		progress, err := t.runStream(ctx, prompt, life)
+		progress, err := t.runStream(ctx, prompt, serveStream)
 		var own *callerError
 		var down *UnavailableError
 		switch {
@@ -96,14 +96,14 @@ func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bo
 }
 
 // runStream runs one stream until it ends.
-func (t *retryState) runStream(ctx context.Context, prompt bool, life func(ctx context.Context, alive func()) error) (progress bool, err error) {
+func (t *retryState) runStream(ctx context.Context, prompt bool, serveStream func(ctx context.Context, alive func()) error) (progress bool, err error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	begun := func() bool { return true }
 	if prompt {
 		begun = context.AfterFunc(t.ctx, func() { leave(errLate) })
 	}
-	err = life(ctx, func() { begun(); progress = true })
+	err = serveStream(ctx, func() { begun(); progress = true })
 	begun()
 	if err != nil && !progress && context.Cause(ctx) == errLate {
 		err = cmp.Or(t.last, status.Error(codes.DeadlineExceeded, errLate.Error()))

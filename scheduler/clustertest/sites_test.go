@@ -162,7 +162,7 @@ func TestSitesGetEachFileOnceAndSurviveALoss(t *testing.T) {
 
 // BenchmarkSites measures the figures for three sites in docs/performance.md.
 func BenchmarkSites(b *testing.B) {
-	const size, thinLine, sessions = 16_000_000, 10e6 / 8, 50
+	const size, slowLinkRate, sessions = 16_000_000, 10e6 / 8, 50
 	for _, layout := range []struct{ nodes, voters int }{{3, 3}, {5, 3}, {5, 5}} {
 		b.Run(fmt.Sprintf("nodes=%d,voters=%d", layout.nodes, layout.voters), func(b *testing.B) {
 			c := startSiteCluster(b, layout.nodes, uint32(layout.voters))
@@ -172,11 +172,11 @@ func BenchmarkSites(b *testing.B) {
 					b.Errorf("%s: %.2f, want at most %g", unit, value, target)
 				}
 			}
-			c.wan.limitUplink("c", thinLine)
+			c.wan.limitUplink("c", slowLinkRate)
 			proof, packed := c.startAttempt(c.ci), c.packRandomFile(size)
 			begun := time.Now()
 			stored := c.storeFrom("c", proof, artifactsKind, packed)
-			report(time.Since(begun).Seconds()/(size/thinLine), 1.4, "x-thin-line")
+			report(time.Since(begun).Seconds()/(size/slowLinkRate), 1.4, "x-thin-line")
 			c.awaitStored(stored, c.Nodes...)
 			c.finishAttempt(proof)
 			c.wan.limitUplink("c", 0)

@@ -35,8 +35,8 @@ type blame struct {
 
 // confirmedFailures returns the failures on a worker whose work has since succeeded elsewhere.
 func (r *workerRecord) confirmedFailures() (confirmed []failure) {
-	for _, client := range slices.Sorted(maps.Keys(r.doubts)) {
-		for _, f := range r.doubts[client].evidence {
+	for _, client := range slices.Sorted(maps.Keys(r.failuresByClient)) {
+		for _, f := range r.failuresByClient[client].evidence {
 			if f.isConfirmed() {
 				confirmed = append(confirmed, f)
 			}
@@ -94,7 +94,7 @@ func (p *Pool) beginBlame(r *workerRecord, a *fsm.Attempt) {
 		r.blame.clients = appendNew(r.blame.clients, f.work.client)
 	}
 	r.blame.pause.extend(a)
-	p.reviewHolds()
+	p.updateHeldBack()
 }
 
 func (p *Pool) extendBlame(b *blame, failed failure, a *fsm.Attempt) {
@@ -104,7 +104,7 @@ func (p *Pool) extendBlame(b *blame, failed failure, a *fsm.Attempt) {
 		b.failures++
 	}
 	if p.overtakesHeldBack(a.Worker) {
-		p.reviewHolds()
+		p.updateHeldBack()
 	}
 }
 

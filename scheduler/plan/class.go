@@ -37,9 +37,9 @@ type class struct {
 	tracksRunnable bool
 	isRunnable     bool // some worker can run the jobs; valid only with tracksRunnable
 
-	alternatives     map[string]bool // workers that can run the jobs instead of those in avoid
-	alternativeCount int
-	hasSoundWorker   bool // a worker that is not held back can take the jobs; valid only while any worker is held back
+	alternatives         map[string]bool // workers that can run the jobs instead of those in avoid
+	alternativeCount     int
+	hasWorkerNotHeldBack bool // a worker that is not held back can take the jobs; valid only while any worker is held back
 
 	waiting     backlog
 	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
@@ -83,7 +83,7 @@ func (p *Pool) classOf(n Need) *class {
 	}
 	p.classes[key] = c
 	p.addAvoidingClass(c)
-	p.updateSoundWorker(c)
+	p.updateHasWorkerNotHeldBack(c)
 	for _, w := range p.workers {
 		if !c.fitsWorker(w) {
 			continue
@@ -148,7 +148,7 @@ func (c *class) hasFeatures(w *worker) bool { return c.missingFeatures(w) == 0 }
 // Dockerfile jobs.
 func (c *class) missingFeatures(w *worker) jobkind.Features {
 	missing := c.features &^ w.features
-	if c.features.Has(jobkind.Pull) && c.kind != "docker" && w.isOClusters() {
+	if c.features.Has(jobkind.Pull) && c.kind != "docker" && w.isOClusterWorker() {
 		missing |= jobkind.Pull
 	}
 	return missing

@@ -23,9 +23,9 @@ func (p *Pool) roomIn(l *lane) int {
 	return min(room, max(left, 0))
 }
 
-// hasCommandsAtLimit reports whether a client has waiting interactive jobs that are subject to its
+// hasInteractiveAtLimit reports whether a client has waiting interactive jobs that are subject to its
 // limit on running jobs.
-func (p *Pool) hasCommandsAtLimit(client string) (has bool) {
+func (p *Pool) hasInteractiveAtLimit(client string) (has bool) {
 	if own, ok := p.clients[client]; ok && len(p.interactive) > 0 {
 		own.lanes.Scan(func(l *lane) bool {
 			has = l.class.interactive
@@ -35,19 +35,19 @@ func (p *Pool) hasCommandsAtLimit(client string) (has bool) {
 	return has
 }
 
-// rebalanceForCommands admits or blocks a client's jobs again, after its waiting interactive jobs
+// rebalanceForInteractive admits or blocks a client's jobs again, after its waiting interactive jobs
 // have changed. See roomIn.
-func (p *Pool) rebalanceForCommands(client string) {
+func (p *Pool) rebalanceForInteractive(client string) {
 	if own, ok := p.clients[client]; ok {
 		p.rebalanceLimit(own)
 	}
 }
 
-// isLoneCommand reports whether j is its client's only interactive job, and has no priority. Under
+// isOnlyInteractiveJob reports whether j is its client's only interactive job, and has no priority. Under
 // OCluster's rule such a job goes first without trading places, since a trade would send the
 // client's oldest job to the end of the queue. Several interactive jobs do trade places, or a
 // client could use any number of them to overtake all other clients.
-func (p *Pool) isLoneCommand(j *job) bool {
+func (p *Pool) isOnlyInteractiveJob(j *job) bool {
 	if !j.goesFirst || j.priority > 0 || j.usage.interactive > 0 {
 		return false
 	}

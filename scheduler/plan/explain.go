@@ -272,7 +272,7 @@ var kindSettings = map[string]string{
 func (p *Pool) adviseWorkerKinds(c *class) string {
 	name, isCustom := strings.CutPrefix(c.kind, jobkind.Custom(""))
 	for _, w := range p.workers {
-		if w.connected && w.isOClusters() && (c.kind == "docker" || c.kind == "obuilder" || isCustom) {
+		if w.connected && w.isOClusterWorker() && (c.kind == "docker" || c.kind == "obuilder" || isCustom) {
 			return fmt.Sprintf(": if OCluster's workers build them, add %s to the gateway's --worker-kinds", c.kind)
 		}
 	}
@@ -300,7 +300,7 @@ func explainFeatures(c *class, candidates []*worker, areAllConnected bool) strin
 	if lacking == jobkind.Layers { // an older worker has joined since the upload
 		why += ", or submit the job again (with --include-git=false)"
 	}
-	if !slices.ContainsFunc(candidates, func(w *worker) bool { return !w.isOClusters() }) {
+	if !slices.ContainsFunc(candidates, func(w *worker) bool { return !w.isOClusterWorker() }) {
 		why = "they are OCluster's; add one of weir's own workers"
 	}
 	for _, w := range candidates {

@@ -97,7 +97,7 @@ func FailedWorker(s *fsm.State, pool, client string, id fsm.JobID) string {
 		return ""
 	}
 	j, err := s.Job(id)
-	if err != nil || j.Pool != pool || j.Client != client || isAtDesk(j) {
+	if err != nil || j.Pool != pool || j.Client != client || isInteractiveOrWorkspace(j) {
 		return ""
 	}
 	switch j.Outcome.GetKind() {

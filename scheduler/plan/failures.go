@@ -35,14 +35,14 @@ const (
 
 // workerRecord describes the failures on one worker. It is kept when the worker disconnects.
 type workerRecord struct {
-	inARow int               // attempts that have failed since the last success
-	doubts map[string]*doubt // by client
-	blame  *blame            // nil: the worker is not blamed
+	inARow           int                        // attempts that have failed since the last success
+	failuresByClient map[string]*clientFailures // by client
+	blame            *blame                     // nil: the worker is not blamed
 }
 
-// doubt tracks one client's failures on one worker. It exists while more of the client's recent
+// clientFailures tracks one client's failures on one worker. It exists while more of the client's recent
 // attempts there have failed than succeeded.
-type doubt struct {
+type clientFailures struct {
 	excess    int       // failures minus successes, at most FailingAfter
 	evidence  []failure // the failures that have not been traced to the jobs themselves
 	pause     pause     // during this pause, the client's jobs avoid the worker
@@ -83,14 +83,16 @@ func (s *pause) extend(a *fsm.Attempt) {
 	}
 }
 
-// isAtDesk reports whether a person is working in the job: it is interactive or uses a workspace.
+// isInteractiveOrWorkspace reports whether a person is working in the job: it is interactive or uses a workspace.
 // Failures are normal in such jobs.
-func isAtDesk(j *fsm.Job) bool { return j.Interactive || jobkind.IsWorkspaceHint(j.Hint) }
+func isInteractiveOrWorkspace(j *fsm.Job) bool {
+	return j.Interactive || jobkind.IsWorkspaceHint(j.Hint)
+}
 
 // MayBeWorkersFault reports whether an outcome of a job counts against the worker.
 func MayBeWorkersFault(j *fsm.Job, o *pb.Outcome) bool {
 	isFailure := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED || o.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR
-	return isFailure && o.MemoryKill != pb.MemoryKill_MEMORY_KILL_OWN_LIMIT && !isAtDesk(j)
+	return isFailure && o.MemoryKill != pb.MemoryKill_MEMORY_KILL_OWN_LIMIT && !isInteractiveOrWorkspace(j)
 }
 
 // recordOutcome notes how an attempt has ended. It must run before the attempt's slots are freed.
@@ -99,14 +101,14 @@ func (p *Pool) recordOutcome(j *fsm.Job, a *fsm.Attempt) {
 	case MayBeWorkersFault(j, a.Outcome):
 		p.recordFailure(j, a)
 		p.addCacheFailure(j.Hint, a.Worker)
-	case a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && !isAtDesk(j):
+	case a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED && !isInteractiveOrWorkspace(j):
 		p.clearCacheFailures(j.Hint, a.Worker)
 		p.recordSuccess(j, a)
 	}
 }
 
 func (p *Pool) recordFailure(j *fsm.Job, a *fsm.Attempt) {
-	r, d := p.openDoubt(a.Worker, j.Client)
+	r, d := p.getOrAddClientFailures(a.Worker, j.Client)
 	r.inARow++
 	d.excess = min(d.excess+1, FailingAfter)
 	failed := failure{j.ID, p.openResults(j)}
@@ -134,14 +136,14 @@ func (p *Pool) recordSuccess(j *fsm.Job, a *fsm.Attempt) {
 	results := p.results[work.Identify(j, decodeSpec(j))] // nil if this work has never failed
 	p.reviewBlame(j.Client, results, a)
 	if r, ok := p.records[a.Worker]; ok {
-		p.reduceDoubt(r, j, results, a)
+		p.countSuccess(r, j, results, a)
 		r.inARow = 0
-		if len(r.doubts) == 0 && r.blame == nil {
+		if len(r.failuresByClient) == 0 && r.blame == nil {
 			delete(p.records, a.Worker)
 		}
 	}
 	for _, suspect := range p.suspects[j.Client].all {
-		p.records[suspect].doubts[j.Client].hasSuccessElsewhere = true
+		p.records[suspect].failuresByClient[j.Client].hasSuccessElsewhere = true
 	}
 	if results != nil {
 		before := results.lastSuccess
@@ -151,10 +153,10 @@ func (p *Pool) recordSuccess(j *fsm.Job, a *fsm.Attempt) {
 	}
 }
 
-// reduceDoubt counts a success on a worker against its client's failures there. If the same work
+// countSuccess counts a success on a worker against its client's failures there. If the same work
 // had failed on this worker, the jobs were at fault, so the evidence against the worker is dropped.
-func (p *Pool) reduceDoubt(r *workerRecord, j *fsm.Job, results *workResults, a *fsm.Attempt) {
-	d, ok := r.doubts[j.Client]
+func (p *Pool) countSuccess(r *workerRecord, j *fsm.Job, results *workResults, a *fsm.Attempt) {
+	d, ok := r.failuresByClient[j.Client]
 	if !ok {
 		return
 	}
@@ -162,7 +164,7 @@ func (p *Pool) reduceDoubt(r *workerRecord, j *fsm.Job, results *workResults, a 
 		if r.isSuspect(j.Client) {
 			p.dropSuspicions(j.Client)
 		}
-		for _, other := range r.doubts {
+		for _, other := range r.failuresByClient {
 			other.evidence = nil
 		}
 	}
@@ -171,21 +173,21 @@ func (p *Pool) reduceDoubt(r *workerRecord, j *fsm.Job, results *workResults, a 
 		p.stopAvoiding(j.Client, a.Worker)
 	}
 	if d.excess == 0 {
-		delete(r.doubts, j.Client)
+		delete(r.failuresByClient, j.Client)
 	}
 }
 
-// openDoubt returns a worker's record and its entry for a client, and creates them if necessary.
-func (p *Pool) openDoubt(worker, client string) (*workerRecord, *doubt) {
+// getOrAddClientFailures returns a worker's record and its entry for a client, and creates them if necessary.
+func (p *Pool) getOrAddClientFailures(worker, client string) (*workerRecord, *clientFailures) {
 	r, ok := p.records[worker]
 	if !ok {
-		r = &workerRecord{doubts: map[string]*doubt{}}
+		r = &workerRecord{failuresByClient: map[string]*clientFailures{}}
 		p.records[worker] = r
 	}
-	if r.doubts[client] == nil {
-		r.doubts[client] = &doubt{}
+	if r.failuresByClient[client] == nil {
+		r.failuresByClient[client] = &clientFailures{}
 	}
-	return r, r.doubts[client]
+	return r, r.failuresByClient[client]
 }
 
 // openResults returns the results of a job's work, and creates them if necessary.
@@ -234,7 +236,7 @@ func (p *Pool) forgetRecord(worker string) {
 	}
 	p.Batch(func() {
 		delete(p.records, worker)
-		p.reviewHolds()
+		p.updateHeldBack()
 		p.reviewSuspects()
 	})
 }

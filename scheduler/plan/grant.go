@@ -15,7 +15,7 @@ func (p *Pool) grantJob(w *worker, j *job) {
 		w.filling += j.occupancy.slots
 	}
 	p.unlinkJob(j)
-	if j.tradedWith != nil && p.isLoneCommand(j) {
+	if j.tradedWith != nil && p.isOnlyInteractiveJob(j) {
 		p.undoTrade(j)
 	}
 	p.countGrant(j)
@@ -180,7 +180,7 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 // planner may not have heard yet of an earlier job with that key.
 func (p *Pool) limitsAllow(j Job, c *class) bool {
 	defer p.dropUnusedLimits(j.Client, "")
-	if j.Concurrency != "" || p.poolLimit.free() == 0 || p.clientLimit(j.Client).free() == 0 || p.hasCommandsAtLimit(j.Client) {
+	if j.Concurrency != "" || p.poolLimit.free() == 0 || p.clientLimit(j.Client).free() == 0 || p.hasInteractiveAtLimit(j.Client) {
 		return false
 	}
 	l := p.lanes[laneKey{limitStage, c, j.Client, ""}]

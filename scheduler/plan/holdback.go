@@ -22,27 +22,27 @@ const heldBackShare = 5
 // other workers. An interactive job never serves as the worker's trial, since its outcome does not
 // count.
 func (w *worker) isHeldBackFrom(c *class) bool {
-	return w.isHeldBack && c.hasSoundWorker && (!w.awaitsTrial || c.interactive)
+	return w.isHeldBack && c.hasWorkerNotHeldBack && (!w.awaitsTrial || c.interactive)
 }
 
-// updateSoundWorker sets c.hasSoundWorker: whether a worker that is not held back can take the
+// updateHasWorkerNotHeldBack sets c.hasWorkerNotHeldBack: whether a worker that is not held back can take the
 // class's jobs.
-func (p *Pool) updateSoundWorker(c *class) {
-	c.hasSoundWorker = false
+func (p *Pool) updateHasWorkerNotHeldBack(c *class) {
+	c.hasWorkerNotHeldBack = false
 	if len(p.heldBack) == 0 {
 		return
 	}
 	for _, w := range p.workers {
 		if w.isActive() && !w.isHeldBack && c.couldRun(w) {
-			c.hasSoundWorker = true
+			c.hasWorkerNotHeldBack = true
 			return
 		}
 	}
 }
 
-// reviewHolds chooses the workers to hold back, after blame, workers or the policy have changed.
+// updateHeldBack chooses the workers to hold back, after blame, workers or the policy have changed.
 // The caller must call matchWorkers afterwards.
-func (p *Pool) reviewHolds() {
+func (p *Pool) updateHeldBack() {
 	before := p.heldBack
 	p.heldBack = p.chooseHeldBack()
 	if len(before)+len(p.heldBack) == 0 {
@@ -55,7 +55,7 @@ func (p *Pool) reviewHolds() {
 		w.isHeldBack, w.awaitsTrial = true, p.isDueForTrial(w)
 	}
 	for _, c := range p.classes {
-		p.updateSoundWorker(c)
+		p.updateHasWorkerNotHeldBack(c)
 	}
 	for _, w := range slices.Concat(before, p.heldBack) {
 		p.refitWorker(w)
@@ -128,9 +128,9 @@ func (p *Pool) beginTrial(w *worker) {
 	p.refitWorker(w)
 }
 
-// advanceHolds offers a trial job to each held-back worker whose pause has ended. The other
+// advanceHeldBack offers a trial job to each held-back worker whose pause has ended. The other
 // held-back workers may get a job from lendToOtherClient.
-func (p *Pool) advanceHolds() {
+func (p *Pool) advanceHeldBack() {
 	for _, w := range p.heldBack {
 		switch {
 		case w.awaitsTrial:
@@ -167,8 +167,8 @@ func (p *Pool) lendToOtherClient(w *worker) {
 	}
 }
 
-// hasPausedHolds reports whether a worker that is held back waits for its next trial.
-func (p *Pool) hasPausedHolds() bool {
+// hasPausedHeldBack reports whether a worker that is held back waits for its next trial.
+func (p *Pool) hasPausedHeldBack() bool {
 	return slices.ContainsFunc(p.heldBack, func(w *worker) bool { return !w.awaitsTrial })
 }
 

@@ -157,7 +157,7 @@ func (p *Pool) updateRunnable() {
 	}
 	p.rebalanceKeys()
 	for _, id := range slices.Sorted(maps.Keys(p.interactive)) {
-		p.rebalanceForCommands(p.interactive[id].client)
+		p.rebalanceForInteractive(p.interactive[id].client)
 	}
 }
 

@@ -83,7 +83,7 @@ func (p *Pool) updateBestAllotments() {
 	}
 	slices.SortFunc(changed, func(a, b *class) int { return strings.Compare(a.key, b.key) })
 	for _, c := range changed {
-		p.updateSoundWorker(c)
+		p.updateHasWorkerNotHeldBack(c)
 		p.findAlternatives(c)
 	}
 	for _, w := range p.workersByTurn() {

@@ -186,7 +186,7 @@ func (p *Pool) balanceLane(l *lane) {
 		p.admitFrom(j, l.stage+1)
 	}
 	if l.class.interactive {
-		p.rebalanceForCommands(l.client)
+		p.rebalanceForInteractive(l.client)
 	}
 }
 
@@ -254,7 +254,7 @@ func (p *Pool) leaveLimitLane(j *job) {
 	if l := p.leaveLane(j, limitStage); l != nil {
 		p.balanceLane(l)
 	} else if j.class.interactive {
-		p.rebalanceForCommands(j.client)
+		p.rebalanceForInteractive(j.client)
 	}
 }
 

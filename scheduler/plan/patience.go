@@ -34,10 +34,10 @@ const (
 
 func (p Policy) limitsCacheWaits() bool { return p.Learn && p.Steal }
 
-// endsWait reports whether a job's wait for its cache has a time limit. It has none in pools that
+// hasCacheWaitLimit reports whether a job's wait for its cache has a time limit. It has none in pools that
 // are configured to decide as OCluster does: without stealing, or with OCluster's rule and fixed
 // estimates. A wait for a workspace always has a limit, since OCluster has no workspaces.
-func (p *Pool) endsWait(j *job) bool {
+func (p *Pool) hasCacheWaitLimit(j *job) bool {
 	return (p.policy.Steal && (p.policy.Learn || p.policy.ByLoad)) || p.history.Costs(j.client, j.hint).IsWorkspace
 }
 
@@ -104,7 +104,7 @@ func (p *Pool) setDeadline(j *job) {
 		j.deadline = j.reservedAt + p.history.Costs(j.client, j.hint).patience()
 		j.class.deadlines.Set(j)
 	}
-	if p.endsWait(j) {
+	if p.hasCacheWaitLimit(j) {
 		p.beginCacheWait(j)
 		p.cacheWaits.Set(j)
 	}
@@ -146,7 +146,7 @@ func (p *Pool) beginCacheWait(j *job) {
 // mayWaitFor reports whether a job may be reserved for the worker with its cache. Once its wait has
 // ended, that worker must be able to start it at once.
 func (p *Pool) mayWaitFor(w *worker, j *job) bool {
-	if !p.endsWait(j) || (w.idle && w.idleFree >= j.slotsOn(w)) {
+	if !p.hasCacheWaitLimit(j) || (w.idle && w.idleFree >= j.slotsOn(w)) {
 		return true
 	}
 	p.beginCacheWait(j)

@@ -193,7 +193,7 @@ func (p *Pool) SetPolicy(policy Policy) {
 		clear(p.cacheFailures)
 	}
 	p.reviewSuspects()
-	p.reviewHolds()
+	p.updateHeldBack()
 	p.matchWorkers()
 }
 
@@ -209,7 +209,7 @@ func (p *Pool) Advance(now int64) {
 	p.endReturnWaits()
 	p.endCacheWaits()
 	p.reviewSuspects()
-	p.advanceHolds()
+	p.advanceHeldBack()
 	p.mayFillExtraSlot = true
 	p.matchWorkers()
 	p.gatherForWide()
@@ -251,7 +251,7 @@ func (p *Pool) setTimeBack(by int64) {
 		if r.blame != nil {
 			shift(&r.blame.since, &r.blame.pause.end)
 		}
-		for _, d := range r.doubts {
+		for _, d := range r.failuresByClient {
 			shift(&d.pause.end, &d.nextTrial)
 		}
 	}
@@ -265,7 +265,7 @@ func (p *Pool) NeedsTick() bool {
 	if (len(p.returning) > 0 && p.queued > 0) || p.avoidsSuspects() {
 		return true
 	}
-	return p.needsSearch() || p.hasPausedHolds() || len(p.interactive) > 0 || (p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.keys) > 0)
+	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 || (p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.keys) > 0)
 }
 
 func (p *Pool) needsSearch() bool {

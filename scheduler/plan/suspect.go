@@ -32,7 +32,7 @@ type suspects struct {
 // isSuspect reports whether a client's jobs keep failing on the worker. Five consecutive failures,
 // of any clients' jobs, make the worker a suspect for each of those clients.
 func (r *workerRecord) isSuspect(client string) bool {
-	d, ok := r.doubts[client]
+	d, ok := r.failuresByClient[client]
 	return ok && (d.excess >= FailingAfter || r.inARow >= FailingAfter)
 }
 
@@ -56,7 +56,7 @@ func (p *Pool) failsOnMostWorkers(client string) bool {
 // discards their failures as evidence against workers, and the jobs no longer avoid any worker.
 func (p *Pool) dropSuspicions(client string) {
 	for _, r := range p.records {
-		if d, ok := r.doubts[client]; ok {
+		if d, ok := r.failuresByClient[client]; ok {
 			d.evidence, d.pause, d.nextTrial = nil, pause{}, 0
 		}
 	}
@@ -66,7 +66,7 @@ func (p *Pool) dropSuspicions(client string) {
 // avoidSuspect keeps a client's jobs away from the worker of a failed attempt for a pause. It skips
 // a worker that is held back, which has pauses of its own. The pauses grow only if the client's
 // jobs have succeeded on other workers, or are still running there.
-func (p *Pool) avoidSuspect(client string, d *doubt, a *fsm.Attempt) {
+func (p *Pool) avoidSuspect(client string, d *clientFailures, a *fsm.Attempt) {
 	w, ok := p.workers[a.Worker]
 	if !ok || w.isHeldBack || !p.policy.HoldBack {
 		return
@@ -97,7 +97,7 @@ func (p *Pool) endNeedlessPauses(client string, all []string) {
 		return
 	}
 	for _, name := range all {
-		d := p.records[name].doubts[client]
+		d := p.records[name].failuresByClient[client]
 		if d.pause.length == 0 || (hasLongQueue && d.hasSuccessElsewhere) {
 			continue
 		}
@@ -117,7 +117,7 @@ func (p *Pool) runsElsewhere(client string, since int64) bool {
 	isComparable := func(l *lease) bool { return l.client == client && !l.interactive && l.started >= since }
 	for name, w := range p.workers { // the order does not matter
 		r, ok := p.records[name]
-		hasFailed := ok && r.doubts[client] != nil
+		hasFailed := ok && r.failuresByClient[client] != nil
 		if !hasFailed && slices.ContainsFunc(w.held, isComparable) {
 			return true
 		}
@@ -136,7 +136,7 @@ func (p *Pool) retrySuspects(results *workResults, before fsm.JobID, now int64) 
 	isNew := func(f failure) bool { return f.work == results && f.job > before && f.isConfirmed() }
 	for _, name := range p.suspects[results.client].avoided {
 		r := p.records[name]
-		d := r.doubts[results.client]
+		d := r.failuresByClient[results.client]
 		if r.blame == nil && slices.ContainsFunc(d.evidence, isNew) && len(r.confirmedFailures()) >= FailingAfter {
 			d.pause.end, d.nextTrial = min(d.pause.end, now), 0
 		}
@@ -177,7 +177,7 @@ func (p *Pool) noteSuspectsTrial(w *worker, c *class) {
 	if !slices.Contains(all, w.name) {
 		return
 	}
-	if d := p.records[w.name].doubts[c.client]; d.pause.length > 0 {
+	if d := p.records[w.name].failuresByClient[c.client]; d.pause.length > 0 {
 		d.nextTrial = max(d.nextTrial, p.now+trialInterval)
 		p.storeSuspects(c.client, p.listSuspects(c.client, all))
 	}
@@ -185,7 +185,7 @@ func (p *Pool) noteSuspectsTrial(w *worker, c *class) {
 
 // listSuspects finds out which of a client's suspects are avoided now.
 func (p *Pool) listSuspects(client string, all []string) suspects {
-	mayTakeTrial := func(name string) bool { return p.records[name].doubts[client].nextTrial <= p.now }
+	mayTakeTrial := func(name string) bool { return p.records[name].failuresByClient[client].nextTrial <= p.now }
 	return suspects{all, slices.DeleteFunc(slices.Clone(all), mayTakeTrial)}
 }
 

@@ -106,7 +106,7 @@ func (p *Pool) Join(offer Worker) {
 	p.updateBestAllotments()
 	p.updateRunnable()
 	p.requeueWorker(w)
-	p.reviewHolds()
+	p.updateHeldBack()
 	p.matchWorkers()
 }
 
@@ -130,7 +130,7 @@ func (p *Pool) SetInactive(name, why string) {
 		p.requeueWorker(w)
 	}
 	p.updateBestAllotments()
-	p.reviewHolds()
+	p.updateHeldBack()
 	p.matchWorkers()
 }
 
@@ -165,7 +165,7 @@ func (p *Pool) Leave(name string) {
 	}
 	p.disconnectWorker(w)
 	p.updateBestAllotments()
-	p.reviewHolds()
+	p.updateHeldBack()
 	p.forgetIfGone(w)
 	p.matchWorkers()
 }
@@ -387,7 +387,7 @@ func (p *Pool) requeueWorker(w *worker) {
 	p.workerQueue = append(p.workerQueue, w)
 }
 
-// isOClusters reports whether the worker is one of OCluster's, behind the gateway.
-func (w *worker) isOClusters() bool {
+// isOClusterWorker reports whether the worker is one of OCluster's, behind the gateway.
+func (w *worker) isOClusterWorker() bool {
 	return slices.Contains(w.labels, fsm.Label{Name: jobkind.OClusterLabel, Value: "yes"})
 }

@@ -75,12 +75,12 @@ func Returned(why string) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Message: why}
 }
 
-// Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. That is polite if
+// Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. That is gracePeriod if
 // the job was cancelled or reached its time limit, and 0 for any other cause.
-func Grace(cause error, polite time.Duration) time.Duration {
+func Grace(cause error, gracePeriod time.Duration) time.Duration {
 	var limit *TimeLimitError
 	if errors.Is(cause, ErrCancelled) || errors.As(cause, &limit) {
-		return polite
+		return gracePeriod
 	}
 	return 0
 }

@@ -82,9 +82,9 @@ func (s *Session) limitDelay(delay time.Duration) time.Duration {
 	return s.spread.limitDelay(delay, s.hasLeases(), Boottime()-s.Renewed())
 }
 
-// drawTurn chooses a random time, at most longest from now, before which the worker may not dial.
+// delayNextDial chooses a random time, at most longest from now, before which the worker may not dial.
 // It returns the delay until then.
-func (s *Session) drawTurn(longest time.Duration) time.Duration {
+func (s *Session) delayNextDial(longest time.Duration) time.Duration {
 	delay := rand.N(s.limitDelay(longest) + 1)
 	s.spread.turn = time.Now().Add(delay)
 	return delay
@@ -96,7 +96,7 @@ func (s *Session) claimHandshake(addr string) bool {
 		return false
 	}
 	if !s.cfg.Dials.tryAcquire(addr) {
-		s.drawTurn(dialLimitDelay)
+		s.delayNextDial(dialLimitDelay)
 		return false
 	}
 	return true

@@ -13,14 +13,14 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
-// cutOff is reported instead of the first process's exit if the command is stopped while its
+// exitOfKilledLeftovers is reported instead of the first process's exit if the command is stopped while its
 // leftover processes still run. Their work is part of the command's, so the command has not
 // succeeded.
-var cutOff = Exit{Code: -1, Signal: unix.SIGKILL, Stopped: true}
+var exitOfKilledLeftovers = Exit{Code: -1, Signal: unix.SIGKILL, Stopped: true}
 
 // awaitLeftovers waits up to LeftoverGrace for the processes that have outlived the first one, and
 // returns the names of those that still run then. If the command is stopped first, it sets *exit to
-// cutOff.
+// exitOfKilledLeftovers.
 func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 	if j.command.PIDFile != "" {
 		// The process is in a container, whose process 1 adopts the orphans, so watch its session.
@@ -39,11 +39,11 @@ func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 		case <-j.allExited:
 			return nil
 		case <-j.term:
-			*exit = cutOff
+			*exit = exitOfKilledLeftovers
 			return nil
 		case o := <-j.orders:
 			if o.Guest == nil { // This is a stop order, or the caller is gone.
-				*exit = cutOff
+				*exit = exitOfKilledLeftovers
 				return nil
 			}
 			j.startGuest(o) // startGuest refuses it, since the first process has ended
@@ -58,7 +58,7 @@ func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 }
 
 // awaitSession waits up to LeftoverGrace for a session to become empty, and returns the names of
-// the processes that still run then. If it is interrupted, it returns nil and sets *exit to cutOff.
+// the processes that still run then. If it is interrupted, it returns nil and sets *exit to exitOfKilledLeftovers.
 func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T, exit *Exit) []string {
 	graceOver, stop := StartLeftoverGrace(outputs.isFull)
 	defer stop()
@@ -68,7 +68,7 @@ func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T, e
 		case <-graceOver:
 			return proclist.ListNames(listSession(session))
 		case <-interrupt:
-			*exit = cutOff
+			*exit = exitOfKilledLeftovers
 			return nil
 		case <-time.After(backoff.Next()):
 		}

@@ -36,16 +36,16 @@ var errClosed = errors.New("this runner is closed")
 // inside a user namespace for other users, or else a subreaper. It tests each mode with a real
 // supervisor.
 func New(ctx context.Context) (*Runner, error) {
-	var lesser error
+	var fallbackReason error
 	for _, mode := range listModes() {
-		r := &Runner{Mode: mode, FallbackReason: lesser}
-		lesser = r.probeMode(ctx)
-		if lesser == nil {
+		r := &Runner{Mode: mode, FallbackReason: fallbackReason}
+		fallbackReason = r.probeMode(ctx)
+		if fallbackReason == nil {
 			return r, nil
 		}
 		r.Close()
 	}
-	return nil, fmt.Errorf("supervise commands: %w", lesser)
+	return nil, fmt.Errorf("supervise commands: %w", fallbackReason)
 }
 
 // Unmapped returns a runner for commands that must see the real owners of files, as ssh

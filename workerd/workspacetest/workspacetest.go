@@ -50,7 +50,7 @@ func (w *Workspace) Begin(ctx context.Context, upload *layers.Tree, request *pb.
 		return nil, err
 	}
 	w.update, err = workspace.Apply(ctx, root, last, upload, request, nil)
-	if doubt, ok := errors.AsType[*workspace.DoubtError](err); ok {
+	if doubt, ok := errors.AsType[*workspace.UnknownStateError](err); ok {
 		return []string{"an empty workspace, since " + doubt.Why}, w.beginEmpty(ctx, upload, request)
 	}
 	if err == nil {
@@ -119,10 +119,10 @@ func (w *Workspace) findChanges() (*workspace.Changes, error) {
 	return w.update.FindChanges(root, w.Dir)
 }
 
-// HasNews reports whether a shell at its prompt would announce changes.
-func (w *Workspace) HasNews() (bool, error) {
+// HasUndeclinedChanges reports whether a shell at its prompt would announce changes.
+func (w *Workspace) HasUndeclinedChanges() (bool, error) {
 	changes, err := w.findChanges()
-	return err == nil && w.update.HasNews(changes), err
+	return err == nil && w.update.HasUndeclinedChanges(changes), err
 }
 
 // HasDifference reports whether a shell would be warned before its next line.

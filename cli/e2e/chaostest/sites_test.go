@@ -26,7 +26,7 @@ const (
 	// maxSiteOutage is the longest time that a submit may take after a site is lost. It is
 	// generous, but shorter than TCP takes to notice a dead peer.
 	maxSiteOutage = 100 * time.Second
-	thinLineRate  = 10_000_000 // bits per second
+	slowLinkRate  = 10_000_000 // bits per second
 )
 
 func isAcrossSites() bool { return len(siteOf) > 0 }
@@ -86,10 +86,10 @@ var siteFaults = []fault{
 	{"a site's links fail one after another", injection.isolateSiteInSteps},
 	{"no other site hears a site", func(s injection) { s.isolateSite(link{s.site, s.otherSite}, link{s.site, s.thirdSite}) }},
 	{"a site hears no other site", func(s injection) { s.isolateSite(link{s.otherSite, s.site}, link{s.thirdSite, s.site}) }},
-	{"a site's line is thin", injection.useThinLine},
+	{"a site's line is thin", injection.useSlowLink},
 	{"lose a site", func(s injection) { s.loseSite(func() {}) }},
 	{"lose a site after a link has failed", injection.loseSiteAfterLink},
-	{"lose a site while another's line is thin", injection.loseSiteBesideThinLine},
+	{"lose a site while another's line is thin", injection.loseSiteWithSlowLink},
 	{"lose a site, which returns with empty disks", injection.replaceSite},
 	{"a node gets a snapshot over a slow line", injection.sendSnapshotSlowly},
 	{"lose the leader's site while it sends a snapshot", injection.loseSiteDuringSnapshot},
@@ -141,9 +141,9 @@ func (s injection) isolateSite(links ...link) {
 	s.checkVotes()
 }
 
-func (s injection) useThinLine() {
+func (s injection) useSlowLink() {
 	defer s.wan.heal()
-	s.wan.limitLine(s.site, thinLineRate)
+	s.wan.limitLine(s.site, slowLinkRate)
 	s.checkCacheRestores(s.saveCache(s.site), s.otherSite)
 }
 
@@ -155,11 +155,11 @@ func (s injection) loseSiteAfterLink() {
 	s.loseSite(func() {})
 }
 
-// loseSiteBesideThinLine shuts down one site while another has little bandwidth. The remaining
+// loseSiteWithSlowLink shuts down one site while another has little bandwidth. The remaining
 // majority depends on the slow line, and a file may exist on only one side of that line.
-func (s injection) loseSiteBesideThinLine() {
+func (s injection) loseSiteWithSlowLink() {
 	defer s.wan.heal()
-	s.wan.limitLine(s.thirdSite, thinLineRate)
+	s.wan.limitLine(s.thirdSite, slowLinkRate)
 	s.loseSite(func() {})
 }
 

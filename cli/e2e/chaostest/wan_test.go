@@ -127,17 +127,17 @@ func (n *wan) schedulePacket(l link, size int) (due time.Time, ok bool) {
 		return due, false
 	}
 	due = time.Now()
-	for _, thin := range []line{{l.from, true}, {l.to, false}} {
-		rate := n.bitRates[thin.site]
+	for _, siteLine := range []line{{l.from, true}, {l.to, false}} {
+		rate := n.bitRates[siteLine.site]
 		if rate == 0 {
 			continue
 		}
-		wait := max(0, n.busyUntil[thin].Sub(due))
+		wait := max(0, n.busyUntil[siteLine].Sub(due))
 		if wait > maxQueueing {
 			return due, false
 		}
 		due = due.Add(wait + time.Duration(8*size)*time.Second/time.Duration(rate))
-		n.busyUntil[thin] = due
+		n.busyUntil[siteLine] = due
 	}
 	return due.Add(n.delay), true
 }

@@ -39,11 +39,11 @@ type command struct {
 // startWeir starts weir with args and the capability in capFile.
 func (w *world) startWeir(capFile string, args ...string) *command {
 	w.t.Helper()
-	return w.beginTo(nil, capFile, args...)
+	return w.startWeirWithStdout(nil, capFile, args...)
 }
 
-// beginTo is like startWeir, but sends standard output to stdout.
-func (w *world) beginTo(stdout io.Writer, capFile string, args ...string) *command {
+// startWeirWithStdout is like startWeir, but sends standard output to stdout.
+func (w *world) startWeirWithStdout(stdout io.Writer, capFile string, args ...string) *command {
 	w.t.Helper()
 	cmd := exec.Command(w.program, args...)
 	cmd.Stdout = stdout

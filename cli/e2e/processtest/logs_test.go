@@ -118,7 +118,7 @@ func testLogFailover(w *world) {
 	_, followers := w.FindLeader()
 	seen := newReader()
 	id := fmt.Sprint(made.Job)
-	follower := w.beginTo(seen, w.capabilityFor(w.AdminFile, followers[0]), "logs", "-f", id)
+	follower := w.startWeirWithStdout(seen, w.capabilityFor(w.AdminFile, followers[0]), "logs", "-f", id)
 	w.WaitUntil("80 MB to be written", func() bool { return w.exists("written") })
 	leader, late := w.measureLogPause(seen, followers[0])
 	if late > keepalive {

@@ -236,9 +236,9 @@ func TestCommandsThatDoNotShare(t *testing.T) {
 	s.expectEndWith()
 }
 
-// checkSharedSurroundings checks that commands in one workspace share their home directory and
+// checkSharedHomeAndNetwork checks that commands in one workspace share their home directory and
 // network. The first command runs a web server, and ends before the last command does.
-func checkSharedSurroundings(w *world, flags string) {
+func checkSharedHomeAndNetwork(w *world, flags string) {
 	w = w.inNewTree("echo page >index.html")
 	first := w.startPipedShell(append([]string{"shell"}, strings.Fields(flags)...)...)
 	first.expectLine("mkdir -p ~; echo home >~/file; busybox httpd -fp 127.0.0.1:8123 & until busybox nc 127.0.0.1 8123 </dev/null 2>/dev/null; do sleep 0.1; done", "")
@@ -264,10 +264,10 @@ func TestSharingInEveryEngine(t *testing.T) {
 	const service = " --service db=busybox --service-port db:81 --service-arg db:httpd --service-arg db:-fp81"
 	w.runSubtests(map[string]func(*world){
 		"host": func(w *world) {
-			checkSharedSurroundings(w, "--label engine=isolated --network private --memory 256MiB")
+			checkSharedHomeAndNetwork(w, "--label engine=isolated --network private --memory 256MiB")
 		},
 		"container": func(w *world) {
-			checkSharedSurroundings(w, "--label engine=isolated --image busybox --user 1000"+service)
+			checkSharedHomeAndNetwork(w, "--label engine=isolated --image busybox --user 1000"+service)
 		},
 		"the first job cannot choose what the worker mounts": func(w *world) {
 			w = w.inNewTree("touch a")

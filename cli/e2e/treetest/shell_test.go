@@ -155,7 +155,7 @@ func (s *shell) isExcused(name string) bool {
 // returnToPrompt runs the write-back at a prompt, and checks that it overwrites only versions of
 // files that the shell has had.
 func (s *shell) returnToPrompt() {
-	hasNews, err := s.workspace.HasNews()
+	hasNews, err := s.workspace.HasUndeclinedChanges()
 	s.must(err)
 	if !hasNews {
 		return

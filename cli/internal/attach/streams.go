@@ -60,7 +60,7 @@ type attachment struct {
 // the local directory that replaces the job's checkout in output; it may be empty.
 func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrites bool) client.Console {
 	e := a.env
-	stdout, stderr := &outputStream{a: a, to: patientWriter{e.Stdout}}, &outputStream{a: a, to: patientWriter{e.Stderr}}
+	stdout, stderr := &outputStream{a: a, to: blockingWriter{e.Stdout}}, &outputStream{a: a, to: blockingWriter{e.Stderr}}
 	local := client.Console{
 		Stdin: a.chooseInput(hasTerminal), Stdout: stdout, Stderr: stderr,
 		Notice: a.printNotice, Event: a.showWaiting, Detached: a.reportDetached,
@@ -86,7 +86,7 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 		if hasTerminal && tty.File(e.Stdout) != nil {
 			a.screen = tty.NewScreen(e.Stdout)
 			stdout.to, paths.IsPaused = a.screen, a.screen.IsEditing
-			paths.SparesPrompts = true
+			paths.SkipsPrompts = true
 		}
 		for stream, own := range map[*outputStream]io.Writer{stdout: e.Stdout, stderr: e.Stderr} {
 			paths.IsWatched = tty.File(own) != nil
@@ -161,11 +161,11 @@ func (r optionalInput) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// patientWriter retries writes that fail with EAGAIN. That happens when a pipe or terminal is full
+// blockingWriter retries writes that fail with EAGAIN. That happens when a pipe or terminal is full
 // and another program has made it non-blocking.
-type patientWriter struct{ io.Writer }
+type blockingWriter struct{ io.Writer }
 
-func (w patientWriter) Write(p []byte) (written int, err error) {
+func (w blockingWriter) Write(p []byte) (written int, err error) {
 	for {
 		n, err := w.Writer.Write(p[written:])
 		written += n

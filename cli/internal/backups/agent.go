@@ -233,7 +233,7 @@ func (a *Agent) storeSnapshot(ctx context.Context, name string, older []string) 
 	defer f.Close()
 	var header *pb.SnapshotFile
 	err = a.callWithTimeout(ctx, "save snapshot", func(ctx context.Context, extend func()) (err error) {
-		header, err = a.Cluster.Save(ctx, watchedWriter{sparingWriter{f, os.TempDir(), a.ReadNodeSpace}, extend})
+		header, err = a.Cluster.Save(ctx, watchedWriter{reserveCheckingWriter{f, os.TempDir(), a.ReadNodeSpace}, extend})
 		return err
 	})
 	if err != nil {

@@ -102,15 +102,15 @@ func explainLackOfRoom(dir string, free int64) error {
 	return fmt.Errorf("the disk of %s has only %v left, which the node needs: make room there", dir, bytesize.Size(free&^(1<<20-1)))
 }
 
-// sparingWriter writes to a file in dir. It refuses a write that would leave less than nodeReserve
+// reserveCheckingWriter writes to a file in dir. It refuses a write that would leave less than nodeReserve
 // free on a node's disk.
-type sparingWriter struct {
+type reserveCheckingWriter struct {
 	to            io.Writer
 	dir           string
 	readNodeSpace func(dir string) (free int64, isNodeDisk bool)
 }
 
-func (w sparingWriter) Write(p []byte) (int, error) {
+func (w reserveCheckingWriter) Write(p []byte) (int, error) {
 	free, isNodeDisk := w.readNodeSpace(w.dir)
 	if isNodeDisk && free-int64(len(p)) < nodeReserve {
 		return 0, explainLackOfRoom(w.dir, free)

@@ -89,7 +89,7 @@ func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Submi
 			req.Key.Id = only
 		}
 		if only != "" && earlier[0].About.GetName() != name {
-			warnOfTwin(e, earlier[0], name)
+			warnOfDuplicate(e, earlier[0], name)
 		}
 		return submitOrReplace(ctx, e, cl, req)
 	}
@@ -101,21 +101,21 @@ func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Submi
 	// least one of them then sees the other's job.
 	// Ignore errors: the job has been submitted, so the caller must get the reply and follow it.
 	jobs, _ := listStepJobs(ctx, cl, req, step)
-	twin := slices.IndexFunc(jobs, func(j *pb.Job) bool { return j.Id != reply.Job })
+	duplicate := slices.IndexFunc(jobs, func(j *pb.Job) bool { return j.Id != reply.Job })
 	switch {
 	case reply.Repeat:
-		warnOfTwin(e, &pb.Job{Id: reply.Job, About: req.About}, name)
-	case twin >= 0:
-		warnOfTwin(e, jobs[twin], name)
+		warnOfDuplicate(e, &pb.Job{Id: reply.Job, About: req.About}, name)
+	case duplicate >= 0:
+		warnOfDuplicate(e, jobs[duplicate], name)
 	}
 	return reply, nil
 }
 
-// warnOfTwin warns that the CI step has already submitted an identical build, which is the job
-// twin.
-func warnOfTwin(e *cmdenv.Env, twin *pb.Job, name string) {
-	text := fmt.Sprintf("This step has already submitted the same build, as job %d", twin.Id)
-	if other := twin.About.GetName(); other != name {
+// warnOfDuplicate warns that the CI step has already submitted an identical build, which is the job
+// duplicate.
+func warnOfDuplicate(e *cmdenv.Env, duplicate *pb.Job, name string) {
+	text := fmt.Sprintf("This step has already submitted the same build, as job %d", duplicate.Id)
+	if other := duplicate.About.GetName(); other != name {
 		text += fmt.Sprintf(" with the name %q", other)
 	}
 	e.WarnOnRunPage(text + ". If they should differ: " + variablesAdvice)

@@ -174,7 +174,7 @@ func (f *Finder) judgeLine(line rawLine) {
 		f.best.proven = true
 		return
 	}
-	if f.best != nil && acquittal.Match(line.text) {
+	if f.best != nil && passedLine.Match(line.text) {
 		f.best = nil
 		return
 	}

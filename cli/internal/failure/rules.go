@@ -40,8 +40,8 @@ type rule struct {
 var (
 	// proof matches the lines that tools print when they give up after an error.
 	proof = re(`^(g?make(\[\d+\])?: \*\*\* |ninja: build stopped|FAIL\t|FAILED$|test result: FAILED|error: (could not compile|test run failed)|\d+ (warnings? and \d+ )?errors? generated|collect2: error)`)
-	// acquittal matches lines that say that a test passed, or that an error did no harm.
-	acquittal = re(`^\s*(--- (PASS|SKIP): |(TRY \d+ )?PASS\b|PASSED\b|ok\b|test result: ok|test .* \.\.\. ok$|[✔✓√] |=+ \d+ passed|\S+::\S+ PASSED|g?make.*\(ignored\)$)`)
+	// passedLine matches lines that say that a test passed, or that an error did no harm.
+	passedLine = re(`^\s*(--- (PASS|SKIP): |(TRY \d+ )?PASS\b|PASSED\b|ok\b|test result: ok|test .* \.\.\. ok$|[✔✓√] |=+ \d+ passed|\S+::\S+ PASSED|g?make.*\(ignored\)$)`)
 
 	pytestFailures = re(`^=+ (FAILURES|ERRORS) =+$`)
 	pytestSummary  = re(`^\w+ \S+\.py(::| - |$)`)

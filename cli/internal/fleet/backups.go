@@ -222,7 +222,7 @@ func (m *memberMachine) repinBackupAgent(pins []mtls.Pin) error {
 // cluster's keys does not have.
 func (r *reclaimer) replaceBackupCapability(ctx context.Context) error {
 	file := r.dir.backupFile()
-	if err := r.removeUnlessMade(file); err != nil {
+	if err := r.removeUnlessCreatedByReclaim(file); err != nil {
 		return err
 	}
 	for _, n := range r.nodes {

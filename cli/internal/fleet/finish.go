@@ -119,7 +119,7 @@ func (f finisher) awaitNodes(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	isOtherAndAway := func(r client.NodeReport) bool {
+	isUnreadyAndNotAwaited := func(r client.NodeReport) bool {
 		// Ignore an unready node that is not in f.nodes, because a new node may be meant to replace
 		// it.
 		return (r.Err != nil || !r.Status.Ready) && !slices.Contains(addresses, r.Address)
@@ -127,7 +127,7 @@ func (f finisher) awaitNodes(ctx context.Context) error {
 	began := f.Now()
 	lastSilence := began
 	err = f.awaitStep(ctx, "the nodes", func() []string {
-		reports := slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)
+		reports := slices.DeleteFunc(cl.Survey(ctx), isUnreadyAndNotAwaited)
 		if slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil }) {
 			lastSilence = f.Now()
 		}

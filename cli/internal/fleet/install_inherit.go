@@ -20,9 +20,9 @@ type inheritance struct {
 	hasPackage   bool // the existing machine that was read has weir's package installed
 }
 
-// maxModels limits how many existing machines are tried as the source of the settings for one role
+// maxSettingsSources limits how many existing machines are tried as the source of the settings for one role
 // (node or worker). Any of them may be down.
-const maxModels = 2
+const maxSettingsSources = 2
 
 // learnFromOthers reads the settings that new machines should copy: from an existing node if nodes
 // are added, and from a worker of the pool if workers are added. The plan is not enough. Settings
@@ -33,38 +33,38 @@ func (s *installer) learnFromOthers(ctx context.Context, machines []*sshMachine)
 		return
 	}
 	hosts := s.plan.ListHosts(s.members, s.listedWorkers)
-	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankModel(a) - rankModel(b) })
+	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankSettingsSource(a) - rankSettingsSource(b) })
 	hasLearned := false
 	if slices.ContainsFunc(machines, (*sshMachine).becomesWorker) {
-		isModel := func(h setup.Host) bool {
+		isSettingsSource := func(h setup.Host) bool {
 			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.Pool && w.Status.GetConnected() })
 		}
-		s.inherited.worker, hasLearned = s.readModel(ctx, hosts, setup.WorkerConfig, isModel)
+		s.inherited.worker, hasLearned = s.readSettingsFromPeer(ctx, hosts, setup.WorkerConfig, isSettingsSource)
 	}
 	isNode := func(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
 	switch {
 	case slices.ContainsFunc(machines, (*sshMachine).becomesNode):
-		s.inherited.node, _ = s.readModel(ctx, hosts, setup.NodeConfig, isNode)
+		s.inherited.node, _ = s.readSettingsFromPeer(ctx, hosts, setup.NodeConfig, isNode)
 	case !hasLearned && len(s.Packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
-		s.readModel(ctx, hosts, "", isNode)
+		s.readSettingsFromPeer(ctx, hosts, "", isNode)
 	}
 }
 
-// rankModel returns a sort key that puts hosts with a known ssh destination before hosts whose
+// rankSettingsSource returns a sort key that puts hosts with a known ssh destination before hosts whose
 // destination is a guess.
-func rankModel(h setup.Host) int {
+func rankSettingsSource(h setup.Host) int {
 	if h.IsGuess {
 		return 1
 	}
 	return 0
 }
 
-// readModel reads the configuration file named config from the first host that satisfies isModel
+// readSettingsFromPeer reads the configuration file named config from the first host that satisfies isSettingsSource
 // and accepts the login. If config is empty, it only checks whether the host has weir's package.
-func (s *installer) readModel(ctx context.Context, hosts []setup.Host, config string, isModel func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
-	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isModel(h) })
+func (s *installer) readSettingsFromPeer(ctx context.Context, hosts []setup.Host, config string, isSettingsSource func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isSettingsSource(h) })
 	var logins []string
-	for _, h := range models[:min(len(models), maxModels)] {
+	for _, h := range models[:min(len(models), maxSettingsSources)] {
 		logins = append(logins, s.SSHUser.listLogins(s.plan, h)...)
 	}
 	var failure error

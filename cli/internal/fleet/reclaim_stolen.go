@@ -185,9 +185,9 @@ func (r *reclaimer) replaceWorkerCapabilities(ctx context.Context) error {
 	return nil
 }
 
-// removeUnlessMade deletes a capability file unless weir setup reclaim has created that capability.
+// removeUnlessCreatedByReclaim deletes a capability file unless weir setup reclaim has created that capability.
 // Any other file is a copy of a machine's old capability.
-func (r *reclaimer) removeUnlessMade(file string) error {
+func (r *reclaimer) removeUnlessCreatedByReclaim(file string) error {
 	if r.state.Made[filepath.Base(file)] != "" {
 		return nil
 	}
@@ -195,7 +195,7 @@ func (r *reclaimer) removeUnlessMade(file string) error {
 }
 
 func (r *reclaimer) createWorkerCapability(ctx context.Context, pool, file string) error {
-	if err := r.removeUnlessMade(file); err != nil || hasFile(file) {
+	if err := r.removeUnlessCreatedByReclaim(file); err != nil || hasFile(file) {
 		return err
 	}
 	key, err := seal.NewKey()

@@ -104,7 +104,7 @@ func listLoginsToTry(plan setup.Plan, named *setup.Host, name string, user SSHUs
 // an error if this is not the named machine, for example because its address has been reassigned.
 func (r *hostRemoval) recognizeMachine(ctx context.Context, m *memberMachine, named *setup.Host, hosts []setup.Host) error {
 	found := selectRoles(hosts, m.identity)
-	if err := checkIsNoTwin(m, found); err != nil {
+	if err := checkNotReplaced(m, found); err != nil {
 		return err
 	}
 	if found.Member != nil {
@@ -148,9 +148,9 @@ func selectRoles(hosts []setup.Host, id setup.Identity) (found setup.Host) {
 	return found
 }
 
-// checkIsNoTwin returns an error if the machine has the name of a live node or worker that actually
+// checkNotReplaced returns an error if the machine has the name of a live node or worker that actually
 // runs on another machine. That happens when the machine has been replaced.
-func checkIsNoTwin(m *memberMachine, found setup.Host) error {
+func checkNotReplaced(m *memberMachine, found setup.Host) error {
 	const advice = "if this machine was replaced, stop its service and delete its data by hand"
 	if found.Member != nil && found.Member.Health != "silent" {
 		id, err := m.remote.ReadNodeID()

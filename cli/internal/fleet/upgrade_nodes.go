@@ -180,7 +180,7 @@ func (u *upgrader) upgradeNode(ctx context.Context, v *memberService, isLast boo
 	if err := u.awaitMayStop(ctx, v); err != nil {
 		return err
 	}
-	if isLast && u.closesWayBack() {
+	if isLast && u.rollbackWillNeedSnapshot() {
 		u.PrintStatus("%s is the last one: afterwards, only %s leads back", v.title, u.nameSnapshot())
 	}
 	if err := u.installWeir(v.upgradeMachine); err != nil {
@@ -195,10 +195,10 @@ func (u *upgrader) upgradeNode(ctx context.Context, v *memberService, isLast boo
 	return u.awaitHealthy(ctx, v, u.findNodeProblem)
 }
 
-// closesWayBack reports whether, once the last node is upgraded, going back to the old release will
+// rollbackWillNeedSnapshot reports whether, once the last node is upgraded, going back to the old release will
 // need a snapshot. It is false only if this run may itself be the rollback of an unfinished
 // upgrade.
-func (u *upgrader) closesWayBack() bool {
+func (u *upgrader) rollbackWillNeedSnapshot() bool {
 	isFirstRun := !slices.ContainsFunc(u.nodes, func(v *memberService) bool { return !v.needsRestart() })
 	return isFirstRun || u.targetLevel > findAgreedLevel(u.before)
 }

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// heldAfter is how long a draining worker may wait for its jobs before the upgrade starts on
+	// slowDrainAfter is how long a draining worker may wait for its jobs before the upgrade starts on
 	// other workers in the meantime.
-	heldAfter = 30 * time.Second
+	slowDrainAfter = 30 * time.Second
 	// turnPollInterval is how often the upgrade looks whether another worker may begin.
 	turnPollInterval = time.Second
 )
@@ -30,16 +30,16 @@ type workerLoad struct {
 // workerTurn is the progress of one worker's upgrade. It is guarded by upgrader.mu.
 type workerTurn struct {
 	hasBegun, hasEnded bool
-	isHeld             bool // the worker has been draining for heldAfter, and still has jobs
+	isDrainingSlowly   bool // the worker has been draining for slowDrainAfter, and still has jobs
 }
 
 // workerQueue decides which workers are upgraded when. Only one goroutine uses it.
 type workerQueue struct {
 	*upgrader
 	working []*memberService
-	// doubtful holds the workers that were already broken or cannot be restarted. They say nothing
+	// alreadyBroken holds the workers that were already broken or cannot be restarted. They say nothing
 	// about the new weir, so their failures do not stop the upgrade.
-	doubtful []*memberService
+	alreadyBroken []*memberService
 }
 
 // upgradeAll starts each worker's upgrade when the limits allow it, and waits for all of them. It
@@ -64,23 +64,23 @@ func (q *workerQueue) beginTurns(ctx context.Context, running *errgroup.Group) (
 			return false, err
 		}
 		q.changeTurn(v, func(t *workerTurn) { t.hasBegun = true })
-		isDoubtful := slices.Contains(q.doubtful, v)
-		running.Go(func() error { return q.takeTurn(ctx, v, isDoubtful) })
+		isAlreadyBroken := slices.Contains(q.alreadyBroken, v)
+		running.Go(func() error { return q.takeTurn(ctx, v, isAlreadyBroken) })
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !slices.ContainsFunc(slices.Concat(q.working, q.doubtful), isWaiting), nil
+	return !slices.ContainsFunc(slices.Concat(q.working, q.alreadyBroken), isWaiting), nil
 }
 
 // takeTurn upgrades one worker. If the worker's failure stops the whole upgrade, its turn is not
 // marked as ended, so that no other worker starts in its place.
-func (u *upgrader) takeTurn(ctx context.Context, v *memberService, isDoubtful bool) error {
+func (u *upgrader) takeTurn(ctx context.Context, v *memberService, isAlreadyBroken bool) error {
 	upgrade := u.upgradeWorkingWorker
-	if isDoubtful {
+	if isAlreadyBroken {
 		upgrade = u.upgradeWorker
 	}
 	if err := upgrade(ctx, v); err != nil {
-		if !isDoubtful || ctx.Err() != nil {
+		if !isAlreadyBroken || ctx.Err() != nil {
 			return err
 		}
 		u.leaveOut(err)
@@ -99,7 +99,7 @@ func isWaiting(v *memberService) bool { return !v.turn.hasBegun }
 
 func isUnderWay(v *memberService) bool { return v.turn.hasBegun && !v.turn.hasEnded }
 
-func isActive(v *memberService) bool { return isUnderWay(v) && !v.turn.isHeld }
+func isActive(v *memberService) bool { return isUnderWay(v) && !v.turn.isDrainingSlowly }
 
 func countWorkers(workers []*memberService, matches func(*memberService) bool) (n int) {
 	for _, v := range workers {
@@ -127,11 +127,11 @@ func (q *workerQueue) chooseNext() *memberService {
 			return v
 		}
 	}
-	i := slices.IndexFunc(q.doubtful, isWaiting)
+	i := slices.IndexFunc(q.alreadyBroken, isWaiting)
 	if i < 0 || !q.isProven() || countWorkers(q.workers, isActive) >= q.Parallel {
 		return nil
 	}
-	return q.doubtful[i]
+	return q.alreadyBroken[i]
 }
 
 // isProven reports whether some worker has become healthy with the new weir in this run, or there
@@ -141,7 +141,7 @@ func (q *workerQueue) isProven() bool {
 }
 
 // hasRoomFor reports whether the limits on parallel upgrades let v start. Workers that have been
-// draining for longer than heldAfter count only towards their own pool's limit. The caller holds
+// draining for longer than slowDrainAfter count only towards their own pool's limit. The caller holds
 // q.mu.
 func (q *workerQueue) hasRoomFor(v *memberService) bool {
 	limit := 1

@@ -47,7 +47,7 @@ func (u *upgrader) listSteps() (steps []string) {
 			title += " (the leader)"
 		}
 		step := v.describeStep(title, !v.isInstalled, u.describeNodeRestart(v))
-		if i == len(nodes)-1 && u.closesWayBack() {
+		if i == len(nodes)-1 && u.rollbackWillNeedSnapshot() {
 			step += "; afterwards, only a snapshot leads back"
 		}
 		steps = append(steps, step)

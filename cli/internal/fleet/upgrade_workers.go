@@ -24,7 +24,7 @@ func (u *upgrader) upgradeWorkers(ctx context.Context) error {
 	for _, v := range u.workers {
 		switch {
 		case v.findObstacle() != nil, v.hasOldTrouble():
-			queue.doubtful = append(queue.doubtful, v)
+			queue.alreadyBroken = append(queue.alreadyBroken, v)
 		case v.needsRestart():
 			queue.working = append(queue.working, v)
 		default:
@@ -117,7 +117,7 @@ func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) e
 	began := time.Now()
 	deadline, hasTold := began.Add(u.Wait), false
 	drain := &health.DrainReporter{Env: u.Env, Cluster: u.admin, Pool: v.worker.Pool, ConnectFile: u.dir.adminFile()}
-	defer u.changeTurn(v, func(t *workerTurn) { t.isHeld = false })
+	defer u.changeTurn(v, func(t *workerTurn) { t.isDrainingSlowly = false })
 	return cmdenv.PollUntil(ctx, cmdenv.WorkerPollInterval, func() (bool, error) {
 		v.mu.Lock()
 		err := v.remote.DrainProcess(pid)
@@ -137,7 +137,7 @@ func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) e
 			u.PrintStatus("restarting %s", v.title)
 		}
 		hasTold = true
-		u.changeTurn(v, func(t *workerTurn) { t.isHeld = jobs > 0 && time.Since(began) >= heldAfter })
+		u.changeTurn(v, func(t *workerTurn) { t.isDrainingSlowly = jobs > 0 && time.Since(began) >= slowDrainAfter })
 		p, err := v.readProcess()
 		if err == nil && p.PID == pid && time.Now().After(deadline) {
 			return false, v.explainFailure(fmt.Sprintf("has no jobs, but has not exited after %v", u.Wait))

@@ -88,9 +88,9 @@ func cutTop(file, top string) (rest string, isInTree bool) {
 	return "", false
 }
 
-// LeavesMention reports whether an argument would still contain the path top after translation.
+// MentionsTreeAfterTranslation reports whether an argument would still contain the path top after translation.
 // That happens if the argument is a script or a list of paths.
-func LeavesMention(argument, top string) bool {
+func MentionsTreeAfterTranslation(argument, top string) bool {
 	_, text, isInTree := splitArgument(argument, top)
 	if !isInTree {
 		text = argument

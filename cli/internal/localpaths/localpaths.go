@@ -33,10 +33,10 @@ type Options struct {
 	Remote, Local string
 	IsWatched     bool        // a person waits for the output
 	IsPaused      func() bool // while it returns true, paths are not rewritten; may be nil
-	// SparesPrompts leaves a path unchanged unless the rest of its line, with the newline, arrives
+	// SkipsPrompts leaves a path unchanged unless the rest of its line, with the newline, arrives
 	// right away. Such a path may be in a shell's prompt, whose width must not change, because the
 	// line editor counts its columns.
-	SparesPrompts bool
+	SkipsPrompts bool
 }
 
 // Writer rewrites paths in the text that it forwards to another writer. It is safe for concurrent
@@ -66,7 +66,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 	}
 	if w.options.IsWatched && w.passed < len(w.text) {
 		hold := holdTime
-		mayBePrompt := w.options.SparesPrompts && len(w.text)-w.passed >= len(w.options.Remote)
+		mayBePrompt := w.options.SkipsPrompts && len(w.text)-w.passed >= len(w.options.Remote)
 		if len(p) <= echoBytes || mayBePrompt {
 			hold = echoHoldTime
 		}
@@ -122,7 +122,7 @@ func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 		at += next
 		after, isWhole := bytes.CutPrefix(w.text[at:], remote)
 		isUndecided := !isEnd && ((isWhole && !utf8.FullRune(after)) || bytes.HasPrefix(remote, w.text[at:]))
-		if isWhole && w.options.SparesPrompts && bytes.IndexByte(after, '\n') < 0 {
+		if isWhole && w.options.SkipsPrompts && bytes.IndexByte(after, '\n') < 0 {
 			if isEnd || len(after) > maxLineBytes {
 				continue
 			}

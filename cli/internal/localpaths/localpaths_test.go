@@ -49,7 +49,7 @@ func TestPersonSeesTextThatOnlyLooksLikeThePath(t *testing.T) {
 func TestPromptKeepsItsWidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got strings.Builder
-		w := NewWriter(&got, Options{Remote: "/src", Local: "/home/me", IsWatched: true, SparesPrompts: true})
+		w := NewWriter(&got, Options{Remote: "/src", Local: "/home/me", IsWatched: true, SkipsPrompts: true})
 		for _, part := range []string{"/src/a.c:", "1: error\r\nme:/src$ "} {
 			_, _ = w.Write([]byte(part))
 		}

@@ -190,7 +190,7 @@ func (f *Follower) Close(ctx context.Context) error {
 func (f *Follower) deliverWithRetries(ctx context.Context, isThorough bool) (err error) {
 	for range maxTries {
 		err = f.deliverOnce(ctx, isThorough)
-		if !mayPass(err) {
+		if !isTransient(err) {
 			break
 		}
 	}

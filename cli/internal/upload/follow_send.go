@@ -72,7 +72,7 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 			seen = append(seen, tree.File{Name: old.Name})
 		}
 	}
-	store := &editStore{follower: f, isGit: now.isGit, savedAt: now.dateChanges(f.result.startedAt)}
+	store := &editStore{follower: f, isGit: now.isGit, savedAt: now.earliestChangeTime(f.result.startedAt)}
 	layer := &stack{
 		store: store, dir: now.dir, root: root, file: filepath.Join(os.TempDir(), "weir"), isGit: now.isGit,
 		// checkLimits does nothing here, because making the listing has checked the limits.

@@ -121,8 +121,8 @@ func findRepository(all []repository, name string) *repository {
 	return nil
 }
 
-// undoSettings makes the stack send files with the line endings and modes that git would commit.
-func (s *stack) undoSettings(all []repository) {
+// sendAsCommitted makes the stack send files with the line endings and modes that git would commit.
+func (s *stack) sendAsCommitted(all []repository) {
 	s.repositories = all
 	for _, r := range all {
 		// Converted files have different content, so keep their upload state in a separate file.

@@ -106,7 +106,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending,
 	}
 	if o.AsCommitted {
-		files.undoSettings(r.repositories)
+		files.sendAsCommitted(r.repositories)
 	}
 	git := &stack{
 		store: store, dir: filepath.Join(stateDir, "export"), file: filepath.Join(stateDir, "git"), most: maxGitLayers,
@@ -129,7 +129,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		sends.Go(func() error {
 			exported, state, err := exportGit(sendCtx, git.dir, r.repositories, report)
 			if err == nil && o.GitIsOptional {
-				git.store = &followingStore{Store: store, after: filesSent}
+				git.store = &delayedStore{Store: store, after: filesSent}
 				err = o.checkLimits(selection.Files()+exported.Files(), selection.Bytes+exported.Bytes)
 			}
 			if err == nil {
@@ -169,14 +169,14 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	return err
 }
 
-// followingStore is a Store that waits until another upload has ended before it stores anything. If
+// delayedStore is a Store that waits until another upload has ended before it stores anything. If
 // little quota is left, the other upload gets it.
-type followingStore struct {
+type delayedStore struct {
 	Store
 	after <-chan struct{}
 }
 
-func (s *followingStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
+func (s *delayedStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
 	<-s.after // the other upload also ends when ctx does
 	return s.Store.Put(ctx, packed, progress)
 }

@@ -79,11 +79,11 @@ func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
 	return v.listNames(ctx, suspects, v.listAll)
 }
 
-// dateChanges returns the time of the earliest change in a listing, as make would see it. It uses
+// earliestChangeTime returns the time of the earliest change in a listing, as make would see it. It uses
 // the file's modification time and, for a new or deleted name, also that of the directory. Times
 // before since are ignored. The time of a file that was edited and then renamed does count, because
 // the job may have generated something before that edit.
-func (l *listing) dateChanges(since time.Time) time.Time {
+func (l *listing) earliestChangeTime(since time.Time) time.Time {
 	const coarsestTick = 2 * time.Second
 	earliest := time.Now()
 	noteTime := func(t time.Time) {
@@ -276,6 +276,6 @@ func (l *listing) describeEntries(ctx context.Context) (err error) {
 	return err
 }
 
-// mayPass reports whether err is temporary, because a file changed while it was being read. A retry
+// isTransient reports whether err is temporary, because a file changed while it was being read. A retry
 // may then succeed.
-func mayPass(err error) bool { return errors.Is(err, bundle.ErrChanged) || tree.IsGone(err) }
+func isTransient(err error) bool { return errors.Is(err, bundle.ErrChanged) || tree.IsGone(err) }

@@ -169,20 +169,20 @@ func readChanges(ctx context.Context, artifacts *bundle.Reader) (changeList, *pb
 type writeBack struct {
 	*Result
 	*Applied
-	job             uint64
-	isAtPrompt      bool                    // the job is still running
-	written         map[string]bundle.Entry // keyed by the path in the working tree
-	list            *pb.WorkspaceChanges
-	root            *os.Root
-	writer          *tree.Writer
-	staged          []*stagedFile
-	removals        []*tree.Change         // deletions that wait until all files are written
-	skippedAs       map[tree.Digest]string // for each content that was skipped, a name that it had
-	movedTo         map[string]string      // for each file that was moved to an ignored name, that name
-	isBareSubmodule map[string]bool
-	removed         map[tree.Digest]removedFile
-	isIgnored       map[string]bool
-	isExecutable    map[string]bool // changed executable bits that git ignores
+	job                      uint64
+	isAtPrompt               bool                    // the job is still running
+	written                  map[string]bundle.Entry // keyed by the path in the working tree
+	list                     *pb.WorkspaceChanges
+	root                     *os.Root
+	writer                   *tree.Writer
+	staged                   []*stagedFile
+	removals                 []*tree.Change         // deletions that wait until all files are written
+	skippedAs                map[tree.Digest]string // for each content that was skipped, a name that it had
+	movedTo                  map[string]string      // for each file that was moved to an ignored name, that name
+	isUninitializedSubmodule map[string]bool
+	removed                  map[tree.Digest]removedFile
+	isIgnored                map[string]bool
+	isExecutable             map[string]bool // changed executable bits that git ignores
 }
 
 // removedFile holds the attributes of a deleted file. A new file with the same content inherits
@@ -232,7 +232,7 @@ func (w *writeBack) findObstacle(name string) string {
 		if info, err := w.root.Lstat(dir); err == nil && info.Mode().Type() != fs.ModeDir {
 			return fmt.Sprintf("%q is a link or a file here", dir)
 		}
-		if w.isBareSubmodule[dir] {
+		if w.isUninitializedSubmodule[dir] {
 			return fmt.Sprintf("the submodule %q is not checked out here: run git submodule update --init", dir)
 		}
 	}
@@ -242,11 +242,11 @@ func (w *writeBack) findObstacle(name string) string {
 // findBareSubmodules finds the submodules that are not checked out. git neither lists nor adds
 // files in their directories.
 func (w *writeBack) findBareSubmodules(ctx context.Context) error {
-	w.isBareSubmodule = map[string]bool{}
+	w.isUninitializedSubmodule = map[string]bool{}
 	for _, r := range w.repositories {
 		err := r.walkIndex(ctx, func(mode, name string) {
 			if mode == "160000" {
-				w.isBareSubmodule[name] = findRepository(w.repositories, name+"/").prefix == r.prefix
+				w.isUninitializedSubmodule[name] = findRepository(w.repositories, name+"/").prefix == r.prefix
 			}
 		})
 		if err != nil {

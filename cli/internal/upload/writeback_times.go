@@ -32,7 +32,7 @@ func (r *Result) ChooseNewestTime(ctx context.Context) NewestTime {
 	}
 	for old, f := range tree.Pair(now.before, now.files) {
 		if !isUnchanged(old, f) {
-			beforeEdit := now.dateChanges(r.startedAt).Add(-time.Millisecond)
+			beforeEdit := now.earliestChangeTime(r.startedAt).Add(-time.Millisecond)
 			return NewestTime{Time: slices.MinFunc([]time.Time{beforeEdit, beforeListing}, time.Time.Compare), isBeforeEdit: true}
 		}
 	}

@@ -58,7 +58,7 @@ func (m *Model) measuresCacheWorth(pool string) bool {
 	return m.level >= fsm.CacheWorthLevel && limits.Learn == pb.Switch_SWITCH_ON && limits.Steal == pb.Switch_SWITCH_ON
 }
 
-func (m *Model) settleHint(j *fsm.Job, a *fsm.Attempt) {
+func (m *Model) correctHint(j *fsm.Job, a *fsm.Attempt) {
 	if j.Hint == "" || !m.measuresCacheWorth(j.Pool) {
 		return
 	}

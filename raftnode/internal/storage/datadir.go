@@ -92,7 +92,7 @@ func (d *dataDir) clusterID() (identity.ClusterID, error) {
 func (d *dataDir) setClusterID(id identity.ClusterID) error {
 	if identity.RecoveryCount(id) > 0 {
 		path := filepath.Join(d.path, formatFile)
-		if err := writeDurably(path, []byte(markedFormat)); err != nil {
+		if err := writeDurably(path, []byte(recoveredFormat)); err != nil {
 			return ExplainDisk("write", path, err)
 		}
 	}

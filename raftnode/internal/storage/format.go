@@ -13,10 +13,10 @@ import (
 // from version 2 on, the first release that reads it: "2 v0.2.0". A directory without
 // the file has version 1.
 const (
-	formatFile    = "format"
-	formatVersion = 2 // the newest version that this program reads
-	newFormat     = "1\n"
-	markedFormat  = "2 v0.2.0\n" // written once the cluster's id has a recovery suffix
+	formatFile      = "format"
+	formatVersion   = 2 // the newest version that this program reads
+	newFormat       = "1\n"
+	recoveredFormat = "2 v0.2.0\n" // written once the cluster's id has a recovery suffix
 )
 
 // checkFormat refuses a data directory that a later release has written, before its content can be

@@ -32,7 +32,7 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
-	if err := s.checkSideToken(auth.From(ctx), req.TokenSha256); err != nil {
+	if err := s.checkOptionalToken(auth.From(ctx), req.TokenSha256); err != nil {
 		return nil, err
 	}
 	if err := s.checkPools(req.Pools); err != nil {
@@ -180,9 +180,9 @@ func (s *Server) localCapability(id string) (*pb.Capability, error) {
 	return found, nil
 }
 
-// checkSideToken checks the optional token hash in a request that creates a capability along with a
+// checkOptionalToken checks the optional token hash in a request that creates a capability along with a
 // client or a pool. The caller must be allowed to create capabilities.
-func (s *Server) checkSideToken(id auth.Identity, token []byte) error {
+func (s *Server) checkOptionalToken(id auth.Identity, token []byte) error {
 	if len(token) == 0 {
 		return nil
 	}

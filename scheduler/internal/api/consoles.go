@@ -131,7 +131,7 @@ func (s *Server) Answer(stream pb.ConsoleService_AnswerServer) error {
 	if hello == nil {
 		return invalidError("a worker's first message must be a hello")
 	}
-	if err := workerOf(ctx, hello.Pool, hello.Name); err != nil {
+	if err := checkWorkerPool(ctx, hello.Pool, hello.Name); err != nil {
 		return err
 	}
 	switch r := s.routeWorker(ctx, hello.Relay); {

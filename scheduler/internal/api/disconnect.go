@@ -199,9 +199,9 @@ func endsWithClient(spec []byte) bool {
 	return false
 }
 
-// mayKeep checks that a caller may watch a job with cancel_on_disconnect, which needs the right to
+// checkMayCancelOnDisconnect checks that a caller may watch a job with cancel_on_disconnect, which needs the right to
 // cancel jobs.
-func mayKeep(id auth.Identity) error {
+func checkMayCancelOnDisconnect(id auth.Identity) error {
 	if may, ok := auth.Allowed(pb.JobService_Cancel_FullMethodName); ok && may&id.Kind != 0 {
 		return nil
 	}

@@ -26,7 +26,7 @@ func (s *Server) CreatePool(ctx context.Context, req *pb.CreatePoolRequest) (*pb
 	if err := id.MayUsePool(req.Name); err != nil {
 		return nil, err
 	}
-	if err := s.checkSideToken(id, req.WorkerTokenSha256); err != nil {
+	if err := s.checkOptionalToken(id, req.WorkerTokenSha256); err != nil {
 		return nil, err
 	}
 	if err := checkRecipient(req.Config); err != nil {

@@ -19,7 +19,7 @@ func (s *Server) Run(ctx context.Context) error {
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	parts.Go(func() { s.watches.followEvents(ctx, sub) })
-	parts.Go(func() { s.watches.keepFresh(ctx) })
+	parts.Go(func() { s.watches.refreshWaitingWatchers(ctx) })
 	return nil
 }
 
@@ -40,8 +40,8 @@ func (w *watches) followEvents(ctx context.Context, sub *state.Subscription) {
 	}
 }
 
-// keepFresh wakes the watchers of waiting jobs once a second. It sleeps while there are none.
-func (w *watches) keepFresh(ctx context.Context) {
+// refreshWaitingWatchers wakes the watchers of waiting jobs once a second. It sleeps while there are none.
+func (w *watches) refreshWaitingWatchers(ctx context.Context) {
 	for {
 		select {
 		case <-w.some:

@@ -90,11 +90,11 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if layers := req.Spec.Layers; layers != nil {
 		uploads = slices.Concat(layers.Files, layers.Git)
 	}
-	beside := req.Spec.Workspace.GetShares()
+	sharedJob := req.Spec.Workspace.GetShares()
 	// If the job shares a running job's workspace, the state grants it to that job's worker. The planner is not asked.
 	var worker string
 	var release func(granted bool)
-	if beside == 0 {
+	if sharedJob == 0 {
 		worker, release = s.Leader.Suggest(req.Pool, client, req.Spec, fsm.JobID(about.GetRerunOf()))
 	}
 	var await func(fsm.JobID)
@@ -124,7 +124,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 		About:          about,
 		UploadDetails:  req.UploadDetails,
 		SharedUse:      sharedUse,
-		Beside:         beside,
+		Beside:         sharedJob,
 		Interactive:    isInteractive,
 		GoesFirst:      isInteractive && req.Spec.Priority == 0 && !req.ExplicitPriority,
 	}

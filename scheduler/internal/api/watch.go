@@ -26,7 +26,7 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 	}
 	defer cancel()
 	if req.CancelOnDisconnect {
-		if err := mayKeep(auth.From(ctx)); err != nil {
+		if err := checkMayCancelOnDisconnect(auth.From(ctx)); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ type watches struct {
 	ticks   int
 	at      time.Time // time of the last refresh
 
-	some chan struct{} // wakes keepFresh when a watcher's job starts waiting
+	some chan struct{} // wakes refreshWaitingWatchers when a watcher's job starts waiting
 }
 
 // jobWatch is the state of one Watch call.

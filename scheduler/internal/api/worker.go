@@ -44,7 +44,7 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	if hello == nil {
 		return invalidError("a worker's first message must be a hello")
 	}
-	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
+	if err := checkWorkerPool(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
 	}
 	if renews := len(hello.Running) > 0 && s.Forwarder.Leads(); !renews && !s.hellos.Allow() {
@@ -75,7 +75,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	if hello == nil || len(first.Offers) > 0 || len(first.Chunks) > 0 {
 		return invalidError("a log stream's first message must be only a hello")
 	}
-	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
+	if err := checkWorkerPool(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
 	}
 	switch r := s.routeWorker(stream.Context(), hello.Relay); {
@@ -101,9 +101,9 @@ func awaitHello[M any](ctx context.Context, receive func() (*M, error)) (*M, err
 	return receive()
 }
 
-// workerOf validates a worker's pool and name, and checks that the caller's capability covers that
+// checkWorkerPool validates a worker's pool and name, and checks that the caller's capability covers that
 // pool.
-func workerOf(ctx context.Context, pool, name string) error {
+func checkWorkerPool(ctx context.Context, pool, name string) error {
 	id := auth.From(ctx)
 	if id.Kind == auth.Unverified {
 		return nil // the leader checks the token (confirmWorker)
@@ -128,7 +128,7 @@ func (s *Server) confirmWorker(ctx context.Context, method, pool, name string) (
 		if ctx, err = s.Guard.Confirm(ctx, method); err != nil {
 			return leader.Caller{}, err
 		}
-		if err := workerOf(ctx, pool, name); err != nil {
+		if err := checkWorkerPool(ctx, pool, name); err != nil {
 			return leader.Caller{}, err
 		}
 	}

@@ -45,7 +45,7 @@ func (v voters) toggle(m member) voters {
 func (c cluster) mayMoveTo(chosen voters) bool {
 	now := c.currentVoters()
 	switch {
-	case !chosen.hasMajority(member.isHealthy) || slices.ContainsFunc(chosen, c.isOnItsWay):
+	case !chosen.hasMajority(member.isHealthy) || slices.ContainsFunc(chosen, c.isHealthUnsettled):
 		return false
 	case !c.spansEnoughZones() && (c.hasJustShrunk || slices.ContainsFunc(c.members, c.isNewcomer)):
 		// Wait, because the third zone may be back soon: a node that returns with an empty disk is
@@ -57,9 +57,9 @@ func (c cluster) mayMoveTo(chosen voters) bool {
 	return c.isSettledOn(chosen)
 }
 
-// isOnItsWay reports whether m is a non-voter whose health is still unsettled: it is neither stable
+// isHealthUnsettled reports whether m is a non-voter whose health is still unsettled: it is neither stable
 // nor known to have failed.
-func (c cluster) isOnItsWay(m member) bool {
+func (c cluster) isHealthUnsettled(m member) bool {
 	return !m.Voter && (m.lasted < c.stableAfter || m.Health == raftnode.CatchingUp)
 }
 

@@ -60,30 +60,30 @@ func (s *Service) dropForeignLogs(complete bool) {
 		return
 	}
 	s.guard.guarded.replace(nil) // This restore may have undone the restore that displaced the guarded logs.
-	strangers, completeLogs := s.findForeignLogs()
+	unknownAttemptLogs, completeLogs := s.findForeignLogs()
 	if !keep {
-		s.dropLogs(strangers)
+		s.dropLogs(unknownAttemptLogs)
 		return
 	}
-	s.dropLogs(slices.DeleteFunc(slices.Clone(strangers), func(k store.Key) bool { return s.statLog(k).Complete }))
-	s.setAside(s.findDisplaced(strangers, completeLogs), epoch)
+	s.dropLogs(slices.DeleteFunc(slices.Clone(unknownAttemptLogs), func(k store.Key) bool { return s.statLog(k).Complete }))
+	s.setAside(s.findDisplaced(unknownAttemptLogs, completeLogs), epoch)
 	s.bringBackLogs()
 }
 
 // findDisplaced filters the results of findForeignLogs down to the complete stored logs that the
 // state does not know, or records with other content.
-func (s *Service) findDisplaced(strangers []store.Key, completeLogs []completeLog) []store.Key {
+func (s *Service) findDisplaced(unknownAttemptLogs []store.Key, completeLogs []completeLog) []store.Key {
 	for _, l := range completeLogs {
 		if !s.hasContent(l.key, l.log) {
-			strangers = append(strangers, l.key)
+			unknownAttemptLogs = append(unknownAttemptLogs, l.key)
 		}
 	}
-	return slices.DeleteFunc(strangers, func(k store.Key) bool { return !s.statLog(k).Complete })
+	return slices.DeleteFunc(unknownAttemptLogs, func(k store.Key) bool { return !s.statLog(k).Complete })
 }
 
-// findForeignLogs returns two lists of stored logs. strangers belong to known jobs but to unknown
+// findForeignLogs returns two lists of stored logs. unknownAttemptLogs belong to known jobs but to unknown
 // attempts. completeLogs are the logs for which the state has a digest.
-func (s *Service) findForeignLogs() (strangers []store.Key, completeLogs []completeLog) {
+func (s *Service) findForeignLogs() (unknownAttemptLogs []store.Key, completeLogs []completeLog) {
 	for some := range slices.Chunk(s.storedKeys(false), scanPage) {
 		s.Store.View(func(st *fsm.State) {
 			for _, k := range some {
@@ -92,14 +92,14 @@ func (s *Service) findForeignLogs() (strangers []store.Key, completeLogs []compl
 					continue
 				}
 				if a, known := j.Attempt(fsm.AttemptNo(k.Attempt)); !known {
-					strangers = append(strangers, k)
+					unknownAttemptLogs = append(unknownAttemptLogs, k)
 				} else if a.Log != nil {
 					completeLogs = append(completeLogs, completeLog{key: k, log: a.Log})
 				}
 			}
 		})
 	}
-	return strangers, completeLogs
+	return unknownAttemptLogs, completeLogs
 }
 
 func (s *Service) storedKeys(aside bool) (keys []store.Key) {

@@ -49,7 +49,7 @@ func (l layout) orderSources(holders []raftnode.NodeID, fetches *speeds, now tim
 		}
 	}
 	asGiven := func(a, b source) int { return cmp.Compare(slices.Index(holders, a.ID), slices.Index(holders, b.ID)) }
-	rate := func(src source) float64 { return min(fetches.of(src.ID).rate(now), thinRate) }
+	rate := func(src source) float64 { return min(fetches.of(src.ID).rate(now), slowLinkRate) }
 	slices.SortFunc(near, asGiven)
 	slices.SortFunc(doubtful, asGiven)
 	slices.SortFunc(far, func(a, b source) int { return cmp.Or(cmp.Compare(rate(b), rate(a)), asGiven(a, b)) })

@@ -134,12 +134,12 @@ func (s *Service) openStoredPiece(ctx context.Context, p pieceID) (*watchedFile,
 	f, err := s.disk.openPiece(ctx, p)
 	switch {
 	case errors.Is(err, errDamaged):
-		s.disk.doubtBundle(p.bundle)
+		s.disk.markForVerification(p.bundle)
 	case errors.Is(err, fs.ErrNotExist):
 		s.disk.forgetBundle(p.bundle.Id) // the file may have been deleted, so check the bundle again
 	case err != nil && ctx.Err() == nil && !errors.Is(err, errDiskHangs):
 		s.Logger.Warn("cannot read a stored file; asking the other nodes", "error", err)
-		s.disk.doubtBundle(p.bundle)
+		s.disk.markForVerification(p.bundle)
 	}
 	return f, err
 }

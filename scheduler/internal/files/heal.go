@@ -22,9 +22,9 @@ const recheckBytes = 1 << 20
 
 func isStoredSource(b *fsm.Bundle) bool { return b.Kind == sourceKind && b.Committed }
 
-// doubtBundle marks all pieces of a bundle as possibly damaged. findMissing then verifies each
+// markForVerification marks all pieces of a bundle as possibly damaged. findMissing then verifies each
 // piece's digest, until that has succeeded once.
-func (d *disk) doubtBundle(b *fsm.Bundle) {
+func (d *disk) markForVerification(b *fsm.Bundle) {
 	pieces := map[uint32]bool{}
 	for i := range uint32(len(b.Manifest.Pieces)) {
 		pieces[i] = true
@@ -41,7 +41,7 @@ func (d *disk) forgetDoubts(id string) {
 	delete(d.doubted, id)
 }
 
-// hasUsablePiece is like hasPiece, but also verifies the digest of a piece that doubtBundle has
+// hasUsablePiece is like hasPiece, but also verifies the digest of a piece that markForVerification has
 // marked.
 func (d *disk) hasUsablePiece(ctx context.Context, p pieceID) (bool, error) {
 	d.mu.Lock()

@@ -12,9 +12,9 @@ const (
 	// slow the link is.
 	smallPieceBytes = 64 << 10
 	// assumedRate is the rate assumed for a link that has not been measured, and a link below
-	// thinRate counts as slow. Both are in bytes per second.
-	assumedRate = 25 << 20
-	thinRate    = 4 << 20
+	// slowLinkRate counts as slow. Both are in bytes per second.
+	assumedRate  = 25 << 20
+	slowLinkRate = 4 << 20
 	// sampleDecay is the factor by which the weight of earlier transfers is multiplied each time a
 	// transfer ends.
 	sampleDecay   = 0.8

@@ -123,7 +123,7 @@ func TestSpreadHedgesOnlyIfAnotherNodeIsFaster(t *testing.T) {
 	}
 }
 
-func TestSourcesPreferTheZoneAndAvoidThinLines(t *testing.T) {
+func TestSourcesPreferTheZoneAndAvoidSlowLinks(t *testing.T) {
 	fetches := &speeds{}
 	fetches.beginTransfer("c1", testPieceBytes, testStart)
 	fetches.endTransfer("c1", testPieceBytes, true, testStart.Add(4*time.Second))

@@ -11,9 +11,9 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// maxPatience is how long a transfer may make no progress while other bytes still arrive from the
+// maxStallTime is how long a transfer may make no progress while other bytes still arrive from the
 // same peer.
-const maxPatience = 5 * time.Minute
+const maxStallTime = 5 * time.Minute
 
 var errStalled = errors.New("the transfer has stalled")
 
@@ -32,7 +32,7 @@ func (s *Service) watchPeer(ctx context.Context, id raftnode.NodeID, timeout tim
 	w.watching.Go(func() {
 		for retry.Sleep(ctx, keepAliveInterval) == nil {
 			still := time.Since(*w.progressAt.Load())
-			if still > maxPatience || (still > timeout && !s.isSending(id)) {
+			if still > maxStallTime || (still > timeout && !s.isSending(id)) {
 				w.cancel(errStalled)
 			}
 		}

@@ -67,7 +67,7 @@ func (s *Service) MissingPieces(ctx context.Context, req *pb.MissingPiecesReques
 func (s *Service) findMissingHere(ctx context.Context, b *fsm.Bundle) ([]uint32, error) {
 	if !b.InBucket {
 		if isStoredSource(b) && b.Stored <= recheckBytes {
-			s.disk.doubtBundle(b)
+			s.disk.markForVerification(b)
 		}
 		missing, err := s.disk.findMissing(ctx, b)
 		if err != nil {

@@ -19,7 +19,7 @@ func (t *workerTallies) findWorkersFaults() map[fsm.LeaseID]bool {
 			suspicious = findSpells(w.samples)
 		}
 		for _, s := range suspicious {
-			if s.isFailure() && s.group.hasSucceededBeside(w) {
+			if s.isFailure() && s.group.hasSucceededElsewhere(w) {
 				faults[s.lease] = true
 			}
 		}

@@ -41,8 +41,8 @@ func (g *attemptGroup) add(s sample) {
 	}
 }
 
-// hasSucceededBeside reports whether the work has succeeded on a worker other than w.
-func (g *attemptGroup) hasSucceededBeside(w *workerTally) bool {
+// hasSucceededElsewhere reports whether the work has succeeded on a worker other than w.
+func (g *attemptGroup) hasSucceededElsewhere(w *workerTally) bool {
 	return slices.ContainsFunc(g.succeededOn, func(other *workerTally) bool { return other != w })
 }
 

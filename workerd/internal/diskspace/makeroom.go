@@ -28,7 +28,7 @@ func measureRoom(dir string) room {
 func (r room) plus(other room) room  { return room{r.bytes + other.bytes, r.inodes + other.inodes} }
 func (r room) minus(other room) room { return room{r.bytes - other.bytes, r.inodes - other.inodes} }
 
-func (r room) isHalfOf(other room) bool {
+func (r room) isAtLeastHalfOf(other room) bool {
 	return 2*r.bytes >= other.bytes && 2*r.inodes >= other.inodes
 }
 
@@ -40,7 +40,7 @@ type emptying struct {
 
 	// running builds that started with at least half of room; Run prunes no cache on this disk for
 	// them
-	roomyBuilds atomic.Int32
+	buildsWithRoom atomic.Int32
 }
 
 // findEmptying returns the emptying of a directory's disk within the last emptyInterval, or nil.
@@ -61,7 +61,7 @@ func (p *Pruner) findEmptying(dir string) *emptying {
 // recently gave.
 func (p *Pruner) isSpared(c Cache) bool {
 	last := p.findEmptying(c.Dir)
-	return last != nil && last.roomyBuilds.Load() > 0
+	return last != nil && last.buildsWithRoom.Load() > 0
 }
 
 // StartWatch watches the disks of all caches during a build. The caller must stop the Watch.
@@ -73,8 +73,8 @@ func (p *Pruner) StartWatch() *Watch {
 	w := StartWatch(dirs...)
 	w.pruner = p
 	for _, d := range w.disks {
-		if last := p.findEmptying(d.dir); last != nil && d.atStart.isHalfOf(last.room) {
-			last.roomyBuilds.Add(1)
+		if last := p.findEmptying(d.dir); last != nil && d.atStart.isAtLeastHalfOf(last.room) {
+			last.buildsWithRoom.Add(1)
 			w.countedIn = append(w.countedIn, last)
 		}
 	}
@@ -110,7 +110,7 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 	}
 
 	last := p.findEmptying(d.dir)
-	enough := func() bool { return last != nil && d.atStart.plus(gain()).isHalfOf(last.room) }
+	enough := func() bool { return last != nil && d.atStart.plus(gain()).isAtLeastHalfOf(last.room) }
 	p.pruneOldestFirst(ctx, func(c Cache) bool { return !fsutil.IsSameDisk(c.Dir, d.dir) || enough() }, began)
 
 	gained := gain()

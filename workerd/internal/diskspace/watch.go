@@ -35,7 +35,7 @@ type Watch struct {
 	pruner            *Pruner // nil: it cannot make room
 	hasFailedForSpace bool    // see FindFullDisk
 	hasMadeRoom       bool
-	countedIn         []*emptying // those whose roomyBuilds include this build
+	countedIn         []*emptying // those whose buildsWithRoom include this build
 
 	mu    sync.Mutex
 	disks []*watchedDisk
@@ -88,7 +88,7 @@ func StartWatch(dirs ...string) *Watch {
 func (w *Watch) Stop() {
 	w.stop()
 	for _, e := range w.countedIn {
-		e.roomyBuilds.Add(-1)
+		e.buildsWithRoom.Add(-1)
 	}
 }
 

@@ -90,7 +90,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
 	end := jobfiles.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
 	end.IsRescuable = ctx.Err() != nil && !executor.IsFenced(ctx)
-	end.OthersGoOn, end.HasClient = !attempt.isLast, attempt.hasReportedStart
+	end.OthersStillRun, end.HasClient = !attempt.isLast, attempt.hasReportedStart
 	end.LastHasEnded = attempt.shared.ended
 	defer t.Files.CloseWorkspace(ctx, end)
 	if scanErr := t.Files.ScanWorkspace(ctx, end, out); scanErr != nil {
@@ -100,7 +100,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		if foreign := attempt.tree.Foreign; foreign != nil {
 			foreign.HasFailed = hasFailed
 		}
-		t.Files.WarnOfLackedObject(attempt.tree, out)
+		t.Files.WarnOfMissingGitObject(attempt.tree, out)
 		// Collect artifacts before closing the caches, since they may be inside a cache.
 		t.CollectArtifacts(attempt.tree)
 	}

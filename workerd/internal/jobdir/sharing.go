@@ -27,10 +27,10 @@ type sharedDir struct {
 	first *Attempt // the attempt that made the directory
 
 	// The first attempt sets these before ReportStart.
-	mounts       []jobfiles.Mount
-	surroundings any
-	cleanups     []func()
-	releaseUser  func()
+	mounts      []jobfiles.Mount
+	kindState   any
+	cleanups    []func()
+	releaseUser func()
 
 	running int            // the commands that have not ended; under the area's lock
 	leaving sync.WaitGroup // commands that ended before the last one, and still read the directory
@@ -135,12 +135,12 @@ func (a *Attempt) enterWorkingDir(c Contents) error {
 // IsBorrower reports whether the attempt runs in the directory of another.
 func (a *Attempt) IsBorrower() bool { return a.shared.first != a }
 
-// LendSurroundings stores a value that attempts which borrow this directory need from their
+// SetKindState stores a value that attempts which borrow this directory need from their
 // executor, such as the job's network.
-func (a *Attempt) LendSurroundings(surroundings any) { a.shared.surroundings = surroundings }
+func (a *Attempt) SetKindState(kindState any) { a.shared.kindState = kindState }
 
-// BorrowSurroundings returns what the directory's first attempt has given to LendSurroundings.
-func (a *Attempt) BorrowSurroundings() any { return a.shared.surroundings }
+// KindState returns what the directory's first attempt has given to SetKindState.
+func (a *Attempt) KindState() any { return a.shared.kindState }
 
 // DeferCleanup registers a function to call when the last command in the directory has ended.
 func (a *Attempt) DeferCleanup(cleanup func()) {

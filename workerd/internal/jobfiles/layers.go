@@ -74,9 +74,9 @@ func (w *openWorkspace) warnOfLackedObject(log io.Writer) {
 	w.tellUser(log, "%s", describeLackedObject(root))
 }
 
-// WarnOfLackedObject warns the user if git, in a job without a workspace, needed objects that were
+// WarnOfMissingGitObject warns the user if git, in a job without a workspace, needed objects that were
 // not uploaded. The build may have hidden git's own message.
-func (a *Attempt) WarnOfLackedObject(t Tree, log io.Writer) {
+func (a *Attempt) WarnOfMissingGitObject(t Tree, log io.Writer) {
 	if !a.HasUpload() || a.workspace != nil || len(a.grant.Spec.GetLayers().GetGit()) == 0 {
 		return
 	}

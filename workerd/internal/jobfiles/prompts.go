@@ -54,7 +54,7 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 	}
 	changes := s.update.SelectOwn(all, s.command)
 	if mayComeBack(changes) {
-		prompt.HasChanges = s.update.HasNews(changes)
+		prompt.HasChanges = s.update.HasUndeclinedChanges(changes)
 		prompt.Notes = s.selectNewNotes(changes.Notes)
 	}
 	s.isSettled = s.command.IsIdle && !prompt.HasChanges
@@ -231,7 +231,7 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 		return nil, err
 	}
 	changes := s.update.SelectOwn(all, s.command)
-	if !mayComeBack(changes) || !s.update.HasNews(changes) {
+	if !mayComeBack(changes) || !s.update.HasUndeclinedChanges(changes) {
 		return nil, nil
 	}
 	changes.Commits = nil // commits are stored when the job ends

@@ -114,7 +114,7 @@ func (s *editSession) withholdFromOthers() *workspace.Changes {
 func (s *editSession) hasNews(changes *workspace.Changes) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.update.HasNews(changes)
+	return s.update.HasUndeclinedChanges(changes)
 }
 
 // returnChanges lets the client fetch the changes of a command that has ended before others, and waits for that.

@@ -84,7 +84,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 			if err == nil || ctx.Err() != nil || isFromCluster(err) {
 				return err
 			}
-			if doubt, ok := errors.AsType[*workspace.DoubtError](err); ok {
+			if doubt, ok := errors.AsType[*workspace.UnknownStateError](err); ok {
 				why = doubt.Why
 			} else {
 				a.manager.cfg.Log.Warn("dropped a workspace that could not be updated", "job", a.grant.Proof.GetJob(), "error", err)
@@ -283,9 +283,9 @@ type WorkspaceEnd struct {
 	IsRescuable bool        // the job was stopped from outside, and its lease still holds
 	WasKilled   bool        // the job was stopped, and did not end within its grace period
 
-	OthersGoOn   bool            // other commands still run in the same workspace
-	HasClient    bool            // a client is attached, and knows that the command has started
-	LastHasEnded <-chan struct{} // closed when the last of the other commands has ended
+	OthersStillRun bool            // other commands still run in the same workspace
+	HasClient      bool            // a client is attached, and knows that the command has started
+	LastHasEnded   <-chan struct{} // closed when the last of the other commands has ended
 }
 
 // ScanWorkspace finds out what the job has changed. All of the job's processes must have ended.
@@ -308,7 +308,7 @@ func (a *Attempt) ScanWorkspace(ctx context.Context, end WorkspaceEnd, log io.Wr
 	switch refusal := describeRefusal(changes, end); {
 	case !w.request.WriteBack:
 	case refusal != "":
-		if end.OthersGoOn {
+		if end.OthersStillRun {
 			changes = a.edits.Load().withholdFromOthers()
 		}
 		if changes.HasFiles() { // say nothing about mere new times and empty directories
@@ -318,7 +318,7 @@ func (a *Attempt) ScanWorkspace(ctx context.Context, end WorkspaceEnd, log io.Wr
 		for _, note := range changes.Notes {
 			w.tellUser(log, "%s", note)
 		}
-		if end.OthersGoOn {
+		if end.OthersStillRun {
 			return a.returnChanges(ctx, changes, end)
 		}
 		if !changes.IsEmpty() {
@@ -344,14 +344,14 @@ func describeRefusal(changes *workspace.Changes, end WorkspaceEnd) string {
 		return "git has lacked history or a filter, so the command's"
 	case changes.HasMovedHead:
 		return "the command has moved HEAD or the stash, so its"
-	case !end.hasExited(), end.OthersGoOn && !end.HasClient:
+	case !end.hasExited(), end.OthersStillRun && !end.HasClient:
 		return "the command was stopped, so its"
 	}
 	return ""
 }
 
 func (a *Attempt) findLastChanges(end WorkspaceEnd) (*workspace.Changes, error) {
-	if end.OthersGoOn {
+	if end.OthersStillRun {
 		return a.edits.Load().scanBeforeLeaving()
 	}
 	a.endEdits()
@@ -403,7 +403,7 @@ func (a *Attempt) CloseWorkspace(ctx context.Context, end WorkspaceEnd) {
 	if a == nil || a.workspace == nil {
 		return
 	}
-	if end.OthersGoOn {
+	if end.OthersStillRun {
 		a.leaveWorkspace(end)
 		return
 	}

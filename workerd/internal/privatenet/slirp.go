@@ -37,10 +37,10 @@ func findSlirp() (string, error) {
 
 // slirp is a running slirp4netns.
 type slirp struct {
-	cmd    *exec.Cmd
-	output *sidelog.Tail
-	ready  *os.File // gets a byte when the interface exists
-	leash  *os.File // the process exits when this is closed, as it is when the worker dies
+	cmd      *exec.Cmd
+	output   *sidelog.Tail
+	ready    *os.File // gets a byte when the interface exists
+	exitPipe *os.File // the process exits when this is closed, as it is when the worker dies
 
 	ended chan struct{}
 	why   error // why the process ended; set before ended is closed
@@ -53,22 +53,22 @@ func startSlirp(life context.Context, program string, namespace *os.File) (*slir
 		return nil, err
 	}
 	defer theirReady.Close()
-	theirLeash, leash, err := os.Pipe()
+	theirExitPipe, exitPipe, err := os.Pipe()
 	if err != nil {
 		return nil, errors.Join(err, ready.Close())
 	}
-	defer theirLeash.Close()
-	s := &slirp{output: sidelog.NewTail(3), ready: ready, leash: leash, ended: make(chan struct{})}
+	defer theirExitPipe.Close()
+	s := &slirp{output: sidelog.NewTail(3), ready: ready, exitPipe: exitPipe, ended: make(chan struct{})}
 	s.cmd = exec.CommandContext(life, program, "--ready-fd=3", "--exit-fd=4", "--mtu="+strconv.Itoa(mtu), "--cidr="+slirpRange.String(),
 		"--disable-host-loopback", "--enable-sandbox", "--enable-seccomp", "--netns-type=path", "/proc/self/fd/5", slirpLink)
-	s.cmd.ExtraFiles = []*os.File{theirReady, theirLeash, namespace}
+	s.cmd.ExtraFiles = []*os.File{theirReady, theirExitPipe, namespace}
 	s.cmd.Dir, s.cmd.Env, s.cmd.Stderr, s.cmd.WaitDelay = "/", []string{}, s.output, time.Second
 	// Give slirp4netns a private mount namespace. As root, --enable-sandbox would otherwise unmount
 	// what is below the machine's shared mounts. Unshareflags, unlike Cloneflags, also makes all
 	// mounts private.
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS, Setsid: true}
 	if err := s.cmd.Start(); err != nil {
-		return nil, errors.Join(fmt.Errorf("start slirp4netns: %w", err), ready.Close(), leash.Close())
+		return nil, errors.Join(fmt.Errorf("start slirp4netns: %w", err), ready.Close(), exitPipe.Close())
 	}
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
@@ -89,7 +89,7 @@ func (s *slirp) wait() error {
 	if said := strings.Fields(s.output.String()); len(said) > 0 && s.cmd.ProcessState.Exited() {
 		s.why = fmt.Errorf("%w: %s", s.why, strings.Join(said, " "))
 	}
-	_, _ = s.ready.Close(), s.leash.Close()
+	_, _ = s.ready.Close(), s.exitPipe.Close()
 	close(s.ended)
 	return s.why
 }

@@ -24,7 +24,7 @@ func (p *planner) hideName(name string) {
 
 // planHidden decides whether each name in State.Hidden stays or is removed. A name goes if git no
 // longer ignores it and the user no longer has it (rule 2). If the worker cannot tell, it returns a
-// *DoubtError (rule 6).
+// *UnknownStateError (rule 6).
 func (p *planner) planHidden(disk *tree.Cursor, hasNewRules bool) error {
 	for _, hidden := range p.last.Hidden {
 		name := string(hidden)
@@ -45,7 +45,7 @@ func (p *planner) planHidden(disk *tree.Cursor, hasNewRules bool) error {
 		case sent == nil:
 			p.planRemoval(f)
 		case sent.Type == tree.Directory:
-			return &DoubtError{fmt.Sprintf("git no longer ignores %q, and the worker cannot tell what you have deleted there", name)}
+			return &UnknownStateError{fmt.Sprintf("git no longer ignores %q, and the worker cannot tell what you have deleted there", name)}
 		}
 	}
 	slices.SortFunc(p.hidden, slices.Compare)

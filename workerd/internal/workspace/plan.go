@@ -13,13 +13,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// DoubtError means that the worker cannot know which files a command would find in the user's own directory. By
+// UnknownStateError means that the worker cannot know which files a command would find in the user's own directory. By
 // rule 6, the command then needs an empty workspace.
-type DoubtError struct {
+type UnknownStateError struct {
 	Why string // the reason, worded to follow "since" in a message
 }
 
-func (e *DoubtError) Error() string { return e.Why }
+func (e *UnknownStateError) Error() string { return e.Why }
 
 // plan is how a directory gets from its record to an upload. Making it changes nothing on disk.
 type plan struct {
@@ -158,7 +158,7 @@ func (p *planner) compareFiles() (leaving []*tree.File, err error) {
 			p.keepUnchanged(old, f)
 		case p.isLost(old) && isIgnoreFile(old.Name):
 			// files that the lost ignore rules have hidden would look like the next command's work
-			return nil, &DoubtError{fmt.Sprintf("the last command has changed %q, and that did not reach your tree", old.Name)}
+			return nil, &UnknownStateError{fmt.Sprintf("the last command has changed %q, and that did not reach your tree", old.Name)}
 		case f == nil:
 			leaving = append(leaving, old)
 		case f.Type != tree.Directory && p.isRefused(old, f):
@@ -263,7 +263,7 @@ func (p *planner) planLeaving(leaving []*tree.File) error {
 			p.emptied = append(p.emptied, old.Name)
 			p.markIncomplete(path.Dir(old.Name))
 		case unknown:
-			return &DoubtError{fmt.Sprintf("git now ignores %q, and the worker cannot tell whether you have deleted it", old.Name)}
+			return &UnknownStateError{fmt.Sprintf("git now ignores %q, and the worker cannot tell whether you have deleted it", old.Name)}
 		}
 	}
 	return nil

@@ -76,8 +76,8 @@ func (c *Changes) listVersions() map[string]version {
 	return versions
 }
 
-// HasNews reports whether there is a change that the user's tree has not already declined.
-func (u *Update) HasNews(changes *Changes) bool {
+// HasUndeclinedChanges reports whether there is a change that the user's tree has not already declined.
+func (u *Update) HasUndeclinedChanges(changes *Changes) bool {
 	for name, now := range changes.listVersions() {
 		if earlier, isDeclined := u.declined[name]; !isDeclined || now != earlier {
 			return true

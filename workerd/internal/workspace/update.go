@@ -61,7 +61,7 @@ type Update struct {
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
-// request may be nil. After an error, which may be a *DoubtError, the directory is of no use.
+// request may be nil. After an error, which may be an *UnknownStateError, the directory is of no use.
 func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace, owner *bundle.Owner) (*Update, error) {
 	for i := range upload.Files { // reset what an earlier try recorded, perhaps about another directory
 		f := &upload.Files[i]

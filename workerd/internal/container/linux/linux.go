@@ -126,28 +126,28 @@ func (e *Engine) Overlay() bool {
 	return ok
 }
 
-func openStore(kind, dir string, bin *trash.Bin) (_ container.Store, lesser, err error) {
+func openStore(kind, dir string, bin *trash.Bin) (_ container.Store, fallbackReason, err error) {
 	kind, err = resolveStoreKind(kind, dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	if kind != Copy {
 		var s *overlay.Store
-		s, lesser = overlay.Open(dir)
-		if lesser == nil {
+		s, fallbackReason = overlay.Open(dir)
+		if fallbackReason == nil {
 			s.UseTrash(bin)
 			return s, nil, recordStoreKind(dir, Overlay)
 		}
 		if kind == Overlay {
-			return nil, nil, lesser
+			return nil, nil, fallbackReason
 		}
 	}
 	s, err := copystore.Open(dir)
 	if err != nil {
-		return nil, nil, errors.Join(lesser, err)
+		return nil, nil, errors.Join(fallbackReason, err)
 	}
 	s.UseTrash(bin)
-	return s, lesser, recordStoreKind(dir, Copy)
+	return s, fallbackReason, recordStoreKind(dir, Copy)
 }
 
 // resolveStoreKind returns the kind of a directory's store. It never changes, because the two kinds

@@ -117,7 +117,7 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p executor.P
 		a := &attempt{Executor: e, Attempt: dir, program: p}
 		if dir.IsBorrower() {
 			// the assertion holds, since an area has only one kind of job
-			a.surroundings, _ = dir.BorrowSurroundings().(*surroundings)
+			a.sharedView, _ = dir.KindState().(*sharedView)
 			return a.prepareAndRun(ctx, out)
 		}
 		user, releaseUser, err := e.chooseUser(ctx, t)
@@ -126,17 +126,17 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p executor.P
 		}
 		dir.User = user
 		dir.DeferRelease(releaseUser)
-		a.surroundings = &surroundings{seenAs: dir.Dir}
+		a.sharedView = &sharedView{seenAs: dir.Dir}
 		if e.usesSamePaths(p) {
 			a.seenAs = filepath.Join(e.area.WorkDir, sameName)
 		}
-		dir.LendSurroundings(a.surroundings)
+		dir.SetKindState(a.sharedView)
 		return a.prepareAndRun(ctx, out)
 	})
 }
 
-// surroundings holds the path and the network that all commands in one directory share.
-type surroundings struct {
+// sharedView holds the path and the network that all commands in one directory share.
+type sharedView struct {
 	seenAs  string              // the path at which the job sees Attempt.Dir
 	network *privatenet.Network // nil: the worker's own network
 }
@@ -145,7 +145,7 @@ type surroundings struct {
 type attempt struct {
 	*Executor
 	*jobdir.Attempt
-	*surroundings
+	*sharedView
 	program executor.Program
 	view    supervise.View // the mounts and namespaces of the attempt's program
 }

@@ -19,7 +19,7 @@ import (
 
 // serveGuests returns the function that runs a task's second processes in its container; nil if it has
 // none. env has the variables of its command.
-func (s *surroundings) serveGuests(t executor.Task, env engine.Environment) func(context.Context, container.RunGuest) {
+func (s *serviceNetwork) serveGuests(t executor.Task, env engine.Environment) func(context.Context, container.RunGuest) {
 	if t.Guests == nil {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (s *surroundings) serveGuests(t executor.Task, env engine.Environment) func
 }
 
 // prepareGuest returns a guest's command.
-func (s *surroundings) prepareGuest(t executor.Task, g executor.Guest) []string {
+func (s *serviceNetwork) prepareGuest(t executor.Task, g executor.Guest) []string {
 	switch {
 	case len(g.Ports) > 0:
 		s.warnOfSharedPorts(t, g.Console)
@@ -49,7 +49,7 @@ func (s *surroundings) prepareGuest(t executor.Task, g executor.Guest) []string 
 }
 
 // findPortsAtInterface returns the ports of the services that do not listen on the loopback interface, with their address.
-func (s *surroundings) findPortsAtInterface() map[uint32]netip.Addr {
+func (s *serviceNetwork) findPortsAtInterface() map[uint32]netip.Addr {
 	found := map[uint32]netip.Addr{}
 	for _, v := range s.services {
 		if v.isAtInterface.Load() {
@@ -61,7 +61,7 @@ func (s *surroundings) findPortsAtInterface() map[uint32]netip.Addr {
 	return found
 }
 
-func (s *surroundings) warnOfSharedPorts(t executor.Task, c *executor.Console) {
+func (s *serviceNetwork) warnOfSharedPorts(t executor.Task, c *executor.Console) {
 	if s.network == nil && t.Spec.GetSandbox().GetNetwork() == spec.HostNetwork {
 		c.ShowNotice(portrelay.HostNetworkWarning)
 	}

@@ -28,7 +28,7 @@ var setupServerWait = 15 * time.Second
 
 // probeService closes v.ready when the service's program runs and its ports answer. It gives up when the
 // service ends.
-func (s *surroundings) probeService(v *service) {
+func (s *serviceNetwork) probeService(v *service) {
 	select {
 	case <-v.started:
 	case <-v.ended:
@@ -63,7 +63,7 @@ func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
 // probePort waits until the service answers on a port at the address of eth0. An answer only at
 // 127.0.0.1, or from another service, counts only after setupServerWait. It returns false if the
 // service ends or the timeout passes first.
-func (s *surroundings) probePort(v *service, port uint32) bool {
+func (s *serviceNetwork) probePort(v *service, port uint32) bool {
 	tick := time.Tick(portPollInterval)
 	var loopback, foreign doubtfulAnswer
 	for ctx, p := s.life, uint16(port); ; {
@@ -96,13 +96,13 @@ func (s *surroundings) probePort(v *service, port uint32) bool {
 }
 
 // isListening reports whether a port answers at an address to which a service's name can lead.
-func (s *surroundings) isListening(ctx context.Context, port uint32) bool {
+func (s *serviceNetwork) isListening(ctx context.Context, port uint32) bool {
 	return s.network.IsListening(ctx, uint16(port)) || s.network.IsListeningAtInterface(ctx, uint16(port))
 }
 
 // awaitServices waits until all services are ready. The timeout starts again for each service that
 // waits for other services.
-func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration) error {
+func (s *serviceNetwork) awaitServices(ctx context.Context, timeout time.Duration) error {
 	deadline := time.Now().Add(timeout)
 	var answering []*service
 	for _, v := range s.services {
@@ -130,7 +130,7 @@ func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration)
 
 var errLate = errors.New("the service is not ready in time")
 
-func (s *surroundings) reportReady(v *service) {
+func (s *serviceNetwork) reportReady(v *service) {
 	for _, port := range v.loopbackPorts {
 		s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited up to %v for its set-up: let it listen at all addresses]",
 			v.name, port, setupServerWait))
@@ -150,7 +150,7 @@ func (s *surroundings) reportReady(v *service) {
 // have died or be restarting after its first answer. It returns the services that answer. A service
 // that still runs but no longer answers gets only a warning: it may have opened its port just to
 // signal that its work is done.
-func (s *surroundings) confirmServices(ctx context.Context, services []*service) (answering []*service, err error) {
+func (s *serviceNetwork) confirmServices(ctx context.Context, services []*service) (answering []*service, err error) {
 	tick := time.Tick(portPollInterval)
 	for began := time.Now(); ; <-tick {
 		answering = slices.DeleteFunc(slices.Clone(services), func(v *service) bool { return !s.chooseAddress(ctx, v) })
@@ -171,7 +171,7 @@ func (s *surroundings) confirmServices(ctx context.Context, services []*service)
 
 // chooseAddress picks the address to which a service's name resolves: the loopback address or that
 // of eth0, whichever all its ports answer at. It returns false if there is no such address.
-func (s *surroundings) chooseAddress(ctx context.Context, v *service) bool {
+func (s *serviceNetwork) chooseAddress(ctx context.Context, v *service) bool {
 	answersAt := func(isListening func(context.Context, uint16) bool) bool {
 		return !slices.ContainsFunc(v.ports, func(port uint32) bool {
 			v.awaited.Store(port)
@@ -188,12 +188,12 @@ func (s *surroundings) chooseAddress(ctx context.Context, v *service) bool {
 
 // mayOwnPort reports whether the socket that listens on port may be v's. It returns false only if
 // none of v's processes listens there and the job has other services.
-func (s *surroundings) mayOwnPort(v *service, port uint16) bool {
+func (s *serviceNetwork) mayOwnPort(v *service, port uint16) bool {
 	return len(s.names) == 1 || s.network.HasListener(v.listProcesses(), port)
 }
 
 // describeSilence says why chooseAddress finds no address.
-func (s *surroundings) describeSilence(ctx context.Context, v *service) string {
+func (s *serviceNetwork) describeSilence(ctx context.Context, v *service) string {
 	for _, port := range v.ports {
 		if !s.mayOwnPort(v, uint16(port)) || !s.isListening(ctx, port) {
 			return fmt.Sprintf("service %s runs, but has stopped answering on port %d", v.name, port)
@@ -204,7 +204,7 @@ func (s *surroundings) describeSilence(ctx context.Context, v *service) string {
 }
 
 // awaitService waits until a service is ready. It fails as soon as any service ends.
-func (s *surroundings) awaitService(ctx context.Context, v *service, deadline time.Time) error {
+func (s *serviceNetwork) awaitService(ctx context.Context, v *service, deadline time.Time) error {
 	tick := time.Tick(portPollInterval)
 	for timeout := time.After(time.Until(deadline)); ; {
 		select {
@@ -237,7 +237,7 @@ func (v *service) describeAwaited() string {
 }
 
 // explainLateness logs the output of a service that is not ready in time, and returns the job's failure.
-func (s *surroundings) explainLateness(v *service, timeout time.Duration) error {
+func (s *serviceNetwork) explainLateness(v *service, timeout time.Duration) error {
 	late := fmt.Sprintf("service %s did not %s within %v", v.name, v.describeAwaited(), timeout)
 	s.logOutput(v, late)
 	if len(v.ports) == 0 {

@@ -104,22 +104,22 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
-	around, err := e.openSurroundings(ctx, a, network, own, out)
+	serviceNet, err := e.openServiceNetwork(ctx, a, network, own, out)
 	defer func() {
 		hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED && !errors.Is(context.Cause(ctx), executor.ErrCancelled)
 		a.EndCommand() // This stops the services, unless another command still uses them.
 		if hasFailed {
-			around.showServiceOutput()
+			serviceNet.showServiceOutput()
 		}
-		around.log.Close()
-		if hasFailed && around.hasShownOutput() {
+		serviceNet.log.Close()
+		if hasFailed && serviceNet.hasShownOutput() {
 			t.Console.ShowNotice("the services' last output is in the log: weir logs " + t.Job)
 		}
 	}()
 	if err != nil {
 		return nil, err
 	}
-	out = around.log
+	out = serviceNet.log
 	options := container.OptionsOf(t.Spec, t.MemoryReserved)
 	c, err := e.cfg.Engine.Prepare(ctx, engine.ImageRequest{Ref: job.GetImage(), Logins: own, Options: options}, out)
 	if err != nil {
@@ -131,7 +131,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		return nil, err
 	}
 	if !a.IsBorrower() {
-		if err := around.awaitServices(ctx, cmp.Or(e.cfg.ServiceTimeout, DefaultServiceTimeout)); err != nil {
+		if err := serviceNet.awaitServices(ctx, cmp.Or(e.cfg.ServiceTimeout, DefaultServiceTimeout)); err != nil {
 			return nil, err
 		}
 	}
@@ -144,7 +144,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		defaults = append(defaults, "CI=true")
 	}
 	env := c.Environment(append(t.Console.Variables(), a.Variables(job.GetCommand().GetEnv(), Mount, secretDir)...), defaults)
-	env = bypassProxy(env, around.names)
+	env = bypassProxy(env, serviceNet.names)
 	mounts, err := a.Start(ctx, jobdir.View{Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Home: findHome(env), User: user.fileOwner()}, out)
 	if err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		Network: network,
 		User:    user.User,
 		Groups:  user.groups,
-		Join:    around.joinNetwork(around.services),
+		Join:    serviceNet.joinNetwork(serviceNet.services),
 		Binds:   binds,
 		Options: options,
 		Grace:   func(cause error) time.Duration { return a.BeginGrace(executor.Grace(cause, e.cfg.Grace)) },
@@ -172,20 +172,20 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if ended, err := runPrepareScript(ctx, a, c, command, out); ended != nil || err != nil {
 		return ended, err
 	}
-	e.warnBeforeStart(t, around)
+	e.warnBeforeStart(t, serviceNet)
 	a.ReportStart(Mount)
 	command.Argv, command.Dir, command.Secrets = job.GetCommand().GetArgv(), path.Join(Mount, dir), secrets
-	command.Streams, command.ServeGuests = t.Console.Streams(), around.serveGuests(t, env)
+	command.Streams, command.ServeGuests = t.Console.Streams(), serviceNet.serveGuests(t, env)
 	exit, err := c.Run(ctx, command, out)
 	if err != nil {
 		return nil, err
 	}
 	t.Disks.NoteUse(c.Root())
-	outcome = executor.OnDisk(outcomeOf(exit, append(around.listImages(), c.Name)), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
+	outcome = executor.OnDisk(outcomeOf(exit, append(serviceNet.listImages(), c.Name)), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
 	if exit.Code != 0 {
-		around.addLostService(ctx, outcome)
-	} else if ended := around.findEnded(); ended != nil {
-		around.warnUser(fmt.Sprintf("%v while the job ran; only the job's own command decides its result", ended))
+		serviceNet.addLostService(ctx, outcome)
+	} else if ended := serviceNet.findEnded(); ended != nil {
+		serviceNet.warnUser(fmt.Sprintf("%v while the job ran; only the job's own command decides its result", ended))
 	}
 	return outcome, nil
 }
@@ -206,9 +206,9 @@ func runPrepareScript(ctx context.Context, a *jobdir.Attempt, c *engine.Containe
 
 // warnBeforeStart warns the user of shared ports, and of file watching that does not work in
 // gVisor.
-func (e *Executor) warnBeforeStart(t executor.Task, around *surroundings) {
+func (e *Executor) warnBeforeStart(t executor.Task, serviceNet *serviceNetwork) {
 	if t.Spec.GetForwardsPorts() {
-		around.warnOfSharedPorts(t, t.Console)
+		serviceNet.warnOfSharedPorts(t, t.Console)
 	}
 	if t.Spec.GetWorkspace().GetFollowsEdits() && e.cfg.Engine.Isolation().GVisor {
 		t.Console.ShowNotice("warning: in gVisor, a program that watches files sees your edits only if it polls")

@@ -36,9 +36,9 @@ const (
 	shownLines      = 50 // lines of a service's output that are shown when it or the job fails
 )
 
-// surroundings holds an attempt's private network and the services in it. For an attempt without a
+// serviceNetwork holds an attempt's private network and the services in it. For an attempt without a
 // private network, it holds only the log.
-type surroundings struct {
+type serviceNetwork struct {
 	log      *sidelog.Log
 	console  *executor.Console // may be nil
 	network  *privatenet.Network
@@ -80,17 +80,17 @@ type service struct {
 	isDone bool  // valid once ended: the service has no port and exited with 0, which is not a failure
 }
 
-// openSurroundings makes the network that an attempt gets, and starts its services. They last until the last command
+// openServiceNetwork makes the network that an attempt gets, and starts its services. They last until the last command
 // in the attempt's directory has ended. The result is valid even after an error.
-func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *surroundings, err error) {
-	s = &surroundings{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
+func (e *Executor) openServiceNetwork(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *serviceNetwork, err error) {
+	s = &serviceNetwork{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
 	if a.IsBorrower() {
-		lent, _ := a.BorrowSurroundings().(*surroundings) // the assertion holds, since an area has only one kind of job
+		lent, _ := a.KindState().(*serviceNetwork) // the assertion holds, since an area has only one kind of job
 		s.network, s.names, s.services, s.life = lent.network, lent.names, lent.services, lent.life
 		return s, nil
 	}
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
-	a.LendSurroundings(s)
+	a.SetKindState(s)
 	a.DeferCleanup(s.stopServices)
 	if !e.cfg.Networks.IsPrivate(network) {
 		return s, nil
@@ -119,7 +119,7 @@ func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, netw
 
 // joinNetwork describes the network to a container that starts when the given services are ready. It returns nil
 // if the attempt has no private network.
-func (s *surroundings) joinNetwork(ready []*service) *container.JoinedNetwork {
+func (s *serviceNetwork) joinNetwork(ready []*service) *container.JoinedNetwork {
 	if s.network == nil {
 		return nil
 	}
@@ -133,13 +133,13 @@ func (s *surroundings) joinNetwork(ready []*service) *container.JoinedNetwork {
 }
 
 // warnUser writes a warning to the log, and also to the console, whose user does not see the log.
-func (s *surroundings) warnUser(text string) {
+func (s *serviceNetwork) warnUser(text string) {
 	s.log.Note("[warning: " + text + "]")
 	s.console.ShowNotice("warning: " + text)
 }
 
 // stopServices kills the services, whose files nobody keeps, and removes the network.
-func (s *surroundings) stopServices() {
+func (s *serviceNetwork) stopServices() {
 	s.stop()
 	s.running.Wait()
 	if s.network != nil {
@@ -149,7 +149,7 @@ func (s *surroundings) stopServices() {
 
 // showServiceOutput adds each service's last output to the log of a failed job, unless the log has
 // it already.
-func (s *surroundings) showServiceOutput() {
+func (s *serviceNetwork) showServiceOutput() {
 	for _, v := range s.services {
 		if chans.IsClosed(v.started) && !s.isShown(v) {
 			s.logOutput(v, "service "+v.name+" ran until the job ended")
@@ -159,7 +159,7 @@ func (s *surroundings) showServiceOutput() {
 
 // startService starts a service in the background. It returns once the service's container is
 // prepared, at which point the service may still be waiting for others.
-func (s *surroundings) startService(ctx context.Context, containers Engine, wanted *pb.Service, options container.Options, own *logins.Set) error {
+func (s *serviceNetwork) startService(ctx context.Context, containers Engine, wanted *pb.Service, options container.Options, own *logins.Set) error {
 	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines),
 		prepared: make(chan struct{}), started: make(chan struct{}), ready: make(chan struct{}),
 		late: make(chan struct{}), silent: make(chan struct{}), ended: make(chan struct{})}
@@ -193,8 +193,8 @@ func (s *surroundings) startService(ctx context.Context, containers Engine, want
 	}
 }
 
-// runService runs a service in a new container, until it ends or the surroundings are closed.
-func (s *surroundings) runService(containers Engine, r engine.ImageRequest, wanted *pb.Service, v *service) (exit container.Exit, err error) {
+// runService runs a service in a new container, until it ends or stopServices is called.
+func (s *serviceNetwork) runService(containers Engine, r engine.ImageRequest, wanted *pb.Service, v *service) (exit container.Exit, err error) {
 	c, err := containers.Prepare(s.life, r, s.log)
 	if err != nil {
 		return exit, err
@@ -234,7 +234,7 @@ func (s *surroundings) runService(containers Engine, r engine.ImageRequest, want
 	return c.Run(s.life, command, v.output)
 }
 
-func (s *surroundings) checkPortsAreFree(v *service) error {
+func (s *serviceNetwork) checkPortsAreFree(v *service) error {
 	for _, other := range s.services {
 		for _, port := range v.ports {
 			if slices.Contains(other.ports, port) {
@@ -263,12 +263,12 @@ func (v *service) explainEnd(exit container.Exit, err error) error {
 }
 
 // logOutput writes to the job's log what has happened to a service, and its last output.
-func (s *surroundings) logOutput(v *service, what any) {
+func (s *serviceNetwork) logOutput(v *service, what any) {
 	s.shown.Store(v, true)
 	s.log.Note(v.describeWithOutput(what))
 }
 
-func (s *surroundings) isShown(v *service) bool {
+func (s *serviceNetwork) isShown(v *service) bool {
 	_, isShown := s.shown.Load(v)
 	return isShown
 }
@@ -283,13 +283,13 @@ func (v *service) describeWithOutput(what any) string {
 }
 
 // hasShownOutput reports whether the log has output of a service.
-func (s *surroundings) hasShownOutput() bool {
+func (s *serviceNetwork) hasShownOutput() bool {
 	return slices.ContainsFunc(s.services, func(v *service) bool { return s.isShown(v) && v.output.String() != "" })
 }
 
 // findEnded returns the error of the first service that has ended unexpectedly. It returns nil if
 // all services are running or have finished their work.
-func (s *surroundings) findEnded() error {
+func (s *serviceNetwork) findEnded() error {
 	for _, v := range s.services {
 		if chans.IsClosed(v.ended) && !v.isDone {
 			return v.err
@@ -301,7 +301,7 @@ func (s *surroundings) findEnded() error {
 // addLostService notes in a failed job's outcome that a service has stopped, if one has. A job
 // often fails before the service's container has ended, so it first waits briefly for services that
 // no longer answer.
-func (s *surroundings) addLostService(ctx context.Context, o *pb.Outcome) {
+func (s *serviceNetwork) addLostService(ctx context.Context, o *pb.Outcome) {
 	ctx, cancel := context.WithTimeout(ctx, lostServiceWait)
 	defer cancel()
 	for _, v := range s.services {
@@ -322,7 +322,7 @@ func (s *surroundings) addLostService(ctx context.Context, o *pb.Outcome) {
 }
 
 // listImages returns the services' images, as NAME@DIGEST.
-func (s *surroundings) listImages() (images []string) {
+func (s *serviceNetwork) listImages() (images []string) {
 	for _, v := range s.services {
 		if v.image != "" {
 			images = append(images, v.image)
