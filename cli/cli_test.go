@@ -130,7 +130,11 @@ func TestTLSCommands(t *testing.T) {
 		t.Fatalf("tls cert create: %d, %s", code, said)
 	}
 	for file, mode := range map[string]os.FileMode{
-		tlsdir.CAKeyFile: 0o600, tlsdir.GossipFile: 0o600, filepath.Join("n1", tlsdir.NodeKeyFile): 0o600, filepath.Join("n1", tlsdir.NodeFile): 0o644, filepath.Join("n1", tlsdir.CAFile): 0o644,
+		tlsdir.CAKeyFile:                        0o600,
+		tlsdir.GossipFile:                       0o600,
+		filepath.Join("n1", tlsdir.NodeKeyFile): 0o600,
+		filepath.Join("n1", tlsdir.NodeFile):    0o644,
+		filepath.Join("n1", tlsdir.CAFile):      0o644,
 	} {
 		info, err := os.Stat(filepath.Join(dir, file))
 		if err != nil || info.Mode().Perm() != mode {

@@ -71,7 +71,9 @@ func (o *auditOptions) run(ctx context.Context, e *cmdenv.Env) error {
 }
 
 // printChanges prints all pages of changes and returns the number of the last change.
-func (o *auditOptions) printChanges(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
+func (o *auditOptions) printChanges(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error,
+) (last uint64, err error) {
 	last = req.After
 	for {
 		r, err := cl.Admin().ListChanges(ctx, req)

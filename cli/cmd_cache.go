@@ -118,5 +118,6 @@ func checkSupported(ctx context.Context, cl *client.Client, feature jobkind.Feat
 	if err != nil || lacking == 0 {
 		return err
 	}
-	return cmdenv.RefusedError("the cluster does not support %s: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", what, lacking.Level())
+	return cmdenv.RefusedError("the cluster does not support %s: "+
+		"upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", what, lacking.Level())
 }

@@ -73,7 +73,8 @@ func newCapCreate(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&req.Client, "client", "", "`name` of the client that may submit jobs (submit only)")
-	c.Flags().StringArrayVar(&req.Pools, "pool", nil, "`pool` that it is for: exactly one for workers; for submit, operator and read, may be repeated (default: all pools)")
+	c.Flags().StringArrayVar(&req.Pools, "pool", nil,
+		"`pool` that it is for: exactly one for workers; for submit, operator and read, may be repeated (default: all pools)")
 	c.Flags().StringVar(&req.Note, "note", "", "`text` shown in weir cap list")
 	c.Flags().StringVar(&file, "file", "", "write it to this new `file`, mode 0600, instead of printing it")
 	c.Flags().StringVar(&keysFrom, "keys-from", "", "`file` with a worker capability of the pool: copy the pool's keys from it (worker only)")
@@ -97,7 +98,8 @@ func probeBalancers(ctx context.Context, e *cmdenv.Env, c capability.Capability,
 	for _, r := range cl.Survey(ctx) {
 		// An error with a reason came from a node, so the address works.
 		if r.Err != nil && client.Reason(r.Err) == "" {
-			e.PrintStatus("warning: the capability was created, but from here it reaches no node at --balancer %s: %s", r.Address, ui.Clean(client.Brief(r.Err)))
+			e.PrintStatus("warning: the capability was created, but from here it reaches no node at --balancer %s: %s",
+				r.Address, ui.Clean(client.Brief(r.Err)))
 		}
 	}
 }
@@ -105,7 +107,9 @@ func probeBalancers(ctx context.Context, e *cmdenv.Env, c capability.Capability,
 // capabilityFinishers returns the steps that complete a new capability on this machine: they add a pool's
 // keys to a worker capability, or the ids of the pools' keys to a submit capability. The cluster
 // must not choose these values.
-func capabilityFinishers(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]capfile.Finisher, error) {
+func capabilityFinishers(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string,
+) ([]capfile.Finisher, error) {
 	switch {
 	case keysFrom != "" && req.Kind != pb.CapabilityKind_CAPABILITY_WORKER:
 		return nil, cmdenv.UsageError("--keys-from is only for worker capabilities")
@@ -139,7 +143,8 @@ func newCapList(e *cmdenv.Env) *cobra.Command {
 				return out.Print(list, func(t *ui.Table) {
 					t.Row("ID", "KIND", "CLIENT", "POOLS", "AGE", "STATE", "NOTE")
 					for _, k := range list.Capabilities {
-						t.Row(k.Id, ui.CapabilityKind(k.Kind), ui.OrDash(t.Clip(k.Client, 14)), ui.OrDash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
+						t.Row(k.Id, ui.CapabilityKind(k.Kind), ui.OrDash(t.Clip(k.Client, 14)),
+							ui.OrDash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
 					}
 				})
 			})
@@ -176,7 +181,8 @@ func newCapRefresh(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "refresh FILE...", Short: "Write the current addresses and CAs into capability files",
 		Long: "Write the addresses of the current nodes, and the CAs that they trust, into capability files. Each capability asks " +
-			"the cluster itself and keeps its rights. Each file keeps its owner and mode. A capability that was given a load balancer with --balancer keeps naming it.",
+			"the cluster itself and keeps its rights. Each file keeps its owner and mode. " +
+			"A capability that was given a load balancer with --balancer keeps naming it.",
 		Example: "  weir cap refresh ci.cap worker.cap\n  weir cap refresh ci.cap --node n4.example.org:7000",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, files []string) error {
@@ -198,7 +204,9 @@ func newCapRefresh(e *cmdenv.Env) *cobra.Command {
 
 // addBalancerFlag adds --balancer to a command and validates its value before the command runs.
 func addBalancerFlag(b *capfile.Balancers, c *cobra.Command) {
-	c.Flags().StringSliceVar((*[]string)(b), "balancer", nil, "name the load balancer at this `host:port` in the capability, instead of the nodes; every node's certificate needs its host; may be repeated")
+	c.Flags().StringSliceVar((*[]string)(b), "balancer", nil,
+		"name the load balancer at this `host:port` in the capability, instead of the nodes; "+
+			"every node's certificate needs its host; may be repeated")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if _, err := capability.New(capability.NewToken(), *b, []mtls.Pin{{}}); err != nil && len(*b) > 0 {

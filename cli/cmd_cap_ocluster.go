@@ -34,7 +34,8 @@ func newCapOCluster(e *cmdenv.Env) *cobra.Command {
 			asked := digest == ""
 			if asked {
 				if digest, err = identity.FetchDigest(c.Context(), to); err != nil {
-					return cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest")))
+					return cmdenv.WithExitCode(cmdenv.ExitUnreachable,
+						errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest")))
 				}
 			}
 			uri := identity.URI{Digest: digest, Address: to, ID: gateway.ObjectID(from)}

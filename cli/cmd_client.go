@@ -18,7 +18,8 @@ import (
 func newClient(e *cmdenv.Env) *cobra.Command {
 	c := newParentCommand("client", "Add, list and remove build clients, and set their rates and limits")
 	e.AddClientFlags(c)
-	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientCacheReader(e), newClientShare(e), newClientRemove(e))
+	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e),
+		newClientCacheGroup(e), newClientCacheReader(e), newClientShare(e), newClientRemove(e))
 	return c
 }
 
@@ -253,7 +254,8 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 		}
 		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
 		for _, p := range k.Pools {
-			t.Row("  in "+p.Pool, rateOrInherited(ui.FormatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
+			t.Row("  in "+p.Pool, rateOrInherited(ui.FormatRate(p.Rate), p.Rate == 0), most(p.MaxQueued),
+				most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
 		}
 	}
 	for _, k := range clients {

@@ -54,7 +54,8 @@ func newClientShare(e *cmdenv.Env) *cobra.Command {
 func shareJobs(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ShareJobsRequest) error {
 	reply, err := cl.Admin().ShareJobs(ctx, req)
 	if status.Code(err) == codes.Unimplemented {
-		return cmdenv.RefusedError("the cluster does not support sharing jobs: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", fsm.SharedJobsLevel)
+		return cmdenv.RefusedError("the cluster does not support sharing jobs: "+
+			"upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", fsm.SharedJobsLevel)
 	}
 	if err != nil {
 		return err

@@ -38,6 +38,7 @@ func newDev(e *cmdenv.Env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&o.Dir, "dir", "", "new `directory` for all data, which is then kept (default: a temporary one)")
-	c.Flags().BoolVar(&o.Serve, "serve", false, "do not kill the leader, and keep the cluster and its web pages running until Ctrl-C, so that you can try other commands")
+	c.Flags().BoolVar(&o.Serve, "serve", false,
+		"do not kill the leader, and keep the cluster and its web pages running until Ctrl-C, so that you can try other commands")
 	return c
 }

@@ -45,9 +45,10 @@ func newEvents(e *cmdenv.Env) *cobra.Command {
 			"after an event, use --from INDEX --skip POSITION+1. Each node keeps the last 65,536 events. If weir reads more " +
 			"slowly than events happen, it ends with exit code 4 and says where to continue.\n\n" +
 			"With -o json=v2, each event is a JSON object on one line.\n\nKinds: " + strings.Join(eventKinds, ", ") + ".",
-		Example: "  weir events\n  weir events -f --pool linux\n  weir events -f --kind leader-changed,worker-disconnected\n  weir events --from 4711 -o json=v2",
-		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return o.run(c.Context(), e) },
+		Example: "  weir events\n  weir events -f --pool linux\n" +
+			"  weir events -f --kind leader-changed,worker-disconnected\n  weir events --from 4711 -o json=v2",
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return o.run(c.Context(), e) },
 	}
 	e.AddClientFlags(c)
 	e.AddOutputFlag(c, &pb.Event{})

@@ -48,7 +48,9 @@ func newGossip(e *cmdenv.Env) *cobra.Command {
 				case c.Name() == "add":
 					return files.AddFirstKey(args[0])
 				}
-				return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", tlsdir.GossipFile))
+				return cmdenv.WithExitCode(cmdenv.ExitRefused,
+					fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; "+
+						"`weir gossip keys add` makes one", tlsdir.GossipFile))
 			}}
 		addCADirFlag(command, &files.Dir)
 		keys.AddCommand(command)

@@ -68,7 +68,8 @@ func TestHealthOfContainer(t *testing.T) {
 		"weir web --listen 192.0.2.1:8443":                         "[{192.0.2.1:8443 true}]",
 		"weir worker --metrics-listen=":                            "[]",
 		"weir ocluster serve":                                      "[]",
-		"/bin/sh /start":                                           "[{127.0.0.1:7001 false} {127.0.0.1:7002 false} {127.0.0.1:7003 false} {127.0.0.1:7080 true}]",
+		"/bin/sh /start": "[{127.0.0.1:7001 false} " +
+			"{127.0.0.1:7002 false} {127.0.0.1:7003 false} {127.0.0.1:7080 true}]",
 	} {
 		if got := fmt.Sprint(containerTargets(newRoot(&cmdenv.Env{}), strings.Fields(line))); got != want {
 			t.Errorf("%s: it asks %s, want %s", line, got, want)

@@ -21,7 +21,8 @@ import (
 func newJob(e *cmdenv.Env) *cobra.Command {
 	c := newParentCommand("job", "Show, wait for, cancel and rerun jobs, and get their artifacts")
 	e.AddClientFlags(c)
-	c.AddCommand(newJobShow(e), newJobExplain(e), newJobWait(e), newJobArtifacts(e), newJobDownload(e), newJobDeleteArtifacts(e), newJobCancel(e), newJobRerun(e))
+	c.AddCommand(newJobShow(e), newJobExplain(e), newJobWait(e), newJobArtifacts(e),
+		newJobDownload(e), newJobDeleteArtifacts(e), newJobCancel(e), newJobRerun(e))
 	return c
 }
 

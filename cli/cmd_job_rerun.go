@@ -39,7 +39,8 @@ func newJobRerun(e *cmdenv.Env) *cobra.Command {
 			"because the cluster does not keep the secrets. A job with --upload or --input can run again while the cluster has those files.\n\n" +
 			"You can repeat an interrupted --failed: it skips jobs that it has submitted again within the last hour. To submit " +
 			"them once more, add --run with a new name. With --run, you can also repeat a run of named jobs.",
-		Example: "  weir job rerun 4711\n  weir job rerun --failed --since 1h --pool linux\n  weir job rerun --failed --since 1h --infrastructure --exit-code 137",
+		Example: "  weir job rerun 4711\n  weir job rerun --failed --since 1h --pool linux\n" +
+			"  weir job rerun --failed --since 1h --infrastructure --exit-code 137",
 		ValidArgsFunction: func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 			// Pass no arguments, so that job ids are completed at every position.
 			return completeJobs(e)(c, nil, word)
@@ -157,7 +158,8 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *cmdenv.Env, cl *client.
 		}
 	}
 	if len(ids) != 1 {
-		e.PrintStatus("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
+		e.PrintStatus("%s, %d already submitted earlier, %d skipped",
+			ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
 	}
 	if refused > 0 {
 		return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids)))

@@ -32,7 +32,11 @@ func TestEmptyListSaysWhetherAFilterIsTheCause(t *testing.T) {
 // weir job show prints every setting that the job was submitted with.
 func TestJobShowPrintsWholeSpec(t *testing.T) {
 	spec := &pb.JobSpec{
-		Kind:      &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "all"}, Env: []*pb.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "a-token"}}, Dir: "sub"}},
+		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{
+			Argv: []string{"make", "all"},
+			Env:  []*pb.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "a-token"}},
+			Dir:  "sub",
+		}},
 		Git:       &pb.GitContext{Url: "https://example.org/app.git", Commits: []string{"abc"}, NoHistory: true},
 		CacheHint: "hint", Urgent: true, Slots: 8, Priority: 3, TimeLimitMs: 60_000, WaitLimitMs: 90_000, LogLimitBytes: 1 << 20,
 		Labels:         []*pb.Label{{Name: "arch", Value: "arm64"}, {Name: "os", Value: "linux"}},
@@ -42,15 +46,30 @@ func TestJobShowPrintsWholeSpec(t *testing.T) {
 		Limits:         &pb.Limits{CpuMillis: 1500, MemoryBytes: 2 << 30, Pids: 99},
 	}
 	showsSpec(t, spec,
-		"command make all", "variables A B", "directory sub", "repository https://example.org/app.git", "commits abc history not needed", "cache hint hint", "urgent yes",
+		"command make all", "variables A B", "directory sub", "repository https://example.org/app.git",
+		"commits abc history not needed", "cache hint hint", "urgent yes",
 		"slots 8 of one worker", "labels arch=arm64 os=linux", "priority 3", "at most 2 at once with key deploy", "retried after exit codes 75 137",
 		"time limit 1m00s", "wait limit 1m30s", "log limit 1 MiB", "limits 1.5 processors, 2 GiB of memory, 99 processes", "secrets token",
 	)
-	showsSpec(t, &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: "debian", Network: "host", Command: &pb.CommandJob{Argv: []string{"ls"}}}}},
+	showsSpec(t, &pb.JobSpec{
+		Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{
+			Image:   "debian",
+			Network: "host",
+			Command: &pb.CommandJob{Argv: []string{"ls"}},
+		}},
+	},
 		"image debian network host command ls")
 	showsSpec(t, &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{
-		Dockerfile: &pb.DockerJob_Contents{Contents: "FROM x\nRUN y\n"}, BuildArgs: []*pb.EnvVar{{Name: "V", Value: "a-token"}, {Name: "W"}}, Target: "app", Platform: "linux/arm64",
-		Squash: true, IncludeGit: true, CacheFrom: []string{"r/a", "r/b"}, CacheTo: "r/c", Push: "r/app:1"}}},
+		Dockerfile: &pb.DockerJob_Contents{Contents: "FROM x\nRUN y\n"},
+		BuildArgs:  []*pb.EnvVar{{Name: "V", Value: "a-token"}, {Name: "W"}},
+		Target:     "app",
+		Platform:   "linux/arm64",
+		Squash:     true,
+		IncludeGit: true,
+		CacheFrom:  []string{"r/a", "r/b"},
+		CacheTo:    "r/c",
+		Push:       "r/app:1",
+	}}},
 		"dockerfile FROM x build args V W built target app, platform linux/arm64, squashed, with .git, cache from r/a r/b, cache to r/c push r/app:1")
 }
 

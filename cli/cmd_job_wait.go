@@ -32,7 +32,8 @@ func newJobWait(e *cmdenv.Env) *cobra.Command {
 				return err
 			}
 			return e.WithClientOptions(client.Options{RetryFor: retryFor, Notice: e.PrintNotice}, func(cl *client.Client) error {
-				return cmdenv.RunInterruptibly(c.Context(), "interrupted; no job was cancelled", func(ctx context.Context) error { return waitForJobs(ctx, e, cl, out, ids) })
+				return cmdenv.RunInterruptibly(c.Context(), "interrupted; no job was cancelled",
+					func(ctx context.Context) error { return waitForJobs(ctx, e, cl, out, ids) })
 			})
 		},
 	}

@@ -46,7 +46,9 @@ func newJobs(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringVar(&o.client, "client", "", "only jobs of this `client`, which may be one that shares its jobs with yours")
 	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: "+strings.Join(jobStateNames, ", ")+
 		"; failed means neither succeeded nor cancelled, and unrunnable that no worker can run them")
-	c.Flags().StringVar(&o.search, "search", "", "only jobs that match all of these `words`: each is an id, the beginning of a commit, or part of a name, ref, repository, hint or command")
+	c.Flags().StringVar(&o.search, "search", "",
+		"only jobs that match all of these `words`: "+
+			"each is an id, the beginning of a commit, or part of a name, ref, repository, hint or command")
 	c.Flags().StringVar(&o.name, "name", "", "only jobs with this `name`")
 	c.Flags().StringVar(&o.ref, "ref", "", "only jobs with this `ref`")
 	c.Flags().StringVar(&o.worker, "worker", "", "only jobs with an attempt on this `worker`")

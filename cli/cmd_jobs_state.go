@@ -11,7 +11,8 @@ import (
 )
 
 // jobStateNames are the values of --state that help, errors and completion offer.
-var jobStateNames = []string{"queued", "back-off", "running", "cancelling", "finished", "succeeded", "failed", "cancelled", "timed-out", "lost", "worker-error", "unrunnable"}
+var jobStateNames = []string{"queued", "back-off", "running", "cancelling", "finished", "succeeded",
+	"failed", "cancelled", "timed-out", "lost", "worker-error", "unrunnable"}
 
 var stateSynonyms = map[string]string{
 	"waiting": "queued", "pending": "queued", "backoff": "back off", "canceling": "cancelling", "canceled": "cancelled",

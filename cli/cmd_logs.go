@@ -124,7 +124,9 @@ func logWriter(e *cmdenv.Env, times bool) func(*pb.LogData) error {
 }
 
 // printLog prints the log of one attempt. It returns the attempt's number and, for an incomplete log, the reason.
-func printLog(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error) (attempt uint32, why string, err error) {
+func printLog(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error,
+) (attempt uint32, why string, err error) {
 	err = cl.Tail(ctx, req, func(d *pb.LogData) error {
 		attempt, why = d.Attempt, d.IncompleteWhy
 		if d.Note != "" {

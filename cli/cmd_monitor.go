@@ -44,7 +44,8 @@ func newMonitor(e *cmdenv.Env) *cobra.Command {
 	e.AddClientFlags(c)
 	e.AddOutputFlag(c, &pb.NodeLogLine{})
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new lines")
-	c.Flags().StringVar(&o.level, "level", "", "lowest `level` to show: "+strings.Join(logLevels[:len(logLevels)-1], ", ")+" or error (default: what the node logs)")
+	c.Flags().StringVar(&o.level, "level", "",
+		"lowest `level` to show: "+strings.Join(logLevels[:len(logLevels)-1], ", ")+" or error (default: what the node logs)")
 	_ = c.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(logLevels, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -220,5 +221,6 @@ func nodeLogLine(l *pb.NodeLogLine) string {
 	for i := range parts {
 		parts[i] = ui.Clean(parts[i])
 	}
-	return fmt.Sprintf("%s %s %-5s %s", time.UnixMilli(l.AtMs).Format("2006-01-02 15:04:05.000"), ui.Clean(l.Node), strings.ToUpper(ui.Clean(l.Level)), strings.Join(parts, "\n      "))
+	return fmt.Sprintf("%s %s %-5s %s", time.UnixMilli(l.AtMs).Format("2006-01-02 15:04:05.000"),
+		ui.Clean(l.Node), strings.ToUpper(ui.Clean(l.Level)), strings.Join(parts, "\n      "))
 }

@@ -45,7 +45,8 @@ func newOBuilderBuild(e *cmdenv.Env) *cobra.Command {
 	f.StringArrayVar(&o.engine.Mirrors, "registry-mirror", nil, "mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
 	f.StringSliceVar(&o.engine.Redirects, "allow-redirect-to", nil, "private IP addresses or `ranges` to which registries may redirect, e.g. 10.0.0.7")
 	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`; may be repeated")
-	f.StringSliceVar(&o.passEnv, "pass-env", nil, "pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
+	f.StringSliceVar(&o.passEnv, "pass-env", nil,
+		"pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
 	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`processors` that a step may use (default: all)")
 	f.Var((*bytesize.Size)(&o.limits.Memory), "memory", "memory `size` that a step may use, e.g. 2GiB (default: all)")
 	f.Int64Var(&o.limits.PIDs, "pids", 0, "`number` of processes and threads that a step may have at a time (default 16384)")

@@ -41,7 +41,8 @@ func TestOBuilderBuild(t *testing.T) {
 	t.Setenv("PASSED", "from outside")
 	spec := writeSpec(t, `((from busybox) (shell /bin/sh -c) (run (secrets (pw (target /pw))) (shell "wc -c < /pw; cat /pw; echo $PASSED; exit 7")))`)
 	code, out, said := build(spec, "--secret", "pw:"+secret, "--pass-env", "PASSED")
-	if code != cmdenv.ExitBuildFailed || !strings.Contains(out, "\n8\n***\nfrom outside\n") || !strings.Contains(said, spec+": line 1, column 36: (run (shell ") ||
+	if code != cmdenv.ExitBuildFailed || !strings.Contains(out, "\n8\n***\nfrom outside\n") ||
+		!strings.Contains(said, spec+": line 1, column 36: (run (shell ") ||
 		!strings.Contains(said, "the command exited with code 7") {
 		t.Errorf("exit code %d, %s\n%s", code, said, out)
 	}

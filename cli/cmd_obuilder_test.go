@@ -26,7 +26,8 @@ func TestOBuilderCheck(t *testing.T) {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 	code, _, said := run(t, "obuilder", "check", bad, good, bad+"x")
-	if code != cmdenv.ExitUsage || !strings.Contains(said, bad+":2:2: unknown operation rnu: did you mean run?") || !strings.Contains(said, bad+"x: no such file") {
+	if code != cmdenv.ExitUsage || !strings.Contains(said, bad+":2:2: unknown operation rnu: did you mean run?") ||
+		!strings.Contains(said, bad+"x: no such file") {
 		t.Errorf("exit code %d, %q", code, said)
 	}
 	var errOut bytes.Buffer
@@ -69,7 +70,8 @@ func TestOBuilderDockerfile(t *testing.T) {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 	file = writeSpec(t, "((from a) (env B \"c\\nd\"))")
-	if code, out, said := run(t, "obuilder", "dockerfile", file); code != cmdenv.ExitUsage || out != "" || !strings.Contains(said, file+":1:11: a Dockerfile cannot express") {
+	if code, out, said := run(t, "obuilder", "dockerfile", file); code != cmdenv.ExitUsage || out != "" ||
+		!strings.Contains(said, file+":1:11: a Dockerfile cannot express") {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 }

@@ -67,12 +67,17 @@ func newOClusterServe(e *cmdenv.Env) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9000", "`host:port` to listen on")
 	f.StringVar(&o.advertise, "advertise", "", "`host:port` that clients dial, for the capabilities that ocluster-admin add-client makes (default: --listen)")
-	f.StringVar(&o.key, "key", "", "`file` with the gateway's private key, created if missing unless --ids is given; OCluster's --capnp-secret-key-file can be used (required)")
+	f.StringVar(&o.key, "key", "",
+		"`file` with the gateway's private key, created if missing unless --ids is given; "+
+			"OCluster's --capnp-secret-key-file can be used (required)")
 	f.StringVar(&o.ids, "ids", "", "`file` from weir ocluster import, which lets OCluster's own capability files work")
 	f.StringVar(&o.stateDir, "state-dir", "", "`directory` for the state of OCluster's workers, created if missing (default: no such worker may connect)")
-	f.StringSliceVar(&o.kinds, "worker-kinds", []string{"docker", "obuilder", "custom:solve"}, "`kinds` of job that OCluster's workers build; custom:KIND is a custom one")
+	f.StringSliceVar(&o.kinds, "worker-kinds", []string{"docker", "obuilder", "custom:solve"},
+		"`kinds` of job that OCluster's workers build; custom:KIND is a custom one")
 	f.DurationVar(&o.timeLimit, "time-limit", 24*time.Hour, "longest `time` that a build may run; a pool's own limit may be lower")
-	f.BoolVar(&o.failLost, "fail-lost-builds", false, "fail a build that loses its worker after it has sent output, as OCluster does; otherwise it runs again, and its log has both attempts")
+	f.BoolVar(&o.failLost, "fail-lost-builds", false,
+		"fail a build that loses its worker after it has sent output, as OCluster does; "+
+			"otherwise it runs again, and its log has both attempts")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest `level` to log: trace, debug, info, warn or error")
 	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
 	cmdline.AddConfigFlag(f)
@@ -165,7 +170,13 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *cmdenv.Env) error {
 				config.Logger.Warn("a value of --worker-kinds matches no job that OCluster's workers build", "value", kind, "advice", err)
 			}
 		}
-		workers := bridge.New(bridge.Config{StateDir: o.stateDir, Kinds: o.kinds, Version: Version, HTTPProxy: config.HTTPProxy, Logger: config.Logger.Named("workers")})
+		workers := bridge.New(bridge.Config{
+			StateDir:  o.stateDir,
+			Kinds:     o.kinds,
+			Version:   Version,
+			HTTPProxy: config.HTTPProxy,
+			Logger:    config.Logger.Named("workers"),
+		})
 		defer workers.Wait()
 		config.Workers = workers.Serve
 	}

@@ -20,7 +20,8 @@ func newPoolReport(e *cmdenv.Env) *cobra.Command {
 		Long: "Show who used how much of a pool, the slots in use and the waits by hour, the job names that take most time and memory or " +
 			"are flaky, and whether a worker fails more often or is slower than the others.\n\n" +
 			"The report is computed from the jobs that the pool still keeps, and says which period those cover. With a submit capability, it covers " +
-			"only that client's jobs and those shared with it. A period of more than two days is shown by hour of the day. JSON has every hour, and more names.",
+			"only that client's jobs and those shared with it. " +
+			"A period of more than two days is shown by hour of the day. JSON has every hour, and more names.",
 		Example: "  weir pool report linux\n  weir pool report linux --since 24h -o json=v2",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: completePools(e),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -82,7 +82,8 @@ func rotateKey(e *cmdenv.Env, c *cobra.Command, cl *client.Client, pool, file st
 		return fmt.Errorf("%w\nThe new key is in %s; run the same command again to continue with it", err, file)
 	}
 	e.PrintStatus("secrets of jobs in pool %s are now encrypted to key %s, which is in %s", pool, fresh.ID(), file)
-	e.PrintStatus("next: copy %s to the workers and send them SIGHUP; then run weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for each submit capability", file, pool, fresh.ID())
+	e.PrintStatus("next: copy %s to the workers and send them SIGHUP; "+
+		"then run weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for each submit capability", file, pool, fresh.ID())
 	return nil
 }
 

@@ -137,7 +137,12 @@ func showRunningJobs(t *ui.Table, v *pb.PoolView, jobs map[uint64]*pb.Job) {
 	}
 	if len(rows) > 0 {
 		t.Line("")
-		t.Columns(slices.Concat([]ui.Column{{Title: "RUNNING"}, {Title: "CLIENT", Room: 12, DropOrder: 1}, {Title: "WORKER", Room: 12}, {Title: "FOR"}}, ui.JobColumns), rows)
+		t.Columns(slices.Concat([]ui.Column{
+			{Title: "RUNNING"},
+			{Title: "CLIENT", Room: 12, DropOrder: 1},
+			{Title: "WORKER", Room: 12},
+			{Title: "FOR"},
+		}, ui.JobColumns), rows)
 	}
 }
 

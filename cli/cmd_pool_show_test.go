@@ -34,7 +34,16 @@ func crowdedPool() *pb.PoolView {
 		},
 		{Worker: &pb.Worker{Pool: long, Name: "w2", State: "ready", Slots: 4}},
 	}
-	v.Shares = []*pb.ShareView{{Client: long, Rate: 1e6 / 3, Waiting: 1e7, Running: 4096, AheadMs: 1e9, ShareSlots: 409.6, HeldSlots: 4096, RecentSlots: 4095.5}}
+	v.Shares = []*pb.ShareView{{
+		Client:      long,
+		Rate:        1e6 / 3,
+		Waiting:     1e7,
+		Running:     4096,
+		AheadMs:     1e9,
+		ShareSlots:  409.6,
+		HeldSlots:   4096,
+		RecentSlots: 4095.5,
+	}}
 	return v
 }
 
@@ -65,7 +74,9 @@ func TestPoolShowFits80Columns(t *testing.T) {
 	v := crowdedPool()
 	v.Pool.Effective.Recipient = "age1x"
 	text := print(func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) })
-	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "hint", "SHARE  HOLDS  RECENTLY  AHEAD"} {
+	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected",
+		"and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused",
+		"11d13h reserved", "hint", "SHARE  HOLDS  RECENTLY  AHEAD"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q is not in\n%s", part, text)
 		}
@@ -80,7 +91,10 @@ func TestPoolShowFits80Columns(t *testing.T) {
 
 func TestPoolShowPrintsWholeReason(t *testing.T) {
 	var out strings.Builder
-	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{Job: 1, Why: "the job needs 8 slots on one worker, but the largest suitable worker has 4"}}}
+	v := &pb.PoolView{
+		Pool:  &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}},
+		Queue: []*pb.JobView{{Job: 1, Why: "the job needs 8 slots on one worker, but the largest suitable worker has 4"}},
+	}
 	testenv.Must(t, (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobview.FormatID) }))
 	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, v.Queue[0].Why) {
 		t.Errorf("shown as %s", fmt.Sprintf("%q", got))

@@ -33,7 +33,8 @@ func TestPoolSettingsCanAllBeReset(t *testing.T) {
 	if code != cmdenv.ExitUsage || !strings.Contains(said, "--reset queue: there is no such setting; use any of") || !strings.Contains(said, "keep-for") {
 		t.Errorf("an unknown choice: exit code %d, %s", code, said)
 	}
-	if code, _, said := run(t, "pool", "set", "p", "--cached-cost", "-1s", "--connect", "x"); code != cmdenv.ExitUsage || !strings.Contains(said, `"-1s" is negative`) {
+	if code, _, said := run(t, "pool", "set", "p", "--cached-cost", "-1s", "--connect", "x"); code != cmdenv.ExitUsage ||
+		!strings.Contains(said, `"-1s" is negative`) {
 		t.Errorf("a cost below 0: exit code %d, %s", code, said)
 	}
 	if code, _, said := run(t, "pool", "set", "p", "--connect", "x"); code != cmdenv.ExitUsage || !strings.Contains(said, "nothing to change") {
@@ -46,7 +47,8 @@ func TestPoolSettingsCanAllBeReset(t *testing.T) {
 func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 	for _, args := range [][]string{{"set", "p", "--attempts", "4"}, {"create", "p"}} {
 		args = append(append([]string{"pool"}, args...), "--keep-jobs", "0", "--connect", "x")
-		if code, _, said := run(t, args...); code != cmdenv.ExitUsage || !strings.Contains(said, "--keep-jobs 0: want a value above 0") || !strings.Contains(said, "--reset keep-jobs") {
+		if code, _, said := run(t, args...); code != cmdenv.ExitUsage ||
+			!strings.Contains(said, "--keep-jobs 0: want a value above 0") || !strings.Contains(said, "--reset keep-jobs") {
 			t.Errorf("%v: exit code %d, %s", args, code, said)
 		}
 	}
@@ -58,7 +60,8 @@ func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 	}
 	// Each flag must distinguish a value of 0 from not being given.
 	for _, name := range poolFlagNames() {
-		if f := fs.Lookup(name); !slices.Contains([]string{"learn", "steal", "share-caches", "terminals", "hold-back", "reserve-memory"}, name) && f.Value.Set("0") == nil && f.Value.String() != f.DefValue {
+		if f := fs.Lookup(name); !slices.Contains([]string{"learn", "steal", "share-caches", "terminals", "hold-back",
+			"reserve-memory"}, name) && f.Value.Set("0") == nil && f.Value.String() != f.DefValue {
 			t.Errorf("--%s 0 reads as %q", name, f.Value)
 		}
 	}

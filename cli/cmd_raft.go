@@ -132,7 +132,8 @@ func newRaftRemove(e *cmdenv.Env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "remove it even if the cluster then has no spare voter, loses build logs, or keeps fewer than two copies of stored files")
+	c.Flags().BoolVar(&req.Force, "force", false,
+		"remove it even if the cluster then has no spare voter, loses build logs, or keeps fewer than two copies of stored files")
 	return c
 }
 

@@ -38,7 +38,9 @@ func newAutopilot(e *cmdenv.Env) *cobra.Command {
 }
 
 // autopilotCommand returns a subcommand that makes one API call and prints the reply.
-func autopilotCommand[M proto.Message](e *cmdenv.Env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error)) *cobra.Command {
+func autopilotCommand[M proto.Message](
+	e *cmdenv.Env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error),
+) *cobra.Command {
 	c := &cobra.Command{
 		Use: name, Short: short, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -64,7 +66,8 @@ func newAutopilotSet(e *cmdenv.Env) *cobra.Command {
 			switch {
 			case err != nil:
 			case len(settings.LeaderZones) < len(req.LeaderZones):
-				err = status.Error(codes.FailedPrecondition, "leader-zone was not changed, because the leader's release takes only one zone: upgrade all nodes, or name one")
+				err = status.Error(codes.FailedPrecondition,
+					"leader-zone was not changed, because the leader's release takes only one zone: upgrade all nodes, or name one")
 			case req.GetLeaderZone() != "" || len(req.LeaderZones) > 0:
 				warnOfEmptyZones(ctx, e, m, leaderZonesOf(&req))
 			}

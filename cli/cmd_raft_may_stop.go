@@ -11,8 +11,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
-const mayStopHelp = "Say whether a node may be stopped, restarted or replaced now. It may if the other voters that are ready are a majority and have room for new files, " +
-	"and if other running nodes have all its build logs, and two copies of every artifact and uploaded directory. Logs that are still being written do not count while " +
+const mayStopHelp = "Say whether a node may be stopped, restarted or replaced now. " +
+	"It may if the other voters that are ready are a majority and have room for new files, " +
+	"and if other running nodes have all its build logs, and two copies of every artifact and uploaded directory. " +
+	"Logs that are still being written do not count while " +
 	"their workers are connected, since the workers keep a copy. The answer holds for one node: ask again before the next." + `
 
 Exit codes:
@@ -69,7 +71,8 @@ func showStopCheck(t *ui.Table, c *pb.StopCheck) {
 	}
 	switch n := int(c.Logs.GetBeingWritten()); {
 	case c.Answer == stopcheck.StopUnknown:
-		t.Line("  a restart loses no log, and --votes-only answers for that; before you replace the node, see that 'weir status' shows all nodes as ready, without a warning about logs")
+		t.Line("  a restart loses no log, and --votes-only answers for that; " +
+			"before you replace the node, see that 'weir status' shows all nodes as ready, without a warning about logs")
 	case c.Answer == stopcheck.StopYes && c.Logs == nil:
 		t.Line("  build logs were not counted")
 	case n > 0:

@@ -20,9 +20,12 @@ func newRun(e *cmdenv.Env) *cobra.Command {
 		Use:   "run [flags] [-- COMMAND [ARG...]]",
 		Short: "Run a build on your working tree, with uncommitted changes",
 		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. A " +
-			"command gets a short .git, unless you give --include-git=false. The artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
+			"command gets a short .git, unless you give --include-git=false. " +
+			"The artifacts arrive where a local command would have left them, " +
+			"but never replace a file that you have edited meanwhile.\n\n" +
 			"Defaults come from $" + poolEnv + " and from the repository's " + treesync.ProjectFile + ", which may set pool, image, " +
-			"user, network, env, prepare, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.ReplaceAll(serviceFlags, " ", ", ") + " (see docs/files.md). " +
+			"user, network, env, prepare, cache, cache-key, artifact, download, timeout, label, " +
+			"memory, cpu, include-git, " + strings.ReplaceAll(serviceFlags, " ", ", ") + " (see docs/files.md). " +
 			"An empty --image, --prepare, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +

@@ -81,7 +81,8 @@ func parseProject(e *cmdenv.Env, file, dir string) (*project, error) {
 			return nil, fmt.Errorf("%s:%d: put %q in quotes: in YAML, ! begins a tag", file, tagged.Line, tagged.Tag)
 		}
 		if pair[0].Value == "prepare" && cmp.Or(pair[1].Alias, pair[1]).Kind == yaml.SequenceNode {
-			return nil, fmt.Errorf("%s:%d: prepare is one script, not a list: join the commands with &&, or put them on lines below \"prepare: |\"", file, pair[0].Line)
+			return nil, fmt.Errorf("%s:%d: prepare is one script, not a list: "+
+				"join the commands with &&, or put them on lines below \"prepare: |\"", file, pair[0].Line)
 		}
 		if pair[0].Value == "env" {
 			if err := flattenVariables(pair[1]); err != nil {

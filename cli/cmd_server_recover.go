@@ -111,7 +111,9 @@ func runRecover(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler
 			next += "Then run the same command on " + strings.Join(others, ", ") + ". "
 		}
 		printParagraph(t, next+logLoss)
-		printParagraph(t, "Empty nodes join by themselves, and `weir setup ssh` sets up new ones. On any other node with old data, run `weir server reset` before you start it.")
+		printParagraph(t,
+			"Empty nodes join by themselves, and `weir setup ssh` sets up new ones. "+
+				"On any other node with old data, run `weir server reset` before you start it.")
 	})
 }
 
@@ -120,7 +122,8 @@ func runRecover(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler
 func followSurvivor(ctx context.Context, e *cmdenv.Env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	first := s.Member(o.members[0])
 	refusal := s.MayFollow(first)
-	plan := fmt.Sprintf("%s copies the state from %s. Its build logs are kept if --member listed it there. Its artifacts and other stored files are kept.", s.Name, first.Name)
+	plan := fmt.Sprintf("%s copies the state from %s. Its build logs are kept if --member listed it there. "+
+		"Its artifacts and other stored files are kept.", s.Name, first.Name)
 	if o.dryRun {
 		return out.Print(s.Survivor, func(t *ui.Table) {
 			listSurvivor(t, s)
@@ -164,7 +167,8 @@ func describeRecoveryLoss(s *scheduler.Survivor, members []string) string {
 		loss += fmt.Sprintf(" The last %s here may never have been acknowledged; the recovery keeps them.", ui.Count(int(n), "entry", "entries"))
 	}
 	if s.MissingBundles > 0 {
-		loss += fmt.Sprintf(" This node lacks %d of the %d artifacts and uploaded directories: they are lost unless another survivor or disk has them.", s.MissingBundles, s.StoredBundles)
+		loss += fmt.Sprintf(" This node lacks %d of the %d artifacts and uploaded directories: "+
+			"they are lost unless another survivor or disk has them.", s.MissingBundles, s.StoredBundles)
 	}
 	loss += describeLogLoss(s, members)
 	var dropped []string
@@ -174,7 +178,8 @@ func describeRecoveryLoss(s *scheduler.Survivor, members []string) string {
 		}
 	}
 	if len(members) > 0 && len(dropped) > 0 {
-		loss += " Build logs, artifacts and uploaded directories that are only on " + strings.Join(dropped, ", ") + " will be lost permanently: add every node that still has its data to --member now."
+		loss += " Build logs, artifacts and uploaded directories that are only on " + strings.Join(dropped,
+			", ") + " will be lost permanently: add every node that still has its data to --member now."
 	}
 	return loss
 }

@@ -54,8 +54,9 @@ func newServerReset(e *cmdenv.Env) *cobra.Command {
 		}
 		risk := describeOnlyCopies(scheduler.CountOnlyCopies(c.Context(), *cfg))
 		if risk != "" && remove && !force {
-			return cmdenv.WithExitCode(cmdenv.ExitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
-				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk))
+			return cmdenv.WithExitCode(cmdenv.ExitRefused,
+				fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
+					"no longer warns of build logs; or reset without --delete; or give them up with --force", risk))
 
 		} else if risk != "" {
 			e.PrintStatus("%s", risk)

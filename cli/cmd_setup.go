@@ -56,7 +56,8 @@ func newSetupPlan(e *cmdenv.Env) *cobra.Command {
 
 func addPlanFlags(c *cobra.Command, pool, profile *string) {
 	c.Flags().StringVar(pool, "pool", "linux", "`name` of the workers' pool")
-	c.Flags().StringVar(profile, "profile", "wan", "`network` between the nodes: wan suits any; with round trips of up to 10 ms, default and local fail over sooner")
+	c.Flags().StringVar(profile, "profile", "wan",
+		"`network` between the nodes: wan suits any; with round trips of up to 10 ms, default and local fail over sooner")
 }
 
 func newSetupFinish(e *cmdenv.Env) *cobra.Command {
@@ -110,7 +111,9 @@ func newSetupSSH(e *cmdenv.Env) *cobra.Command {
 	c.Flags().StringArrayVar(&o.Workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
 	c.Flags().StringArrayVar(&o.Zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
 	c.Flags().BoolVar(&o.Teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
-	c.Flags().StringArrayVar(&o.Packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
+	c.Flags().StringArrayVar(&o.Packages, "package", nil,
+		"weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: "+
+			"the package of the other machines, or else this program)")
 	c.Flags().StringVar(&o.Dir, "dir", fleet.DefaultClusterDir, "`directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.Pool, &o.Profile)
 	addSSHUserFlag(&o.SSHUser, c)

@@ -42,7 +42,8 @@ func newSetupUpgrade(e *cmdenv.Env) *cobra.Command {
 			return fleet.Upgrade(c.Context(), e, o, shared)
 		},
 	}
-	c.Flags().StringArrayVar(&o.Packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
+	c.Flags().StringArrayVar(&o.Packages, "package", nil,
+		"weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
 	c.Flags().BoolVar(&o.IsDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
 	c.Flags().IntVar(&o.Parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
 	addMaintenanceFlags(&shared, e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")
@@ -76,12 +77,14 @@ func addMaintenanceFlags(o *fleet.MaintenanceOptions, e *cmdenv.Env, c *cobra.Co
 }
 
 func addLoginFlags(o *fleet.MaintenanceOptions, c *cobra.Command) {
-	c.Flags().StringArrayVar(&o.Logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
+	c.Flags().StringArrayVar(&o.Logins, "login", nil,
+		"ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
 	addSSHUserFlag(&o.SSHUser, c)
 }
 
 func addSSHUserFlag(user *fleet.SSHUser, c *cobra.Command) {
-	c.Flags().StringVar((*string)(user), "ssh-user", "", "log in to all machines as this `user`, unless the command line names another (default: the users that set them up)")
+	c.Flags().StringVar((*string)(user), "ssh-user", "",
+		"log in to all machines as this `user`, unless the command line names another (default: the users that set them up)")
 }
 
 func newSetupRemove(e *cmdenv.Env) *cobra.Command {

@@ -122,7 +122,10 @@ func TestSimComparesPolicies(t *testing.T) {
 		t.Errorf("one policy printed\n%s", one)
 	}
 	for args, says := range map[string]string{
-		"--chart load.gif": "ends in .svg or .png", "--policy lern=on": `unknown word "lern=on"`, "--workload nowhere.json": "nowhere.json", "extra": "not both",
+		"--chart load.gif":        "ends in .svg or .png",
+		"--policy lern=on":        `unknown word "lern=on"`,
+		"--workload nowhere.json": "nowhere.json",
+		"extra":                   "not both",
 	} {
 		code, _, said := run(t, append([]string{"sim", "--workload", file}, strings.Fields(args)...)...)
 		if code != cmdenv.ExitUsage || !strings.Contains(said, says) {

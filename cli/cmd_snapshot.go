@@ -25,7 +25,8 @@ func newSnapshot(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "snapshot", Short: "Back up and restore the cluster's state",
 		Long: "Back up and restore the cluster's state: pools, clients, capabilities, workers, jobs and the audit. " +
-			"Build logs, artifacts and uploaded directories are not in a snapshot, nor are the files of the cluster's CA and the nodes' certificates: back them up as well.\n\n" +
+			"Build logs, artifacts and uploaded directories are not in a snapshot, " +
+			"nor are the files of the cluster's CA and the nodes' certificates: back them up as well.\n\n" +
 			"A snapshot contains no secret in plain text, but keep it as safe as the nodes' data directories.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -62,7 +63,8 @@ func newSnapshotSave(e *cmdenv.Env) *cobra.Command {
 					}
 					return snapshots.ProtectFile(e, file, header, io.NewSectionReader(w, 0, math.MaxInt64), force)
 				})
-				return e.ReportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
+				return e.ReportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)",
+					header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
 			})
 		},
 	}
@@ -154,7 +156,8 @@ func newSnapshotRestore(e *cmdenv.Env) *cobra.Command {
 	e.AddClientFlags(c)
 	c.Flags().BoolVar(&o.Yes, "yes", false, "do not ask")
 	c.Flags().BoolVar(&o.OtherCluster, "other-cluster", false, "with --yes: restore even if the snapshot is of another cluster")
-	c.Flags().StringVar(&o.TLSDir, "tls-dir", "", "`directory` with a node's "+tlsdir.NodeFile+", "+tlsdir.NodeKeyFile+" and "+tlsdir.CAFile+", to use instead of a capability")
+	c.Flags().StringVar(&o.TLSDir, "tls-dir", "",
+		"`directory` with a node's "+tlsdir.NodeFile+", "+tlsdir.NodeKeyFile+" and "+tlsdir.CAFile+", to use instead of a capability")
 	c.Flags().StringArrayVar(&o.Nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
 	c.Flags().StringVar(&o.UndoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
 	o.S3.AddFlags(c.Flags())

@@ -62,7 +62,8 @@ func newSnapshotAgent(e *cmdenv.Env) *cobra.Command {
 	o.s3.AddFlags(c.Flags())
 	c.Flags().DurationVar(&o.every, "every", time.Hour, "`time` between snapshots, at least 1m")
 	c.Flags().IntVar(&o.keep, "keep", 48, "`number` of snapshots to keep")
-	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003", "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
+	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003",
+		"serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
 	cmdline.AddConfigFlag(c.Flags())
 	return c
 }

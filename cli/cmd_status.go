@@ -16,7 +16,9 @@ import (
 func newStatus(e *cmdenv.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
-		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, workers that keep failing, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
+		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, " +
+			"workers that keep failing, and the versions in use. This works without a quorum: " +
+			"weir asks the nodes in the capability and the other " +
 			"members that those nodes know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

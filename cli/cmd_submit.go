@@ -197,7 +197,8 @@ func runSubmit(c *cobra.Command, e *cmdenv.Env, o submitOptions, argv []string) 
 		return cmdenv.UsageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
 	if hasWordBeforeDash && c.Flags().Changed("artifact") && isLocalFile(argv[0]) {
-		return cmdenv.UsageError("%q comes before --, and would become the command: put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
+		return cmdenv.UsageError("%q comes before --, and would become the command: "+
+			"put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
 	}
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
 		return cmdenv.UsageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
@@ -283,7 +284,10 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 
 // submitOrInterrupt submits the job. If an interrupt signal arrives first, it cancels the job and
 // returns an error.
-func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, interrupts *cmdenv.Interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
+func (o *submitOptions) submitOrInterrupt(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest,
+	interrupts *cmdenv.Interrupts, giveUp context.CancelCauseFunc,
+) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
 	var err error
 	answered := make(chan struct{})
@@ -307,8 +311,9 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *cmdenv.Env, cl
 		reply, err = cl.Submit(context.WithoutCancel(ctx), req)
 	}
 	if err != nil {
-		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
-			"check with `weir jobs` whether it has the job: %w", err))
+		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted,
+			fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
+				"check with `weir jobs` whether it has the job: %w", err))
 
 	}
 	return cancelSubmitted(cl, reply)

@@ -23,8 +23,13 @@ func TestAboutComesFromTheCISystem(t *testing.T) {
 			"BUILDKITE": "true", "BUILDKITE_LABEL": ":go: test:unit:go", "BUILDKITE_BRANCH": "main", "BUILDKITE_TAG": "v1",
 			"BUILDKITE_BUILD_URL": "https://b.example/9", "BUILDKITE_JOB_ID": "x",
 		},
-		"api|main|https://j.example/3/": {"JENKINS_URL": "https://j.example", "JOB_NAME": "api", "GIT_BRANCH": "origin/main", "BUILD_URL": "https://j.example/3/"},
-		"||":                            {"CI_JOB_NAME": "not in GitLab"},
+		"api|main|https://j.example/3/": {
+			"JENKINS_URL": "https://j.example",
+			"JOB_NAME":    "api",
+			"GIT_BRANCH":  "origin/main",
+			"BUILD_URL":   "https://j.example/3/",
+		},
+		"||": {"CI_JOB_NAME": "not in GitLab"},
 	} {
 		get := func(name string) string { return variables[name] }
 		if a := aboutFromCI("auto", get); a.Name+"|"+a.Ref+"|"+a.Link != want {

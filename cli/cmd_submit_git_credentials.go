@@ -25,7 +25,9 @@ type gitCredentialOptions struct {
 }
 
 func (o *gitCredentialOptions) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&o.file, "git-credentials", "", "`file` with a token, USER:PASSWORD or a private ssh key for --repo (- reads standard input); it is encrypted like a secret, and the build does not get it")
+	f.StringVar(&o.file, "git-credentials", "",
+		"`file` with a token, USER:PASSWORD or a private ssh key for --repo (- reads standard input); "+
+			"it is encrypted like a secret, and the build does not get it")
 	f.StringVar(&o.variable, "git-credentials-env", "", "`name` of an environment variable with the git credentials, instead of a file")
 }
 

@@ -37,7 +37,9 @@ func newCACreate(e *cmdenv.Env) *cobra.Command {
 			case err != nil:
 				return err
 			}
-			_, err := fmt.Fprintf(e.Stdout, "wrote %s, %s and %s to %s\nNext: weir tls cert create --dir %s --name NODE --host ADDRESS\n", tlsdir.CAFile, tlsdir.CAKeyFile, tlsdir.GossipFile, dir, dir)
+			_, err := fmt.Fprintf(e.Stdout,
+				"wrote %s, %s and %s to %s\nNext: weir tls cert create --dir %s --name NODE --host ADDRESS\n",
+				tlsdir.CAFile, tlsdir.CAKeyFile, tlsdir.GossipFile, dir, dir)
 			return err
 		},
 	}

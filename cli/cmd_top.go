@@ -17,7 +17,8 @@ func newTop(e *cmdenv.Env) *cobra.Command {
 	var o top.Options
 	c := &cobra.Command{
 		Use: "top", Short: "Watch pools, workers and queues live",
-		Long: "Watch pools, workers and jobs live; with a submit capability, the pools, your own jobs and those shared with you. Press q or Ctrl-C to quit. Rates are jobs per minute, measured over the " +
+		Long: "Watch pools, workers and jobs live; with a submit capability, the pools, " +
+			"your own jobs and those shared with you. Press q or Ctrl-C to quit. Rates are jobs per minute, measured over the " +
 			"last minute. If the output is not a terminal, weir prints plain text, once or at every --interval.",
 		Example: "  weir top --pool linux\n  weir top --interval 10s | tee load.txt",
 		Args:    cobra.NoArgs,

@@ -90,7 +90,8 @@ func (o *webOptions) run(c *cobra.Command, e *cmdenv.Env) error {
 	case o.BaseURL == "" && (!local || o.Public || o.PublicJobs || o.UserHeader != "" || o.cert != ""):
 		return cmdenv.UsageError("to serve others, also give --base-url: the address at which they find the pages")
 	case !local && o.cert == "":
-		return cmdenv.UsageError("--listen %s can be reached from other machines: give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
+		return cmdenv.UsageError("--listen %s can be reached from other machines: "+
+			"give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
 	}
 	for _, text := range o.proxies {
 		n, err := netip.ParsePrefix(text)

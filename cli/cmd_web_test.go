@@ -59,7 +59,9 @@ func TestWebServesTLS(t *testing.T) {
 	said, stderr := io.Pipe()
 	ended := make(chan int, 1)
 	go func() {
-		ended <- Main(ctx, []string{"web", "--listen", "127.0.0.1:0", "--base-url", "https://ci.example.org", "--tls-cert", cert, "--tls-key", key}, strings.NewReader(""), io.Discard, stderr)
+		ended <- Main(ctx,
+			[]string{"web", "--listen", "127.0.0.1:0", "--base-url", "https://ci.example.org", "--tls-cert",
+				cert, "--tls-key", key}, strings.NewReader(""), io.Discard, stderr)
 		stderr.Close()
 	}()
 	line, err := bufio.NewReader(said).ReadString('\n')

@@ -23,7 +23,12 @@ import (
 )
 
 func newWorkerCheck(e *cmdenv.Env) *cobra.Command {
-	c := machine.Config{Dir: workerproc.UsualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
+	c := machine.Config{
+		Dir:          workerproc.UsualStateDir(),
+		JobUser:      setup.BuildAccount,
+		BuildkitAddr: engines.DefaultBuildkitAddr,
+		MinFree:      workerd.Default().MinFree,
+	}
 	var names []string
 	for _, k := range machine.Kinds() {
 		names = append(names, kindname.Format(k.Name))
@@ -63,7 +68,8 @@ func newWorkerCheck(e *cmdenv.Env) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.Dir, "state-dir", c.Dir, "`directory` for the worker's state, whose disk is checked")
-	f.StringVar(&c.WorkDir, "work-dir", "", "`directory` for checkouts, in which jobs must be able to run programs (default: the one that goes with --state-dir)")
+	f.StringVar(&c.WorkDir, "work-dir", "",
+		"`directory` for checkouts, in which jobs must be able to run programs (default: the one that goes with --state-dir)")
 	f.StringVar(&c.JobUser, "job-user", c.JobUser, "`user` that jobs would run as, whose groups matter for --teams")
 	f.StringVar(&c.BuildkitAddr, "buildkit-addr", c.BuildkitAddr, "`address` of buildkitd")
 	f.Var((*bytesize.Size)(&c.MinFree), "min-free", "free disk `space` that the worker needs")

@@ -83,7 +83,14 @@ func (o *pauseOptions) run(c *cobra.Command, e *cmdenv.Env, args []string, resum
 		return cmdline.WorkerChoiceError(c.Name(), args)
 	}
 	return e.WithNotifyingClient(func(cl *client.Client) error {
-		r, err := cl.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, All: o.all, Resume: resume, Reason: o.reason, Create: o.create})
+		r, err := cl.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{
+			Pool:   pool,
+			Names:  names,
+			All:    o.all,
+			Resume: resume,
+			Reason: o.reason,
+			Create: o.create,
+		})
 		if err != nil {
 			return err
 		}

@@ -68,7 +68,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 		ui.ShowWrapped(t, "limits", describeStepLimits(r.StepLimits))
 	}
 	if v.ReservedJobs > 0 {
-		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))
+		t.Row("reserved",
+			fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"),
+				ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))
 	}
 	if d := w.Disk; d != nil {
 		t.Row("disk", ui.Size(d.FreeBytes)+" free of "+ui.Size(d.SizeBytes))
@@ -109,7 +111,12 @@ const shownPastJobs = 10
 
 // showPastJobs lists a worker's newest finished jobs, each with the result of its attempt on that worker.
 func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Worker) {
-	list, err := jobview.FindJobs(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
+	list, err := jobview.FindJobs(ctx, cl, &pb.ListJobsRequest{
+		Pool:   w.Pool,
+		Worker: w.Name,
+		States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED},
+		Limit:  shownPastJobs,
+	})
 	if err != nil {
 		health.PrintRemarks(t, []string{"Its past jobs cannot be listed: " + cmdenv.ErrorMessage(err)}, 80)
 		return
@@ -129,7 +136,13 @@ func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Wor
 		return
 	}
 	t.Line("")
-	t.Columns(slices.Concat([]ui.Column{{Title: "PAST"}, {Title: "CLIENT", Room: 12, DropOrder: 1}, {Title: "RESULT"}, {Title: "AGE"}, {Title: "TOOK"}}, ui.JobColumns), rows)
+	t.Columns(slices.Concat([]ui.Column{
+		{Title: "PAST"},
+		{Title: "CLIENT", Room: 12, DropOrder: 1},
+		{Title: "RESULT"},
+		{Title: "AGE"},
+		{Title: "TOOK"},
+	}, ui.JobColumns), rows)
 	if list.NextBefore != 0 {
 		t.Line("For more, run weir jobs with --pool and --worker")
 	}

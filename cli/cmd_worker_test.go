@@ -45,17 +45,20 @@ func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
 		code int
 		says []string
 	}{
-		"a work directory out of reach":    {"--allow-command --work-dir " + closed + "/work", cmdenv.ExitUsage, []string{closed, "nobody", "--work-dir", "chmod o+x"}},
+		"a work directory out of reach": {"--allow-command --work-dir " + closed + "/work",
+			cmdenv.ExitUsage, []string{closed, "nobody", "--work-dir", "chmod o+x"}},
 		"a variable that cannot be passed": {"--allow-command --work-dir " + open + "/work --pass-env A-B", cmdenv.ExitUsage, []string{"A-B"}},
 		"a program out of reach":           {"--custom deploy=" + program + " --work-dir " + open + "/work", cmdenv.ExitUsage, []string{closed, "nobody"}},
 		"a program that is not there":      {"--custom deploy=/not/there --work-dir " + open + "/work", cmdenv.ExitUsage, []string{"no such file"}},
-		"somebody's disk":                  {"--allow-command --work-dir " + base + "/disk", cmdenv.ExitUsage, []string{"--work-dir", "did not make", "docker"}},
-		"somebody's repositories":          {"--allow-command --state-dir " + base + "/home", cmdenv.ExitUsage, []string{"--state-dir", "project.git"}},
-		"somebody's journal":               {"--allow-command --state-dir " + base + "/diary", cmdenv.ExitUsage, []string{"--state-dir", "journal"}},
-		"a state directory for others":     {"--allow-command --state-dir " + open, cmdenv.ExitUsage, []string{"chmod 700"}},
+		"somebody's disk": {"--allow-command --work-dir " + base + "/disk",
+			cmdenv.ExitUsage, []string{"--work-dir", "did not make", "docker"}},
+		"somebody's repositories":      {"--allow-command --state-dir " + base + "/home", cmdenv.ExitUsage, []string{"--state-dir", "project.git"}},
+		"somebody's journal":           {"--allow-command --state-dir " + base + "/diary", cmdenv.ExitUsage, []string{"--state-dir", "journal"}},
+		"a state directory for others": {"--allow-command --state-dir " + open, cmdenv.ExitUsage, []string{"chmod 700"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			args := []string{"worker", "--connect", connect, "--state-dir", filepath.Join(t.TempDir(), "state"), "--job-user", "nobody", "--pool", "p", "--metrics-listen", ""}
+			args := []string{"worker", "--connect", connect, "--state-dir", filepath.Join(t.TempDir(), "state"),
+				"--job-user", "nobody", "--pool", "p", "--metrics-listen", ""}
 			code, _, said := run(t, append(args, strings.Fields(c.args)...)...)
 			if code != c.code {
 				t.Errorf("exit code %d, want %d: %s", code, c.code, said)

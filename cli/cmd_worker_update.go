@@ -100,7 +100,8 @@ func (u *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Work
 			u.env.PrintStatus("skipping %s: it is not connected", w.Name)
 			continue
 		case !w.Updates:
-			return nil, cmdenv.RefusedError("worker %s of pool %s has no update command: start it with --update-command, or name only workers that have one", w.Name, u.pool)
+			return nil, cmdenv.RefusedError("worker %s of pool %s has no update command: "+
+				"start it with --update-command, or name only workers that have one", w.Name, u.pool)
 		}
 		chosen = append(chosen, w)
 	}
@@ -178,7 +179,8 @@ func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 
 // updateWorker updates one worker and waits until it is back.
 func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout, fmt.Errorf("the worker is not back after %v; its update continues: see weir worker show %s %s", u.timeout, u.pool, w.Name))
+	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout,
+		fmt.Errorf("the worker is not back after %v; its update continues: see weir worker show %s %s", u.timeout, u.pool, w.Name))
 	defer cancel()
 	var told time.Time
 	drain := &health.DrainReporter{Env: u.env, Cluster: u.cl, Pool: u.pool}

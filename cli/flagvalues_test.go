@@ -35,7 +35,8 @@ func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
 					t.Errorf("%s --%s %s: %v", c.CommandPath(), f.Name, text, err)
 				}
 				said := warnings.String()
-				if strings.Contains(said, "--"+f.Name) != (i == 2 && !cmdline.IsRepeatable(f.Value)) || strings.Contains(said, "secret-1") || strings.Contains(said, "secret-2") {
+				if strings.Contains(said, "--"+f.Name) != (i == 2 && !cmdline.IsRepeatable(f.Value)) ||
+					strings.Contains(said, "secret-1") || strings.Contains(said, "secret-2") {
 					t.Errorf("%s --%s: value %d gives the warning %q", c.CommandPath(), f.Name, i+1, said)
 				}
 			}

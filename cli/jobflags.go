@@ -93,7 +93,8 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.beginSection("Source")
 	t.declare(inSubmit).StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
 	t.declare(inSubmit).StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
-	t.declare(inSubmit).BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
+	t.declare(inSubmit).BoolVar(&o.noHistory, "no-history", false,
+		"fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
 	t.declare(inSubmit).BoolVar(&o.noSubmodules, "no-submodules", false, "fetch no submodules, and leave their directories empty")
 	o.gitLogin.addFlags(t.declare(inSubmit))
 	t.declare(inSubmit).StringVar(&o.files.Upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
@@ -102,7 +103,8 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.adopt(inBuilds, ofKinds, commonOfKinds)
 	t.adopt(inAttached, ofKinds, "dir env image user pull shm-size")
 	t.adopt(commandKey, ofKinds, "env image user")
-	t.declare(inRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "", "shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")
+	t.declare(inRun|inAttached|commandKey).StringVar(&o.prepare.Script, "prepare", "",
+		"shell `command` that runs first in each new workspace or checkout, such as 'npm ci'")
 	t.declare(inExec|withAnyJob).StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
 
 	if wanted&inAttached == 0 {
@@ -118,10 +120,13 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	}
 
 	t.beginSection("Input and output")
-	t.declare(inAttached|withAnyJob).BoolVarP(&o.console.ForceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
+	t.declare(inAttached|withAnyJob).BoolVarP(&o.console.ForceTerminal, "tty", "t", false,
+		"give the command a terminal (default: if input, output and errors are all your terminal)")
 	t.declare(inAttached|withAnyJob).BoolVarP(&o.console.NoTerminal, "no-tty", "T", false, "never give the command a terminal")
-	t.declare(inAttached|withAnyJob).BoolVar(&o.console.LocalPaths, "local-paths", false, "translate between the worker's paths and your own also if output goes to a pipe or file")
-	t.declare(inAttached|withAnyJob).StringArrayVar(&o.console.Forwards, "forward", nil, "let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
+	t.declare(inAttached|withAnyJob).BoolVar(&o.console.LocalPaths, "local-paths", false,
+		"translate between the worker's paths and your own also if output goes to a pipe or file")
+	t.declare(inAttached|withAnyJob).StringArrayVar(&o.console.Forwards, "forward", nil,
+		"let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
 
 	if wanted&inAttached != 0 {
 		// The help of exec and shell lists the file flags here, later than that of submit and run.
@@ -148,17 +153,26 @@ func (o *submitOptions) declareFlags(c *cobra.Command, e *cmdenv.Env, wanted fla
 	t.declare(inBuilds).IntSliceVar(&o.retryExits, "retry-exit-codes", nil, "retry the build if it ends with one of these `codes`, as often as the pool allows")
 
 	t.beginSection("Secrets")
-	t.declare(inAll|withFinishedJob).StringArrayVar(&o.secrets.Files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
-	t.declare(inAll|withFinishedJob).StringVar(&o.secrets.Key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
-	t.declare(inAll|withFinishedJob).BoolVar(&o.allowShell, "allow-shell", false, "allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
+	t.declare(inAll|withFinishedJob).StringArrayVar(&o.secrets.Files, "secret", nil,
+		"secret for the build, as `ID:FILE` (ID:- reads standard input); "+
+			"it is encrypted here, and only the pool's workers can open it; may be repeated")
+	t.declare(inAll|withFinishedJob).StringVar(&o.secrets.Key, "pool-key", "",
+		"with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
+	t.declare(inAll|withFinishedJob).BoolVar(&o.allowShell, "allow-shell", false,
+		"allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
 	o.gitLogin.addFlags(t.declare(inAttached | withFinishedJob))
 
 	t.beginSection("Following the build")
 	t.declare(inBuilds).BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
 	t.declare(inBuilds).BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
-	t.declare(inBuilds).StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
-	t.declare(inBuilds).StringVar(&o.ciStep, "ci-step", "", "`id` that all tries of a CI step share: a retry follows the step's build, but builds again if that has failed or was cancelled")
-	t.declare(inBuilds).StringVar(&o.ci, "ci", "none", "format the log for a CI `system`, and take --name, --ref and --link from it: auto, github, gitlab, buildkite or none (see examples/ci)")
+	t.declare(inBuilds).StringVar(&o.requestKey, "request-key", "",
+		"`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
+	t.declare(inBuilds).StringVar(&o.ciStep, "ci-step", "",
+		"`id` that all tries of a CI step share: "+
+			"a retry follows the step's build, but builds again if that has failed or was cancelled")
+	t.declare(inBuilds).StringVar(&o.ci, "ci", "none",
+		"format the log for a CI `system`, and take --name, --ref and --link from it: "+
+			"auto, github, gitlab, buildkite or none (see examples/ci)")
 	if wanted&inBuilds != 0 {
 		e.AddOutputFlag(c, &pb.SubmitReply{})
 		t.adopt(inBuilds, c.Flags(), "output")
@@ -177,15 +191,20 @@ func (o *submitOptions) declareFileFlags(t *flagTable, ofKinds *pflag.FlagSet) {
 	t.declare(inExec).BoolVar(&o.live.IsAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
 	t.declare(inAttached).BoolVar(&o.workspace.Fresh, "fresh", false, "start again with an empty workspace")
 	t.declare(inAttached).BoolVar(&o.workspace.NoWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
-	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
+	t.declare(inAll).StringArrayVar(&o.files.Includes, "include", nil,
+		"also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
 	t.adopt(inBuilds|jobKey, ofKinds, "include-git") // weir exec always sends .git
-	t.declare(inAll|commandKey).StringArrayVar(&o.files.Artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
+	t.declare(inAll|commandKey).StringArrayVar(&o.files.Artifacts, "artifact", nil,
+		"keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
 	t.declare(inAll).BoolVar(&o.files.RequireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
 	t.declare(inAll|jobKey).StringVar(&o.files.Download.Dir, "download", "", "download the artifacts into this `directory` when the build has finished")
 	t.declare(inBuilds).StringArrayVar(&o.files.Inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
-	t.declare(inAll|commandKey).StringArrayVar(&o.files.Caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
-	t.declare(inAll|commandKey).StringVar(&o.files.CacheKey, "cache-key", "", "share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
-	t.declare(inBuilds).DurationVar(&o.keepFailed, "keep-failed", 0, "if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
+	t.declare(inAll|commandKey).StringArrayVar(&o.files.Caches, "cache", nil,
+		"keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
+	t.declare(inAll|commandKey).StringVar(&o.files.CacheKey, "cache-key", "",
+		"share caches only with builds that have this `text` as their key, such as an entry of a CI matrix")
+	t.declare(inBuilds).DurationVar(&o.keepFailed, "keep-failed", 0,
+		"if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
 }
 
 // addFlags adds the job flags to c, which is weir submit, run, exec or shell, and groups them in

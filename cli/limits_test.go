@@ -42,7 +42,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"running time of an attempt, if the pool sets no limit", inWords(scheduler.MaxTimeLimit.Milliseconds()), "`weir submit --timeout`"},
 		{"time for which a failed job's directory is kept", inWords(kinds.MaxKeepFailed.Milliseconds()), "`weir submit --keep-failed`"},
 		{"log of an attempt, if the pool sets no limit", sizeOf(scheduler.MaxLogLimit), "`weir submit --log-limit`"},
-		{"second processes in a running job; time that a command waits for its client; after Ctrl-Z", fmt.Sprintf("16; %.0f minutes; %.0f hour", console.AwayLimit.Minutes(), console.SuspendedLimit.Hours()), ""},
+		{"second processes in a running job; time that a command waits for its client; after Ctrl-Z",
+			fmt.Sprintf("16; %.0f minutes; %.0f hour", console.AwayLimit.Minutes(), console.SuspendedLimit.Hours()), ""},
 		{"a client's own limits, for all pools or one pool", "the pool's limits", "`weir client set-limits`"},
 		{"running jobs with the same concurrency key in a pool", "set by the jobs, at most " + number(fsm.MaxConcurrency), "`weir submit --concurrency`"},
 		{"lifetime of a request key", inWords(fsm.KeyWindow) + ", renewed while its job is unfinished", ""},
@@ -97,7 +98,8 @@ func settingsTable() string {
 		if s.IsSwitch() {
 			most = ""
 		}
-		table += strings.ReplaceAll(fmt.Sprintf("| `--%s` | %s | %s | %s |\n", s.flagName(), s.defaultText(), most, strings.ReplaceAll(s.Help, "`", "")), "|  |", "| |")
+		table += strings.ReplaceAll(fmt.Sprintf("| `--%s` | %s | %s | %s |\n", s.flagName(),
+			s.defaultText(), most, strings.ReplaceAll(s.Help, "`", "")), "|  |", "| |")
 	}
 	return table
 }

@@ -76,7 +76,12 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 		return s.poolChange(pauseAction("pool", op.PausePool.GetResume()), op.PausePool.GetName(), op.PausePool.GetReason())
 	case *pb.Command_PauseWorkers:
 		p := op.PauseWorkers
-		return &pb.Change{Action: pauseAction("worker", p.GetResume()), Pool: p.GetPool(), Target: strings.Join(sortedUnique(p.GetNames()), ","), Detail: p.GetReason()}
+		return &pb.Change{
+			Action: pauseAction("worker", p.GetResume()),
+			Pool:   p.GetPool(),
+			Target: strings.Join(sortedUnique(p.GetNames()), ","),
+			Detail: p.GetReason(),
+		}
 	case *pb.Command_ForgetWorker:
 		return &pb.Change{Action: "worker.forget", Pool: op.ForgetWorker.GetPool(), Target: op.ForgetWorker.GetName()}
 	case *pb.Command_AddClient:
@@ -86,7 +91,11 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 	case *pb.Command_SetClientRate:
 		return &pb.Change{Action: "client.set-rate", Target: op.SetClientRate.GetName(), Detail: rateText(op.SetClientRate.GetRate())}
 	case *pb.Command_SetClientLimit:
-		return &pb.Change{Action: "client.set-limit", Target: op.SetClientLimit.GetName(), Detail: fmt.Sprintf("max_running=%d", op.SetClientLimit.GetMaxRunning())}
+		return &pb.Change{
+			Action: "client.set-limit",
+			Target: op.SetClientLimit.GetName(),
+			Detail: fmt.Sprintf("max_running=%d", op.SetClientLimit.GetMaxRunning()),
+		}
 	case *pb.Command_SetAllowance:
 		a := op.SetAllowance
 		return &pb.Change{Action: "client.set", Pool: a.GetPool(), Target: a.GetClient(), Detail: presentFieldsText(a, "client", "pool")}
@@ -96,7 +105,12 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 		return &pb.Change{Action: "client.set-cache-reader", Target: op.SetCacheReader.GetClient(), Detail: "reads=" + op.SetCacheReader.GetReads()}
 	case *pb.Command_ShareJobs:
 		share := op.ShareJobs
-		return &pb.Change{Action: "client.share", Target: share.GetClient(), Detail: fmt.Sprintf("access=%s with=%s", accessText(share.GetAccess()), strings.Join(sortedUnique(share.GetViewers()), ","))}
+		return &pb.Change{
+			Action: "client.share",
+			Target: share.GetClient(),
+			Detail: fmt.Sprintf("access=%s with=%s", accessText(share.GetAccess()),
+				strings.Join(sortedUnique(share.GetViewers()), ",")),
+		}
 	case *pb.Command_ClearCaches:
 		return &pb.Change{Action: "cache.clear", Pool: op.ClearCaches.GetPool(), Target: op.ClearCaches.GetClient(), Detail: op.ClearCaches.GetName()}
 	case *pb.Command_DeleteArtifacts:
@@ -119,7 +133,12 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 		return &pb.Change{Action: "cluster.restore", Detail: op.RestoreSnapshot.GetOrigin()}
 	case *pb.Command_RecordChange:
 		r := op.RecordChange
-		return &pb.Change{Action: clipText(r.GetAction(), MaxChangeText), Pool: clipText(r.GetPool(), MaxChangeText), Target: r.GetTarget(), Detail: r.GetDetail()}
+		return &pb.Change{
+			Action: clipText(r.GetAction(), MaxChangeText),
+			Pool:   clipText(r.GetPool(), MaxChangeText),
+			Target: r.GetTarget(),
+			Detail: r.GetDetail(),
+		}
 	default:
 		return s.describeJobChange(c)
 	}

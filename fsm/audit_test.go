@@ -56,10 +56,17 @@ func TestAudit(t *testing.T) {
 	raiseToAuditLevel(s)
 	must(withActor("node:n1", capability(&pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN, Note: "alice"})))
 	must(withActor("cap-1", fsmtest.CreatePool("linux", &pb.PoolConfig{Attempts: 2})))
-	must(withActor("cap-1", &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "linux", Config: &pb.PoolConfig{MaxQueued: 9, Learn: pb.Switch_SWITCH_OFF}}}}))
+	must(withActor("cap-1", &pb.Command{
+		Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{
+			Name:   "linux",
+			Config: &pb.PoolConfig{MaxQueued: 9, Learn: pb.Switch_SWITCH_OFF},
+		}},
+	}))
 	must(withActor("cap-1", fsmtest.AddClient("ci", 2)))
 	half, none := 0.5, int64(0)
-	must(withActor("cap-1", &pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: "ci", Pool: "linux", Rate: &half, MaxQueued: &none}}}))
+	must(withActor("cap-1", &pb.Command{
+		Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: "ci", Pool: "linux", Rate: &half, MaxQueued: &none}},
+	}))
 	must(withActor("cap-1", capability(&pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci", Note: "for ci"})))
 	own := must(withActor("cap-2", fsmtest.Submit("ci", "linux", "k1")))
 	other := must(withActor("cap-1", fsmtest.Submit("ci", "linux", "k2")))
@@ -114,7 +121,10 @@ func TestAudit(t *testing.T) {
 func TestAuditIsBounded(t *testing.T) {
 	s := raiseToAuditLevel(fsm.New())
 	for range fsm.MaxChanges + 5 {
-		s.Apply(withActor("cap-1", &pb.Command{Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: "test", Detail: strings.Repeat("x", 4000)}}}))
+		s.Apply(withActor("cap-1",
+			&pb.Command{
+				Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: "test", Detail: strings.Repeat("x", 4000)}},
+			}))
 	}
 	n := 0
 	for c := range s.Changes(0) {

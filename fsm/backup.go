@@ -40,7 +40,9 @@ func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
 	u := &upload{id: c.GetUpload()}
 	if c.GetPart() > 0 {
 		if s.upload == nil || s.upload.id != u.id || uint64(len(s.upload.parts)) != c.GetPart() {
-			return refuse(Refused, "restore a snapshot: part %d does not follow the parts that are here: another restore has begun, or this one took too long; start it again", c.GetPart())
+			return refuse(Refused,
+				"restore a snapshot: part %d does not follow the parts that are here: "+
+					"another restore has begun, or this one took too long; start it again", c.GetPart())
 		}
 		*u = *s.upload
 	}
@@ -143,8 +145,10 @@ func (s *State) checkConcurrencyOverlap(next *State) *Refusal {
 		if _, _, known := next.Attempt(lease); known || j.Concurrency == "" {
 			return nil
 		}
-		return refusal(Refused, "job %d may be running with concurrency key %s, and the snapshot does not have this attempt: another job with the key could start beside it. "+
-			"Wait until the job has ended, or cancel it (weir job cancel %[1]d), then restore again", j.ID, quote(j.Concurrency))
+		return refusal(Refused,
+			"job %d may be running with concurrency key %s, and the snapshot does not have this attempt: "+
+				"another job with the key could start beside it. "+
+				"Wait until the job has ended, or cancel it (weir job cancel %[1]d), then restore again", j.ID, quote(j.Concurrency))
 	}
 	for r := range s.running.all() {
 		if j, ok := s.jobs.get(r.id); ok {

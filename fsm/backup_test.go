@@ -24,9 +24,13 @@ func restoreCommands(data []byte, upload uint64) (all []*pb.Command) {
 		all = append(all, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}})
 		data = data[n:]
 	}
-	return append(all, &pb.Command{MinLevel: fsm.BackupLevel, Actor: &pb.Actor{Capability: "cap-1"}, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
-		Upload: upload, Parts: parts, Cluster: "former", Origin: "a test",
-	}}})
+	return append(all, &pb.Command{
+		MinLevel: fsm.BackupLevel,
+		Actor:    &pb.Actor{Capability: "cap-1"},
+		Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+			Upload: upload, Parts: parts, Cluster: "former", Origin: "a test",
+		}},
+	})
 }
 
 // TestRestoredState restores old snapshots over newer states and over empty states. It also takes
@@ -79,7 +83,8 @@ seeds:
 			if j.Running() || (old.State != j.State && !old.Running()) {
 				t.Errorf("seed %d: job %d was %v and is %v", seed, j.ID, old.State, j.State)
 			}
-			if a := j.Last(); old.Running() && (a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST || !strings.Contains(a.Outcome.GetMessage(), "restored from a snapshot")) {
+			if a := j.Last(); old.Running() && (a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST ||
+				!strings.Contains(a.Outcome.GetMessage(), "restored from a snapshot")) {
 				t.Errorf("seed %d: the attempt of job %d ended with %v", seed, j.ID, a.Outcome)
 			}
 		}
@@ -213,7 +218,9 @@ func TestLastBackup(t *testing.T) {
 	if s.LastBackup().GetSavedMs() != 9000 || s.LastBackup().GetTo() != "/backups" {
 		t.Errorf("after a restart the last backup is %v", s.LastBackup())
 	}
-	for _, c := range append([]*pb.Command{{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupLevel}}}}, restoreCommands(empty, 1)...) {
+	for _, c := range append([]*pb.Command{
+		{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupLevel}}},
+	}, restoreCommands(empty, 1)...) {
 		fsmtest.Apply(t, s, c)
 	}
 	if s.LastBackup().GetSavedMs() != 9000 {

@@ -321,7 +321,8 @@ func validateManifest(m *pb.Manifest) error {
 		return errors.New("a number in the bundle's manifest is out of range")
 	}
 	for i, p := range pieces {
-		if len(p.GetSha256()) != sha256.Size || p.GetStoredBytes() <= 0 || p.GetStoredBytes() > MaxPieceBytes || p.GetPlainBytes() < 0 || p.GetPlainBytes() > MaxPieceBytes {
+		if len(p.GetSha256()) != sha256.Size || p.GetStoredBytes() <= 0 || p.GetStoredBytes() > MaxPieceBytes ||
+			p.GetPlainBytes() < 0 || p.GetPlainBytes() > MaxPieceBytes {
 			return fmt.Errorf("piece %d of the bundle has no SHA-256, or a size that is out of range", i)
 		}
 	}

@@ -103,11 +103,15 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 	const advice = "ask an operator to raise %s, or to lower the pool's --keep-files-for"
 	switch needs := fmt.Sprintf("store %v (%s compressed)", b, bytesize.Rounded(b.Stored)); {
 	case own.Pieces > MaxStoredPieces:
-		return nil, refusal(Full, "%s: client %s has reached the limit of %d stored pieces in pool %s; ask an operator to lower the pool's --keep-files-for", needs, b.Client, MaxStoredPieces, b.Pool)
+		return nil, refusal(Full,
+			"%s: client %s has reached the limit of %d stored pieces in pool %s; "+
+				"ask an operator to lower the pool's --keep-files-for", needs, b.Client, MaxStoredPieces, b.Pool)
 	case isOverQuota():
-		return nil, refusal(Full, "%s: client %s would exceed its limit of %s of stored files in pool %s; "+advice, needs, b.Client, bytesize.Rounded(quota), b.Pool, "--max-stored-per-client")
+		return nil, refusal(Full, "%s: client %s would exceed its limit of %s of stored files in pool %s; "+advice,
+			needs, b.Client, bytesize.Rounded(quota), b.Pool, "--max-stored-per-client")
 	case isOverBudget():
-		return nil, refusal(Full, "%s: the nodes would exceed their budget of %s for stored files; "+advice, needs, bytesize.Rounded(budget), "the nodes' --files-budget")
+		return nil, refusal(Full, "%s: the nodes would exceed their budget of %s for stored files; "+advice,
+			needs, bytesize.Rounded(budget), "the nodes' --files-budget")
 	}
 	return evicted, nil
 }

@@ -127,7 +127,9 @@ func (s *State) revokeCapability(c *pb.RevokeCapability) Result {
 	case cp.Revoked != 0:
 		return Result{ID: cp.ID, Repeat: true}
 	case cp.isValidAdmin() && s.admins == 1:
-		return refuse(Refused, "capability %s is the last admin capability; make another first (weir cap create admin), then use that one to revoke this one", cp.ID)
+		return refuse(Refused,
+			"capability %s is the last admin capability; "+
+				"make another first (weir cap create admin), then use that one to revoke this one", cp.ID)
 	}
 	s.markRevoked(cp)
 	return Result{ID: cp.ID}

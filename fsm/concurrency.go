@@ -77,7 +77,9 @@ func (s *State) checkConcurrencyLimit(j *Job) *Refusal {
 		return nil
 	}
 	if m, ok := s.ConcurrencyLimit(j.Pool, j.Concurrency); ok && m.Most != j.AtMost {
-		return refusal(Conflict, "concurrency key %s in pool %s is in use with a limit of %d; this job asks for %d: submit it with the same limit, or after the other jobs have ended",
+		return refusal(Conflict,
+			"concurrency key %s in pool %s is in use with a limit of %d; this job asks for %d: "+
+				"submit it with the same limit, or after the other jobs have ended",
 			quote(j.Concurrency), j.Pool, m.Most, j.AtMost)
 	}
 	return nil
@@ -103,7 +105,10 @@ func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 		return nil
 	}
 	if m, ok := s.ConcurrencyLimit(j.Pool, j.Concurrency); ok && m.Free() <= 0 {
-		return refusal(Refused, "concurrency key %s in pool %s has reached its limit of %s: %d running, and %d that may still run on workers that lost contact", quote(j.Concurrency), j.Pool, countWithNoun(m.Most, "job"), m.Running, m.Held)
+		return refusal(Refused,
+			"concurrency key %s in pool %s has reached its limit of %s: "+
+				"%d running, and %d that may still run on workers that lost contact", quote(j.Concurrency),
+			j.Pool, countWithNoun(m.Most, "job"), m.Running, m.Held)
 	}
 	if renewalTimeout < MinLeaseTTL || renewalTimeout > MaxDuration {
 		return refusal(Refused, "grant job %d: a job with a concurrency key needs a renewal timeout, and %d ms is out of range", j.ID, renewalTimeout)

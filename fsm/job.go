@@ -121,11 +121,16 @@ func (s *State) admitJob(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 	}
 	own := client.limitsIn(p)
 	if waiting := p.Queued + p.Backoff; waiting >= int(p.Limits().MaxQueued) {
-		return nil, nil, refusal(Full, "pool %s has reached its limit of %s; try again later, or ask an operator to raise --max-queued", p.Name, countWithNoun(int(p.Limits().MaxQueued), "waiting job"))
+		return nil, nil, refusal(Full,
+			"pool %s has reached its limit of %s; try again later, or ask an operator to raise --max-queued",
+			p.Name, countWithNoun(int(p.Limits().MaxQueued), "waiting job"))
 	}
 	h, ok := s.lookupShare(p.Name, client.Name)
 	if ok && h.Waiting >= own.MaxQueued {
-		return nil, nil, refusal(Full, "client %s has reached its limit of %s in pool %s; try again later, or ask an operator to raise --max-queued-per-client", client.Name, countWithNoun(own.MaxQueued, "waiting job"), p.Name)
+		return nil, nil, refusal(Full,
+			"client %s has reached its limit of %s in pool %s; "+
+				"try again later, or ask an operator to raise --max-queued-per-client",
+			client.Name, countWithNoun(own.MaxQueued, "waiting job"), p.Name)
 	}
 	if r := h.checkUrgentLimit(s.now, j, own.MaxUrgentPerHour, sliding); r != nil {
 		return nil, nil, r

@@ -23,7 +23,8 @@ const MaxLayers = 32
 
 func validateLayers(c *pb.SubmitJob) error {
 	layers := c.GetMoreLayers()
-	if (len(layers) > 0 && c.GetUpload() == "") || len(layers) >= MaxLayers || slices.ContainsFunc(layers, func(digest string) bool { return !isHex(digest, 64) }) {
+	if (len(layers) > 0 && c.GetUpload() == "") || len(layers) >= MaxLayers ||
+		slices.ContainsFunc(layers, func(digest string) bool { return !isHex(digest, 64) }) {
 		return fmt.Errorf("the layers of an uploaded directory must be the digests of at most %d uploads", MaxLayers)
 	}
 	return nil
@@ -100,7 +101,9 @@ func (s *State) findUpload(c *pb.SubmitJob, digest string) (string, *Refusal) {
 	case owner != c.GetClient():
 		return "", refusal(NotFound, "the directory that client %s uploaded for that job has expired: let it run the job again", owner)
 	}
-	return "", refusal(NotFound, "client %s has no uploaded directory %s in pool %s: it has expired, or was never uploaded; upload it again", owner, quote(digest), c.GetPool())
+	return "", refusal(NotFound,
+		"client %s has no uploaded directory %s in pool %s: it has expired, or was never uploaded; upload it again",
+		owner, quote(digest), c.GetPool())
 }
 
 // ArtifactsOf returns the artifacts of a finished job, or says why there are none.
@@ -116,7 +119,9 @@ func (s *State) ArtifactsOf(id JobID) (*Bundle, *Refusal) {
 	case j.Artifacts() == nil && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return nil, refusal(NotFound, "job %d has no artifacts, because it was cancelled; run the job again", id)
 	case j.Artifacts() == nil:
-		return nil, refusal(NotFound, "job %d has no artifacts: it was submitted without --artifact, no file matched, or they could not be stored; see weir logs %[1]d", id)
+		return nil, refusal(NotFound,
+			"job %d has no artifacts: "+
+				"it was submitted without --artifact, no file matched, or they could not be stored; see weir logs %[1]d", id)
 	}
 	b, ok := s.bundles.get(j.Artifacts().Bundle)
 	if !ok {
@@ -245,7 +250,13 @@ func jobFilesOf(m *pb.JobRecord) *JobFiles {
 	if m.GetSourceBundle() == "" && len(m.GetInputBundles()) == 0 && m.GetJob().GetArtifacts() == nil {
 		return nil
 	}
-	return &JobFiles{Source: m.GetSourceBundle(), Details: m.GetDetailsBundle(), Layers: m.GetLayerBundles(), Inputs: m.GetInputBundles(), Artifacts: m.GetJob().GetArtifacts()}
+	return &JobFiles{
+		Source:    m.GetSourceBundle(),
+		Details:   m.GetDetailsBundle(),
+		Layers:    m.GetLayerBundles(),
+		Inputs:    m.GetInputBundles(),
+		Artifacts: m.GetJob().GetArtifacts(),
+	}
 }
 
 // checkJobFiles verifies that the bundles that jobs name exist, and that artifacts belong to their jobs.

@@ -41,19 +41,26 @@ func (s *State) checkKey(j *Job, key *pb.RequestKey) (r Result, answered bool) {
 	case made <= 0:
 		return refuse(Invalid, "submit: request key %s has no creation time", quote(key.GetId())), true
 	case s.now-made > KeyWindow:
-		return refuse(TooOld, "request key %s is %v old, and keys are kept for %v, so its job may already exist; look for the job, or submit with a new key", quote(key.GetId()), millis(s.now-made), millis(KeyWindow)), true
+		return refuse(TooOld,
+			"request key %s is %v old, and keys are kept for %v, so its job may already exist; "+
+				"look for the job, or submit with a new key", quote(key.GetId()), millis(s.now-made), millis(KeyWindow)), true
 	case made-s.now > MaxKeySkew:
-		return refuse(Invalid, "request key %s is dated %v ahead of the cluster's time; correct the client's clock", quote(key.GetId()), millis(made-s.now)), true
+		return refuse(Invalid, "request key %s is dated %v ahead of the cluster's time; correct the client's clock",
+			quote(key.GetId()), millis(made-s.now)), true
 	}
 	k, ok := s.keys.get(&requestKey{client: j.Client, id: key.GetId()})
 	switch {
 	case !ok && made < s.keysFrom:
-		return refuse(TooOld, "request key %s is from before the cluster's time was set back, when some keys were dropped, so its job may already exist; look for the job, or submit with a new key", quote(key.GetId())), true
+		return refuse(TooOld,
+			"request key %s is from before the cluster's time was set back, when some keys were dropped, "+
+				"so its job may already exist; look for the job, or submit with a new key", quote(key.GetId())), true
 	case !ok:
 		return Result{}, false
 	}
 	if k.spec != j.SpecSHA256 || k.pool != j.Pool {
-		return refuse(Conflict, "client %[2]s has already used request key %[1]s for a different job, %[3]d; submit with a new key", quote(k.id), k.client, k.job), true
+		return refuse(Conflict,
+			"client %[2]s has already used request key %[1]s for a different job, %[3]d; submit with a new key",
+			quote(k.id), k.client, k.job), true
 	}
 	return Result{Job: k.job, Repeat: true}, true
 }

@@ -156,7 +156,8 @@ func (s *State) heldAttempt(id LeaseID, h *pb.Holder) (*Job, *Attempt, *Refusal)
 		return nil, nil, refusal(Fenced, "lease %d is unknown: it never existed, or its job has been removed", id)
 	}
 	if j.Pool != h.GetPool() || !a.HeldBy(h.GetWorker(), h.GetKeySha256()) {
-		return nil, nil, refusal(Fenced, "lease %d does not belong to worker %s in pool %s with this instance key", id, quote(h.GetWorker()), quote(h.GetPool()))
+		return nil, nil, refusal(Fenced, "lease %d does not belong to worker %s in pool %s with this instance key",
+			id, quote(h.GetWorker()), quote(h.GetPool()))
 	}
 	return j, a, nil
 }

@@ -61,7 +61,9 @@ func (s *State) unknownWorkers(p *Pool, names []string, create bool) (unknown []
 		unknown = append(unknown, name)
 	}
 	if len(unknown) > 0 && p.Workers+len(unknown) > MaxWorkers {
-		return nil, refusal(Full, "pool %s has %d workers, and %d more would exceed the limit of %d; remove old ones with weir worker forget", p.Name, p.Workers, len(unknown), MaxWorkers)
+		return nil, refusal(Full,
+			"pool %s has %d workers, and %d more would exceed the limit of %d; remove old ones with weir worker forget",
+			p.Name, p.Workers, len(unknown), MaxWorkers)
 	}
 	return unknown, nil
 }

@@ -294,9 +294,19 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 			return nil, fmt.Errorf("attempt %d: %w", v.GetNumber(), err)
 		}
 		attempts = append(attempts, Attempt{
-			No: AttemptNo(v.GetNumber()), Lease: LeaseID(v.GetLease()), Worker: v.GetWorker(), Key: &key,
-			Started: v.GetStartedMs(), Ended: v.GetEndedMs(), Outcome: withoutMeasurements(v.GetOutcome()), Phases: measurementsOf(v.GetOutcome()), Log: v.GetLog(),
-			Cached: v.GetCached(), RenewalTimeout: v.GetLeashMs(), Held: v.GetHeld(), Reservation: reservationOf(v.GetReservation()),
+			No:             AttemptNo(v.GetNumber()),
+			Lease:          LeaseID(v.GetLease()),
+			Worker:         v.GetWorker(),
+			Key:            &key,
+			Started:        v.GetStartedMs(),
+			Ended:          v.GetEndedMs(),
+			Outcome:        withoutMeasurements(v.GetOutcome()),
+			Phases:         measurementsOf(v.GetOutcome()),
+			Log:            v.GetLog(),
+			Cached:         v.GetCached(),
+			RenewalTimeout: v.GetLeashMs(),
+			Held:           v.GetHeld(),
+			Reservation:    reservationOf(v.GetReservation()),
 		})
 	}
 	return attempts, nil

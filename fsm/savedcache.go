@@ -135,7 +135,9 @@ func (s *State) clearCaches(c *pb.ClearCaches) Result {
 		return refuse(Invalid, "the name of a cache may have at most %d bytes, and no control character", MaxCacheNameLen)
 	}
 	if _, isListed := s.cleared.get(cleared); !isListed && cleared.name != "" && len(s.clearedByName(p.Name, cleared.scope)) >= maxClearedNames {
-		return refuse(Full, "%d single caches of client %s were cleared in pool %s, which is the limit: clear all of them once", maxClearedNames, client.Name, p.Name)
+		return refuse(Full,
+			"%d single caches of client %s were cleared in pool %s, which is the limit: clear all of them once",
+			maxClearedNames, client.Name, p.Name)
 	}
 	s.dropCaches(p.Name, cleared.scope, cleared.name)
 	s.cleared.set(cleared)

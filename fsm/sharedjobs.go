@@ -75,7 +75,9 @@ func (s *State) shareJobs(c *pb.ShareJobs) Result {
 			return refuse(Invalid, "client %s sees its own jobs anyway; name another client", name)
 		case viewer.AccessTo(owner) == access:
 		case viewer.AccessTo(owner) == noAccess && len(viewer.Sees) >= MaxSharedClients:
-			return refuse(Full, "client %s has reached the limit of %d clients whose jobs it sees; give it a read capability instead (weir cap create)", name, MaxSharedClients)
+			return refuse(Full,
+				"client %s has reached the limit of %d clients whose jobs it sees; "+
+					"give it a read capability instead (weir cap create)", name, MaxSharedClients)
 		default:
 			changed = append(changed, viewer)
 		}
@@ -146,7 +148,8 @@ func (c *Client) findLackingRight(use *pb.SharedUse) (SharedJobs, bool) {
 // checkSharedUse refuses a job whose client has lost a right since the leader checked it.
 func (c *Client) checkSharedUse(j *Job) *Refusal {
 	if lacking, ok := c.findLackingRight(j.SharedUse); ok {
-		return refusal(Refused, "client %s has stopped sharing what the job needs: an admin can share it again (%s)", lacking.Client, ShareCommand(lacking.Client, c.Name, lacking.Access))
+		return refusal(Refused, "client %s has stopped sharing what the job needs: an admin can share it again (%s)",
+			lacking.Client, ShareCommand(lacking.Client, c.Name, lacking.Access))
 	}
 	return nil
 }
@@ -162,7 +165,12 @@ func (s *State) keptOwner(j *Job) *pb.KeptOwner {
 		return nil
 	}
 	scope := owner.CacheScope()
-	return &pb.KeptOwner{Client: owner.Name, CacheScope: scope, ClearedAtLease: uint64(s.clearedAt(j.Pool, scope)), Cleared: clearedPB(s.clearedByName(j.Pool, scope))}
+	return &pb.KeptOwner{
+		Client:         owner.Name,
+		CacheScope:     scope,
+		ClearedAtLease: uint64(s.clearedAt(j.Pool, scope)),
+		Cleared:        clearedPB(s.clearedByName(j.Pool, scope)),
+	}
 }
 
 // checkSees verifies a restored client's access to other clients' jobs.

@@ -67,7 +67,9 @@ func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *R
 	if n < most {
 		return nil
 	}
-	return refusal(Full, "client %s has submitted %d urgent jobs to pool %s in the last hour, its limit; submit this job as not urgent, try again in %v, or ask an operator to raise --max-urgent-per-hour",
+	return refusal(Full,
+		"client %s has submitted %d urgent jobs to pool %s in the last hour, its limit; "+
+			"submit this job as not urgent, try again in %v, or ask an operator to raise --max-urgent-per-hour",
 		j.Client, n, j.Pool, time.Duration(again-now)*time.Millisecond)
 }
 
@@ -85,7 +87,9 @@ func (p *Pool) checkUrgentLimit(now int64, j *Job) *Refusal {
 		return nil
 	}
 	again := (recent[0].minute+urgentMinutes)*urgentMinute - now
-	return refusal(Full, "pool %[2]s has received %[1]d urgent jobs in the last hour, its limit; submit this job as not urgent, try again in %[3]v, or ask an operator to raise --max-urgent-per-hour-total",
+	return refusal(Full,
+		"pool %[2]s has received %[1]d urgent jobs in the last hour, its limit; "+
+			"submit this job as not urgent, try again in %[3]v, or ask an operator to raise --max-urgent-per-hour-total",
 		n, p.Name, time.Duration(again)*time.Millisecond)
 }
 

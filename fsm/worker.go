@@ -29,14 +29,20 @@ func (s *State) registerWorker(c *pb.RegisterWorker) Result {
 	case old.Key == w.Key:
 		return s.updateWorker(old, w)
 	case old.Key == Digest{} && old.Leases > 0: // the grant was for an earlier worker with this name, which was just forgotten
-		return refuse(Conflict, "worker name %s in pool %s still has %s of a worker that was just forgotten; wait until no lease is left", w.Name, w.Pool, countWithNoun(old.Leases, "lease"))
+		return refuse(Conflict,
+			"worker name %s in pool %s still has %s of a worker that was just forgotten; wait until no lease is left",
+			w.Name, w.Pool, countWithNoun(old.Leases, "lease"))
 	case old.Key == Digest{}: // an operator created the entry before the worker came
 		w.Pause = old.Pause
 		s.setWorker(w)
 	case !c.GetReplace():
-		return refuse(Conflict, "worker name %s in pool %s belongs to another instance key; give this worker another name, or free the name with weir worker forget", w.Name, w.Pool)
+		return refuse(Conflict,
+			"worker name %s in pool %s belongs to another instance key; "+
+				"give this worker another name, or free the name with weir worker forget", w.Name, w.Pool)
 	case old.Leases > 0:
-		return refuse(Conflict, "worker name %s in pool %s belongs to another instance key that still holds %s; wait until no lease is left", w.Name, w.Pool, countWithNoun(old.Leases, "lease"))
+		return refuse(Conflict,
+			"worker name %s in pool %s belongs to another instance key that still holds %s; wait until no lease is left",
+			w.Name, w.Pool, countWithNoun(old.Leases, "lease"))
 	default: // another machine, or a lost state directory: the caches are gone
 		s.dropHints(w.Pool, w.Name)
 		w.Pause = old.Pause
@@ -118,7 +124,9 @@ func (s *State) forgetWorker(c *pb.ForgetWorker) Result {
 		return Result{Refusal: noWorker(c.GetPool(), c.GetName())}
 	}
 	if w.Leases > 0 {
-		return refuse(Refused, "worker %s in pool %s is still running %s; stop the worker or cancel what it runs, then try again", w.Name, w.Pool, countWithNoun(w.Leases, "job"))
+		return refuse(Refused,
+			"worker %s in pool %s is still running %s; stop the worker or cancel what it runs, then try again",
+			w.Name, w.Pool, countWithNoun(w.Leases, "job"))
 	}
 	s.dropWorker(w)
 	return Result{Worker: w.Name}

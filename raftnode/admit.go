@@ -42,7 +42,8 @@ func (n *Node) admitPeer(ctx context.Context, p Peer) (voter bool, err error) {
 func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
 	members = slices.DeleteFunc(members, func(m Member) bool { return m.Name != p.Name && m.Address != p.Address })
 	if len(members) > 1 {
-		return fmt.Errorf("%w: both %s and %s have that name or address: start the one that has moved, or remove it", ErrRefused, members[0].Peer, members[1].Peer)
+		return fmt.Errorf("%w: both %s and %s have that name or address: start the one that has moved, or remove it",
+			ErrRefused, members[0].Peer, members[1].Peer)
 	}
 	for _, m := range members {
 		if err := n.replaceWipedMember(ctx, m, p); err != nil {

@@ -143,14 +143,24 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 func decideNewCluster(self Peer, expect int, empty []Peer, silent int) bootstrapDecision {
 	switch {
 	case expect == 0 && silent == 0 && len(empty) == 1:
-		return bootstrapDecision{waits: fmt.Sprintf("no other node is known: add this node to a cluster with 'weir raft add %s %s --name %s', or start it with --join", self.ID, self.Address, self.Name)}
+		return bootstrapDecision{
+			waits: fmt.Sprintf(
+				"no other node is known: add this node to a cluster with 'weir raft add %s %s --name %s', "+
+					"or start it with --join", self.ID, self.Address, self.Name),
+		}
 	case expect == 0:
 		return bootstrapDecision{waits: "no node at a join address belongs to a cluster yet, and this node does not create one without --bootstrap-expect"}
 	case silent > 0:
-		return bootstrapDecision{waits: "a new cluster is made only after every join address has answered: start the silent nodes; if one is permanently gone " +
-			"and no node holds data that you need, remove its address from --join on all nodes"}
+		return bootstrapDecision{
+			waits: "a new cluster is made only after every join address has answered: " +
+				"start the silent nodes; if one is permanently gone " +
+				"and no node holds data that you need, remove its address from --join on all nodes",
+		}
 	case len(empty) < expect:
-		return bootstrapDecision{waits: fmt.Sprintf("found %d of the %d expected nodes: start the others, or add their addresses to --join", len(empty), expect)}
+		return bootstrapDecision{
+			waits: fmt.Sprintf("found %d of the %d expected nodes: start the others, or add their addresses to --join",
+				len(empty), expect),
+		}
 	}
 	slices.SortFunc(empty, func(a, b Peer) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	if empty[0].ID != self.ID {

@@ -96,7 +96,8 @@ func (n *Node) checkHasLeft(ctx context.Context, member Peer, newAddress string)
 		return err
 	})
 	if err == nil && NodeID(s.NodeId) == member.ID && s.Address == present {
-		return fmt.Errorf("%w: %s still runs at %s, and the node at %s has a copy of its data directory: stop one of them", ErrRefused, member.Name, present, newAddress)
+		return fmt.Errorf("%w: %s still runs at %s, and the node at %s has a copy of its data directory: stop one of them",
+			ErrRefused, member.Name, present, newAddress)
 	}
 	return nil
 }

@@ -201,7 +201,8 @@ func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s
 func (n *Node) Promote(ctx context.Context, id NodeID) error {
 	return n.promoteMember(ctx, id, func(r *raft.Raft, p Peer) error {
 		if !n.isAlive(id) {
-			return fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, p)
+			return fmt.Errorf("%w: %s has not answered this leader yet; "+
+				"if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, p)
 		}
 		if behind := int64(r.CommitIndex()) - int64(n.contacts.contactOf(id).match); behind > maxPromotionLag {
 			return fmt.Errorf("%w: %s is %d entries behind", ErrRefused, p, behind)
@@ -338,7 +339,8 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 		return fmt.Errorf("%w: without %s, only %d of the %d remaining voters answer, and a majority needs %d: restart or add nodes first",
 			ErrRefused, m.Peer, live, voters, majority)
 	case !force && n.isAlive(m.ID) && live == majority && voters > 1:
-		return fmt.Errorf("%w: %s is healthy, and without it the cluster could not survive the loss of another node: add a node first, or use --force", ErrRefused, m.Peer)
+		return fmt.Errorf("%w: %s is healthy, and without it the cluster could not survive the loss of another node: "+
+			"add a node first, or use --force", ErrRefused, m.Peer)
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ func (s *MembershipServer) Hello(ctx context.Context, r *pb.HelloRequest) (*pb.H
 	s.node.noteHint(NodeID(r.NodeId), r.Address)
 	now := time.Now()
 	if skew := now.Sub(time.UnixMilli(r.NowMs)).Abs(); skew > maxSkew {
-		return nil, status.Errorf(codes.FailedPrecondition, "the clocks of %s and %s differ by %v: correct them", r.Name, s.node.self.Name, skew.Round(time.Second))
+		return nil, status.Errorf(codes.FailedPrecondition, "the clocks of %s and %s differ by %v: correct them",
+			r.Name, s.node.self.Name, skew.Round(time.Second))
 	}
 	st := s.node.Status()
 	if r.ClusterId != "" && st.ClusterID != "" && r.ClusterId != string(st.ClusterID) {
@@ -229,7 +230,9 @@ func checkCallerName(ctx context.Context, name string) error {
 		return status.Error(codes.Unauthenticated, transport.ErrNotANode.Error())
 	}
 	if own != name {
-		return status.Errorf(codes.PermissionDenied, "the certificate is for node %q, but the caller's name is %q: start it with --name %s, or give it a certificate of its own", own, name, own)
+		return status.Errorf(codes.PermissionDenied,
+			"the certificate is for node %q, but the caller's name is %q: "+
+				"start it with --name %s, or give it a certificate of its own", own, name, own)
 	}
 	return nil
 }

@@ -26,18 +26,49 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer) *metrics {
 	f := promauto.With(r)
 	return &metrics{
-		factory:  f,
-		commits:  f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_commands_committed_total", Help: "Commands that this node proposed and the cluster committed."}),
-		bytes:    f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_commands_committed_bytes_total", Help: "Log bytes of the commands that this node proposed and the cluster committed."}),
-		failed:   f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_commands_failed_total", Help: "Commands that this node proposed and that failed or have an unknown outcome."}),
-		latency:  f.NewHistogram(prometheus.HistogramOpts{Name: "weir_raft_commit_seconds", Help: "Time to commit and apply a log entry.", Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15)}),
-		batch:    f.NewHistogram(prometheus.HistogramOpts{Name: "weir_raft_entry_commands", Help: "Commands per log entry.", Buckets: prometheus.ExponentialBuckets(1, 2, 14)}),
-		terms:    f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_terms_led_total", Help: "Times this node became the leader."}),
-		leaders:  f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_leader_changes_total", Help: "Changes of leader that this node has seen."}),
-		unheard:  f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_store_probes_unanswered_total", Help: "Times this leader's store hung and no other voter had a working one, so that it kept waiting."}),
-		snapshot: f.NewHistogram(prometheus.HistogramOpts{Name: "weir_raft_snapshot_seconds", Help: "Time to write a snapshot, in the background.", Buckets: prometheus.ExponentialBuckets(0.01, 2, 14)}),
-		restore:  f.NewHistogram(prometheus.HistogramOpts{Name: "weir_raft_restore_seconds", Help: "Time to restore the state from a snapshot.", Buckets: prometheus.ExponentialBuckets(0.01, 2, 14)}),
-		refused:  f.NewCounterVec(prometheus.CounterOpts{Name: "weir_raft_connections_refused_total", Help: "Connections from other nodes that were refused, by reason."}, []string{"why"}),
+		factory: f,
+		commits: f.NewCounter(prometheus.CounterOpts{
+			Name: "weir_raft_commands_committed_total",
+			Help: "Commands that this node proposed and the cluster committed.",
+		}),
+		bytes: f.NewCounter(prometheus.CounterOpts{
+			Name: "weir_raft_commands_committed_bytes_total",
+			Help: "Log bytes of the commands that this node proposed and the cluster committed.",
+		}),
+		failed: f.NewCounter(prometheus.CounterOpts{
+			Name: "weir_raft_commands_failed_total",
+			Help: "Commands that this node proposed and that failed or have an unknown outcome.",
+		}),
+		latency: f.NewHistogram(prometheus.HistogramOpts{
+			Name:    "weir_raft_commit_seconds",
+			Help:    "Time to commit and apply a log entry.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15),
+		}),
+		batch: f.NewHistogram(prometheus.HistogramOpts{
+			Name:    "weir_raft_entry_commands",
+			Help:    "Commands per log entry.",
+			Buckets: prometheus.ExponentialBuckets(1, 2, 14),
+		}),
+		terms:   f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_terms_led_total", Help: "Times this node became the leader."}),
+		leaders: f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_leader_changes_total", Help: "Changes of leader that this node has seen."}),
+		unheard: f.NewCounter(prometheus.CounterOpts{
+			Name: "weir_raft_store_probes_unanswered_total",
+			Help: "Times this leader's store hung and no other voter had a working one, so that it kept waiting.",
+		}),
+		snapshot: f.NewHistogram(prometheus.HistogramOpts{
+			Name:    "weir_raft_snapshot_seconds",
+			Help:    "Time to write a snapshot, in the background.",
+			Buckets: prometheus.ExponentialBuckets(0.01, 2, 14),
+		}),
+		restore: f.NewHistogram(prometheus.HistogramOpts{
+			Name:    "weir_raft_restore_seconds",
+			Help:    "Time to restore the state from a snapshot.",
+			Buckets: prometheus.ExponentialBuckets(0.01, 2, 14),
+		}),
+		refused: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "weir_raft_connections_refused_total",
+			Help: "Connections from other nodes that were refused, by reason.",
+		}, []string{"why"}),
 	}
 }
 
@@ -49,7 +80,11 @@ func (m *metrics) registerGauges(n *Node) {
 	gauge("weir_raft_term", "The current term.", func(s Status) float64 { return float64(s.Term) })
 	gauge("weir_raft_leader", "1 while this node is the leader.", func(s Status) float64 { return boolFloat(s.Leads) })
 	gauge("weir_raft_ready", "1 while this node is ready.", func(s Status) float64 { return boolFloat(s.Ready) })
-	gauge("weir_raft_other_profiles", "Members whose profile differs from this node's. The leader compares all members, other nodes only the leader.", func(s Status) float64 { return float64(len(n.profiles.mismatchedMembers(s))) })
+	gauge("weir_raft_other_profiles",
+		"Members whose profile differs from this node's. The leader compares all members, other nodes only the leader.",
+		func(s Status) float64 {
+			return float64(len(n.profiles.mismatchedMembers(s)))
+		})
 	gauge("weir_raft_commit_index", "Index of the last entry known to be committed.", func(s Status) float64 { return float64(s.Commit) })
 	gauge("weir_raft_applied_index", "Index of the last applied entry.", func(s Status) float64 { return float64(s.Applied) })
 	gauge("weir_raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader, -1 if there was none.", func(s Status) float64 {

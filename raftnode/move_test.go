@@ -150,7 +150,8 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 	eventually(t, "advice that fits a move", func() error {
 		seeker.node.mu.Lock()
 		defer seeker.node.mu.Unlock()
-		if report := seeker.node.boot; !strings.Contains(report, "have moved into --join") || strings.Contains(report, "restore") || moved.node.raft.Load() == nil {
+		if report := seeker.node.boot; !strings.Contains(report, "have moved into --join") ||
+			strings.Contains(report, "restore") || moved.node.raft.Load() == nil {
 			return errors.New(report)
 		}
 		return nil

@@ -21,7 +21,12 @@ func (c *testCluster) byHand(name string, voter bool) *testNode {
 	n := c.add(name)
 	n.start()
 	leader := c.leader(n)
-	_, err := leader.dialMembership(leader.tls).AddMember(c.t.Context(), &pb.AddMemberRequest{NodeId: string(n.node.ID()), Address: n.addr, Name: name, Voter: voter})
+	_, err := leader.dialMembership(leader.tls).AddMember(c.t.Context(), &pb.AddMemberRequest{
+		NodeId:  string(n.node.ID()),
+		Address: n.addr,
+		Name:    name,
+		Voter:   voter,
+	})
 	must(c.t, err)
 	return n
 }
@@ -74,7 +79,12 @@ func TestAddedNonVoterIsNotPromoted(t *testing.T) {
 
 	leader := c.leader()
 	add := func(n *testNode, voter bool) error {
-		_, err := leader.dialMembership(leader.tls).AddMember(t.Context(), &pb.AddMemberRequest{NodeId: string(n.node.ID()), Address: n.addr, Name: n.name, Voter: voter})
+		_, err := leader.dialMembership(leader.tls).AddMember(t.Context(), &pb.AddMemberRequest{
+			NodeId:  string(n.node.ID()),
+			Address: n.addr,
+			Name:    n.name,
+			Voter:   voter,
+		})
 		return err
 	}
 	if err := add(c.followers(leader)[0], false); status.Code(err) != codes.FailedPrecondition {

@@ -66,16 +66,19 @@ func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeatFilte
 			return n.adoptCluster(a.cluster)
 		case identity.IsRecoveryOf(a.cluster, own):
 			return configError("data directory %s: %w: the cluster lost its majority and was recovered, and this node's data is from before: "+
-				"if 'weir server recover --member' listed this node, run the same command here, otherwise 'weir server reset'; then start the node (%s has cluster id %s, this node %s)",
+				"if 'weir server recover --member' listed this node, run the same command here, "+
+				"otherwise 'weir server reset'; then start the node (%s has cluster id %s, this node %s)",
 				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
 		case identity.IsRecoveryOf(own, a.cluster) && !said.shouldLog(a.peer.Name):
 		case identity.IsRecoveryOf(own, a.cluster):
 			n.log.Warn("a node still runs with data from before this cluster was recovered: run 'weir server reset' there", "node", a.peer)
 		case starting && a.cluster.Origin() == own.Origin():
-			return configError("data directory %s: %w: the cluster was recovered both here and on %s: keep one of the two, and run 'weir server reset' on the other",
+			return configError("data directory %s: %w: the cluster was recovered both here and on %s: "+
+				"keep one of the two, and run 'weir server reset' on the other",
 				n.config.DataDir, ErrWrongCluster, a.peer)
 		case starting && slices.Contains(n.config.Join, a.address):
-			return configError("data directory %s: %w: %s belongs to cluster %s, this node to cluster %s: correct this node's --join addresses, or move its data directory away",
+			return configError("data directory %s: %w: %s belongs to cluster %s, this node to cluster %s: "+
+				"correct this node's --join addresses, or move its data directory away",
 				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
 		}
 	}

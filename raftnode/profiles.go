@@ -107,5 +107,6 @@ func (n *Node) mayJoin(id NodeID, name string, says *timings) error {
 	if !own.differsFrom(says) || slices.ContainsFunc(n.Members(), func(m Member) bool { return m.ID == id }) {
 		return nil
 	}
-	return fmt.Errorf("%w: the leader, node %s, runs profile %s, but node %s would join with %s: %s", ErrRefused, n.self.Name, own, name, says, profileMismatchHint)
+	return fmt.Errorf("%w: the leader, node %s, runs profile %s, but node %s would join with %s: %s",
+		ErrRefused, n.self.Name, own, name, says, profileMismatchHint)
 }

@@ -42,7 +42,8 @@ func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 	c.ApplyObserver, c.Unreadable = nil, nil // these callbacks are only for a running node
 	c.setDefaults()
 	if !storage.HasNodeID(c.DataDir) {
-		return nil, configError("%s has no node's data: check --data-dir; if a reset or recovery was interrupted here, run 'weir server reset --force'", c.DataDir)
+		return nil, configError("%s has no node's data: check --data-dir; "+
+			"if a reset or recovery was interrupted here, run 'weir server reset --force'", c.DataDir)
 	}
 	c.LogStore = storage.FindLogStore(c.DataDir, c.LogStore)
 	s := &Survivor{node: &Node{config: c, log: c.Logger, stopping: make(chan struct{}), metrics: newMetrics(nil)}}

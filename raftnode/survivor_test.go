@@ -32,7 +32,8 @@ func TestRecoverALostMajority(t *testing.T) {
 		machine := &tally{}
 		s, err := OpenSurvivor(survivor.config(), machine)
 		must(t, err)
-		if !slices.Equal(machine.commands, []string{"in the snapshot", "a"}) || s.Snapshot == 0 || s.Cluster != before || len(s.Members) != 3 || s.Self.Name != survivor.name || s.Last < s.Committed || s.LastTerm == 0 {
+		if !slices.Equal(machine.commands, []string{"in the snapshot", "a"}) || s.Snapshot == 0 || s.Cluster != before ||
+			len(s.Members) != 3 || s.Self.Name != survivor.name || s.Last < s.Committed || s.LastTerm == 0 {
 			t.Errorf("found %v, %+v", machine.commands, s)
 		}
 		after, err := s.Recover(nil, []byte("recovered"))

@@ -68,7 +68,8 @@ func (c *clocks) clusterTimeWarning() string {
 	if ahead <= state.MaxAhead {
 		return ""
 	}
-	return fmt.Sprintf("the cluster's time is %v ahead of the nodes' clocks, so submits may be refused and waits end early: run 'weir raft set-time' while the cluster has a leader", ahead.Round(time.Second))
+	return fmt.Sprintf("the cluster's time is %v ahead of the nodes' clocks, so submits may be refused and waits end early: "+
+		"run 'weir raft set-time' while the cluster has a leader", ahead.Round(time.Second))
 }
 
 // skewWarning returns what is wrong with this node's clock, or "".

@@ -115,7 +115,10 @@ func TestSkewIsMeasuredAndShown(t *testing.T) {
 	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "n1", Name: "self", Address: "127.0.0.1:1"}, Voter: true}}
 	for _, name := range []string{"n2", "n3"} {
 		// Both serve with the same certificate, and peers check a member's name against it.
-		members = append(members, raftnode.Member{Peer: raftnode.Peer{ID: raftnode.NodeID(name), Name: s.cfg.Name, Address: serveClock(t, id, ahead)}, Voter: true})
+		members = append(members, raftnode.Member{
+			Peer:  raftnode.Peer{ID: raftnode.NodeID(name), Name: s.cfg.Name, Address: serveClock(t, id, ahead)},
+			Voter: true,
+		})
 	}
 	set := peers.New(peers.Config{
 		Credentials: id.Dialing(), Cluster: func() string { return "" }, Members: func() []raftnode.Member { return members },

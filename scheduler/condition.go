@@ -35,7 +35,8 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.ClockSkewMs = s.clocks.currentSkew().Milliseconds()
 	st.StateHashes = stateHashes(s.store)
 	ends, _ := s.expiry.warningAt(time.Now())
-	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), s.logs.Trouble(), s.clocks.skewWarning(), s.clocks.clusterTimeWarning(), s.same.currentWarning(), s.logs.Away(), s.logs.Unmoved()}
+	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), s.logs.Trouble(), s.clocks.skewWarning(),
+		s.clocks.clusterTimeWarning(), s.same.currentWarning(), s.logs.Away(), s.logs.Unmoved()}
 	all = append(all, s.mux.DescriptorWarning())
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
@@ -71,7 +72,8 @@ func twinZonesWarning(roles []*pb.MemberRole) string {
 	if len(twins) == 0 {
 		return ""
 	}
-	return "the zones " + strings.Join(twins, " and ") + " differ only in case, but get votes as separate sites: correct 'zone' on their nodes, and restart these"
+	return "the zones " + strings.Join(twins,
+		" and ") + " differ only in case, but get votes as separate sites: correct 'zone' on their nodes, and restart these"
 }
 
 // staleBackupWarning returns a warning if the newest backup is older than three intervals of the agent

@@ -101,20 +101,31 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Zone, "zone", c.Zone, "`name` of the node's zone, such as its datacentre; one node of each zone votes, and the others stand by")
 	fs.BoolVar(&c.Standby, "standby", c.Standby, "vote only while another node has failed; needs --zone")
 
-	fs.IntVar(&c.BootstrapExpect, "bootstrap-expect", c.BootstrapExpect, "first start: create a cluster once this `number` of new nodes have found each other: 1, 3 or 5; 0: only join an existing cluster")
-	fs.StringSliceVar(&c.Join, "join", c.Join, "first start: `host:port` of the other nodes, separated by commas; without --join and --bootstrap-expect, the node waits for weir raft add")
+	fs.IntVar(&c.BootstrapExpect, "bootstrap-expect", c.BootstrapExpect,
+		"first start: create a cluster once this `number` of new nodes have found each other: "+
+			"1, 3 or 5; 0: only join an existing cluster")
+	fs.StringSliceVar(&c.Join, "join", c.Join,
+		"first start: `host:port` of the other nodes, separated by commas; "+
+			"without --join and --bootstrap-expect, the node waits for weir raft add")
 	fs.BoolVar(&c.Gossip, "gossip", c.Gossip, "find nodes that are not in --join by gossip, if there is a key")
-	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile, "`file` with the gossip key from weir tls ca create (default: "+gossipFile+" in --tls-dir)")
+	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile,
+		"`file` with the gossip key from weir tls ca create (default: "+gossipFile+" in --tls-dir)")
 	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen, "`host:port` for gossip, TCP and UDP (default: the advertised host, port 7946)")
 
-	fs.Var(&c.FilesBudget, "files-budget", "disk `space` for artifacts, uploaded directories and saved caches; beyond it, caches are removed and then uploads are refused (default: a quarter of the disk)")
-	fs.StringVar(&c.FilesBucket, "files-bucket", c.FilesBucket, "store new artifacts, uploaded directories and saved caches in this `s3://BUCKET/PREFIX` instead of on the nodes; must be the same on all nodes")
+	fs.Var(&c.FilesBudget, "files-budget",
+		"disk `space` for artifacts, uploaded directories and saved caches; "+
+			"beyond it, caches are removed and then uploads are refused (default: a quarter of the disk)")
+	fs.StringVar(&c.FilesBucket, "files-bucket", c.FilesBucket,
+		"store new artifacts, uploaded directories and saved caches in this `s3://BUCKET/PREFIX` instead of on the nodes; "+
+			"must be the same on all nodes")
 	c.S3.AddFlags(fs)
 
-	fs.StringVar(&c.Profile, "profile", c.Profile, "`network` between the nodes: local, default or wan; must be the same on all nodes (to change it, restart them one by one)")
+	fs.StringVar(&c.Profile, "profile", c.Profile,
+		"`network` between the nodes: local, default or wan; must be the same on all nodes (to change it, restart them one by one)")
 	fs.StringVar(&c.LogStore, "log-store", c.LogStore, "`store` for the Raft log: bolt or wal; to change it, reset the node")
 	fs.Var(&c.LogBudget, "log-budget", "disk `space` for build logs; beyond it, the oldest complete logs are removed")
-	fs.Uint64Var(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "write a snapshot after this `number` of Raft log entries; must be the same on all nodes")
+	fs.Uint64Var(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries,
+		"write a snapshot after this `number` of Raft log entries; must be the same on all nodes")
 	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "lowest `level` to log: trace, debug, info, warn or error")
 	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "write the log as JSON, one object a line")
 }
@@ -244,7 +255,9 @@ func (c *Config) checkCertifiedHost(cert *x509.Certificate) error {
 		return nil // checkAddresses reports this
 	}
 	if err := cert.VerifyHostname(host); err != nil {
-		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'", c.advertisedAddress(), host, mtls.NodeName(cert))
+		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: "+
+			"advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'",
+			c.advertisedAddress(), host, mtls.NodeName(cert))
 	}
 	return nil
 }
@@ -263,7 +276,8 @@ func (c *Config) checkName(cert *x509.Certificate) error {
 	if c.Name == "" || c.Name == certified {
 		return nil
 	}
-	return fmt.Errorf("--name %s: the certificate is for node %q: use --name %[2]s, or make a certificate for %[1]q with 'weir tls cert create'", c.Name, certified)
+	return fmt.Errorf("--name %s: the certificate is for node %q: "+
+		"use --name %[2]s, or make a certificate for %[1]q with 'weir tls cert create'", c.Name, certified)
 }
 
 // Check runs Validate, and also checks that the node's certificate and log store are usable now.
@@ -314,7 +328,8 @@ func (c *Config) checkFirstBoot(bad problem) {
 		bad("--bootstrap-expect %d: give the number of nodes to begin with, usually 3", c.BootstrapExpect)
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 && !c.hasState() {
-		bad("--bootstrap-expect %d without --join: the node would wait forever; name the other nodes (with --gossip-key-file on all, one of them is enough)", c.BootstrapExpect)
+		bad("--bootstrap-expect %d without --join: the node would wait forever; "+
+			"name the other nodes (with --gossip-key-file on all, one of them is enough)", c.BootstrapExpect)
 	}
 }
 
@@ -331,7 +346,8 @@ func (c *Config) advertisedAddress() string {
 
 func isDialable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
-	return err == nil && host != "" && port != "" && port != "0" && !isUnspecifiedHost(host) && !strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
+	return err == nil && host != "" && port != "" && port != "0" && !isUnspecifiedHost(host) &&
+		!strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
 }
 
 // zoneHint returns an addition to an error message if address has an IPv6 zone, such as

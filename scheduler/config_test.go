@@ -23,7 +23,8 @@ func TestValidateListsEveryProblem(t *testing.T) {
 	if err == nil {
 		t.Fatal("no error")
 	}
-	for _, want := range []string{"--data-dir", "--tls-dir", "--advertise", "--join", "--bootstrap-expect", "--profile", "--log-store", "--log-budget", "--snapshot-entries", "--log-level"} {
+	for _, want := range []string{"--data-dir", "--tls-dir", "--advertise", "--join", "--bootstrap-expect",
+		"--profile", "--log-store", "--log-budget", "--snapshot-entries", "--log-level"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%s is not named in:\n%v", want, err)
 		}
@@ -89,7 +90,8 @@ func TestCertificateIsForTheAdvertisedHost(t *testing.T) {
 	dir := t.TempDir()
 	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "n1", Hosts: []string{"n1.example.org", "::1"}, Valid: time.Hour})
 	testenv.Must(t, err)
-	if err := errors.Join(ca.Save(filepath.Join(dir, caFile), filepath.Join(dir, "ca-key.pem")), pair.Save(filepath.Join(dir, certFile), filepath.Join(dir, keyFile))); err != nil {
+	if err := errors.Join(ca.Save(filepath.Join(dir, caFile), filepath.Join(dir, "ca-key.pem")),
+		pair.Save(filepath.Join(dir, certFile), filepath.Join(dir, keyFile))); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {

@@ -49,7 +49,8 @@ func (e *expiryMonitor) warningAt(now time.Time) (text string, urgent bool) {
 	case left >= min(expirySoon, validity/3):
 		return "", false
 	}
-	return fmt.Sprintf("the node's certificate expires at %s, in %s: %s", formatTimestamp(c.NotAfter), formatDuration(left), expiryRemedy), left < min(expiryUrgent, validity/10)
+	return fmt.Sprintf("the node's certificate expires at %s, in %s: %s", formatTimestamp(c.NotAfter),
+		formatDuration(left), expiryRemedy), left < min(expiryUrgent, validity/10)
 }
 
 func formatTimestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -21,8 +21,9 @@ func TestCertificateExpiryIsSaidInTime(t *testing.T) {
 		says   string
 		urgent bool
 	}{
-		"a year, 31 days left":   {valid(365 * day), 334 * day, "", false},
-		"a year, 29 days left":   {valid(365 * day), 336 * day, "expires at 2031-01-01T00:00:00Z, in 29 days: renew it with 'weir setup renew', or with 'weir tls cert create'", false},
+		"a year, 31 days left": {valid(365 * day), 334 * day, "", false},
+		"a year, 29 days left": {valid(365 * day), 336 * day,
+			"expires at 2031-01-01T00:00:00Z, in 29 days: renew it with 'weir setup renew', or with 'weir tls cert create'", false},
 		"a year, 6 days left":    {valid(365 * day), 359 * day, "in 6 days", true},
 		"a year, an hour over":   {valid(365 * day), 365*day + time.Hour, "has expired", true},
 		"a day, half of it left": {valid(day), 12 * time.Hour, "", false},

@@ -26,7 +26,8 @@ func Reset(cfg Config, now time.Time) (kept string, err error) {
 // DataDir, TLSDir and Join from the configuration.
 func MayReset(ctx context.Context, cfg Config) (warning string, err error) {
 	if len(cfg.Join) == 0 {
-		return "", errors.New("this node's configuration names no other node (--join), so its data may be the only copy: after a reset, only a backup brings it back")
+		return "", errors.New("this node's configuration names no other node (--join), so its data may be the only copy: " +
+			"after a reset, only a backup brings it back")
 	}
 	reports, err := surveyOthers(ctx, cfg)
 	if err != nil {
@@ -81,8 +82,10 @@ func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.Nod
 		case own != "" && own.Origin() != raftnode.ClusterID(s.ClusterId).Origin():
 			foreign = s
 		case recovered && slices.ContainsFunc(s.Members, func(m *pb.Member) bool { return m.NodeId == string(self) }):
-			return errors.New("the recovered cluster waits for this node's build logs: run the same 'weir server recover --member' command here as on the first survivor, " +
-				"unless that says that this node is damaged")
+			return errors.New(
+				"the recovered cluster waits for this node's build logs: " +
+					"run the same 'weir server recover --member' command here as on the first survivor, " +
+					"unless that says that this node is damaged")
 		case s.State == "leader":
 			return nil
 		}
@@ -91,7 +94,8 @@ func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.Nod
 	case foreign != nil:
 		return fmt.Errorf("%s at %s belongs to another cluster: correct this node's --join addresses", foreign.Name, foreign.Address)
 	case answered == 0:
-		return errors.New("no other node with data answers, so this node's data may be the only copy: start the other nodes first; if they have moved, put their new addresses into --join")
+		return errors.New("no other node with data answers, so this node's data may be the only copy: " +
+			"start the other nodes first; if they have moved, put their new addresses into --join")
 	}
 	return errors.New("the other nodes have no leader, so this node's data may be needed for a majority: start more of the other nodes first; " +
 		"if a majority is permanently lost, recover the node with the newest log ('weir server recover'), then reset this one")

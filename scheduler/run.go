@@ -54,7 +54,8 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	defer part("disk space", base, s.space.run)()
 	defer part("HTTP", base, s.web.run)()
 
-	s.log.Info("node starting", "name", s.cfg.Name, "listen", s.cfg.Listen, "advertise", s.cfg.advertisedAddress(), "http", s.web.listenAddress(), "version", s.cfg.Version)
+	s.log.Info("node starting", "name", s.cfg.Name, "listen", s.cfg.Listen, "advertise", s.cfg.advertisedAddress(),
+		"http", s.web.listenAddress(), "version", s.cfg.Version)
 	err = s.store.Run(ctx, s.awaitClocks, s.runLeaderTerm) // transfers leadership when ctx ends
 	if cause := context.Cause(ctx); err == nil && ctx.Err() != nil && !errors.Is(cause, context.Canceled) {
 		err = cause

@@ -98,7 +98,8 @@ func (c *stateComparer) compareHashes(ctx context.Context) (done bool) {
 		}
 		c.outvoted(why)
 	case v.differ && v.all && !v.confirmed:
-		c.setWarning(fmt.Sprintf("the nodes' states differ after log entry %d, and most nodes do not agree on one: compare them, and reset all but one", own.Index))
+		c.setWarning(fmt.Sprintf("the nodes' states differ after log entry %d, and most nodes do not agree on one: "+
+			"compare them, and reset all but one", own.Index))
 	}
 	return v.all || v.outvoted
 }

@@ -221,8 +221,23 @@ func (s *Server) wireServices() error {
 	if err := s.wireFiles(refillLimit); err != nil {
 		return err
 	}
-	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describeNodeState(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
-	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Status: node.Status, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
+	survey := &api.Survey{
+		Name:  s.cfg.Name,
+		Self:  func() string { return describeNodeState(node.Status()) },
+		Disk:  func() string { return node.Status().Disk },
+		Peers: s.peers,
+	}
+	forwarder := &api.Forwarder{
+		Name:     s.cfg.Name,
+		Leads:    s.Leads,
+		Status:   node.Status,
+		Leader:   node.Leader,
+		WhileLed: node.WhileLed,
+		Peers:    s.peers,
+		Guard:    s.guard,
+		Survey:   survey,
+		Stopping: s.stopping,
+	}
 	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf,
 		ObjectToRemoval: s.objectToRemoval, Logger: s.log.Named("autopilot")})
 	s.registry.MustRegister(&zoneMetric{server: s})

@@ -41,7 +41,8 @@ func (s *diskMonitor) lowSpaceWarning() string {
 	if u.size == 0 || u.free >= min(minFreeSpace, u.size/20) {
 		return ""
 	}
-	return fmt.Sprintf("the disk of %s has only %v left: make room, or give all nodes a smaller --log-budget or --files-budget", s.dir, bytesize.Size(u.free&^(1<<20-1)))
+	return fmt.Sprintf("the disk of %s has only %v left: make room, or give all nodes a smaller --log-budget or --files-budget",
+		s.dir, bytesize.Size(u.free&^(1<<20-1)))
 }
 
 // measureUsage reads the disk's usage, and logs the warning when it is new.

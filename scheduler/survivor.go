@@ -67,7 +67,8 @@ func (s *Survivor) countJobs() {
 	for j := range s.data.State().AllJobs() {
 		jobs[j.State]++
 	}
-	for _, state := range []pb.JobState{pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF, pb.JobState_JOB_STATE_RUNNING, pb.JobState_JOB_STATE_SETTLED} {
+	for _, state := range []pb.JobState{pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF,
+		pb.JobState_JOB_STATE_RUNNING, pb.JobState_JOB_STATE_SETTLED} {
 		s.Jobs = append(s.Jobs, &pb.SurvivorJobs{State: state, Jobs: jobs[state]})
 	}
 }
@@ -231,11 +232,13 @@ func (s *Survivor) recoveredOn(m *pb.SurvivorMember) (kept raftnode.LogEnd, ok b
 func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
 	switch kept, ok := s.recoveredOn(first); {
 	case first.State == "":
-		return fmt.Errorf("%s does not answer (%s): run this command there first, and start that node; if it has moved, add its address to --join", first.Name, first.Error)
+		return fmt.Errorf("%s does not answer (%s): run this command there first, and start that node; "+
+			"if it has moved, add its address to --join", first.Name, first.Error)
 	case !ok:
 		return fmt.Errorf("%s was not recovered from this node's cluster: run this command there first; if you did, run 'weir server reset' here", first.Name)
 	case s.logEnd().After(kept):
-		return fmt.Errorf("%s was recovered up to %v, but this node has %v: to give up the rest and this node's build logs, run 'weir server reset --force'", first.Name, kept, s.logEnd())
+		return fmt.Errorf("%s was recovered up to %v, but this node has %v: "+
+			"to give up the rest and this node's build logs, run 'weir server reset --force'", first.Name, kept, s.logEnd())
 	case len(s.cfg.Join) == 0:
 		return fmt.Errorf("this node would not find the cluster again: add %s to its join addresses", first.Address)
 	}

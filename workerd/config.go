@@ -106,37 +106,64 @@ func Default() Config {
 
 // AddFlags adds a flag for each field.
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
-	fs.StringVar(&c.Connect, "connect", c.Connect, "worker `capability`: a file, or its text, which other users can then see in ps (default: $"+EnvCapability+")")
-	fs.StringVar(&c.HTTPProxy, "http-proxy", c.HTTPProxy, "reach the cluster through the HTTP proxy at this `URL`; one with a password belongs in the configuration file")
+	fs.StringVar(&c.Connect, "connect", c.Connect,
+		"worker `capability`: a file, or its text, which other users can then see in ps (default: $"+EnvCapability+")")
+	fs.StringVar(&c.HTTPProxy, "http-proxy", c.HTTPProxy,
+		"reach the cluster through the HTTP proxy at this `URL`; one with a password belongs in the configuration file")
 	fs.StringVar(&c.StateDir, "state-dir", c.StateDir, "`directory` for the worker's state and caches, mode 0700, created if missing (required)")
 
 	fs.StringVar(&c.Name, "name", c.Name, "the worker's `name` in its pool (default: the host's name)")
 	fs.StringVar(&c.Pool, "pool", c.Pool, "`pool` to work for (default: the pool in the capability)")
-	fs.StringArrayVar(&c.Labels, "label", c.Labels, "label that jobs may require, as `name=value`; may be repeated. The labels os, arch, kernel, cgroup, userns and overlayfs are set automatically, unless you set them here")
+	fs.StringArrayVar(&c.Labels, "label", c.Labels,
+		"label that jobs may require, as `name=value`; may be repeated. "+
+			"The labels os, arch, kernel, cgroup, userns and overlayfs are set automatically, unless you set them here")
 
 	fs.IntVar(&c.Slots, "slots", c.Slots, "`number` of slots for jobs; most jobs take one")
 	fs.IntVar(&c.ExtraSlots, "extra-slots", c.ExtraSlots, "`number` of further slots that only weir exec and weir shell use, so that they start on a full pool")
-	fs.StringVar(&c.JobUser, "job-user", c.JobUser, "`user` that jobs run as; required if the worker is root. Otherwise jobs run as the worker's user and can read its secrets")
-	fs.StringSliceVar(&c.PassEnv, "pass-env", c.PassEnv, "pass these `variables` of the worker's environment to jobs; separate them with commas or repeat the flag")
+	fs.StringVar(&c.JobUser, "job-user", c.JobUser,
+		"`user` that jobs run as; required if the worker is root. Otherwise jobs run as the worker's user and can read its secrets")
+	fs.StringSliceVar(&c.PassEnv, "pass-env", c.PassEnv,
+		"pass these `variables` of the worker's environment to jobs; separate them with commas or repeat the flag")
 	fs.StringVar(&c.WorkDir, "work-dir", c.WorkDir, "`directory` for checkouts, outside the state directory (default: the state directory's name with -work)")
-	fs.StringVar(&c.JobPaths, "job-paths", c.JobPaths, "`kind` of paths that jobs on the host get: same (equal for all jobs, so that compilers' caches hit), host (also valid outside the job, as docker run -v needs), or auto (same, unless the job can use Docker or Podman)")
+	fs.StringVar(&c.JobPaths, "job-paths", c.JobPaths,
+		"`kind` of paths that jobs on the host get: same (equal for all jobs, so that compilers' caches hit), "+
+			"host (also valid outside the job, as docker run -v needs), or auto (same, unless the job can use Docker or Podman)")
 
-	fs.StringVar(&c.UpdateCommand, "update-command", c.UpdateCommand, "`program` that installs the worker's next release when you run weir worker update; it runs as the worker's user, without arguments (default: no updates)")
+	fs.StringVar(&c.UpdateCommand, "update-command", c.UpdateCommand,
+		"`program` that installs the worker's next release when you run weir worker update; "+
+			"it runs as the worker's user, without arguments (default: no updates)")
 	c.Lifetime.addFlags(fs)
 	fs.DurationVar(&c.Grace, "grace", c.Grace, "`time` between SIGTERM and SIGKILL for a job that is cancelled or exceeds its time limit")
-	fs.DurationVar(&c.DrainWait, "drain-wait", c.DrainWait, "longest `time` to deliver results and logs before the worker stops; it delivers the rest at its next start")
+	fs.DurationVar(&c.DrainWait, "drain-wait", c.DrainWait,
+		"longest `time` to deliver results and logs before the worker stops; it delivers the rest at its next start")
 	fs.Var((*bytesize.Size)(&c.LogLimit), "log-limit", "largest log `size` of a job; 0: the pool's limit")
-	fs.Var((*bytesize.Size)(&c.SpoolLimit), "spool-limit", "largest `size` of all logs that the cluster does not have yet; beyond it, no new jobs start, and logs are cut off")
-	fs.Var((*bytesize.Size)(&c.GitCacheLimit), "git-cache-limit", "largest `size` of all git clones; beyond it, the least recently used are removed; 0: no limit")
-	fs.Var((*bytesize.Size)(&c.CacheLimit), "cache-limit", "largest `size` of the idle caches of jobs (weir submit --cache); beyond it, the least recently used are removed; 0: no limit")
-	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials, "absolute path of a `file` of mode 0600 with credentials for git servers, one https://USER:PASSWORD@HOST a line; all jobs of the pool can then check out these repositories, unless --git-credentials-for is set")
-	fs.StringSliceVar(&c.GitClients, "git-credentials-for", c.GitClients, "only jobs of these `clients` are fetched with the worker's git credentials, ssh keys and client certificates; separate them with commas, or give '' for none (default: all)")
-	fs.StringSliceVar(&c.RegistryClients, "registry-logins-for", c.RegistryClients, "only jobs of these `clients` pull images with the worker's registry logins; separate them with commas, or give '' for none (default: all)")
+	fs.Var((*bytesize.Size)(&c.SpoolLimit), "spool-limit",
+		"largest `size` of all logs that the cluster does not have yet; beyond it, no new jobs start, and logs are cut off")
+	fs.Var((*bytesize.Size)(&c.GitCacheLimit), "git-cache-limit",
+		"largest `size` of all git clones; beyond it, the least recently used are removed; 0: no limit")
+	fs.Var((*bytesize.Size)(&c.CacheLimit), "cache-limit",
+		"largest `size` of the idle caches of jobs (weir submit --cache); beyond it, the least recently used are removed; 0: no limit")
+	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials,
+		"absolute path of a `file` of mode 0600 with credentials for git servers, one https://USER:PASSWORD@HOST a line; "+
+			"all jobs of the pool can then check out these repositories, unless --git-credentials-for is set")
+	fs.StringSliceVar(&c.GitClients, "git-credentials-for", c.GitClients,
+		"only jobs of these `clients` are fetched with the worker's git credentials, ssh keys and client certificates; "+
+			"separate them with commas, or give '' for none (default: all)")
+	fs.StringSliceVar(&c.RegistryClients, "registry-logins-for", c.RegistryClients,
+		"only jobs of these `clients` pull images with the worker's registry logins; "+
+			"separate them with commas, or give '' for none (default: all)")
 	fs.Var((*bytesize.Size)(&c.MinFree), "min-free", "start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
-	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck, "`time` between test builds of each kind of job; while one fails, no new jobs start; 0: no test builds")
-	fs.StringVar(&c.HealthCommand, "health-command", c.HealthCommand, "`program` that checks this machine, as the job user, with the test builds and after each failed build; if it fails, that build starts again and this worker takes no jobs until it passes")
-	fs.StringVar(&c.MetricsListen, "metrics-listen", c.MetricsListen, "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`, which each worker on a machine needs for itself; empty: do not")
-	fs.StringArrayVar(&c.MetricsPages, "metrics-page", c.MetricsPages, "let the cluster serve metrics from this machine's loopback, as `NAME=URL`, at /pool/POOL/worker/WORKER/NAME; may be repeated (default: "+HostPage+"="+DefaultHostPage+")")
+	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck,
+		"`time` between test builds of each kind of job; while one fails, no new jobs start; 0: no test builds")
+	fs.StringVar(&c.HealthCommand, "health-command", c.HealthCommand,
+		"`program` that checks this machine, as the job user, with the test builds and after each failed build; "+
+			"if it fails, that build starts again and this worker takes no jobs until it passes")
+	fs.StringVar(&c.MetricsListen, "metrics-listen", c.MetricsListen,
+		"serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`, "+
+			"which each worker on a machine needs for itself; empty: do not")
+	fs.StringArrayVar(&c.MetricsPages, "metrics-page", c.MetricsPages,
+		"let the cluster serve metrics from this machine's loopback, as `NAME=URL`, at /pool/POOL/worker/WORKER/NAME; "+
+			"may be repeated (default: "+HostPage+"="+DefaultHostPage+")")
 	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "lowest `level` to log: trace, debug, info, warn or error")
 	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "write the log as JSON, one object a line")
 }
@@ -190,7 +217,9 @@ func (c *Config) Validate() error {
 	bad(c.StateDir == "", "--state-dir is missing: choose a directory on a local disk")
 	bad(c.Pool == "", "--pool is missing, and the capability names none")
 	if named := c.capability.Param(capability.ParamPool); c.Pool != "" && named != "" {
-		bad(named != c.Pool, "--pool %s: the capability is for pool %s: drop --pool (and WEIR_POOL), or get a capability for pool %s ('weir cap create')", c.Pool, named, c.Pool)
+		bad(named != c.Pool,
+			"--pool %s: the capability is for pool %s: "+
+				"drop --pool (and WEIR_POOL), or get a capability for pool %s ('weir cap create')", c.Pool, named, c.Pool)
 	}
 	bad(c.Slots < 1 || c.Slots > maxSlots, "--slots %d: give a number from 1 to %d", c.Slots, maxSlots)
 	bad(c.ExtraSlots < 0 || c.ExtraSlots > maxSlots, "--extra-slots %d: give a number from 0 to %d", c.ExtraSlots, maxSlots)
@@ -202,7 +231,8 @@ func (c *Config) Validate() error {
 	bad(c.HealthCommand != "" && !filepath.IsAbs(c.HealthCommand), "--health-command %s: give the absolute path of a program", c.HealthCommand)
 	bad(!slices.Contains([]string{"", "auto", "same", "host"}, c.JobPaths), "--job-paths %q is unknown: use auto, same or host", c.JobPaths)
 	bad(c.Grace < 0, "--grace %v is negative", c.Grace)
-	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck, "--health-check %v is too short: give at least %v, or 0 for no health checks", c.HealthCheck, minHealthCheck)
+	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck,
+		"--health-check %v is too short: give at least %v, or 0 for no health checks", c.HealthCheck, minHealthCheck)
 	bad(c.ExitWhenIdle < 0, "--exit-when-idle %v is negative", c.ExitWhenIdle)
 	bad(c.DrainWait < 0, "--drain-wait %v is negative", c.DrainWait)
 	bad(c.SpoolLimit < minSpool, "--spool-limit %v is too small: give at least %v", bytesize.Size(c.SpoolLimit), bytesize.Size(minSpool))

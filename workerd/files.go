@@ -15,7 +15,14 @@ import (
 func (w *Worker) openFiles() (err error) {
 	w.cluster.Store(new(w.state.cluster))
 	dir := filepath.Join(w.cfg.WorkDir, jobfiles.DirName)
-	w.files, err = jobfiles.Open(jobfiles.Config{Dir: dir, Limit: w.cfg.CacheLimit, Connect: w.connectForFiles, Trash: w.trash, Log: w.log.Named("files"), Metrics: w.reg})
+	w.files, err = jobfiles.Open(jobfiles.Config{
+		Dir:     dir,
+		Limit:   w.cfg.CacheLimit,
+		Connect: w.connectForFiles,
+		Trash:   w.trash,
+		Log:     w.log.Named("files"),
+		Metrics: w.reg,
+	})
 	if err == nil {
 		w.pruner.Caches = append(w.pruner.Caches, diskspace.Cache{Name: "caches of jobs", Dir: dir, Prune: w.files.Prune})
 	}

@@ -105,8 +105,16 @@ func (h host) acceptGrant(g *pb.Grant) {
 func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) {
 	g := a.grant
 	task := executor.Task{
-		Lease: g.Lease, Job: jobName(g.Job), Attempt: int(g.Attempt), Pool: g.Pool, Client: g.Client,
-		Spec: new(pb.JobSpec), TimeLimit: durationFromMillis(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
+		Lease:      g.Lease,
+		Job:        jobName(g.Job),
+		Attempt:    int(g.Attempt),
+		Pool:       g.Pool,
+		Client:     g.Client,
+		Spec:       new(pb.JobSpec),
+		TimeLimit:  durationFromMillis(g.TimeLimitMs),
+		LogLimit:   smallerLimit(g.LogLimitBytes, h.cfg.LogLimit),
+		Kill:       a.kill,
+		CacheScope: g.CacheScope,
 	}
 	task.MemoryReserved = g.MemoryReserved
 	if h.health.HasCommand() {

@@ -67,7 +67,8 @@ func TestMachineLabels(t *testing.T) {
 		"":           {"/proc/self/mountinfo": "30 25 0:26 / / rw - ext4 /dev/sda rw\n"},
 	} {
 		got := listed(machineLabels(recorded{files: files}))
-		if !strings.HasPrefix(got, "os=linux arch="+runtime.GOARCH+" kernel=") || strings.Contains(got, " cgroup=") != (want != "") || !strings.HasSuffix(got, want) {
+		if !strings.HasPrefix(got, "os=linux arch="+runtime.GOARCH+" kernel=") ||
+			strings.Contains(got, " cgroup=") != (want != "") || !strings.HasSuffix(got, want) {
 			t.Errorf("%s, want%s at the end", got, want)
 		}
 	}

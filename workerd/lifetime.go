@@ -26,9 +26,11 @@ type Lifetime struct {
 const LifetimeFlagNames = "exit-when-idle one-job hand-back forget-on-exit"
 
 func (l *Lifetime) addFlags(fs *pflag.FlagSet) {
-	fs.DurationVar(&l.ExitWhenIdle, "exit-when-idle", l.ExitWhenIdle, "exit after this `time` without a job, counted from the first connection to the cluster; 0: never")
+	fs.DurationVar(&l.ExitWhenIdle, "exit-when-idle", l.ExitWhenIdle,
+		"exit after this `time` without a job, counted from the first connection to the cluster; 0: never")
 	fs.BoolVar(&l.OneJob, "one-job", l.OneJob, "run one job, deliver its result, log and artifacts, and exit")
-	fs.BoolVar(&l.HandBack, "hand-back", l.HandBack, "at SIGTERM, kill running jobs and let them start elsewhere at once, without costing them an attempt; for spot machines")
+	fs.BoolVar(&l.HandBack, "hand-back", l.HandBack,
+		"at SIGTERM, kill running jobs and let them start elsewhere at once, without costing them an attempt; for spot machines")
 	fs.BoolVar(&l.ForgetOnExit, "forget-on-exit", l.ForgetOnExit, "remove this worker from the cluster's list when it exits, except for an update or SIGUSR2")
 }
 

@@ -101,7 +101,8 @@ func (w *Worker) registerGauges(reg prometheus.Registerer) {
 	reg.MustRegister(disks{"state": w.cfg.StateDir, "work": w.cfg.WorkDir})
 	gauge("results_waiting", "Stored results that the cluster has not acknowledged yet.", func() float64 { return float64(w.journal.Waiting()) })
 	gauge("spool_logs", "Logs that the cluster has not recorded as complete yet.", func() float64 { n, _, _ := w.spool.Usage(); return float64(n) })
-	gauge("spool_bytes", "Size of all logs that the cluster has not recorded as complete yet.", func() float64 { _, n, _ := w.spool.Usage(); return float64(n) })
+	gauge("spool_bytes", "Size of all logs that the cluster has not recorded as complete yet.",
+		func() float64 { _, n, _ := w.spool.Usage(); return float64(n) })
 }
 
 // disks collects the free space of disks. It maps a purpose to a directory.

@@ -49,7 +49,8 @@ func TestWorkerIsNotReadyWithoutWhatItsJobsNeed(t *testing.T) {
 func TestCacheKey(t *testing.T) {
 	one, two := newKey(t), newKey(t)
 	of := func(keys ...seal.Key) []byte { return (&Config{keys: keys}).CacheKey() }
-	if key := of(one); len(key) == 0 || !slices.Equal(key, of(one, two)) || slices.Equal(key, of(two)) || of() != nil || strings.Contains(one.Reveal(), string(key)) {
+	if key := of(one); len(key) == 0 || !slices.Equal(key, of(one, two)) || slices.Equal(key, of(two)) || of() != nil ||
+		strings.Contains(one.Reveal(), string(key)) {
 		t.Errorf("the key is %x", key)
 	}
 }

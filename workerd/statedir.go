@@ -172,7 +172,8 @@ func instanceKey(path string, log hclog.Logger) ([]byte, error) {
 		return nil, fmt.Errorf("open instance key: %w", err)
 	}
 	if len(key) != keySize {
-		return nil, fmt.Errorf("open instance key %s: it has %d bytes, not %d: restore it from a backup, or remove it and run 'weir worker forget' for this worker's name",
+		return nil, fmt.Errorf("open instance key %s: it has %d bytes, not %d: "+
+			"restore it from a backup, or remove it and run 'weir worker forget' for this worker's name",
 			path, len(key), keySize)
 	}
 	return key, nil

@@ -15,7 +15,8 @@ func checkPrivate(path string, _ fs.FileInfo) error {
 		return fmt.Errorf("open state directory: %w", err)
 	}
 	if stranger != "" {
-		return misconfig.Errorf("open state directory: %s can reach %s, which holds the worker's secrets: take that right away with icacls, or name a directory on NTFS that does not exist yet", stranger, path)
+		return misconfig.Errorf("open state directory: %s can reach %s, which holds the worker's secrets: "+
+			"take that right away with icacls, or name a directory on NTFS that does not exist yet", stranger, path)
 	}
 	return nil
 }

@@ -211,12 +211,30 @@ func (w *Worker) openResources(build Build) error {
 	}
 	missing := w.findMissingFeatures(executors)
 	w.session = session.New(session.Config{
-		Update: update, UpdateError: updateError,
-		Page: pages.gzippedPage, Disk: w.disk.Load, Console: w.consoles.QueueTicket,
-		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
-		Slots: uint32(w.cfg.Slots), ExtraSlots: uint32(w.cfg.ExtraSlots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
-		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(), Isolation: isolation, Resources: w.resources,
-		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID, Proxy: proxy,
+		Update:      update,
+		UpdateError: updateError,
+		Page:        pages.gzippedPage,
+		Disk:        w.disk.Load,
+		Console:     w.consoles.QueueTicket,
+		Capability:  w.cfg.capability,
+		Keys:        keyIDs(w.cfg.keys),
+		Pool:        w.cfg.Pool,
+		Name:        w.cfg.Name,
+		InstanceKey: w.state.key,
+		Slots:       uint32(w.cfg.Slots),
+		ExtraSlots:  uint32(w.cfg.ExtraSlots),
+		Labels:      withFound(given, found),
+		Kinds:       slices.Sorted(maps.Keys(executors)),
+		Version:     w.cfg.Version,
+		Revision:    w.cfg.Revision,
+		Level:       w.cfg.FeatureLevel,
+		Features:    (featuresOf(executors) &^ missing.Set()).Names(),
+		Missing:     missing.List(),
+		Isolation:   isolation,
+		Resources:   w.resources,
+		Addresses:   w.state.cluster.Addresses,
+		ClusterID:   w.state.cluster.ID,
+		Proxy:       proxy,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()
 	return nil

@@ -58,7 +58,8 @@ func main() {
 	flag.StringVar(&r.version, "version", "", "the release's `version`, e.g. 1.2.0 (required)")
 	flag.StringVar(&r.out, "out", "bin/release", "write the artifacts to this `directory`, replacing an earlier release in it")
 	flag.BoolVar(&r.trial, "trial", false, "allow uncommitted changes, and a version that is not in CHANGELOG.md")
-	flag.StringVar(&r.push, "push", "", "also push the container image to this `reference`, e.g. ghcr.io/example/weir:1.2.0, with the credentials from docker login")
+	flag.StringVar(&r.push, "push", "",
+		"also push the container image to this `reference`, e.g. ghcr.io/example/weir:1.2.0, with the credentials from docker login")
 	tag := flag.Bool("tag", false, "commit and tag the version, so that a program made by go install knows its commit")
 	flag.Func("only", "build only for this `system`, e.g. linux/amd64", r.selectTarget)
 	flag.Parse()

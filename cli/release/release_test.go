@@ -92,8 +92,15 @@ func TestArtifactsAreReproducible(t *testing.T) {
 	var made [2]string
 	for i := range made {
 		dir := t.TempDir()
-		r := &release{version: "1.2.0", date: time.Unix(1797875146, 0).UTC(), source: dir, documents: []string{"README.md", "CHANGELOG.md"}, out: filepath.Join(dir, "out"), bin: filepath.Join(dir, "bin"),
-			targets: []target{{"linux", "amd64"}, {"windows", "amd64"}}}
+		r := &release{
+			version:   "1.2.0",
+			date:      time.Unix(1797875146, 0).UTC(),
+			source:    dir,
+			documents: []string{"README.md", "CHANGELOG.md"},
+			out:       filepath.Join(dir, "out"),
+			bin:       filepath.Join(dir, "bin"),
+			targets:   []target{{"linux", "amd64"}, {"windows", "amd64"}},
+		}
 		files := map[string][]byte{r.programPath("linux", "amd64"): self, r.programPath("windows", "amd64"): self,
 			filepath.Join(dir, "README.md"): []byte("# weir\n"), filepath.Join(dir, "CHANGELOG.md"): []byte("## 1.2.0\n"), filepath.Join(r.out, "x"): nil}
 		for name, data := range files {

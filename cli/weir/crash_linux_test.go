@@ -37,7 +37,8 @@ func TestCrashAbortsWithoutACoreDump(t *testing.T) {
 			testenv.Must(t, err)
 			// The shell resets the core dump settings that the child would inherit from this
 			// process.
-			child := exec.Command("sh", "-c", `ulimit -S -c 0; ulimit -c unlimited; echo 0x33 >/proc/self/coredump_filter; exec "$0" -test.run=^TestCrashAborts`, program)
+			child := exec.Command("sh", "-c",
+				`ulimit -S -c 0; ulimit -c unlimited; echo 0x33 >/proc/self/coredump_filter; exec "$0" -test.run=^TestCrashAborts`, program)
 			child.Dir, child.Env = t.TempDir(), append(os.Environ(), crashEnv+"="+name)
 			out, err := child.CombinedOutput()
 			if child.ProcessState == nil {
@@ -48,7 +49,8 @@ func TestCrashAbortsWithoutACoreDump(t *testing.T) {
 			}
 			var inherited syscall.Rlimit
 			syscall.Getrlimit(syscall.RLIMIT_CORE, &inherited)
-			if want := fmt.Sprintf("limit %d, filter 00000000", min(inherited.Max, 1)); !strings.Contains(string(out), want) || !strings.Contains(string(out), name) {
+			if want := fmt.Sprintf("limit %d, filter 00000000",
+				min(inherited.Max, 1)); !strings.Contains(string(out), want) || !strings.Contains(string(out), name) {
 				t.Errorf("want %q and the cause in:\n%.1000s", want, out)
 			}
 		})

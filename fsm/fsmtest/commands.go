@@ -139,7 +139,10 @@ func SetAutopilot(minVoters uint32, zone string) *pb.Command {
 // NoteBackup returns a command that records a backup. everyMs is the interval at which backups are
 // made.
 func NoteBackup(savedMs, everyMs int64) *pb.Command {
-	return &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}}}
+	return &pb.Command{
+		MinLevel: fsm.BackupLevel,
+		Op:       &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}},
+	}
 }
 
 // SetTime sets the time back.

@@ -83,7 +83,10 @@ var verbs = map[string]func(*words) *pb.Command{
 	},
 	"allow": parseAllowance,
 	"cache-group": func(w *words) *pb.Command {
-		return &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.nextArg(), Group: w.takeText("group")}}}
+		return &pb.Command{
+			MinLevel: fsm.CacheGroupLevel,
+			Op:       &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.nextArg(), Group: w.takeText("group")}},
+		}
 	},
 	"share": func(w *words) *pb.Command {
 		share := &pb.ShareJobs{Client: w.nextArg(), Viewers: w.takeList("with"), Access: pb.JobAccess(w.takeNumber("access"))}
@@ -185,7 +188,8 @@ func parseSubmit(w *words) *pb.Command {
 		}
 		c.CacheHint, c.Urgent, c.Slots = w.takeText("hint"), w.takeFlag("urgent"), uint32(w.takeNumber("slots"))
 		c.Labels, c.GrantTo, c.Sealed = w.takeLabels(), w.takeText("grant"), []byte(w.takeText("sealed"))
-		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.takeNumber("wait"), w.takeNumber("renewal"), w.takeFlag("sliding"), uint32(w.takeNumber("priority"))
+		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.takeNumber("wait"), w.takeNumber("renewal"),
+			w.takeFlag("sliding"), uint32(w.takeNumber("priority"))
 		if key := w.takeText("concurrency"); key != "" {
 			c.Concurrency = &pb.Concurrency{Key: key, Most: uint32(w.takeNumber("most"))}
 		}

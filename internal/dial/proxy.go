@@ -37,7 +37,8 @@ func ParseProxy(text string) (*url.URL, error) {
 	if !strings.Contains(text, "://") {
 		text = "http://" + text
 	}
-	invalid := errors.New("the proxy's address is invalid: write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with special characters of a password as %XX")
+	invalid := errors.New("the proxy's address is invalid: " +
+		"write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with special characters of a password as %XX")
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/")+u.RawQuery+u.Fragment != "" {
 		return nil, invalid

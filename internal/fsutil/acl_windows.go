@@ -99,7 +99,8 @@ var trustedAccounts = []windows.WELL_KNOWN_SID_TYPE{
 // listAccounts returns a file's owner and all accounts to which its access control list grants a
 // right.
 func listAccounts(path string) ([]*windows.SID, error) {
-	descriptor, err := windows.GetNamedSecurityInfo(extendPath(path), windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION|windows.OWNER_SECURITY_INFORMATION)
+	descriptor, err := windows.GetNamedSecurityInfo(extendPath(path), windows.SE_FILE_OBJECT,
+		windows.DACL_SECURITY_INFORMATION|windows.OWNER_SECURITY_INFORMATION)
 	if err != nil {
 		return nil, err
 	}

@@ -37,9 +37,11 @@ type Address struct {
 }
 
 var (
-	errForm        = errors.New("the repository's address is not of the form SCHEME://HOST/PATH or USER@HOST:PATH; local paths and remote helpers are not allowed")
+	errForm = errors.New("the repository's address is not of the form SCHEME://HOST/PATH or USER@HOST:PATH; " +
+		"local paths and remote helpers are not allowed")
 	errOption      = errors.New("the repository's address has a user, host or path that begins with '-'")
-	errCredentials = errors.New("the repository's address carries credentials (a password, or a user that may be a token), which everyone who sees the job could read: leave them out, and give the job or the worker git credentials instead")
+	errCredentials = errors.New("the repository's address carries credentials (a password, or a user that may be a token), " +
+		"which everyone who sees the job could read: leave them out, and give the job or the worker git credentials instead")
 )
 
 // Parse reads a URL, or an address in ssh's short form [USER@]HOST:PATH.
@@ -93,7 +95,9 @@ func parseURL(text string) (Address, error) {
 	case hasPassword || (u.User != nil && (a.Transport != "ssh" || strings.Contains(a.User, ":"))):
 		return a, errCredentials // with ssh, a user names an account; elsewhere it is often a token
 	case u.RawQuery != "" || u.ForceQuery:
-		return a, errors.New("the repository's address has a query (what follows '?'), which everyone who sees the job could read: leave it out, and give the worker access instead")
+		return a, errors.New(
+			"the repository's address has a query (what follows '?'), which everyone who sees the job could read: " +
+				"leave it out, and give the worker access instead")
 	case u.Fragment != "":
 		return a, errors.New("the repository's address has a fragment (what follows '#'): leave it out, and name the commit instead")
 	case a.Path == "" && !strings.HasPrefix(a.Transport, "http"): // only a web server may have a repository at its root
@@ -154,7 +158,8 @@ func ParseCommits(commits []string) ([]string, error) {
 	hashes := make([]string, len(commits))
 	for i, c := range commits {
 		if !fullHash.MatchString(c) {
-			return nil, fmt.Errorf("commit %.80q: give its full hash, 40 or 64 hex digits (git rev-parse REF prints it): a name could mean another commit in the next attempt", c)
+			return nil, fmt.Errorf("commit %.80q: give its full hash, 40 or 64 hex digits (git rev-parse REF prints it): "+
+				"a name could mean another commit in the next attempt", c)
 		}
 		if len(c) != len(commits[0]) {
 			return nil, errors.New("the git context mixes commit hashes of 40 and of 64 digits: a repository has only one kind")

@@ -59,7 +59,8 @@ func TestParseRefuses(t *testing.T) {
 	for want, texts := range map[string][]string{
 		"bytes": {"", "https://h/" + strings.Repeat("x", MaxLength)},
 		"SCHEME://HOST": {"/srv/r", "../r", "./a:b", "r", "file:///srv/r", "file:/srv/r", "C:/r", "ext::sh -c x", "fd::17", "https:example.org/x",
-			"https:/example.org/x", "HTTPS//x", "https:///r", "--upload-pack=x", "-oProxyCommand=x:r", "a b:r", "$(x)@h:r", "https://u:hunter2%zz@h/r", "ext::https://h/r"},
+			"https:/example.org/x", "HTTPS//x", "https:///r", "--upload-pack=x", "-oProxyCommand=x:r",
+			"a b:r", "$(x)@h:r", "https://u:hunter2%zz@h/r", "ext::https://h/r"},
 		"scheme":              {"ftp://u:hunter2@h/x", "HTTPS://h/x", "file://host/r", "ext://host/x"},
 		"begins with '-'":     {"ssh://-oProxyCommand=x/r", "ssh://-x@h/r", "ssh://h/-x", "-x:r", "git@-x:r", "-x@h:r", "host:-x", "[-x]:r"},
 		"names no repository": {"ssh://h", "git://h", "git@host:"},

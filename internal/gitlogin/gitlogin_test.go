@@ -34,7 +34,8 @@ func TestParse(t *testing.T) {
 		{"sesame", "git://example.org/a.git", Login{}, "takes no credentials"},
 	} {
 		got, err := Parse([]byte(c.secret), c.address)
-		if got != c.want || (err == nil) != (c.problem == "") || (err != nil && (!strings.Contains(err.Error(), c.problem) || strings.Contains(err.Error(), "sesame"))) {
+		if got != c.want || (err == nil) != (c.problem == "") ||
+			(err != nil && (!strings.Contains(err.Error(), c.problem) || strings.Contains(err.Error(), "sesame"))) {
 			t.Errorf("%q for %s: %+v, %v", c.secret, c.address, got, err)
 		}
 	}

@@ -78,7 +78,8 @@ func (l Layout) Prepare(dir string) error {
 	case isMarked(dir), l.Shared != nil && l.Shared(dir):
 		return nil
 	}
-	return Refuse("%s contains files that weir did not make (%s), and weir deletes files there: move them away, or choose a new or empty directory", dir, List(foreign))
+	return Refuse("%s contains files that weir did not make (%s), and weir deletes files there: "+
+		"move them away, or choose a new or empty directory", dir, List(foreign))
 }
 
 // Foreign returns the names of the entries in dir that weir would not have created there.

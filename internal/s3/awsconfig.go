@@ -129,7 +129,8 @@ func (k timedKeys) Retrieve() (credentials.Value, error) { return k.RetrieveWith
 
 // RetrieveWithCredContext implements credentials.Provider.
 func (k timedKeys) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
-	late := fmt.Errorf("the AWS profile's credential_process or SSO portal gave no keys within %v: end that program if it hangs, and try it by hand", keysTimeout)
+	late := fmt.Errorf("the AWS profile's credential_process or SSO portal gave no keys within %v: "+
+		"end that program if it hangs, and try it by hand", keysTimeout)
 	ctx, cancel := context.WithTimeoutCause(context.Background(), keysTimeout, late)
 	defer cancel()
 	return deadline.Await(ctx, func() (credentials.Value, error) { return k.source.GetWithContext(c) })

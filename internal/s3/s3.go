@@ -58,7 +58,8 @@ func Open(place string, o Options) (*Place, error) {
 	}
 	u, err := url.Parse(cmp.Or(o.Endpoint, config.serviceEndpoint("s3"), "https://s3.amazonaws.com"))
 	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
-		return nil, errors.New("--s3-endpoint, or the endpoint in the AWS settings: use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
+		return nil, errors.New("--s3-endpoint, or the endpoint in the AWS settings: " +
+			"use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
 	}
 	style, ok := addressingStyles[cmp.Or(o.Addressing, config.profileValue("s3/addressing_style"), "auto")]
 	if !ok {

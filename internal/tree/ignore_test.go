@@ -40,7 +40,8 @@ func TestIgnoreRulesAgreeWithGit(t *testing.T) {
 		var texts [2]string
 		for i, prefix := range []string{"", "a/"} {
 			for range random.IntN(4) {
-				texts[i] += pick("", "", "!") + pick("", "", "/") + pick(parts...) + pick("", "", "/"+pick(parts...), "/**/"+pick(parts...)) + pick("", "", "/") + pick("\n", "\r\n")
+				texts[i] += pick("", "", "!") + pick("", "", "/") + pick(parts...) + pick("", "", "/"+pick(parts...),
+					"/**/"+pick(parts...)) + pick("", "", "/") + pick("\n", "\r\n")
 			}
 			testenv.Must(t, root.WriteFile(prefix+".gitignore", []byte(texts[i]), fs.ModePerm))
 			rules[i] = ParseIgnoreRules([]byte(texts[i]), prefix, rules[0])

@@ -9,7 +9,9 @@ import (
 )
 
 func TestMatchSkipsUnreadableFiles(t *testing.T) {
-	root := makeTree(t, "mkdir -p out/closed out/listed; touch out/log out/secret out/closed/a out/listed/a; chmod -R a+rX .; chmod 0 out/secret out/closed; chmod 444 out/listed")
+	root := makeTree(t,
+		"mkdir -p out/closed out/listed; touch out/log out/secret out/closed/a out/listed/a; "+
+			"chmod -R a+rX .; chmod 0 out/secret out/closed; chmod 444 out/listed")
 	if os.Geteuid() == 0 {
 		runtime.LockOSThread() // only this thread becomes another user
 		defer runtime.UnlockOSThread()

@@ -80,7 +80,8 @@ echo same > same; echo old | tee private script was-file > late; chmod 600 priva
 	}
 	wantNames(t, elsewhere, "")
 	said := fmt.Sprint(result.Skipped, result.Notes)
-	for _, want := range []string{`"build": it would replace your link`, `"to-dir": it would`, `"late": edited`, `"was-file": edited`, `replaced "to-file"`, `"script" is executable`} {
+	for _, want := range []string{`"build": it would replace your link`, `"to-dir": it would`, `"late": edited`,
+		`"was-file": edited`, `replaced "to-file"`, `"script" is executable`} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%s lacks %s", said, want)
 		}

@@ -32,7 +32,8 @@ func (c *Client) checkAbout(ctx context.Context, about *pb.JobAbout) error {
 		return err
 	}
 	return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf(
-		"the cluster does not support --name, --ref or --link: upgrade all of its nodes to a release with feature level %d (weir status shows theirs), or submit the job without them",
+		"the cluster does not support --name, --ref or --link: "+
+			"upgrade all of its nodes to a release with feature level %d (weir status shows theirs), or submit the job without them",
 		aboutLevel))
 }
 
@@ -45,6 +46,7 @@ func checkFiltersApplied(args, reply any) error {
 		return nil
 	}
 	return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf(
-		"the cluster cannot search jobs, or select them by name, ref or worker: upgrade its nodes to a release with feature level %d (weir status shows theirs)",
+		"the cluster cannot search jobs, or select them by name, ref or worker: "+
+			"upgrade its nodes to a release with feature level %d (weir status shows theirs)",
 		aboutLevel))
 }

@@ -162,7 +162,8 @@ func resultOfStarted(job *pb.Job, lease uint64, end *pb.ConsoleEnd) (*pb.Job, er
 		return nil, fmt.Errorf("the cluster has forgotten the run of job %d; weir does not repeat a command that has started", job.Id)
 	case !isSettled(job) || at != len(job.Attempts)-1:
 		a := job.Attempts[at]
-		return nil, fmt.Errorf("job %d has ended on worker %s without a result (%s); weir does not repeat a command that has started", job.Id, a.Worker, a.Outcome.GetMessage())
+		return nil, fmt.Errorf("job %d has ended on worker %s without a result (%s); "+
+			"weir does not repeat a command that has started", job.Id, a.Worker, a.Outcome.GetMessage())
 	case end == nil || end.Cut:
 		return job, ErrOutputCut
 	}

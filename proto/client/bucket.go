@@ -52,7 +52,9 @@ func (b *bucket) close() {
 
 // tryBucket transfers a piece directly to or from the S3 bucket. If it returns false and no error,
 // the caller must transfer the piece through a node.
-func (c *Client) tryBucket(ctx context.Context, req *pb.SignPieceRequest, transfer func(context.Context, *pb.SignedRequest, func()) error) (done bool, err error) {
+func (c *Client) tryBucket(
+	ctx context.Context, req *pb.SignPieceRequest, transfer func(context.Context, *pb.SignedRequest, func()) error,
+) (done bool, err error) {
 	b := c.pool.bucket
 	if until := b.avoidUntil.Load(); until != nil && time.Now().Before(*until) {
 		return false, nil
@@ -73,7 +75,9 @@ func (c *Client) tryBucket(ctx context.Context, req *pb.SignPieceRequest, transf
 		return err == nil, err
 	case !errors.Is(err, errPieceFailed):
 		if old := b.avoidUntil.Swap(new(time.Now().Add(bucketRetryInterval))); old == nil && c.notices.tell != nil {
-			c.notices.notifyIf(fmt.Sprintf("the S3 bucket cannot be used from here (%v); the files go through the nodes instead", err), func() bool { return true })
+			c.notices.notifyIf(
+				fmt.Sprintf("the S3 bucket cannot be used from here (%v); the files go through the nodes instead",
+					err), func() bool { return true })
 		}
 	}
 	return false, nil

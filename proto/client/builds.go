@@ -198,7 +198,9 @@ type buildMetrics struct {
 func newBuildMetrics(reg prometheus.Registerer) *buildMetrics {
 	m := &buildMetrics{
 		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "weir_client_builds_waiting", Help: "Builds that this program has not submitted yet because too many are in flight."}, []string{"pool", "urgent"}),
+			Name: "weir_client_builds_waiting",
+			Help: "Builds that this program has not submitted yet because too many are in flight.",
+		}, []string{"pool", "urgent"}),
 		inPipe: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "weir_client_builds_in_pipe", Help: "Submitted builds that no worker has started yet."}, []string{"pool", "urgent"}),
 		running: prometheus.NewGaugeVec(prometheus.GaugeOpts{

@@ -59,7 +59,8 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 			return reply.GetBundle(), nil
 		}
 	}
-	return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs", len(missing), maxUploadRounds)
+	return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs",
+		len(missing), maxUploadRounds)
 }
 
 // beginUpload calls BeginUpload, with the pieces inline if the upload is small. It checks the
@@ -84,7 +85,10 @@ func (c *Client) beginUpload(ctx context.Context, req *pb.BeginUploadRequest, pa
 	return begun, err
 }
 
-func (c *Client) sendPieces(ctx context.Context, record *pb.Bundle, proof *pb.LeaseProof, packed *bundle.Packed, missing []uint32, progress func(sent, total int64)) error {
+func (c *Client) sendPieces(
+	ctx context.Context, record *pb.Bundle, proof *pb.LeaseProof, packed *bundle.Packed,
+	missing []uint32, progress func(sent, total int64),
+) error {
 	pieces := packed.Manifest.GetPieces()
 	meter := &uploadMeter{report: progress, total: bundle.StoredBytes(packed.Manifest)}
 	meter.sent = meter.total

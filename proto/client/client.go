@@ -96,7 +96,12 @@ func newClient(addrs []string, creds credentials.TransportCredentials, md metada
 	if err != nil {
 		return nil, err
 	}
-	return &Client{pool: p, retryFor: cmp.Or(o.RetryFor, o.Patience, DefaultRetryFor), notices: &notices{tell: o.Notice, behind: o.Behind}, begun: time.Now()}, nil
+	return &Client{
+		pool:     p,
+		retryFor: cmp.Or(o.RetryFor, o.Patience, DefaultRetryFor),
+		notices:  &notices{tell: o.Notice, behind: o.Behind},
+		begun:    time.Now(),
+	}, nil
 }
 
 // RetryFor returns a client that shares c's connections and retries each call for up to d.

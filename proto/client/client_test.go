@@ -277,7 +277,10 @@ func TestListOfAllWorkersArrives(t *testing.T) {
 	n := &fakeNode{}
 	for i := range 50_000 {
 		n.workers = append(n.workers, &pb.Worker{Name: fmt.Sprintf("builder-%d.example.org", i), Labels: []*pb.Label{
-			{Name: "arch", Value: "arm64"}, {Name: "os", Value: "linux"}, {Name: "distribution", Value: "debian-13"}, {Name: "rack", Value: "left-of-the-window"},
+			{Name: "arch", Value: "arm64"},
+			{Name: "os", Value: "linux"},
+			{Name: "distribution", Value: "debian-13"},
+			{Name: "rack", Value: "left-of-the-window"},
 		}, Version: "v1.2.3", State: "not ready", Why: strings.Repeat("its disk is full ", 6)})
 	}
 	got, err := newCluster(t, n).client(t, Options{RetryFor: time.Minute}).Admin().ListWorkers(t.Context(), &pb.ListWorkersRequest{})

@@ -103,7 +103,8 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 	testenv.Must(t, err)
 	t.Cleanup(func() { late.Close() })
 	g.Go(func() error {
-		_, err := client.NewBuilds(late, client.BuildsOptions{}).Run(ctx, &pb.SubmitRequest{Pool: "p", Spec: clustertest.Job("ok", "late")}, new(silentFollower))
+		_, err := client.NewBuilds(late, client.BuildsOptions{}).Run(ctx,
+			&pb.SubmitRequest{Pool: "p", Spec: clustertest.Job("ok", "late")}, new(silentFollower))
 		return err
 	})
 	for heard := ""; !strings.Contains(heard, "has no leader"); {

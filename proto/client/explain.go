@@ -125,7 +125,8 @@ func (e *UnavailableError) suggestRemedy() string {
 	case answered+empty == 0:
 		return "No node was reached: check the addresses in the capability, the network, and that the nodes run."
 	case v.up > v.all/2 && e.nodesWithFailingDisks() != "":
-		return "A majority is up, but some nodes have failing disks (see above): " + e.nodesWithFailingDisks() + ". Make room on these disks, or repair them: the cluster then recovers automatically. Reads with --stale work meanwhile."
+		return "A majority is up, but some nodes have failing disks (see above): " + e.nodesWithFailingDisks() +
+			". Make room on these disks, or repair them: the cluster then recovers automatically. Reads with --stale work meanwhile."
 	case e.leaderName() != "":
 		return "Node " + e.leaderName() + " leads and has not answered in time: try again, and check its log if this persists."
 	case v.up > v.all/2:

@@ -25,10 +25,23 @@ func TestUnavailableTellsOnce(t *testing.T) {
 		nodes       []NodeReport
 		want, never string
 	}{
-		"both see the same":     {refusalThatSays(survey + "does not answer: refused"), []NodeReport{silent, reached}, "no leader; nothing was changed\n  h1:7: connect: connection refused\n  h3:7: node n3 is candidate in term 4: no majority\n", "n1 (h1:7) does not answer"},
-		"the node sees more":    {refusalThatSays(survey + "answers: follower"), []NodeReport{silent, reached}, "node n1 (h1:7) answers: follower\n  h1:7: connect", "in time"},
-		"nobody is reached":     {&unreachedError{[]error{errors.New("h1:7: refused")}}, []NodeReport{silent}, "reached in time\n  h1:7: connect: connection refused\nNo node was reached", "h1:7: refused"},
-		"nobody can be trusted": {&unreachedError{[]error{pinned.Err}}, []NodeReport{pinned}, "\n  h1:7: the CA of n1 is not the pinned one\nThe nodes answer, but no connection can be trusted", "check the addresses"},
+		"both see the same": {refusalThatSays(survey + "does not answer: refused"), []NodeReport{silent, reached},
+			"no leader; nothing was changed\n  h1:7: connect: connection refused\n" +
+				"  h3:7: node n3 is candidate in term 4: no majority\n", "n1 (h1:7) does not answer"},
+		"the node sees more": {refusalThatSays(survey + "answers: follower"), []NodeReport{silent, reached},
+			"node n1 (h1:7) answers: follower\n  h1:7: connect", "in time"},
+		"nobody is reached": {
+			&unreachedError{[]error{errors.New("h1:7: refused")}},
+			[]NodeReport{silent},
+			"reached in time\n  h1:7: connect: connection refused\nNo node was reached",
+			"h1:7: refused",
+		},
+		"nobody can be trusted": {
+			&unreachedError{[]error{pinned.Err}},
+			[]NodeReport{pinned},
+			"\n  h1:7: the CA of n1 is not the pinned one\nThe nodes answer, but no connection can be trusted",
+			"check the addresses",
+		},
 	} {
 		got := (&UnavailableError{Cause: c.cause, Nodes: c.nodes}).Error()
 		if !strings.Contains(got, c.want) || strings.Contains(got, c.never) {
@@ -72,8 +85,9 @@ func refusalThatSays(text string) error {
 func TestBrief(t *testing.T) {
 	const dialing = `connection error: desc = "transport: Error while dialing: `
 	for text, want := range map[string]string{
-		dialing + `dial tcp 127.0.0.1:7000: connect: connection refused"`:                                               "connect: connection refused",
-		dialing + `dial tcp: lookup n1.example.org: no such host"`:                                                      "dial tcp: lookup n1.example.org: no such host",
+		dialing + `dial tcp 127.0.0.1:7000: connect: connection refused"`: "connect: connection refused",
+		dialing +
+			`dial tcp: lookup n1.example.org: no such host"`: "dial tcp: lookup n1.example.org: no such host",
 		`connection error: desc = "transport: authentication handshake failed: weir tls: the certificate of n1 is old"`: "the certificate of n1 is old",
 		"context deadline exceeded while waiting for connections to become ready":                                       "no answer in time",
 		"node n1 is empty": "node n1 is empty",

@@ -48,7 +48,8 @@ func (c *Client) checkFeatures(ctx context.Context, spec *pb.JobSpec) error {
 		return err
 	}
 	return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf(
-		"the cluster does not support %v: upgrade all of its nodes to a release with feature level %d (weir status shows theirs), or submit the job without that",
+		"the cluster does not support %v: "+
+			"upgrade all of its nodes to a release with feature level %d (weir status shows theirs), or submit the job without that",
 		lacking, lacking.Level()))
 }
 

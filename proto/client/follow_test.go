@@ -183,7 +183,8 @@ func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 		return s.Context().Err()
 	}}
 	got := &slowStory{}
-	job, err := newCluster(t, node).client(t, Options{}).followJob(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return 2 * time.Second })
+	job, err := newCluster(t, node).client(t, Options{}).followJob(t.Context(), &pb.WatchRequest{Id: 1},
+		got, func(*pb.Attempt) time.Duration { return 2 * time.Second })
 	if err != nil || job.GetState() != settled || got.log.String() != "begin" || got.why == "" {
 		t.Errorf("got %q, %q, %v, %v", got.log.String(), got.why, job, err)
 	}
@@ -211,7 +212,8 @@ func TestFollowWaitsOutAnOutage(t *testing.T) {
 			return s.Send(&pb.LogData{Attempt: 1, Offset: r.Offset, Data: []byte(", end"), Complete: true})
 		}}
 		got := &slowStory{}
-		job, err := newCluster(t, node).client(t, Options{RetryFor: c.retryFor}).followJob(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return grace })
+		job, err := newCluster(t, node).client(t, Options{RetryFor: c.retryFor}).followJob(t.Context(),
+			&pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return grace })
 		if err != nil || job.GetState() != settled || got.log.String() != c.want || (got.why == "") != (c.outage < c.retryFor) {
 			t.Errorf("%+v: got %q, %q, %v", c, got.log.String(), got.why, err)
 		}

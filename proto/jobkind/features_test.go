@@ -56,8 +56,11 @@ func eachMessage(visit func(spec *pb.JobSpec, m protoreflect.Message)) {
 // job and ignore the field.
 func TestFeaturesCoverEveryNewField(t *testing.T) {
 	samples := map[protoreflect.Kind]protoreflect.Value{
-		protoreflect.BoolKind: protoreflect.ValueOfBool(true), protoreflect.StringKind: protoreflect.ValueOfString("x"),
-		protoreflect.Int64Kind: protoreflect.ValueOfInt64(1), protoreflect.Uint32Kind: protoreflect.ValueOfUint32(1), protoreflect.Uint64Kind: protoreflect.ValueOfUint64(1),
+		protoreflect.BoolKind:   protoreflect.ValueOfBool(true),
+		protoreflect.StringKind: protoreflect.ValueOfString("x"),
+		protoreflect.Int64Kind:  protoreflect.ValueOfInt64(1),
+		protoreflect.Uint32Kind: protoreflect.ValueOfUint32(1),
+		protoreflect.Uint64Kind: protoreflect.ValueOfUint64(1),
 	}
 	eachMessage(func(spec *pb.JobSpec, m protoreflect.Message) {
 		for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {

@@ -13,7 +13,19 @@ import (
 func TestListNoticesAnyDamage(t *testing.T) {
 	path, header := filepath.Join(t.TempDir(), "list"), ""
 	files := []tree.File{
-		{Name: "a\n\xff", Type: tree.Regular, IsExecutable: true, Layer: 1, Flags: 2, TimeLayer: 3, GitID: tree.GitID{4, 10: 5}, Size: 6, Time: -7, Stamp: 8, Digest: [32]byte{9, 31: 10}},
+		{
+			Name:         "a\n\xff",
+			Type:         tree.Regular,
+			IsExecutable: true,
+			Layer:        1,
+			Flags:        2,
+			TimeLayer:    3,
+			GitID:        tree.GitID{4, 10: 5},
+			Size:         6,
+			Time:         -7,
+			Stamp:        8,
+			Digest:       [32]byte{9, 31: 10},
+		},
 		{Name: "b"},
 	}
 	testenv.Must(t, WriteList(path, "header", files))

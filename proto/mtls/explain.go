@@ -40,16 +40,21 @@ const marker = "weir tls: "
 // remedies says for each problem what happened and what to do. %s stands for the certificate's
 // name.
 var remedies = map[Problem]string{
-	Expired:            "the certificate of %s has expired: run 'weir setup renew', or issue a new one with 'weir tls cert create' and put its files in place, no restart is needed",
-	ExpiredCA:          "the CA certificate %s has expired: create a new CA with 'weir tls ca create' and issue every certificate again",
-	NotYetValid:        "the certificate of %s is not valid yet: check the clocks of both machines",
-	OtherCA:            "the certificate of %s is signed by another CA: this is another cluster, or ca.pem in --tls-dir lacks the CA that signed it",
-	PinMismatch:        "the CA of %s is not the pinned one: this is another cluster or an impostor; if the CA was replaced, ask for a new capability with 'weir cap create'",
-	WrongName:          "the certificate of %s does not name the address that was dialled: dial one that it names, or issue it again with this host ('weir tls cert create --host'); behind a load balancer, every node's certificate needs a --host for the balancer",
-	NotANode:           "the certificate of %s is not a node certificate: issue one with 'weir tls cert create' for the node role",
-	BadCertificate:     "the certificate of %s cannot be used here: issue a new one with 'weir tls cert create'",
-	Revoked:            "the certificate of %s was revoked: issue a new one with 'weir tls cert create'",
-	RefusedExpired:     "the other side says that our certificate has expired: issue a new one with 'weir tls cert create', and check the clocks of both machines",
+	Expired: "the certificate of %s has expired: " +
+		"run 'weir setup renew', or issue a new one with 'weir tls cert create' and put its files in place, no restart is needed",
+	ExpiredCA:   "the CA certificate %s has expired: create a new CA with 'weir tls ca create' and issue every certificate again",
+	NotYetValid: "the certificate of %s is not valid yet: check the clocks of both machines",
+	OtherCA:     "the certificate of %s is signed by another CA: this is another cluster, or ca.pem in --tls-dir lacks the CA that signed it",
+	PinMismatch: "the CA of %s is not the pinned one: this is another cluster or an impostor; " +
+		"if the CA was replaced, ask for a new capability with 'weir cap create'",
+	WrongName: "the certificate of %s does not name the address that was dialled: " +
+		"dial one that it names, or issue it again with this host ('weir tls cert create --host'); " +
+		"behind a load balancer, every node's certificate needs a --host for the balancer",
+	NotANode:       "the certificate of %s is not a node certificate: issue one with 'weir tls cert create' for the node role",
+	BadCertificate: "the certificate of %s cannot be used here: issue a new one with 'weir tls cert create'",
+	Revoked:        "the certificate of %s was revoked: issue a new one with 'weir tls cert create'",
+	RefusedExpired: "the other side says that our certificate has expired: " +
+		"issue a new one with 'weir tls cert create', and check the clocks of both machines",
 	RefusedOtherCA:     "the other side does not know the CA of our certificate: this is another cluster, or its CA file lacks our CA",
 	RefusedRole:        "the other side requires a node certificate: issue one with 'weir tls cert create' for the node role",
 	RefusedCertificate: "the other side refused our certificate: its log says why",

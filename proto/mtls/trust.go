@@ -189,7 +189,8 @@ func (a *Authority) RetireOthers(caFile string, nodeFiles []string) error {
 			return err
 		}
 		if certs[0].CheckSignatureFrom(a.Cert) != nil && !revoked[serialOf(certs[0])] {
-			return fmt.Errorf("%s is still signed by the old CA: renew it with 'weir tls cert create' and copy it to its node, or delete it if that node is gone", file)
+			return fmt.Errorf("%s is still signed by the old CA: "+
+				"renew it with 'weir tls cert create' and copy it to its node, or delete it if that node is gone", file)
 		}
 	}
 	return changeTrust(caFile, caFile, func(t *trustBundle) error {

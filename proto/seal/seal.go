@@ -67,7 +67,8 @@ func Check(secrets map[string][]byte) error {
 		size += len(id) + len(value)
 	}
 	if size > MaxBytes {
-		return fmt.Errorf("the secrets have %d bytes together, at most %d are allowed: encrypt larger data yourself, and give the job only its key", size, MaxBytes)
+		return fmt.Errorf("the secrets have %d bytes together, at most %d are allowed: "+
+			"encrypt larger data yourself, and give the job only its key", size, MaxBytes)
 	}
 	return nil
 }

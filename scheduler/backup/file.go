@@ -150,7 +150,8 @@ func (r *Reader) State() (*fsm.State, error) {
 		if _, err := io.Copy(io.Discard, r.file); err != nil {
 			return nil, err // the checksum failed, so the feature level may be wrong too
 		}
-		return nil, fmt.Errorf("the snapshot has feature level %d and this program supports %d: use weir %s or later", h.FeatureLevel, fsm.FeatureLevel, h.Version)
+		return nil, fmt.Errorf("the snapshot has feature level %d and this program supports %d: use weir %s or later",
+			h.FeatureLevel, fsm.FeatureLevel, h.Version)
 	}
 	s := fsm.New()
 	err := s.Restore(r)

@@ -46,7 +46,9 @@ func TestAuditOfChanges(t *testing.T) {
 		if len(want) > 0 && change.Action == want[0] {
 			want = want[1:]
 		}
-		if change.Action == "pool.pause" && (change.Who != id || change.KnownAs != "bob" || change.Kind != pb.CapabilityKind_CAPABILITY_OPERATOR || change.Detail != "moving") {
+		if change.Action == "pool.pause" &&
+			(change.Who != id || change.KnownAs != "bob" || change.Kind != pb.CapabilityKind_CAPABILITY_OPERATOR ||
+				change.Detail != "moving") {
 			t.Errorf("the pause: %v", change)
 		}
 		if change.Target == "nowhere" {

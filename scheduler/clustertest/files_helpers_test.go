@@ -125,7 +125,8 @@ func (c *fileCluster) putPiece(with capability.Capability, n *Node, ref *pb.Piec
 
 // getPiece downloads a piece from a node, without retrying.
 func (c *fileCluster) getPiece(with capability.Capability, n *Node, ref *pb.PieceRef) (data []byte, err error) {
-	stream, err := pb.NewFileServiceClient(rawConn(c.t.(*testing.T), c.Cluster, with, n)).GetPiece(withBearerToken(c.Context(), with), &pb.GetPieceRequest{Ref: ref})
+	stream, err := pb.NewFileServiceClient(rawConn(c.t.(*testing.T), c.Cluster, with, n)).GetPiece(
+		withBearerToken(c.Context(), with), &pb.GetPieceRequest{Ref: ref})
 	for err == nil {
 		var chunk *pb.PieceData
 		chunk, err = stream.Recv()

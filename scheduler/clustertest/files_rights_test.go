@@ -34,7 +34,11 @@ func TestFilesFollowRights(t *testing.T) {
 		return c.putPiece(with, n, b.ref(1, proof), b.pieces[1])
 	}
 	findCache := func(proof *pb.LeaseProof) error {
-		return errorOf(c.filesOf(c.worker).FindBundle(ctx, &pb.FindBundleRequest{Proof: proof, CacheScope: list.Caches[0].Scope, By: &pb.FindBundleRequest_CacheName{CacheName: list.Caches[0].Name}}))
+		return errorOf(c.filesOf(c.worker).FindBundle(ctx, &pb.FindBundleRequest{
+			Proof:      proof,
+			CacheScope: list.Caches[0].Scope,
+			By:         &pb.FindBundleRequest_CacheName{CacheName: list.Caches[0].Name},
+		}))
 	}
 	findArtifacts := func(with capability.Capability) error {
 		return errorOf(c.filesOf(with).FindBundle(ctx, &pb.FindBundleRequest{By: &pb.FindBundleRequest_ArtifactsOf{ArtifactsOf: done.proof.Job}}))
@@ -67,7 +71,8 @@ func TestFilesFollowRights(t *testing.T) {
 		{"writing a source as a worker", put(c.worker, source, own), reason.Denied},
 		{"writing another lease's artifacts", put(c.worker, early, rivals), reason.Denied},
 		{"writing artifacts as a client", put(c.ci, early, own), reason.Denied},
-		{"signing an upload with a read-only capability", errorOf(c.filesOf(viewer).SignPiece(ctx, &pb.SignPieceRequest{Ref: source.ref(0, nil), Put: true})), reason.Denied},
+		{"signing an upload with a read-only capability",
+			errorOf(c.filesOf(viewer).SignPiece(ctx, &pb.SignPieceRequest{Ref: source.ref(0, nil), Put: true})), reason.Denied},
 		{"a source for a forbidden pool", errorOf(c.beginUpload(narrow, newTestBundle(nil), sourceKind)), reason.Denied},
 		{"a cache from a client", errorOf(c.beginUpload(c.ci, newTestBundle(own), cacheKind)), reason.Denied},
 		{"artifacts after the result", errorOf(c.beginUpload(c.worker, newTestBundle(done.proof), artifactsKind)), reason.Fenced},

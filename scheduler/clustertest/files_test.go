@@ -93,7 +93,8 @@ func TestFilesAreRepaired(t *testing.T) {
 	}
 	c.awaitReady(c.Nodes[0])
 	c.awaitWarning(c.Client(c.Admin, c.Nodes[0]), "are lost (2)")
-	c.checkRefused("a lost piece", c.whileBusy(func() error { return errorOf(c.getPiece(c.ci, c.Nodes[0], b.ref(0, nil))) }), reason.Expired, "run the job again")
+	c.checkRefused("a lost piece",
+		c.whileBusy(func() error { return errorOf(c.getPiece(c.ci, c.Nodes[0], b.ref(0, nil))) }), reason.Expired, "run the job again")
 	c.awaitStored(c.upload(c.ci, c.Nodes[1], source, sourceKind), c.Nodes...)
 }
 
@@ -121,7 +122,9 @@ func TestFilesOnOneNodeAreGuarded(t *testing.T) {
 	c.checkRefused("the removal of another node", errorOf(admin.Members().RemoveMember(c.Context(), &pb.RemoveMemberRequest{Member: emptied.Name})),
 		reason.Refused, "do not have two copies of some artifacts and uploaded directories yet (1): "+leader.Name+" still has")
 	keeper.Stop()
-	c.checkRefused("removal", errorOf(admin.Members().RemoveMember(c.Context(), &pb.RemoveMemberRequest{Member: keeper.Name})), reason.Refused, "loses these files")
+	c.checkRefused("removal",
+		errorOf(admin.Members().RemoveMember(c.Context(), &pb.RemoveMemberRequest{Member: keeper.Name})),
+		reason.Refused, "loses these files")
 	c.Wait("a reader to be told who is away", func() bool {
 		_, err := c.getPiece(c.ci, leader, b.ref(0, nil))
 		return client.Reason(err) == reason.Busy && strings.Contains(err.Error(), "do not answer: "+keeper.Name)
@@ -156,7 +159,8 @@ func TestFilesAreSweptExceptAfterARestore(t *testing.T) {
 	}
 	later := c.makeArtifacts(n) // undoing the restore would not need these artifacts
 	request := &pb.DeleteArtifactsRequest{Job: later.proof.Job}
-	c.checkRefused("deleting another client's artifacts", errorOf(c.filesOf(c.NewClient("rival")).DeleteArtifacts(c.Context(), request)), reason.Denied, "another client")
+	c.checkRefused("deleting another client's artifacts",
+		errorOf(c.filesOf(c.NewClient("rival")).DeleteArtifacts(c.Context(), request)), reason.Denied, "another client")
 	c.must(errorOf(c.filesOf(c.ci).DeleteArtifacts(c.Context(), request)))
 	c.awaitDeleted(c.piecePath(n, later, 0))
 	c.restoreSnapshot(full)

@@ -85,18 +85,22 @@ func TestBadRequests(t *testing.T) {
 		err          error
 		reason, says string
 	}{
-		"unknown pool":    {send(func(r *pb.SubmitRequest) { r.Pool = "nowhere" }), reason.NotFound, "nowhere"},
-		"bad pool name":   {send(func(r *pb.SubmitRequest) { r.Pool = "a b" }), reason.Invalid, "letters"},
-		"bad key":         {send(func(r *pb.SubmitRequest) { r.Key.Id = "a b" }), reason.Invalid, "request key"},
-		"old key":         {send(func(r *pb.SubmitRequest) { r.Key.CreatedMs = 1 }), reason.TooOld, ""},
-		"large spec":      {send(func(r *pb.SubmitRequest) { r.Spec.GetCommand().Argv[1] = strings.Repeat("x", 200<<10) }), reason.Invalid, "131072"},
-		"zero rate":       {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(0)})), reason.Invalid, "rate"},
-		"negative rate":   {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(-1)})), reason.Invalid, "rate"},
-		"no number rate":  {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(math.NaN())})), reason.Invalid, "rate"},
-		"pools, no cap":   {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Pools: []string{"p"}})), reason.Invalid, "pools"},
-		"negative limit":  {errorOf(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "q", Config: &pb.PoolConfig{KeepJobs: -1}})), reason.Invalid, "keep_jobs"},
-		"same pool":       {errorOf(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "p", Config: &pb.PoolConfig{Attempts: 9}})), reason.Conflict, "p"},
-		"short hash":      {errorOf(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ, TokenSha256: hash[:9]})), reason.Invalid, "SHA-256"},
+		"unknown pool":   {send(func(r *pb.SubmitRequest) { r.Pool = "nowhere" }), reason.NotFound, "nowhere"},
+		"bad pool name":  {send(func(r *pb.SubmitRequest) { r.Pool = "a b" }), reason.Invalid, "letters"},
+		"bad key":        {send(func(r *pb.SubmitRequest) { r.Key.Id = "a b" }), reason.Invalid, "request key"},
+		"old key":        {send(func(r *pb.SubmitRequest) { r.Key.CreatedMs = 1 }), reason.TooOld, ""},
+		"large spec":     {send(func(r *pb.SubmitRequest) { r.Spec.GetCommand().Argv[1] = strings.Repeat("x", 200<<10) }), reason.Invalid, "131072"},
+		"zero rate":      {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(0)})), reason.Invalid, "rate"},
+		"negative rate":  {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(-1)})), reason.Invalid, "rate"},
+		"no number rate": {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(math.NaN())})), reason.Invalid, "rate"},
+		"pools, no cap":  {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Pools: []string{"p"}})), reason.Invalid, "pools"},
+		"negative limit": {errorOf(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "q", Config: &pb.PoolConfig{KeepJobs: -1}})),
+			reason.Invalid, "keep_jobs"},
+		"same pool": {errorOf(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "p", Config: &pb.PoolConfig{Attempts: 9}})), reason.Conflict, "p"},
+		"short hash": {errorOf(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{
+			Kind:        pb.CapabilityKind_CAPABILITY_READ,
+			TokenSha256: hash[:9],
+		})), reason.Invalid, "SHA-256"},
 		"no kind":         {errorOf(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{TokenSha256: hash})), reason.Invalid, "kind"},
 		"jobs of no pool": {errorOf(ci.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Pool: "nowhere"})), reason.NotFound, "weir pool list"},
 		"unknown cap":     {errorOf(admin.RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: "cap-77"})), reason.NotFound, "weir cap list"},
@@ -127,7 +131,8 @@ func TestPoolSettingsAreReset(t *testing.T) {
 	}
 	pool, err := admin.UpdatePool(ctx, &pb.UpdatePoolRequest{Name: "p", Config: &pb.PoolConfig{KeepJobs: 11}, ToDefault: []string{"max_queued"}})
 	c.must(err)
-	if have, now := pool.Config, pool.Effective; have.MaxQueued != 0 || have.Attempts != 7 || have.KeepJobs != 11 || now.MaxQueued != 100_000 || now.MaxQueuedPerClient != 25_000 {
+	if have, now := pool.Config, pool.Effective; have.MaxQueued != 0 || have.Attempts != 7 || have.KeepJobs != 11 ||
+		now.MaxQueued != 100_000 || now.MaxQueuedPerClient != 25_000 {
 		t.Errorf("the pool has %v, in effect %v", have, now)
 	}
 	for says, req := range map[string]*pb.UpdatePoolRequest{

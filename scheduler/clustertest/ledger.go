@@ -108,7 +108,8 @@ func (l *Ledger) checkJobs(jobs []*fsm.Job) {
 				t.Errorf("job %v has settled while its attempt %d runs", job.ID, a.No)
 			}
 		}
-		if last := job.Last(); last != nil && last.Outcome.GetKind() != job.Outcome.GetKind() && job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_LOST && job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
+		if last := job.Last(); last != nil && last.Outcome.GetKind() != job.Outcome.GetKind() &&
+			job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_LOST && job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
 			t.Errorf("job %v settled as %v, its last attempt ended as %v", job.ID, job.Outcome.GetKind(), last.Outcome.GetKind())
 		}
 	}

@@ -104,7 +104,8 @@ func TestFollowersAnswerEverything(t *testing.T) {
 	}
 	pools, err := admin.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	c.must(err)
-	if len(pools.Pools) != 1 || pools.Pools[0].WorkersConnected != 1 || pools.Pools[0].Running != 1 || pools.Pools[0].FreeSlots != 1 || pools.Pools[0].Slots != 2 {
+	if len(pools.Pools) != 1 || pools.Pools[0].WorkersConnected != 1 || pools.Pools[0].Running != 1 ||
+		pools.Pools[0].FreeSlots != 1 || pools.Pools[0].Slots != 2 {
 		t.Errorf("pools %v", pools.Pools)
 	}
 	workers, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: "p"})

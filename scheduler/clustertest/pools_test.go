@@ -128,7 +128,11 @@ func TestAJobAsksForNoMoreThanItsPoolAllows(t *testing.T) {
 		spec *pb.JobSpec
 		want string
 	}{
-		{&pb.JobSpec{TimeLimitMs: 3 * hour}, "asks for 3h0m0s of running time, and pool p allows at most 2h0m0s: ask for less, or let an operator raise the pool's limit (weir pool set p --time-limit)"},
+		{
+			&pb.JobSpec{TimeLimitMs: 3 * hour},
+			"asks for 3h0m0s of running time, and pool p allows at most 2h0m0s: " +
+				"ask for less, or let an operator raise the pool's limit (weir pool set p --time-limit)",
+		},
 		{&pb.JobSpec{WaitLimitMs: hour + minute}, "asks for 1h1m0s of waiting, and pool p allows at most 1h0m0s"},
 		{&pb.JobSpec{LogLimitBytes: 2 << 30}, "asks for 2GiB of log, and pool p allows at most 1GiB"},
 	} {

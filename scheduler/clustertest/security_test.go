@@ -232,7 +232,8 @@ func TestMonitoringPages(t *testing.T) {
 	c.awaitReady(c.Nodes[0])
 	for path, want := range map[string][]string{
 		"/healthz": {"ok"}, "/readyz": {"ready"},
-		"/metrics": {"go_goroutines", "weir_api_calls_total{code=\"OK\",method=\"/weir.v1.AdminService/CreatePool\"} 1", "weir_clock_skew_seconds 0", "weir_certificate_expiry_seconds "},
+		"/metrics": {"go_goroutines", "weir_api_calls_total{code=\"OK\",method=\"/weir.v1.AdminService/CreatePool\"} 1",
+			"weir_clock_skew_seconds 0", "weir_certificate_expiry_seconds "},
 	} {
 		code, body := c.fetchPage(c.Nodes[0], path)
 		for _, w := range want {

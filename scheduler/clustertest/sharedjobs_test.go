@@ -117,7 +117,8 @@ func testReadingSharedJobs(c *team, done *testBundle) {
 	c.newTeam("stranger").checkReading(done, "--with stranger")
 	own, err := c.submitSpec(c.viewer, Job("ok", "1"))
 	c.must(err)
-	c.checkRefused("the other direction", errorOf(c.Client(c.ci).Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: own})), reason.Denied, "share reading --with ci")
+	c.checkRefused("the other direction", errorOf(c.Client(c.ci).Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: own})),
+		reason.Denied, "share reading --with ci")
 	if cancelled := c.share(noAccess).Cancelled; len(cancelled) != 1 || len(jobAt(c.Cluster, cancelled[0]).SharedUse.GetInputsOf()) != 1 {
 		c.t.Errorf("cancelled %v, want the job with the input", cancelled)
 	}
@@ -159,10 +160,12 @@ func testSharedJobsAreOnlyRead(c *team, done *testBundle) {
 	c.must(err)
 	c.must(console.Send(&pb.ConsoleMessage{Attach: &pb.AttachRequest{Job: running.Job, Lease: running.Lease}}))
 	for what, err := range map[string]error{
-		"cancel":               errorOf(c.jobs().Cancel(ctx, &pb.CancelRequest{Id: running.Job})),
-		"cancel on disconnect": c.Client(c.viewer).Watch(ctx, &pb.WatchRequest{Id: running.Job, CancelOnDisconnect: true}, func(*pb.JobEvent) error { return fmt.Errorf("got an event") }),
-		"attach":               errorOf(console.Recv()),
-		"delete artifacts":     errorOf(c.filesOf(c.viewer).DeleteArtifacts(ctx, &pb.DeleteArtifactsRequest{Job: done.proof.Job})),
+		"cancel": errorOf(c.jobs().Cancel(ctx, &pb.CancelRequest{Id: running.Job})),
+		"cancel on disconnect": c.Client(c.viewer).Watch(ctx,
+			&pb.WatchRequest{Id: running.Job, CancelOnDisconnect: true},
+			func(*pb.JobEvent) error { return fmt.Errorf("got an event") }),
+		"attach":           errorOf(console.Recv()),
+		"delete artifacts": errorOf(c.filesOf(c.viewer).DeleteArtifacts(ctx, &pb.DeleteArtifactsRequest{Job: done.proof.Job})),
 	} {
 		c.checkRefused(what, err, reason.Denied, "only for reading")
 	}

@@ -44,7 +44,13 @@ func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 	})
 
 	c.Transfer(c.Client(c.Admin), next)
-	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{Pool: "p", Name: "stranger", InstanceKey: bytes.Repeat([]byte("k"), 32), Slots: 1, BootId: "b"}}))
+	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{
+		Pool:        "p",
+		Name:        "stranger",
+		InstanceKey: bytes.Repeat([]byte("k"), 32),
+		Slots:       1,
+		BootId:      "b",
+	}}))
 	if m, err := session.Recv(); client.Reason(err) != reason.Unauthenticated {
 		t.Errorf("the session of a stranger: %v, %v", m, err)
 	}
@@ -163,7 +169,8 @@ func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
 		for err == nil { // the worker sends nothing more
 			_, err = session.Recv()
 		}
-		if status.Code(err) != codes.Unavailable || client.Reason(err) != reason.Interrupted || !strings.Contains(err.Error(), "the worker has been silent for ") {
+		if status.Code(err) != codes.Unavailable || client.Reason(err) != reason.Interrupted ||
+			!strings.Contains(err.Error(), "the worker has been silent for ") {
 			t.Errorf("%s: the session ended with %v", name, err)
 		}
 	}

@@ -48,7 +48,8 @@ func TestTransferToUnreachableNode(t *testing.T) {
 // busy machine. It ignores the log lines of the node but.
 func (c *Cluster) countSilences(but *Node) (n int) {
 	for line := range strings.Lines(c.Log()) {
-		if !strings.Contains(line, but.Name+".raft") && (strings.Contains(line, "heartbeat timeout reached") || strings.Contains(line, "failed to contact quorum")) {
+		if !strings.Contains(line, but.Name+".raft") &&
+			(strings.Contains(line, "heartbeat timeout reached") || strings.Contains(line, "failed to contact quorum")) {
 			n++
 		}
 	}

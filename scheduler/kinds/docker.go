@@ -36,7 +36,8 @@ var docker = Kind{
 		platforms := f.StringSlice("platform", nil, "`platform` to build for, e.g. linux/arm64; may be repeated (default: the worker's)")
 		f.BoolVar(&d.NoCache, "no-cache", false, "run every step again, instead of using cached results")
 		f.BoolVar(&d.Squash, "squash", false, "squash the image into one layer, if the worker's engine can")
-		f.BoolVar(&d.IncludeGit, "include-git", false, "give an upload a short .git (the default for a command of weir run), or keep .git in a Dockerfile's build context")
+		f.BoolVar(&d.IncludeGit, "include-git", false,
+			"give an upload a short .git (the default for a command of weir run), or keep .git in a Dockerfile's build context")
 		pushes := f.StringArray("push", nil, "push the image to this `REPOSITORY:TAG`, which the worker must allow; may be repeated")
 		f.StringArrayVar(&d.CacheFrom, "cache-from", nil, "import the build cache from this registry `reference`; may be repeated")
 		f.StringVar(&d.CacheTo, "cache-to", "", "export the build cache to this registry `reference`; the worker must allow it")
@@ -175,7 +176,8 @@ func checkDockerfile(d *pb.DockerJob, hasFiles bool) error {
 		case f.Path == "" || len(f.Path) > MaxDir || escapesDir(f.Path):
 			return fmt.Errorf("the Dockerfile %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(f.Path), MaxDir)
 		case !hasFiles:
-			return fmt.Errorf("the Dockerfile %s is a file of the checkout, but the job has no repository: name one, upload a directory, or send the Dockerfile itself", Quote(f.Path))
+			return fmt.Errorf("the Dockerfile %s is a file of the checkout, but the job has no repository: "+
+				"name one, upload a directory, or send the Dockerfile itself", Quote(f.Path))
 		}
 		return nil
 	}

@@ -106,7 +106,8 @@ func checkArtifacts(k *Kind, patterns []string) error {
 		case len(text) > MaxPatternBytes:
 			return fmt.Errorf("--artifact %s is %d bytes, at most %d are allowed", Quote(text), len(text), MaxPatternBytes)
 		case relative != text && !k.AbsoluteArtifacts:
-			return fmt.Errorf("--artifact %s is an absolute path: give it relative to the job's working directory, and let the build copy other files there", Quote(text))
+			return fmt.Errorf("--artifact %s is an absolute path: "+
+				"give it relative to the job's working directory, and let the build copy other files there", Quote(text))
 		}
 		if err := bundle.CheckPattern(relative); err != nil {
 			return fmt.Errorf("--artifact: %w", err)

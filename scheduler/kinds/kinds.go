@@ -93,7 +93,8 @@ func checkContainerOptions(k *Kind, s *pb.JobSpec) error {
 	case !k.HasImages && (s.Pull || n != 0):
 		return fmt.Errorf("a %s job has no container: leave out --pull and --shm-size", k.Name)
 	case n != 0 && (n < minShm || n > maxMemory):
-		return fmt.Errorf("the size of /dev/shm is %v, want %v to %v, with a unit, such as 1GiB", bytesize.Size(n), bytesize.Size(minShm), bytesize.Size(maxMemory))
+		return fmt.Errorf("the size of /dev/shm is %v, want %v to %v, with a unit, such as 1GiB",
+			bytesize.Size(n), bytesize.Size(minShm), bytesize.Size(maxMemory))
 	}
 	return nil
 }

@@ -36,9 +36,12 @@ type serviceOptions struct{ images, env, ports, args, after, files *[]string }
 
 func addServiceFlags(f *pflag.FlagSet) serviceOptions {
 	return serviceOptions{
-		f.StringArray("service", nil, "with --image: container to run beside the job, which reaches it by its name, as `NAME=IMAGE`; implies --network private; may be repeated"),
+		f.StringArray("service", nil,
+			"with --image: container to run beside the job, which reaches it by its name, as `NAME=IMAGE`; "+
+				"implies --network private; may be repeated"),
 		f.StringArray("service-env", nil, "variable for a service, as `NAME:VARIABLE=VALUE`; not for secrets: everyone who sees the job can read it"),
-		f.StringArray("service-port", nil, "TCP port that must answer before the job starts, as `NAME:PORT`; may be repeated (default: those that the image exposes)"),
+		f.StringArray("service-port", nil,
+			"TCP port that must answer before the job starts, as `NAME:PORT`; may be repeated (default: those that the image exposes)"),
 		f.StringArray("service-arg", nil, "argument for a service's entry point, in place of its image's command, as `NAME:ARGUMENT`; may be repeated"),
 		f.StringArray("service-after", nil, "start a service only when another is ready, as `NAME:OTHER`; may be repeated"),
 		f.StringArray("service-file", nil, "copy a file or directory of the checkout into a service, as `NAME:SOURCE:/TARGET`; may be repeated"),
@@ -181,7 +184,8 @@ func checkServiceFiles(files []*pb.ServiceFile) error {
 		case !path.IsAbs(target) || strings.ContainsRune(target, 0):
 			return fmt.Errorf("--service-file: give the target %s as an absolute path", Quote(target))
 		case strings.Contains(f.GetTarget(), ":"):
-			return fmt.Errorf("--service-file: the target %s has a colon: leave out options such as :ro, since the service gets its own copy", Quote(f.GetTarget()))
+			return fmt.Errorf("--service-file: the target %s has a colon: "+
+				"leave out options such as :ro, since the service gets its own copy", Quote(f.GetTarget()))
 		case slices.ContainsFunc(mountedInServices, func(dir string) bool { return isWithin(path.Clean(target), dir) }):
 			return fmt.Errorf("--service-file: the container has its own %s: choose another target", Quote(target))
 		}
@@ -196,7 +200,8 @@ var serviceEnvName = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
 func checkServiceEnv(env []*pb.EnvVar) error {
 	for _, e := range env {
 		if !serviceEnvName.MatchString(e.GetName()) {
-			return fmt.Errorf("environment variable %s: a name is 1 to 128 letters, digits, '_', '.' and '-', and does not begin with '.' or '-'", Quote(e.GetName()))
+			return fmt.Errorf("environment variable %s: "+
+				"a name is 1 to 128 letters, digits, '_', '.' and '-', and does not begin with '.' or '-'", Quote(e.GetName()))
 		}
 	}
 	return checkVariables("environment variable", env)

@@ -48,9 +48,12 @@ func AddFlags(f *pflag.FlagSet) *Options {
 	o := &Options{own: map[*Kind]*pflag.FlagSet{}, describe: map[*Kind]func(*Submission) error{}, command: newFlags(), limits: newFlags(), images: newFlags()}
 	o.env = o.command.StringArray("env", nil, "variable for the command, as `NAME=VALUE`; not for secrets: everyone who sees the job can read it")
 	o.dir = o.command.String("dir", "", "`directory` of the checkout to run the command in, or to use as a Dockerfile's build context")
-	o.network = o.command.String("network", "", "the command's `network`: private (reaches the outside, but not the worker or other jobs), host, or with --image none (default: none with --image, otherwise host)")
+	o.network = o.command.String("network", "",
+		"the command's `network`: private (reaches the outside, but not the worker or other jobs), "+
+			"host, or with --image none (default: none with --image, otherwise host)")
 	o.cpus = o.limits.Float64("cpu", 0, "`processors` that the command, or each step of an OBuilder spec, may use (default: the worker's limit)")
-	o.limits.Var(&o.memory, "memory", "memory `size` that the command or step may use, e.g. 2GiB; takes its part of a worker's slots (default: the worker's limit)")
+	o.limits.Var(&o.memory, "memory",
+		"memory `size` that the command or step may use, e.g. 2GiB; takes its part of a worker's slots (default: the worker's limit)")
 	o.pids = o.limits.Int64("pids", 0, "`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
 	o.pull = o.images.Bool("pull", false, "resolve the tags of base images again, instead of using what the worker has")
 	o.images.Var(&o.shm, "shm-size", "`size` of /dev/shm in the job's containers, e.g. 1GiB (default: 64MiB)")

@@ -19,8 +19,10 @@ func TestSummaryIsOneShortLineWithoutCredentials(t *testing.T) {
 		"curl 'https://example.org/a?…' -o": run("curl", "https://example.org/a?token=hush", "-o"),
 		strings.Repeat("x", 199) + "…":      run(strings.Repeat("x", 5000)),
 		"custom: lint":                      {Kind: &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: "lint", Payload: []byte("hush")}}},
-		"docker: ci/Dockerfile, push a/b:1": {Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: "ci/Dockerfile"}, Push: "a/b:1"}}},
-		"":                                  {},
+		"docker: ci/Dockerfile, push a/b:1": {
+			Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: "ci/Dockerfile"}, Push: "a/b:1"}},
+		},
+		"": {},
 	} {
 		if got := Summarize(spec).Command; got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -72,10 +72,24 @@ func (p *Pool) classOf(n Need) *class {
 		p.removeEmptyClasses()
 	}
 	c := &class{
-		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, worker: n.Worker,
-		avoid: mergeNames(n.Avoid, p.suspects[n.client].avoided), ownAvoid: n.Avoid, client: n.client,
-		interactive: n.Interactive, waiting: p.rule.newBacklog(), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
-		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger), deadlines: newTree(deadlineLess),
+		key:         key,
+		kind:        n.Kind,
+		slots:       n.slotsNeeded(),
+		labels:      n.Labels,
+		secretsKey:  n.Key,
+		features:    n.Features,
+		worker:      n.Worker,
+		avoid:       mergeNames(n.Avoid, p.suspects[n.client].avoided),
+		ownAvoid:    n.Avoid,
+		client:      n.client,
+		interactive: n.Interactive,
+		waiting:     p.rule.newBacklog(),
+		reserved:    newTree(backlogLess),
+		prioritized: newTree(clientPriorityLess),
+		claiming:    newTree(backlogLess),
+		idleReady:   newTree(waitedLonger),
+		idlePartial: newTree(waitedLonger),
+		deadlines:   newTree(deadlineLess),
 	}
 	if n.Request != nil {
 		c.request = n.Request

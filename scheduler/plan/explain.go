@@ -84,7 +84,9 @@ func (p *Pool) explainDetails(j *job) []string {
 		return p.explainInactiveWorkers()
 	case j.passedOverAt != 0:
 		left := max(p.policy.WideAfter-(p.now-j.passedOverAt), 0)
-		return []string{fmt.Sprintf("smaller jobs may go first for another %v; then a worker keeps slots free for this one (--wide-after)", (time.Duration(left)*time.Millisecond + time.Second - 1).Truncate(time.Second))}
+		return []string{fmt.Sprintf("smaller jobs may go first for another %v; "+
+			"then a worker keeps slots free for this one (--wide-after)",
+			(time.Duration(left)*time.Millisecond + time.Second - 1).Truncate(time.Second))}
 	}
 	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainAvoided(j.class), p.explainInactiveWorkers())
 }

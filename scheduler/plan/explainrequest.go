@@ -48,7 +48,9 @@ func (p *Pool) explainRequest(j *job) (lines []string) {
 	}
 	full := c.request.inFull()
 	if c.request.Services > 0 && c.asksForMemory() {
-		lines = append(lines, fmt.Sprintf("with its %s, it asks for %v", formatCount(c.request.Services, "service", "services"), allotment{memory: full.memory}))
+		lines = append(lines,
+			fmt.Sprintf("with its %s, it asks for %v", formatCount(c.request.Services, "service", "services"),
+				allotment{memory: full.memory}))
 	}
 	example, tooSmall := j.worker, 0
 	for _, w := range p.workers {
@@ -62,7 +64,9 @@ func (p *Pool) explainRequest(j *job) (lines []string) {
 	}
 	if example == nil {
 		if tooSmall > 0 {
-			lines = append(lines, fmt.Sprintf("after that worker has been away for %s, the job runs on the largest that is connected", formatMillis(returnGrace)))
+			lines = append(lines,
+				fmt.Sprintf("after that worker has been away for %s, the job runs on the largest that is connected",
+					formatMillis(returnGrace)))
 		}
 		return lines
 	}
@@ -70,7 +74,9 @@ func (p *Pool) explainRequest(j *job) (lines []string) {
 		lines = append(lines, fmt.Sprintf("no worker can give it %v, so it runs on the largest, with %v", full, c.best))
 	}
 	if r := c.reservationOn(example); r != nil {
-		lines = append(lines, fmt.Sprintf("with %v, it takes %d of %s on worker %q", allotment{memory: r.Memory}, r.Slots, slotCount(example.slots), example.name))
+		lines = append(lines,
+			fmt.Sprintf("with %v, it takes %d of %s on worker %q", allotment{memory: r.Memory},
+				r.Slots, slotCount(example.slots), example.name))
 	}
 	if tooSmall > 0 {
 		lines = append(lines, formatCount(tooSmall, "worker is", "workers are")+" too small for it")

@@ -155,8 +155,17 @@ func JobOf(j *fsm.Job) Job {
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint,
 		Priority: j.Priority, GoesFirst: j.GoesFirst, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j), RoomOn: workerWithRoom(j),
-		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j, spec), Avoid: avoidedWorkers(j),
-			Worker: jobkind.KeptOn(j.Spec), Interactive: j.Interactive, Request: RequestOf(spec)},
+		Need: Need{
+			Kind:        jobkind.OfBytes(j.Spec),
+			Slots:       j.Slots,
+			Labels:      j.Labels,
+			Key:         secretsKeyOf(j),
+			Features:    featuresOf(j, spec),
+			Avoid:       avoidedWorkers(j),
+			Worker:      jobkind.KeptOn(j.Spec),
+			Interactive: j.Interactive,
+			Request:     RequestOf(spec),
+		},
 	}
 }
 

@@ -92,7 +92,13 @@ func (h *failingHistory) takeStep() {
 		if h.random.IntN(5) == 0 {
 			need.Avoid = []string{name}
 		}
-		h.Queue(Job{ID: h.lastJob, QueuedAt: h.now, Client: fmt.Sprint("c", h.random.IntN(3)), Hint: []string{"", "", "a", "b", "weir-workspace/c"}[n%5], Need: need})
+		h.Queue(Job{
+			ID:       h.lastJob,
+			QueuedAt: h.now,
+			Client:   fmt.Sprint("c", h.random.IntN(3)),
+			Hint:     []string{"", "", "a", "b", "weir-workspace/c"}[n%5],
+			Need:     need,
+		})
 	case len(h.running) > 0:
 		h.endAttempt(h.random.IntN(len(h.running)))
 	}

@@ -91,10 +91,29 @@ type job struct {
 func (p *Pool) originalJob(j *job) *Job {
 	c := j.class
 	return &Job{
-		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
-		GoesFirst: j.goesFirst, RoomOn: j.roomOn,
-		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.ownAvoid, Features: c.features, Worker: c.worker, Interactive: c.interactive,
-			Request: j.request},
+		ID:          j.id,
+		Urgent:      j.urgent,
+		FairStart:   j.stateFairStart,
+		QueuedAt:    j.queuedAt,
+		Client:      j.client,
+		Hint:        j.hint,
+		Priority:    j.priority,
+		Concurrency: j.key,
+		AtMost:      uint32(j.keyMax),
+		Lost:        p.lost[j.id],
+		GoesFirst:   j.goesFirst,
+		RoomOn:      j.roomOn,
+		Need: Need{
+			Kind:        c.kind,
+			Slots:       uint32(c.slots),
+			Labels:      c.labels,
+			Key:         c.secretsKey,
+			Avoid:       c.ownAvoid,
+			Features:    c.features,
+			Worker:      c.worker,
+			Interactive: c.interactive,
+			Request:     j.request,
+		},
 	}
 }
 

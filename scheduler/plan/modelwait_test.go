@@ -142,7 +142,8 @@ func (m *model) expectedRunTime(w *modelWorker, j *modelJob) int64 {
 func (m *model) offerToGatherer(j *modelJob) {
 	var taker *modelWorker
 	for _, w := range m.workers {
-		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) || (!m.passesClaim(j, w.claim) && m.expectedRunTime(w, j) > m.backfillWindow(w)) {
+		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) ||
+			(!m.passesClaim(j, w.claim) && m.expectedRunTime(w, j) > m.backfillWindow(w)) {
 			continue
 		}
 		if taker == nil || jobOrder(taker.claim, w.claim) < 0 {

@@ -213,14 +213,17 @@ func (p *Pool) explainPatience(j *job) []string {
 	}
 	limit := "it waits for that worker only until another one has room for it"
 	if !p.isOverdue(j) {
-		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it", formatMillis(min(j.deadline, j.waitEnd)+deadlineMargin-p.now))
+		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it",
+			formatMillis(min(j.deadline, j.waitEnd)+deadlineMargin-p.now))
 	}
 	costs := p.history.Costs(j.client, j.hint)
 	if costs.IsWorkspace {
 		return []string{limit, "that worker has the job's workspace"}
 	}
 	if !costs.Measured {
-		return []string{limit, fmt.Sprintf("what the cache saves has not been measured yet, so it is worth a wait of %v at most", formatMillis(unmeasuredWaitLimit))}
+		return []string{limit,
+			fmt.Sprintf("what the cache saves has not been measured yet, so it is worth a wait of %v at most",
+				formatMillis(unmeasuredWaitLimit))}
 	}
 	return []string{limit, fmt.Sprintf("the cache saves %v: builds with this hint took %v with it and %v without",
 		formatMillis(costs.Uncached-costs.Cached), formatMillis(costs.Cached), formatMillis(costs.Uncached))}

@@ -265,7 +265,8 @@ func (p *Pool) NeedsTick() bool {
 	if (len(p.returning) > 0 && p.queued > 0) || p.avoidsSuspects() {
 		return true
 	}
-	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 || (p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.keys) > 0)
+	return p.needsSearch() || p.hasPausedHeldBack() || len(p.interactive) > 0 ||
+		(p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.keys) > 0)
 }
 
 func (p *Pool) needsSearch() bool {

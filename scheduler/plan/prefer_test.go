@@ -66,7 +66,10 @@ func TestWorkspaceIsAwaitedForAWhile(t *testing.T) {
 		startsAfter int64
 	}{"behind another job": {"other", workspaceWaitLimit - deadlineMargin}, "not behind its own": {"h", 0}} {
 		// The estimates say that the cache saves nothing, and that the running job takes long.
-		p := New(Policy{Learn: true, Steal: true}, fixedHistory{fakeHints{"h": {"busy"}}, Costs{Cached: 600_000, Uncached: 600_000, Measured: true, IsWorkspace: true}})
+		p := New(Policy{Learn: true, Steal: true}, fixedHistory{
+			fakeHints{"h": {"busy"}},
+			Costs{Cached: 600_000, Uncached: 600_000, Measured: true, IsWorkspace: true},
+		})
 		p.Resume()
 		p.Advance(1000)
 		p.Join(Worker{Name: "busy", Slots: 1})

@@ -20,9 +20,23 @@ func (p *Pool) addJob(j Job) *job {
 		}
 		return nil
 	}
-	r := &job{id: j.ID, urgent: j.Urgent, fairStart: p.rule.placeOf(j.FairStart), stateFairStart: j.FairStart, client: j.Client, hint: j.Hint, class: p.classOf(p.needOf(j)),
-		queuedAt: j.QueuedAt, priority: j.Priority, key: j.Concurrency, keyMax: int(j.AtMost),
-		goesFirst: j.GoesFirst, roomOn: j.RoomOn, request: j.Need.Request, usage: p.usageOf(j.Client)}
+	r := &job{
+		id:             j.ID,
+		urgent:         j.Urgent,
+		fairStart:      p.rule.placeOf(j.FairStart),
+		stateFairStart: j.FairStart,
+		client:         j.Client,
+		hint:           j.Hint,
+		class:          p.classOf(p.needOf(j)),
+		queuedAt:       j.QueuedAt,
+		priority:       j.Priority,
+		key:            j.Concurrency,
+		keyMax:         int(j.AtMost),
+		goesFirst:      j.GoesFirst,
+		roomOn:         j.RoomOn,
+		request:        j.Need.Request,
+		usage:          p.usageOf(j.Client),
+	}
 	r.updateRank()
 	r.usage.jobs.Load(r)
 	if r.class.interactive {

@@ -203,12 +203,24 @@ func (o *simLeader) step() {
 	case n < 32:
 		o.freeKeys()
 	case n < 33:
-		o.applyCommand(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{worker}, Resume: o.random.IntN(2) == 0}}})
+		o.applyCommand(&pb.Command{
+			Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
+				Pool:   simPool,
+				Names:  []string{worker},
+				Resume: o.random.IntN(2) == 0,
+			}},
+		})
 	case n < 34:
 		o.applyCommand(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: simPool, Config: o.config()}}})
 	case n < 35:
 		most := int64(o.random.IntN(3))
-		o.applyCommand(&pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: fmt.Sprint("c", o.random.IntN(3)), Pool: simPool, MaxRunning: &most}}})
+		o.applyCommand(&pb.Command{
+			Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{
+				Client:     fmt.Sprint("c", o.random.IntN(3)),
+				Pool:       simPool,
+				MaxRunning: &most,
+			}},
+		})
 	case n < 36:
 		o.pool.Leave(worker)
 		o.join(worker)
@@ -253,7 +265,14 @@ func (o *simLeader) submit() {
 	}
 	suggestion := o.pool.Suggest(Job{
 		Client: c.Client, Hint: c.CacheHint, Concurrency: c.Concurrency.GetKey(), AtMost: c.Concurrency.GetMost(),
-		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Features: jobkind.Required(spec), Interactive: c.Interactive, Request: RequestOf(spec)},
+		Need: Need{
+			Kind:        jobkind.OfBytes(c.Spec),
+			Slots:       c.Slots,
+			Labels:      labelsOf(c.Labels),
+			Features:    jobkind.Required(spec),
+			Interactive: c.Interactive,
+			Request:     RequestOf(spec),
+		},
 	})
 	c.GrantTo, c.LeashMs = suggestion.Worker(), 15_000
 	o.applyCommand(submit)
@@ -291,7 +310,8 @@ func (o *simLeader) checkAgreement() {
 		case !ok:
 			o.t.Errorf("the planner has lost job %d", j.ID)
 		case known.stateFairStart != j.FairStart, known.fairStart != o.pool.rule.placeOf(placeOf(known)):
-			o.t.Errorf("job %d starts at %d; the planner was told %d, and has it at %d, not %d", j.ID, j.FairStart, known.stateFairStart, known.fairStart, placeOf(known))
+			o.t.Errorf("job %d starts at %d; the planner was told %d, and has it at %d, not %d",
+				j.ID, j.FairStart, known.stateFairStart, known.fairStart, placeOf(known))
 		}
 	}
 	for w := range o.state.Workers(simPool) {

@@ -169,7 +169,13 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	suggestion := c.plan.Suggest(plan.Job{
 		Client: s.Client, Hint: s.Hint, Concurrency: s.Concurrency.GetKey(), AtMost: s.Concurrency.GetMost(),
 		FailedOn: plan.FailedWorker(c.state, Pool, s.Client, s.RerunOf),
-		Need:     plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(needs), Interactive: s.Interactive, Request: plan.RequestOf(needs)},
+		Need: plan.Need{
+			Slots:       max(s.Slots, 1),
+			Labels:      labelsOf(s.Labels),
+			Features:    jobkind.Required(needs),
+			Interactive: s.Interactive,
+			Request:     plan.RequestOf(needs),
+		},
 	})
 	id := c.state.LastJob() + 1
 	if s.Takes != (Takes{}) {

@@ -36,7 +36,9 @@ func TestWaitForCacheBesideIdleWorkerIsLimited(t *testing.T) {
 	}{
 		{"the first build still runs", "worker w1;" + besideIdleWorker, "w2", 0, 0},
 		{"only a cold build was measured", builtOnce + besideIdleWorker, "w2", s, 10 * s},
-		{"only another hint was measured", strings.ReplaceAll(builtTwice, "=x", "=y") + "submit x3 client=c hint=x; advance 1m; finish x3;" + besideIdleWorker, "w2", 0, 10 * s},
+		{"only another hint was measured",
+			strings.ReplaceAll(builtTwice, "=x",
+				"=y") + "submit x3 client=c hint=x; advance 1m; finish x3;" + besideIdleWorker, "w2", 0, 10 * s},
 		{"leaders change", "worker w1; submit x1 client=c hint=x takes=9m/9m; advance 9m; submit a client=c hint=x; advance 5s;" +
 			"worker w2; submit b client=c hint=x;" + strings.Repeat("advance 700ms; failover;", 40), "w2", s, 10 * s},
 		{"the holder is paused", builtTwice + besideIdleWorker + "advance 2s; pause w1", "w2", 2 * s, 2 * s},
@@ -45,7 +47,9 @@ func TestWaitForCacheBesideIdleWorkerIsLimited(t *testing.T) {
 		{"the holder takes longer than expected", builtTwice + besideIdleWorker, "w2", 20 * s, 50 * s},
 		{"the cache saves nothing", strings.ReplaceAll(builtTwice, "10s/", "60s/") + besideIdleWorker, "w2", 0, 0},
 		{"learning is turned on", "policy learn=off; worker w1;" + besideIdleWorker + "policy learn=on", "w2", 0, 10 * s},
-		{"a cached build failed early", "worker w1; submit x1 client=c hint=x; advance 9m; finish x1; submit x2 client=c hint=x; advance 1s; finish x2 failed;" + besideIdleWorker, "w2", 0, 10 * s},
+		{"a cached build failed early",
+			"worker w1; submit x1 client=c hint=x; advance 9m; finish x1; submit x2 client=c hint=x; " +
+				"advance 1s; finish x2 failed;" + besideIdleWorker, "w2", 0, 10 * s},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			script := newScript(t, new([]string))

@@ -82,7 +82,9 @@ func TestWorkloadsAreChecked(t *testing.T) {
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"uncached": "1m"}]}]}`, "no arrival interval"},
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "population": "x"}]}]}`, `no population "x"`},
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "min": 2, "max": 1}]}]}`, "not a valid range"},
-		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "max": 9223372036854775807}]}]}`, "at most 1000000"},
+		{`{` + good +
+			`, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "max": 9223372036854775807}]}]}`,
+			"at most 1000000"},
 		{`{` + good + `, "populations": {"p": {"items": 9223372036854775807, "variants": 1}}, "clients": [{"name": "c"}]}`, "at most 1000000"},
 		{`{"lasts": "1h", "seeds": [1], "workers": [{"count": 9223372036854775807, "slots": 1}], "clients": [{"name": "c"}]}`, "at most 1000000"},
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "2000000h", "random": true, "uncached": "1m"}]}]}`, "longer than a year"},

@@ -53,7 +53,8 @@ func (f StopFacts) checkStop(m *pb.Member) *pb.StopCheck {
 		c.Answer = StopNo
 	case c.Logs == nil && !f.VotesOnly:
 		c.Answer = StopUnknown
-		c.Reasons = []string{"enough votes would be left, but the leader runs an older release, which cannot tell whether a node has the only copy of a build log"}
+		c.Reasons = []string{"enough votes would be left, but the leader runs an older release, " +
+			"which cannot tell whether a node has the only copy of a build log"}
 	}
 	return c
 }
@@ -124,7 +125,8 @@ func (f StopFacts) describeCopying(l loss) string {
 	if l.copiesNeeded == 1 {
 		copies = "a copy"
 	}
-	return fmt.Sprintf("the other nodes do not have %s of some artifacts and uploaded directories yet (%d): %s", copies, l.scarceFiles, strings.Join(parts, ", "))
+	return fmt.Sprintf("the other nodes do not have %s of some artifacts and uploaded directories yet (%d): %s",
+		copies, l.scarceFiles, strings.Join(parts, ", "))
 }
 
 // ObjectToRemoval says why build logs or stored files still need a member, given by name or id, or returns "".

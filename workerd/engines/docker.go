@@ -39,15 +39,20 @@ type dockerEngine struct {
 const cacheSizeCheckInterval = 10 * time.Minute
 
 func (d *dockerEngine) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&d.kind, "docker", "", "build Dockerfiles with this `engine`: buildkit (needs buildctl), docker (needs the docker command), or auto (the first that answers)")
+	f.StringVar(&d.kind, "docker", "",
+		"build Dockerfiles with this `engine`: "+
+			"buildkit (needs buildctl), docker (needs the docker command), or auto (the first that answers)")
 	f.StringVar(&d.addr, "buildkit-addr", docker.DefaultBuildkitAddr, "`address` of buildkitd, for --docker=buildkit")
 	f.StringVar(&d.root, "buildkit-root", docker.DefaultBuildkitRoot, "`directory` in which that buildkitd keeps its cache (its --root)")
-	f.StringArrayVar(&d.allowPush, "allow-push", nil, "let jobs push images and caches to this `repository` and those below it, e.g. registry.example.org/team; may be repeated")
+	f.StringArrayVar(&d.allowPush, "allow-push", nil,
+		"let jobs push images and caches to this `repository` and those below it, e.g. registry.example.org/team; may be repeated")
 	f.Float64Var(&d.limits.CPUs, "dockerfile-cpus", 0, "`processors` that all Dockerfile builds may use together; 0: all")
 	f.Var((*bytesize.Size)(&d.limits.Memory), "dockerfile-memory", "memory `size` that all Dockerfile builds may use together; 0: all")
 	f.Int64Var(&d.limits.PIDs, "dockerfile-pids", 0, "`number` of processes that all Dockerfile builds may have together; 0: no limit")
 	f.Var(&d.maxCacheSize, "dockerfile-cache-size", "largest `size` of the build cache; beyond it, the least recently used parts are removed; 0: no limit")
-	f.Float64Var(&d.minFree, "dockerfile-min-free", 10, "remove old build cache, and start no new jobs, while the engine's disk has less than this `percentage` of free space or inodes; 0: never")
+	f.Float64Var(&d.minFree, "dockerfile-min-free", 10,
+		"remove old build cache, and start no new jobs, "+
+			"while the engine's disk has less than this `percentage` of free space or inodes; 0: never")
 }
 
 func (d *dockerEngine) checkFlags() error {
@@ -74,8 +79,16 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	work := filepath.Join(env.WorkDir, "docker")
 	dirs := x.jobDirs(env, work, log)
 	dirs.Secrets = x.openSecrets(work, log)
-	e, err := docker.New(docker.Config{Settings: dirs, Engine: engine, AllowPush: x.docker.allowPush, Grace: x.cfg.Grace,
-		Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey(), WorkerLoginDir: logins.WorkerDir(), AreLoginsLimited: x.cfg.RegistryClients != nil})
+	e, err := docker.New(docker.Config{
+		Settings:         dirs,
+		Engine:           engine,
+		AllowPush:        x.docker.allowPush,
+		Grace:            x.cfg.Grace,
+		Metrics:          docker.NewMetrics(env.Registerer),
+		CacheKey:         x.cfg.CacheKey(),
+		WorkerLoginDir:   logins.WorkerDir(),
+		AreLoginsLimited: x.cfg.RegistryClients != nil,
+	})
 	if err != nil {
 		return nil, err
 	}

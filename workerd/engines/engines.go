@@ -58,7 +58,9 @@ type Engines struct {
 // New adds the flags of all kinds of job to f, and returns the Engines that they configure.
 func New(f *pflag.FlagSet) *Engines {
 	x := &Engines{flags: map[*Kind][]*pflag.Flag{}}
-	f.Var(&x.memory, "memory", "memory `size` for all jobs together; a job's --memory takes its part of the slots (default: the machine's or the cgroup's, less a reserve)")
+	f.Var(&x.memory, "memory",
+		"memory `size` for all jobs together; a job's --memory takes its part of the slots (default: "+
+			"the machine's or the cgroup's, less a reserve)")
 	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`processors` that a command, or a step of an OBuilder job, may use (root only); 0: all")
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
 	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")

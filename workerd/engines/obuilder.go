@@ -44,10 +44,15 @@ type obuilderEngine struct {
 }
 
 func (o *obuilderEngine) addFlags(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.mirrors, "registry-mirror", nil, "mirror to try first for base images, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
-	f.StringSliceVar(&o.redirects, "allow-redirect-to", nil, "private IP addresses or `ranges` to which the registries of base images may redirect, e.g. 10.0.0.7")
-	f.StringVar(&o.store, "obuilder-store", linux.Auto, "`method` of storing base images and build results: overlay, copy (slow), or auto (overlay if it works)")
-	f.Float64Var(&o.minFree, "obuilder-min-free", 10, "remove old build results and caches, and start no new jobs, while the disk has less than this `percentage` of free space or inodes; 0: never")
+	f.StringArrayVar(&o.mirrors, "registry-mirror", nil,
+		"mirror to try first for base images, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
+	f.StringSliceVar(&o.redirects, "allow-redirect-to", nil,
+		"private IP addresses or `ranges` to which the registries of base images may redirect, e.g. 10.0.0.7")
+	f.StringVar(&o.store, "obuilder-store", linux.Auto,
+		"`method` of storing base images and build results: overlay, copy (slow), or auto (overlay if it works)")
+	f.Float64Var(&o.minFree, "obuilder-min-free", 10,
+		"remove old build results and caches, and start no new jobs, "+
+			"while the disk has less than this `percentage` of free space or inodes; 0: never")
 	f.IntVar(&o.maxResults, "obuilder-results", 0, "largest `number` of build results to keep; 0: no limit")
 	f.StringVar(&o.runtime, "runtime", "runc", "`program` that runs containers: runc, or runsc for gVisor, which is safer and slower; a name or a path")
 	f.BoolVar(&o.nesting, "nested-namespaces", true, "under --isolate, let containers make namespaces of their own, as bubblewrap and opam do; false is safer")
@@ -99,7 +104,11 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	o.log = env.Logger.Named("obuilder")
 	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
 		Limits: x.limits, Trash: env.Trash, Runtime: o.runtime, AreLoginsLimited: x.cfg.RegistryClients != nil,
-		Protections: runc.Protections{UserNamespace: x.protections[isolation.UserNamespace], Seccomp: x.protections[isolation.Seccomp], ForbidNesting: !o.nesting}}
+		Protections: runc.Protections{
+			UserNamespace: x.protections[isolation.UserNamespace],
+			Seccomp:       x.protections[isolation.Seccomp],
+			ForbidNesting: !o.nesting,
+		}}
 	for _, text := range o.mirrors {
 		m, err := fetch.ParseMirror(text)
 		if err != nil {

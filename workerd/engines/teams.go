@@ -64,7 +64,8 @@ func (x *Engines) allowsKind(names ...string) bool {
 func (x *Engines) reportIsolation(env workerd.Env) error {
 	gaps := x.listIsolationGaps()
 	if x.teams && len(gaps) > 0 {
-		return misconfig.Errorf("--teams: this worker cannot keep clients apart: %s; change that, or give each team a pool of its own", strings.Join(gaps, "; "))
+		return misconfig.Errorf("--teams: this worker cannot keep clients apart: %s; "+
+			"change that, or give each team a pool of its own", strings.Join(gaps, "; "))
 	}
 	if env.ReportIsolation != nil {
 		env.ReportIsolation(gaps)

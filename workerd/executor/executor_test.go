@@ -49,7 +49,8 @@ func TestLoggedBeginsAndEnds(t *testing.T) {
 		{"", Failed("two\nlines\r\n"), nil, "Building on w1\nJob failed: two; lines\n"},
 		{"", &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: "x"}, nil, "Building on w1\nJob cancelled\n"},
 		{"x", nil, errors.New("disk\nfull"), "Building on w1\nx\nJob stopped by its worker: disk; full\n"},
-		{"", nil, fmt.Errorf("job 7: %w", &outage.Error{Service: "registry r.example.org", Err: errors.New("down")}), "Building on w1\nJob stopped: job 7: registry r.example.org is unavailable: down\n"},
+		{"", nil, fmt.Errorf("job 7: %w", &outage.Error{Service: "registry r.example.org", Err: errors.New("down")}),
+			"Building on w1\nJob stopped: job 7: registry r.example.org is unavailable: down\n"},
 	} {
 		var log bytes.Buffer
 		o, err := Logged(says(c.text, c.outcome, c.err), "w1").Run(t.Context(), Task{}, &log)

@@ -94,7 +94,8 @@ func TestMaskedHidesPartialSecrets(t *testing.T) {
 			}), "w1")
 			var log bytes.Buffer
 			o, err := e.Run(t.Context(), task, &log)
-			if err != nil || !strings.Contains(log.String(), c.want) || strings.Contains(log.String()+o.String(), "corr") || strings.Contains(log.String(), "staple") {
+			if err != nil || !strings.Contains(log.String(), c.want) ||
+				strings.Contains(log.String()+o.String(), "corr") || strings.Contains(log.String(), "staple") {
 				t.Errorf("%s: %v, %v, log %q, want %q", name, o, err, log.String(), c.want)
 			}
 		}

@@ -74,10 +74,14 @@ const FlagNames = "isolate isolate-except job-uids shared-path"
 
 // AddFlags adds a flag for each field.
 func (c *Config) AddFlags(f *pflag.FlagSet) {
-	f.BoolVar(&c.Isolate, "isolate", false, "keep jobs apart from each other and from this machine, with each protection that works here; weir worker check lists them")
+	f.BoolVar(&c.Isolate, "isolate", false,
+		"keep jobs apart from each other and from this machine, with each protection that works here; weir worker check lists them")
 	f.StringSliceVar(&c.Except, "isolate-except", nil, "turn off these `protections` of --isolate: "+listNames())
-	f.Var(&c.JobUIDs, "job-uids", "unused user and group ids, as `FIRST-LAST`, at least one for each slot: with --isolate, each job on the host runs as a user of its own (root only)")
-	f.StringArrayVar(&c.SharedPaths, "shared-path", nil, "`path` that jobs on the host still share with the machine under --isolate, such as /tmp/.X11-unix; may be repeated")
+	f.Var(&c.JobUIDs, "job-uids",
+		"unused user and group ids, as `FIRST-LAST`, at least one for each slot: "+
+			"with --isolate, each job on the host runs as a user of its own (root only)")
+	f.StringArrayVar(&c.SharedPaths, "shared-path", nil,
+		"`path` that jobs on the host still share with the machine under --isolate, such as /tmp/.X11-unix; may be repeated")
 }
 
 func listNames() string {
@@ -140,7 +144,8 @@ func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log
 		return on, whyOff
 	}
 	if !c.Isolate {
-		log.Warn("jobs are not isolated: they can reach each other's files and more of this machine than they need; set --isolate unless all clients of the pool trust each other")
+		log.Warn("jobs are not isolated: they can reach each other's files and more of this machine than they need; " +
+			"set --isolate unless all clients of the pool trust each other")
 		return on, whyOff
 	}
 	for _, p := range Protections {

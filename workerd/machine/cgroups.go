@@ -15,7 +15,11 @@ func checkControllers(f cgroup.Files) Part {
 	case err != nil:
 		return Part{Name: "cgroups", Says: err.Error(), Fix: "mount /proc"}
 	case len(missing) == len(needed):
-		return Part{Name: "cgroups", Says: "no controllers found", Fix: "mount cgroups at /sys/fs/cgroup, preferably version 2: mount -t cgroup2 none /sys/fs/cgroup"}
+		return Part{
+			Name: "cgroups",
+			Says: "no controllers found",
+			Fix:  "mount cgroups at /sys/fs/cgroup, preferably version 2: mount -t cgroup2 none /sys/fs/cgroup",
+		}
 	case len(missing) > 0:
 		return Part{Name: "cgroups", Says: "version " + version + " without " + strings.Join(missing, ", "),
 			Fix: "enable these controllers in cgroup.subtree_control of the container or slice, or on the kernel's command line (cgroup_enable=memory)"}

@@ -49,7 +49,12 @@ func (k *checker) checkOverlayfs(context.Context) Part {
 		err = s.Close()
 	}
 	if err != nil {
-		return Part{Name: "overlayfs", Says: err.Error(), Fix: "optional: without it, OBuilder steps copy their base, which takes time and disk space. It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs"}
+		return Part{
+			Name: "overlayfs",
+			Says: err.Error(),
+			Fix: "optional: without it, OBuilder steps copy their base, which takes time and disk space. " +
+				"It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs",
+		}
 	}
 	return okPart("overlayfs", "works in %s", filepath.Dir(k.scratch))
 }
@@ -60,7 +65,11 @@ func (k *checker) checkBuildKit(ctx context.Context) Part {
 	}
 	b, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
 	if err != nil {
-		return Part{Name: "buildkit", Says: err.Error(), Fix: "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr"}
+		return Part{
+			Name: "buildkit",
+			Says: err.Error(),
+			Fix:  "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr",
+		}
 	}
 	part := okPart("buildkit", "answers at %s", k.BuildkitAddr)
 	if docker.SharesHostNetwork(ctx, b) {

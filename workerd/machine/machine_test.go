@@ -127,7 +127,10 @@ func TestWorkingNetworksFollowKinds(t *testing.T) {
 	for want, r := range map[jobkind.Features]*Report{
 		jobkind.PrivateNetwork | jobkind.Services: {Kinds: []Kind{{Name: "sandbox"}}},
 		jobkind.PrivateNetwork:                    {Kinds: []Kind{{Name: "command"}, {Name: "sandbox", Missing: []string{"runc"}}}},
-		0:                                         {Kinds: []Kind{{Name: "sandbox"}}, Missing: map[jobkind.Features]string{jobkind.PrivateNetwork: "no slirp4netns"}},
+		0: {
+			Kinds:   []Kind{{Name: "sandbox"}},
+			Missing: map[jobkind.Features]string{jobkind.PrivateNetwork: "no slirp4netns"},
+		},
 	} {
 		if got := findWorkingNetworks(r); got != want {
 			t.Errorf("%+v: got %v", r, got)

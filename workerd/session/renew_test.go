@@ -37,7 +37,8 @@ func TestRenewSendsNewKeysToLeader(t *testing.T) {
 	testenv.Must(t, err)
 	w.Renew(fresh, []string{"k1", "k2"})
 	hello := receiveWithin(t, l.Hellos, "the second hello")
-	if !slices.Equal(hello.Keys, []string{"k1", "k2"}) || !slices.EqualFunc(hello.Running, []uint64{7}, func(r *pb.RunningAttempt, lease uint64) bool { return r.Lease == lease }) {
+	if !slices.Equal(hello.Keys, []string{"k1", "k2"}) ||
+		!slices.EqualFunc(hello.Running, []uint64{7}, func(r *pb.RunningAttempt, lease uint64) bool { return r.Lease == lease }) {
 		t.Errorf("the second hello: keys %q, running %v", hello.Keys, hello.Running)
 	}
 	if got := receiveWithin(t, auth, "the new token"); len(got) != 1 || got[0] != "Bearer "+fresh.Token().Reveal() {

@@ -128,7 +128,9 @@ func streamError(ctx context.Context, err error) error {
 }
 
 // serveSession runs a session from its welcome to its end.
-func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFunc, up stream, first *pb.NodeMessage, st dialTarget, renewed <-chan struct{}) error {
+func (s *Session) serveSession(
+	ctx context.Context, cancel context.CancelCauseFunc, up stream, first *pb.NodeMessage, st dialTarget, renewed <-chan struct{},
+) error {
 	w := first.Welcome
 	if err := s.handleWelcome(w, st); err != nil {
 		return err

@@ -40,12 +40,14 @@ func TestStopSendsTermThenKill(t *testing.T) {
 			kill   bool
 			want   Exit
 		}{
-			"heeds SIGTERM":           {"trap 'exit 9' TERM; echo ready; while :; do sleep 0.01; done", time.Hour, false, Exit{Code: 9, Stopped: true}},
-			"whole group":             {"echo ready; sleep 1000 | sleep 1000", time.Hour, false, Exit{Code: -1, Signal: syscall.SIGTERM, Stopped: true}},
-			"stopped by SIGSTOP":      {"echo ready; kill -STOP $$; exit 1", time.Hour, false, Exit{Code: -1, Signal: syscall.SIGTERM, Stopped: true}},
-			"ignores it":              {"trap '' TERM; echo ready; while :; do sleep 1000; done", time.Millisecond, false, Exit{Code: -1, Signal: syscall.SIGKILL, Stopped: true}},
-			"no grace":                {"trap 'exit 9' TERM; echo ready; sleep 1000", 0, false, Exit{Code: -1, Signal: syscall.SIGKILL, Stopped: true}},
-			"grace that is cut short": {"trap '' TERM; echo ready; while :; do sleep 1000; done", time.Hour, true, Exit{Code: -1, Signal: syscall.SIGKILL, Stopped: true}},
+			"heeds SIGTERM":      {"trap 'exit 9' TERM; echo ready; while :; do sleep 0.01; done", time.Hour, false, Exit{Code: 9, Stopped: true}},
+			"whole group":        {"echo ready; sleep 1000 | sleep 1000", time.Hour, false, Exit{Code: -1, Signal: syscall.SIGTERM, Stopped: true}},
+			"stopped by SIGSTOP": {"echo ready; kill -STOP $$; exit 1", time.Hour, false, Exit{Code: -1, Signal: syscall.SIGTERM, Stopped: true}},
+			"ignores it": {"trap '' TERM; echo ready; while :; do sleep 1000; done",
+				time.Millisecond, false, Exit{Code: -1, Signal: syscall.SIGKILL, Stopped: true}},
+			"no grace": {"trap 'exit 9' TERM; echo ready; sleep 1000", 0, false, Exit{Code: -1, Signal: syscall.SIGKILL, Stopped: true}},
+			"grace that is cut short": {"trap '' TERM; echo ready; while :; do sleep 1000; done",
+				time.Hour, true, Exit{Code: -1, Signal: syscall.SIGKILL, Stopped: true}},
 		} {
 			t.Run(name, func(t *testing.T) {
 				mark := newMark(t)

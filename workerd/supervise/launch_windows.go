@@ -27,7 +27,9 @@ func (c Command) buildCommandLine() (program, line string, err error) {
 	hasLineBreak := slices.ContainsFunc(c.Argv, func(arg string) bool { return strings.ContainsAny(arg, "\r\n") })
 	switch name := strings.ToLower(filepath.Base(program)); {
 	case name == "cmd.exe" && hasLineBreak:
-		return "", "", c.startError(syscall.EINVAL, "its arguments cannot contain line breaks, since it runs only the first line: join the commands with &&, or use a batch file")
+		return "", "", c.startError(syscall.EINVAL,
+			"its arguments cannot contain line breaks, since it runs only the first line: "+
+				"join the commands with &&, or use a batch file")
 	case name == "cmd.exe":
 		return program, quoteForCmd(program, c.Argv[1:]), nil
 	case strings.HasSuffix(name, ".bat"), strings.HasSuffix(name, ".cmd"):

@@ -24,7 +24,9 @@ func TestHiddenDirectories(t *testing.T) {
 		if !r.Mode.HasNamespaces() {
 			t.Skip("not in this mode")
 		}
-		c := shellCommand("m", "ls $ROOT; cat mine/file; echo changed > mine/new; touch $ROOT/new 2>/dev/null && echo writable; umount $ROOT 2>/dev/null && echo unmounted; true")
+		c := shellCommand("m",
+			"ls $ROOT; cat mine/file; echo changed > mine/new; touch $ROOT/new 2>/dev/null && echo writable; "+
+				"umount $ROOT 2>/dev/null && echo unmounted; true")
 		c.Env = append(c.Env, "ROOT="+root)
 		c.Dir, c.Hide, c.Keep = root, []string{root}, []string{filepath.Join(root, "mine")}
 		want := "mine\nmine"

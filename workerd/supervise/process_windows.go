@@ -193,7 +193,8 @@ func (p *process) killAll() error {
 	backoff := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
 	for {
 		var now jobAccounting
-		if ok, _, err := queryJob.Call(uintptr(p.job), windows.JobObjectBasicAccountingInformation, uintptr(unsafe.Pointer(&now)), unsafe.Sizeof(now), 0); ok == 0 {
+		if ok, _, err := queryJob.Call(uintptr(p.job), windows.JobObjectBasicAccountingInformation,
+			uintptr(unsafe.Pointer(&now)), unsafe.Sizeof(now), 0); ok == 0 {
 			return fmt.Errorf("count the processes of the job object: %w", err)
 		}
 		if now.activeProcesses == 0 {

@@ -301,7 +301,9 @@ func TestUsers(t *testing.T) {
 		t.Fatalf("nobody: %+v, %v", u, err)
 	}
 	eachMode(t, func(t *testing.T, r *Runner) {
-		c := shellCommand("m", "id -u; id -g; id -G; grep -E 'Cap(Eff|Prm|Amb)' /proc/self/status; kill -KILL $PPID 2>/dev/null && echo killed; cat /proc/$PPID/environ 2>/dev/null; true")
+		c := shellCommand("m",
+			"id -u; id -g; id -G; grep -E 'Cap(Eff|Prm|Amb)' /proc/self/status; "+
+				"kill -KILL $PPID 2>/dev/null && echo killed; cat /proc/$PPID/environ 2>/dev/null; true")
 		c.User = u
 		_, out := run(t, r, c)
 		none := "0000000000000000\n"

@@ -43,7 +43,8 @@ func MachineVariables() (env []string) {
 
 // LookupUser refuses every job user: Windows starts a process as another user only with a password.
 func LookupUser(name string) (*User, error) {
-	return nil, fmt.Errorf("run jobs as %q: on Windows, jobs run as the worker's own account: leave --job-user out, and give the service an account with few rights", name)
+	return nil, fmt.Errorf("run jobs as %q: on Windows, jobs run as the worker's own account: "+
+		"leave --job-user out, and give the service an account with few rights", name)
 }
 
 // CheckAccess allows everything: the user is the caller.

@@ -36,8 +36,16 @@ func TestReaches(t *testing.T) {
 	if err := user.CheckAccess(dir); err == nil || !strings.Contains(err.Error(), `job user "build" may not pass `+dir) {
 		t.Errorf("a private directory: %v", err)
 	}
-	list := binary.LittleEndian.AppendUint32(nil, 2)                                                                                                 // the format's version
-	for _, e := range [][3]uint32{{0x01, 7, ^uint32(0)}, {0x02, 1, user.UID}, {0x04, 0, ^uint32(0)}, {0x10, 1, ^uint32(0)}, {0x20, 0, ^uint32(0)}} { // owner, user, group, mask, others
+	// the format's version
+	list := binary.LittleEndian.AppendUint32(nil, 2)
+	// owner, user, group, mask, others
+	for _, e := range [][3]uint32{
+		{0x01, 7, ^uint32(0)},
+		{0x02, 1, user.UID},
+		{0x04, 0, ^uint32(0)},
+		{0x10, 1, ^uint32(0)},
+		{0x20, 0, ^uint32(0)},
+	} {
 		list = binary.LittleEndian.AppendUint16(list, uint16(e[0]))
 		list = binary.LittleEndian.AppendUint16(list, uint16(e[1]))
 		list = binary.LittleEndian.AppendUint32(list, e[2])

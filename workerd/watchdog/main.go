@@ -114,5 +114,7 @@ func killWorker(pid int) {
 		fmt.Fprintf(os.Stderr, "watchdog: could not kill the frozen worker (process %d): %v\n", pid, err)
 		return
 	}
-	fmt.Fprintf(os.Stderr, "watchdog: killed the worker (process %d): it was frozen for so long that a job with a concurrency key may start on another worker\n", pid)
+	fmt.Fprintf(os.Stderr,
+		"watchdog: killed the worker (process %d): "+
+			"it was frozen for so long that a job with a concurrency key may start on another worker\n", pid)
 }

@@ -214,7 +214,8 @@ func (d *desk) compareCommand(script string) {
 	want, _ := local.CombinedOutput() // the exit codes are compared
 	got, _ := remote.CombinedOutput()
 	summary := func(cmd *exec.Cmd, output []byte) string {
-		return fmt.Sprintf("exit code %d, %s, %q", cmd.ProcessState.ExitCode(), printedResult.Find(output), regexp.MustCompile(`(?m)^status:.*`).FindAll(output, -1))
+		return fmt.Sprintf("exit code %d, %s, %q", cmd.ProcessState.ExitCode(), printedResult.Find(output),
+			regexp.MustCompile(`(?m)^status:.*`).FindAll(output, -1))
 	}
 	d.results++
 	if summary(remote, got) != summary(local, want) {

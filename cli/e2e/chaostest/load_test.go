@@ -205,7 +205,8 @@ func (l *load) follow(cl *client.Client, id uint64) {
 	defer l.mu.Unlock()
 	last := lastAttempt(j)
 	log := logs[last.GetNumber()]
-	l.followed[id] = followResult{j, isExpectedLog(log, id, last.GetWorker()), strings.HasSuffix(log, incompleteMarker), strings.Clone(log[max(0, len(log)-300):])}
+	l.followed[id] = followResult{j, isExpectedLog(log, id, last.GetWorker()),
+		strings.HasSuffix(log, incompleteMarker), strings.Clone(log[max(0, len(log)-300):])}
 	if j.Artifacts != nil {
 		l.lastWithArtifacts.Store(j)
 	}

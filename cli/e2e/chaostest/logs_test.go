@@ -50,7 +50,11 @@ func (s injection) interruptFollower() {
 	s.load.submitting.Lock()
 	defer s.load.submitting.Unlock()
 	argv := []string{"head", "-c", fmt.Sprint(longLog), "/dev/urandom"}
-	r, err := s.AdminClient.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}})
+	r, err := s.AdminClient.Submit(s.t.Context(), &pb.SubmitRequest{
+		Pool:   "p",
+		Client: "ci",
+		Spec:   &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}},
+	})
 	s.Must(err)
 	s.waitFor(func() error {
 		if lastAttempt(s.waitForJob(r.Job)).GetLog() == nil {

@@ -92,7 +92,8 @@ func (s injection) leaveNodeBehind(n *local.Node) {
 	needed := s.status(s.leader).LastIndex + 1
 	s.waitFor(func() error {
 		for range 20 {
-			if _, err := s.AdminClient.Members().SetAutopilot(s.t.Context(), &pb.AutopilotSettings{StableAfterMs: new(stableAfter.Milliseconds())}); err != nil {
+			if _, err := s.AdminClient.Members().SetAutopilot(s.t.Context(),
+				&pb.AutopilotSettings{StableAfterMs: new(stableAfter.Milliseconds())}); err != nil {
 				return err
 			}
 		}
@@ -141,7 +142,11 @@ func (w *world) padState() {
 		padding := make([]byte, paddingBytes)
 		_, _ = rand.Read(padding) // it never fails
 		command := &pb.CommandJob{Argv: []string{"true", base64.StdEncoding.EncodeToString(padding)}}
-		_, err := w.AdminClient.Submit(w.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: command}}})
+		_, err := w.AdminClient.Submit(w.t.Context(), &pb.SubmitRequest{
+			Pool:   "p",
+			Client: "ci",
+			Spec:   &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: command}},
+		})
 		w.Must(err)
 	}
 }

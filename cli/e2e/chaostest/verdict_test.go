@@ -95,7 +95,8 @@ func (v *verdict) checkAll() {
 	row("jobs acknowledged", len(v.load.jobs))
 	row("jobs whose artifacts were compared", v.artifactsCompared)
 	row("streams compared", len(v.load.streams))
-	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, artifactsLost, cacheDamaged, wrongDiskUse,
+	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted,
+		logIncomplete, logOpen, logAbandoned, artifactsLost, cacheDamaged, wrongDiskUse,
 		notLinear, wrongTime, streamDamaged, streamBroken, streamRepeated} {
 		row(promise, v.counts[promise])
 	}

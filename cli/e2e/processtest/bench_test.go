@@ -55,7 +55,8 @@ func TestEveryBenchSection(t *testing.T) {
 }
 
 func TestBenchRefusesUnknownSections(t *testing.T) {
-	if out, err := exec.Command(weirtest.Program(t), "bench", "--only", "log").CombinedOutput(); err == nil || !strings.Contains(string(out), `there is no section "log"`) {
+	if out, err := exec.Command(weirtest.Program(t), "bench", "--only", "log").CombinedOutput(); err == nil ||
+		!strings.Contains(string(out), `there is no section "log"`) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

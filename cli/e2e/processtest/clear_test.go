@@ -236,8 +236,9 @@ func (p *leakCheck) runCustomJob() {
 func (p *leakCheck) runOBuilderJob() {
 	_, file := p.newSecret("secret-of-spec")
 	spec := filepath.Join(p.shared, "job.spec")
-	p.Must(os.WriteFile(spec, []byte(`((from busybox) (shell /bin/sh -c) (run (secrets (key (target /run/secrets/key))) (shell "echo got $(cat /run/secrets/key)")) `+
-		`(run (secrets (key (target /run/secrets/key))) (shell "cat /run/secrets/key; sleep 100000")))`), 0o600))
+	p.Must(os.WriteFile(spec,
+		[]byte(`((from busybox) (shell /bin/sh -c) (run (secrets (key (target /run/secrets/key))) (shell "echo got $(cat /run/secrets/key)")) `+
+			`(run (secrets (key (target /run/secrets/key))) (shell "cat /run/secrets/key; sleep 100000")))`), 0o600))
 	p.runHeldJob("sleep 100000", "\ngot ***\n", "submit", "--pool", "vault", "--obuilder", spec, "--secret", "key:"+file)
 }
 
@@ -307,7 +308,9 @@ func (p *leakCheck) privateRepository() *privateRepository {
 	p.Must(os.WriteFile(r.login, []byte("robot:"+password), 0o600))
 	p.Must(os.WriteFile(file, []byte("http://robot:"+password+"@"+r.address+"\n"), 0o600))
 	r.repository.guard = func(next http.Handler) http.Handler {
-		return r.gate.guard(next, func(*http.Request) bool { return true }, func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/git-upload-pack") })
+		return r.gate.guard(next, func(*http.Request) bool { return true }, func(r *http.Request) bool {
+			return strings.HasSuffix(r.URL.Path, "/git-upload-pack")
+		})
 	}
 	return r
 }

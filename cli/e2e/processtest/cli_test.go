@@ -178,11 +178,13 @@ func testListings(w *world, ci string) {
 		w.t.Errorf("what a client sees of its pool: %q", out)
 	}
 	var made struct{ Job string }
-	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json"}, submitArgs("true")[1:]...)...)), &made); err != nil || made.Job == "" {
+	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json"}, submitArgs("true")[1:]...)...)),
+		&made); err != nil || made.Job == "" {
 		w.t.Errorf("submit --detach -o json: %v, %v", made, err)
 	}
 	var numbered struct{ Job uint64 }
-	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json=v2"}, submitArgs("true")[1:]...)...)), &numbered); err != nil || numbered.Job == 0 {
+	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json=v2"}, submitArgs("true")[1:]...)...)),
+		&numbered); err != nil || numbered.Job == 0 {
 		w.t.Errorf("submit --detach -o json=v2: %v, %v", numbered, err)
 	}
 }
@@ -221,7 +223,9 @@ func testCompletion(w *world, ci string) {
 func testDisconnect(w *world, ci string) {
 	_, followers := w.FindLeader()
 	submit := func(name, capFile string) *command {
-		return w.startWeir(capFile, append([]string{"submit", "--cancel-on-disconnect"}, submitArgs("sh", "-c", ": "+name+"; echo begun; sleep 1000; :")[1:]...)...)
+		return w.startWeir(capFile,
+			append([]string{"submit", "--cancel-on-disconnect"},
+				submitArgs("sh", "-c", ": "+name+"; echo begun; sleep 1000; :")[1:]...)...)
 	}
 	dies, lives := submit("dies", ci), submit("lives", w.capabilityFor(ci, followers...))
 	var jobs []uint64

@@ -91,7 +91,8 @@ func (w *world) checkKeyHandover(lost time.Time) {
 	})
 	old, other := w.tickTimes("first-1"), w.tickTimes(next)
 	ended, begun := old[len(old)-1], other[0]
-	w.t.Logf("after its worker was lost, the first run went on for %v; the next one (%s) began after %v", ended.Sub(lost).Round(time.Millisecond), next, begun.Sub(lost).Round(time.Millisecond))
+	w.t.Logf("after its worker was lost, the first run went on for %v; the next one (%s) began after %v",
+		ended.Sub(lost).Round(time.Millisecond), next, begun.Sub(lost).Round(time.Millisecond))
 	if ended.Before(lost) || !begun.After(ended) {
 		w.t.Errorf("the lost run ticked last at %v, the next one first at %v", ended, begun)
 	}

@@ -120,7 +120,8 @@ func runDemo(t *testing.T, before string, stop bool) string {
 		testenv.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
 		"/bin/sh", "-c", "set -e; exec 2>&1\n"+before+demoScript)
 	cmd.Dir = filepath.Join(dir, "home")
-	cmd.Env = []string{"weir=" + weirtest.Program(t), "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
+	cmd.Env = []string{"weir=" + weirtest.Program(t), "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"),
+		"HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
 		"GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b"}
 	return runUntilExit(t, cmd, stop)
 }

@@ -221,7 +221,8 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	}
 	text, err := w.readLog(w.AdminClient, made.Job, 1)
 	w.Must(err)
-	if !strings.HasPrefix(text, "Building on full\nbefore\n") || !strings.Contains(text, "[weir: the rest of this job's output was dropped: the worker's disk is full]") ||
+	if !strings.HasPrefix(text, "Building on full\nbefore\n") ||
+		!strings.Contains(text, "[weir: the rest of this job's output was dropped: the worker's disk is full]") ||
 		!strings.HasSuffix(text, "\nJob succeeded\n") {
 		t.Errorf("its log has %d bytes: %.100q ... %q", len(text), text, text[max(0, len(text)-200):])
 	}
@@ -239,7 +240,9 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	w.Must(os.Remove(filepath.Join(disk.dir, "instance-key")))
 	disk.fill()
 	worker = w.startWorker(nil, "p", "full", capFile, 2)
-	if code, said := w.waitForExit(worker), workerLog(w, "full"); code != 7 || !strings.Contains(said, "start worker: open instance key") || !strings.HasSuffix(said, ": no space left on device\n") || strings.Contains(said, "goroutine ") {
+	if code, said := w.waitForExit(worker), workerLog(w, "full"); code != 7 ||
+		!strings.Contains(said, "start worker: open instance key") ||
+		!strings.HasSuffix(said, ": no space left on device\n") || strings.Contains(said, "goroutine ") {
 		t.Errorf("a worker that starts on a full disk: exit code %d: %s", code, said)
 	}
 }

@@ -27,7 +27,8 @@ func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
 	w.WaitUntil("the worker to be found sick", func() bool { return w.workerState("p", "sick") == "not ready" })
 	next := w.gatedJob("p", "next")
 	why := "the health check for command jobs fails: "
-	if shown := w.ok(w.AdminFile, "worker", "show", "p", "sick"); !regexp.MustCompile(`(?s)\nstate +not ready\nwhy +the health check for command jobs fails.*\ntakes +command\n`).MatchString(shown) {
+	if shown := w.ok(w.AdminFile, "worker", "show", "p",
+		"sick"); !regexp.MustCompile(`(?s)\nstate +not ready\nwhy +the health check for command jobs fails.*\ntakes +command\n`).MatchString(shown) {
 		t.Errorf("weir worker show:\n%s", shown)
 	}
 	w.WaitUntil("the next job's wait to be explained", func() bool {

@@ -43,7 +43,9 @@ func TestTeamsOnOneWorker(t *testing.T) {
 		"--git-credentials", credentials, "--git-credentials-for", "teams-ci"}
 	worker := w.worker("teams", "shared", v.workerCap, 2, flags...)
 
-	w.checkOutputHas(submit(bob, "--kind", "who", "--label", "isolate/tmp=yes", "--label", "isolate/ipc=yes", "--label", "isolate/user=yes").wait(), "\nweir-job-71920\n")
+	w.checkOutputHas(
+		submit(bob, "--kind", "who", "--label", "isolate/tmp=yes", "--label", "isolate/ipc=yes",
+			"--label", "isolate/user=yes").wait(), "\nweir-job-71920\n")
 	build := []string{"--repo", repo.url(), "--commit", repo.commit, "--", "sh", "-c", `git status --short && cat README && echo "secrets: $WEIR_SECRETS."`}
 	w.checkOutputHas(submit(ann, build...).wait(), "\nhello from git\n")
 	w.checkOutputHas(submit(bob, build...).wait(), "may not use the worker's credentials")

@@ -29,7 +29,9 @@ func TestOBuilderJobs(t *testing.T) {
 	}
 
 	early := build(`(run (shell "echo ok"))`)
-	w.WaitUntil("the job to wait for a worker that knows OBuilder", func() bool { return early.err.Contains("no connected worker of the pool takes obuilder jobs") })
+	w.WaitUntil("the job to wait for a worker that knows OBuilder", func() bool {
+		return early.err.Contains("no connected worker of the pool takes obuilder jobs")
+	})
 	w.worker("images", "builder", workerCap, 4, "--allow-obuilder", "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(t))
 	if a := early.wait(); a.Code != 0 || !strings.Contains(a.Out, "Building on builder\n(from busybox)\n") {
 		t.Errorf("exit code %d\n%s%s", a.Code, a.Err, a.Out)

@@ -80,7 +80,8 @@ func testDrainCommand(w *world) {
 	if out := w.ok(w.AdminFile, "worker", "show", "drain", "w8"); !strings.Contains(out, "not yet") {
 		w.t.Errorf("paused again without a reason:\n%s", out)
 	}
-	if a := w.weir(w.AdminFile, "worker", "pause", "drain", "gone1", "gone2", "gone3", "gone3", "--auto-create"); a.Code != 0 || !strings.Contains(a.Err, "paused 3 workers of pool drain") {
+	if a := w.weir(w.AdminFile, "worker", "pause", "drain", "gone1", "gone2", "gone3", "gone3",
+		"--auto-create"); a.Code != 0 || !strings.Contains(a.Err, "paused 3 workers of pool drain") {
 		w.t.Errorf("pause: exit code %d, %s", a.Code, a.Err)
 	}
 	w.checkRefused(w.weir(w.AdminFile, "worker", "forget", "drain", "gone1", "w8", "gone2"), 4, "1 of 3 workers were not removed: w8")
@@ -88,7 +89,8 @@ func testDrainCommand(w *world) {
 		w.t.Errorf("forget --all, with one that is paused: exit code %d, %s", a.Code, a.Err)
 	}
 	w.ok(w.AdminFile, "worker", "unpause", "drain", "gone3")
-	if a := w.weir(w.AdminFile, "worker", "forget", "drain", "--all"); a.Code != 0 || !strings.Contains(a.Err, "removed worker gone3 of pool drain") || strings.Contains(a.Err, "w8") {
+	if a := w.weir(w.AdminFile, "worker", "forget", "drain", "--all"); a.Code != 0 ||
+		!strings.Contains(a.Err, "removed worker gone3 of pool drain") || strings.Contains(a.Err, "w8") {
 		w.t.Errorf("forget --all: exit code %d, %s", a.Code, a.Err)
 	}
 	w.checkRefused(w.weir(w.AdminFile, "worker", "forget", "drain"), 2, "--all")
@@ -119,7 +121,8 @@ func testPoolPause(w *world) {
 	w.ok(w.AdminFile, "client", "set-limits", "tests", "--max-queued", "70")
 	w.ok(w.AdminFile, "client", "set-rate", "tests", "0.5", "--pool", "paused")
 	out := w.ok(w.AdminFile, "client", "set-limits", "tests", "--pool", "paused", "--max-running", "8", "--max-urgent-per-hour", "90")
-	if rows := strings.Join(strings.Fields(out), " "); !strings.Contains(rows, "tests 2.5 70 jobs - -") || !strings.Contains(rows, "in paused 0.5 - 8 jobs 90 jobs") {
+	if rows := strings.Join(strings.Fields(out), " "); !strings.Contains(rows, "tests 2.5 70 jobs - -") ||
+		!strings.Contains(rows, "in paused 0.5 - 8 jobs 90 jobs") {
 		w.t.Errorf("the client is shown as\n%s", out)
 	}
 	w.checkRefused(w.weir(w.AdminFile, "client", "set-rate", "nobody", "1"), 4, `no client "nobody"`)
@@ -146,7 +149,8 @@ func testEvict(w *world) {
 		j.Attempts[0].Outcome.Message != "new disk" {
 		w.t.Errorf("the evicted job: %v", j)
 	}
-	if a := follower.wait(); a.Code != 0 || !strings.HasSuffix(a.Out, "\nBuilding on e2\nJob succeeded\n") || !strings.Contains(a.Err, "attempt 1 on e1 ended") {
+	if a := follower.wait(); a.Code != 0 || !strings.HasSuffix(a.Out, "\nBuilding on e2\nJob succeeded\n") ||
+		!strings.Contains(a.Err, "attempt 1 on e1 ended") {
 		w.t.Errorf("who followed its log: exit code %d, %q, %q", a.Code, a.Out, a.Err)
 	}
 }
@@ -162,19 +166,23 @@ func testRerun(w *world) {
 		return id
 	}
 	good, bad, killed := run("0", "x"), run("3", "x"), run("137", "y")
-	if out := w.ok(w.AdminFile, "jobs", "--pool", "rerun", "--state", "failed", "--cache-hint", "x", "--since", "1h"); !strings.Contains(out, "\n"+bad+" ") || strings.Contains(out, "\n"+good+" ") || strings.Contains(out, "\n"+killed+" ") {
+	if out := w.ok(w.AdminFile, "jobs", "--pool", "rerun", "--state", "failed", "--cache-hint", "x", "--since",
+		"1h"); !strings.Contains(out, "\n"+bad+" ") || strings.Contains(out, "\n"+good+" ") || strings.Contains(out, "\n"+killed+" ") {
 		w.t.Errorf("the failed jobs with hint x:\n%s", out)
 	}
-	if out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "137"); !strings.HasPrefix(out, killed+" runs again as ") || strings.Count(out, "\n") != 1 {
+	if out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code",
+		"137"); !strings.HasPrefix(out, killed+" runs again as ") || strings.Count(out, "\n") != 1 {
 		w.t.Errorf("the jobs that ended with 137: %q", out)
 	}
 	first := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
 	repeat := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
-	if want := strings.Replace(first, "runs again as", "was already submitted again as", 1); !strings.HasPrefix(first, bad+" runs again as ") || !strings.HasPrefix(repeat, want) {
+	if want := strings.Replace(first, "runs again as", "was already submitted again as",
+		1); !strings.HasPrefix(first, bad+" runs again as ") || !strings.HasPrefix(repeat, want) {
 		w.t.Errorf("the jobs that ended with 3: %q, and when the run is repeated: %q", first, repeat)
 	}
 	named := w.ok(w.AdminFile, "job", "rerun", bad, "--run", "tuesday")
-	if again := w.ok(w.AdminFile, "job", "rerun", bad, "--run", "tuesday"); again != strings.Replace(named, "runs again as", "was already submitted again as", 1) {
+	if again := w.ok(w.AdminFile, "job", "rerun", bad, "--run",
+		"tuesday"); again != strings.Replace(named, "runs again as", "was already submitted again as", 1) {
 		w.t.Errorf("a named run: %q, and repeated: %q", named, again)
 	}
 	if out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--infrastructure"); out != "" {
@@ -190,7 +198,8 @@ func testRerun(w *world) {
 	last := run("5", "z")
 	w.ok(w.AdminFile, "client", "remove", "leaver")
 	a := w.weir(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "5")
-	if first, second, _ := strings.Cut(a.Out, "\n"); a.Code != 4 || !strings.Contains(first, ` skipped: `) || !strings.HasPrefix(second, last+" runs again as ") {
+	if first, second, _ := strings.Cut(a.Out, "\n"); a.Code != 4 || !strings.Contains(first, ` skipped: `) ||
+		!strings.HasPrefix(second, last+" runs again as ") {
 		w.t.Errorf("exit code %d; the jobs of a client that is gone and of another: %q", a.Code, a.Out)
 	}
 	w.Must(os.WriteFile(file("value"), []byte("hunter2"), 0o600))

@@ -36,7 +36,8 @@ func TestPrunedWorkerIsNotPreferred(t *testing.T) {
 		t.Fatalf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
 	release := filepath.Join(w.shared, "release")
-	other := build(strings.Replace(r.url(), "127.0.0.1", "localhost", 1), "other", "sh", "-c", fmt.Sprintf("echo runs; until test -e %s; do sleep 0.05; done", release))
+	other := build(strings.Replace(r.url(), "127.0.0.1", "localhost", 1), "other", "sh",
+		"-c", fmt.Sprintf("echo runs; until test -e %s; do sleep 0.05; done", release))
 	w.WaitUntil("the worker to be busy with another repository", func() bool { return other.out.Contains("runs") })
 	known := errors.New("the cluster knows that the first is gone")
 	soon, cancel := context.WithTimeout(w.ctx, testTimeout)

@@ -61,7 +61,8 @@ func TestLostQuorum(t *testing.T) {
 	log := w.startWeir(w.AdminFile, "logs", "-f", "--retry-for", "10s", fmt.Sprint(running))
 	events := w.startWeir(w.AdminFile, "events", "-f", "--from", "1")
 	w.WaitUntil("all to be followed", func() bool {
-		return events.out.Contains("job-started") && build.out.Contains("Building on w1") && brief.out.Contains("Building on w1") && log.out.Contains("Building on w1")
+		return events.out.Contains("job-started") && build.out.Contains("Building on w1") &&
+			brief.out.Contains("Building on w1") && log.out.Contains("Building on w1")
 	})
 	w.ok(w.AdminFile, "raft", "may-stop", down[0].Name, "--wait", "1m")
 	for _, n := range down {

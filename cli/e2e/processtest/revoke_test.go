@@ -83,7 +83,8 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	w.touch("go")
 	for what, c := range map[string]*command{"that ran on the good worker through it all": through, "that was moved": moved} {
 		a := c.wait()
-		if want := map[bool]int{true: 1, false: 2}[c == through]; a.Code != 0 || !strings.HasSuffix(a.Out, size+"Job succeeded\n") || strings.Count(a.Out+a.Err, "Building on") > want {
+		if want := map[bool]int{true: 1, false: 2}[c == through]; a.Code != 0 ||
+			!strings.HasSuffix(a.Out, size+"Job succeeded\n") || strings.Count(a.Out+a.Err, "Building on") > want {
 			t.Errorf("the job %s: exit code %d\n%s%s", what, a.Code, a.Err, a.Out)
 		}
 	}

@@ -107,7 +107,11 @@ func (w *world) refreshCapabilities(cas int, files ...string) {
 // open. The returned function counts the nodes that answer.
 func (w *world) callsAsNode(dir string) (answers func() int) {
 	w.t.Helper()
-	node, err := mtls.LoadNode(mtls.Files{Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "node-key.pem"), CA: filepath.Join(dir, "ca.pem")}, hclog.NewNullLogger())
+	node, err := mtls.LoadNode(mtls.Files{
+		Cert: filepath.Join(dir, "node.pem"),
+		Key:  filepath.Join(dir, "node-key.pem"),
+		CA:   filepath.Join(dir, "ca.pem"),
+	}, hclog.NewNullLogger())
 	w.Must(err)
 	var clients []pb.MembershipClient
 	for _, address := range w.Addresses() {

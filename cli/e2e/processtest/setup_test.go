@@ -31,7 +31,8 @@ func TestSetupPlanWaitsAndFinishes(t *testing.T) {
 		t.Errorf("without a node: %+v", a)
 	}
 
-	startWeir("server --name n1 --tls-dir mine/tls/n1 --data-dir n1 --bootstrap-expect 1 --profile local --http-listen=", "--listen", address, "--advertise", address)
+	startWeir("server --name n1 --tls-dir mine/tls/n1 --data-dir n1 --bootstrap-expect 1 --profile local --http-listen=",
+		"--listen", address, "--advertise", address)
 	flags := []string{"--state-dir", dir + "/w1"}
 	if os.Geteuid() == 0 {
 		flags = append(flags, "--job-user", "nobody")

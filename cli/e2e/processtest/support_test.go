@@ -49,8 +49,13 @@ func testSupport(w *world) {
 		w.t.Error(secret)
 	}
 	for name, part := range map[string]string{
-		"summary.txt": "Missing: node " + dead.Name, "status.txt": "no answer", "pools.json": "use wt1_HIDDEN", "workers.json": "{",
-		"nodes/" + leader.Name + "/log.txt": "leading", "nodes/" + leader.Name + "/metrics.txt": "weir_raft_term", "nodes/" + leader.Name + "/goroutines.txt": "raft",
+		"summary.txt":                              "Missing: node " + dead.Name,
+		"status.txt":                               "no answer",
+		"pools.json":                               "use wt1_HIDDEN",
+		"workers.json":                             "{",
+		"nodes/" + leader.Name + "/log.txt":        "leading",
+		"nodes/" + leader.Name + "/metrics.txt":    "weir_raft_term",
+		"nodes/" + leader.Name + "/goroutines.txt": "raft",
 		"nodes/" + followers[1].Name + "/configuration.yaml": "data-dir: " + followers[1].DataDir(),
 	} {
 		if !strings.Contains(files[name], part) {
@@ -63,7 +68,8 @@ func testSupport(w *world) {
 	w.WaitUntil("its new lines", func() bool {
 		return strings.Count(follow.out.String(), dead.Name+" INFO  weir: node starting") == seen+1
 	})
-	if out := w.ok(w.AdminFile, "monitor", dead.Name, "--level", "info"); strings.Contains(out, " "+leader.Name+" INFO ") || !strings.Contains(out, "node starting") {
+	if out := w.ok(w.AdminFile, "monitor", dead.Name, "--level",
+		"info"); strings.Contains(out, " "+leader.Name+" INFO ") || !strings.Contains(out, "node starting") {
 		w.t.Errorf("the log of %s alone:\n%s", dead.Name, out)
 	}
 	w.checkRefused(w.weir(w.createClient("nosy"), "monitor", "-f"), 4, "operator")

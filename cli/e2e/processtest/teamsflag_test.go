@@ -48,7 +48,8 @@ func TestTeamsFlag(t *testing.T) {
 		"--custom say=/bin/none":  "install the program",
 		"--git-credentials /none": "name those that may with --git-credentials-for",
 	} {
-		args := append([]string{"worker", "--connect", workerCap, "--state-dir", weirtest.PublicDir(t) + "/w", "--metrics-listen=", "--allow-command", "--job-user", "nobody"}, teams...)
+		args := append([]string{"worker", "--connect", workerCap, "--state-dir", weirtest.PublicDir(t) + "/w",
+			"--metrics-listen=", "--allow-command", "--job-user", "nobody"}, teams...)
 		w.checkAnswer(w.launch(exec.Command(w.program, append(args, strings.Fields(flags)...)...), "").wait(), 2, says)
 	}
 

@@ -64,7 +64,14 @@ func playUpgrades(t *testing.T, cases map[string]upgradeCase) {
 			t.Parallel()
 			released := weirtest.ReleasedProgram(t, c.version)
 			w := start(t, local.Config{Binary: released, LogStore: c.store, Profile: "default", Flags: []string{"--snapshot-entries", "16"}})
-			u := &upgrade{world: w, old: w.withProgram(released), released: released, level: c.level, capFile: w.createPool("p", nil), stop: make(chan struct{})}
+			u := &upgrade{
+				world:    w,
+				old:      w.withProgram(released),
+				released: released,
+				level:    c.level,
+				capFile:  w.createPool("p", nil),
+				stop:     make(chan struct{}),
+			}
 			u.ci = w.createClient("ci")
 			u.running = map[string]*local.Process{}
 			for _, name := range []string{"w1", "w2"} {

@@ -21,7 +21,9 @@ func TestWorkerStoresFilesAfterAnOutage(t *testing.T) {
 	w := start(t, local.Config{Nodes: 3})
 	workerCap, ci := w.createPool("p", nil), w.createClient("ci")
 	first := w.worker("p", "w1", workerCap, 1)
-	script := fmt.Sprintf(`echo built > out; echo warm > ~/c/file; : > %[1]s-begun; until [ -e %[1]s ]; do sleep 0.05; done; : > %[1]s-ended`, filepath.Join(w.shared, "gate"))
+	script := fmt.Sprintf(
+		`echo built > out; echo warm > ~/c/file; : > %[1]s-begun; until [ -e %[1]s ]; do sleep 0.05; done; : > %[1]s-ended`,
+		filepath.Join(w.shared, "gate"))
 	req := submit("p", "sh", "-c", script)
 	req.Spec.Artifacts, req.Spec.Caches = []string{"out"}, []string{"~/c"}
 	build, err := w.DialFile(ci).Submit(w.ctx, req)

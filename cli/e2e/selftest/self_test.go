@@ -65,7 +65,8 @@ func TestBuildsItself(t *testing.T) {
 		name, built, cached, replayed string
 		args                          []string
 	}{
-		{"obuilder", "\nweir dev (commit unknown, date unknown)\n---> saved as ", "\nweir dev (commit unknown, date unknown)\n---> using ", "", []string{"--obuilder", specFile}},
+		{"obuilder", "\nweir dev (commit unknown, date unknown)\n---> saved as ",
+			"\nweir dev (commit unknown, date unknown)\n---> using ", "", []string{"--obuilder", specFile}},
 		{"dockerfile", "\n" + path, "---> cached; its log:\n", path, []string{"--dockerfile", "examples/dockerfile/Dockerfile",
 			"--push", images + "/weir:test"}},
 	} {

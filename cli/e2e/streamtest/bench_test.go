@@ -26,7 +26,9 @@ func (w *world) startSSH() string {
 	w.Must(err)
 	_, port, _ := net.SplitHostPort(addresses[0])
 	dir := w.TempDir()
-	w.expect(fmt.Sprintf(`cd %s && ssh-keygen -q -t ed25519 -N '' -f host && ssh-keygen -q -t ed25519 -N '' -f user && echo "* $(cat host.pub)" >known`, dir), result{})
+	w.expect(fmt.Sprintf(
+		`cd %s && ssh-keygen -q -t ed25519 -N '' -f host && ssh-keygen -q -t ed25519 -N '' -f user && echo "* $(cat host.pub)" >known`,
+		dir), result{})
 	server := w.command("unshare", "--mount", "sh", "-c", `mount -t tmpfs -o mode=755 none /run && mkdir /run/sshd && exec "$@"`, "sh",
 		"/usr/sbin/sshd", "-D", "-f", "/dev/null", "-h", dir+"/host", "-o", "ListenAddress="+addresses[0], "-o", "AuthorizedKeysFile="+dir+"/user.pub",
 		"-o", "StrictModes=no", "-o", "PidFile=none", "-o", "SetEnv=HOME="+dir) // the user's .bashrc would slow each login

@@ -134,7 +134,9 @@ func (w *world) startForwarder(job *pb.Job, ports string) (*exec.Cmd, *weirtest.
 
 func testForwardIntoRunningJob(w *world) {
 	job, port, server := w.startDetached("--allow-shell"), w.findFreePort(), w.startEchoServer()
-	w.expect(fmt.Sprintf(`weir exec --job %d --forward %[2]s:%[3]s -- bash -c 'exec 3<>/dev/tcp/127.0.0.1/%[2]s; echo in >&3; head -n 1 <&3'`, job.Id, port, server),
+	w.expect(fmt.Sprintf(
+		`weir exec --job %d --forward %[2]s:%[3]s -- bash -c 'exec 3<>/dev/tcp/127.0.0.1/%[2]s; echo in >&3; head -n 1 <&3'`,
+		job.Id, port, server),
 		// The job shares this machine's network, so its command can connect to the forwarded local
 		// port, as the user would.
 		result{Out: "in\n", Err: sharedNetworkWarning})
@@ -195,7 +197,8 @@ func testForwardRights(w *world) {
 	job, other := w.startDetached("--allow-shell"), w.Path("other.cap")
 	w.RunAsAdmin("client", "add", "other", "--file", other)
 	for _, file := range []string{other, w.AdminFile} {
-		if _, err := w.DialFile(file).AttachGuest(w.Context(), job, jobkind.NewForwardGuest([]uint32{1}), client.Console{}); client.Reason(err) != reason.Denied {
+		if _, err := w.DialFile(file).AttachGuest(w.Context(), job, jobkind.NewForwardGuest([]uint32{1}),
+			client.Console{}); client.Reason(err) != reason.Denied {
 			w.Errorf("%s: %v", file, err)
 		}
 	}

@@ -35,7 +35,8 @@ func TestOrdinaryHabits(t *testing.T) {
 		},
 		"a move to a name that the user has taken": func(w *world) {
 			w = w.inNewTree("echo 1 >a && echo 2 >b")
-			w.expect(`weir exec -- sh -c 'cat >/dev/null; mv a b' < <(head -c 1M /dev/zero; echo mine >b) && cat a b`, result{Out: "1\nmine\n", Err: `moved it to "b"`})
+			w.expect(`weir exec -- sh -c 'cat >/dev/null; mv a b' < <(head -c 1M /dev/zero; echo mine >b) && cat a b`,
+				result{Out: "1\nmine\n", Err: `moved it to "b"`})
 		},
 		"an old file under the name of a deleted one": func(w *world) {
 			w = w.inNewTree("echo out >.gitignore && echo 1 >a && echo 2 >b && echo 3 >c && touch -d 2020-01-01 b c")
@@ -94,7 +95,8 @@ func TestOrdinaryHabits(t *testing.T) {
 		},
 		"downloads keep a copy": func(w *world) {
 			w = w.inNewTree("echo sent >notes")
-			w.expect(`weir run --artifact notes -- sh -c 'echo built >notes' >/dev/null; cat notes ~/.cache/weir/replaced/*/notes; rm -r ~/.cache/weir/replaced`,
+			w.expect(
+				`weir run --artifact notes -- sh -c 'echo built >notes' >/dev/null; cat notes ~/.cache/weir/replaced/*/notes; rm -r ~/.cache/weir/replaced`,
 				result{Out: "built\nsent\n", Err: "your versions stay"})
 			download := fmt.Sprint("weir job download ", w.findLastJob().Id, " .")
 			w.expect(download+` 2>&1 | grep -c 'your versions'`, result{Out: "0\n", Code: 1})

@@ -43,7 +43,9 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 			if !strings.Contains(next.Err, fmt.Sprintf("weir job download %d DIR", job)) || (end.keepsWorkspace && next.Out != end.name+"\n") {
 				w.Errorf("the next command: %+v", next)
 			}
-			w.expect(fmt.Sprintf(`test ! -e notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/notes`, job), result{Out: end.name + "\n"})
+			w.expect(fmt.Sprintf(
+				`test ! -e notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/notes`,
+				job), result{Out: end.name + "\n"})
 			w.expect(`weir exec -- true`, result{})
 		}})
 	}
@@ -62,7 +64,9 @@ func TestWorkOutlastsThePoolsLimits(t *testing.T) {
 		shell.typeAndAwait(end, answer)
 		shell.expectExit(255)
 		w.runScript(`weir exec -- true`)
-		w.expect(fmt.Sprintf(`test ! -e sub/notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cd $SHARED/%[1]d/.weir-changes && cat files/sub/notes && ls -d git/objects`, job),
+		w.expect(fmt.Sprintf(
+			`test ! -e sub/notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cd $SHARED/%[1]d/.weir-changes && cat files/sub/notes && ls -d git/objects`,
+			job),
 			result{Out: "typed\ngit/objects\n"})
 	}
 }
@@ -93,7 +97,8 @@ func commitsAreStored(w *world) {
 	w.expect("echo '"+script+"' | weir shell", result{Err: "commits and stashes do not come back; weir job download"})
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cd $saved/.weir-changes/git &&
 		stash=$(cat refs/stash) fix=$(cat refs/heads/fix) && cd $OLDPWD &&
-		cp -Rn $saved/.weir-changes/git/objects "$(git rev-parse --git-common-dir)" && cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{Out: "old\ncommitted\nstashed\n"})
+		cp -Rn $saved/.weir-changes/git/objects "$(git rev-parse --git-common-dir)" && cat a && git show $fix:a && git stash apply -q $stash && cat a`,
+		w.findLastJob().Id), result{Out: "old\ncommitted\nstashed\n"})
 
 	w.expect("echo 'echo packed >a; "+git+"stash -q; git gc -q' | weir shell", result{Err: "commits and stashes do not come back; weir job download"})
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cp -Rn $saved/.weir-changes/git/objects .git &&
@@ -111,7 +116,8 @@ func submoduleCommitsAreStored(w *world) {
 		dir := ".weir-changes/git/modules/" + c.dir
 		w.expect("echo '"+c.script+"' | weir shell", result{Err: dir})
 		w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && saved=$SHARED/%[1]d/%s && cd vendor/lib &&
-			cp -Rn $saved/objects "$(git rev-parse --git-common-dir)" && git diff --name-only $(cat $saved/%s)`, w.findLastJob().Id, dir, c.ref), result{Out: "a\n"})
+			cp -Rn $saved/objects "$(git rev-parse --git-common-dir)" && git diff --name-only $(cat $saved/%s)`,
+			w.findLastJob().Id, dir, c.ref), result{Out: "a\n"})
 	}
 }
 
@@ -134,7 +140,8 @@ func newRepositoriesAreStored(w *world) {
 func worktreeCommitsAreStored(w *world) {
 	const git = "git -c user.name=a -c user.email=a@example.org "
 	w = w.inNewTree("touch a; git add a; " + git + "commit -qm start")
-	w.expect("echo 'git worktree add -q --detach $TMPDIR/try; cd $TMPDIR/try; echo new >a; "+git+"commit -qam try' | weir shell", result{Err: ".weir-changes/git"})
+	w.expect("echo 'git worktree add -q --detach $TMPDIR/try; cd $TMPDIR/try; echo new >a; "+git+"commit -qam try' | weir shell",
+		result{Err: ".weir-changes/git"})
 	w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && saved=$SHARED/%[1]d/.weir-changes/git &&
 		cp -Rn $saved/objects .git && git show $(cat $saved/worktrees/try/HEAD):a`, w.findLastJob().Id), result{Out: "new\n"})
 }

@@ -85,7 +85,9 @@ func (s *pipedShell) expectLine(line, want string) {
 
 // waitNotice matches the notices that tests ignore, because a busy machine can cause them at any
 // time. To check for the warning about differences, use expectDifference.
-var waitNotice = regexp.MustCompile(`weir: (the \w+ waits for your edits|the changes to .* come back with those of another|` + differenceNotice + `|` + uncheckedNotice + `).*\n`)
+var waitNotice = regexp.MustCompile(
+	`weir: (the \w+ waits for your edits|the changes to .* come back with those of another|` + differenceNotice + `|` +
+		uncheckedNotice + `).*\n`)
 
 const (
 	differenceNotice = "warning: the worker differs from your tree in "
@@ -141,7 +143,8 @@ func (w *world) editTree(script string) {
 }
 
 func editsArriveBeforeLine(w *world) {
-	w = w.inNewTree(`echo 0 >in; echo x >gone; mkdir dir; echo x >dir/x; printf 'out\n*.log\n.env\n' >.gitignore; echo 1 >.env; printf 'out: in\n\t@cp in out\n' >Makefile`)
+	w = w.inNewTree(
+		`echo 0 >in; echo x >gone; mkdir dir; echo x >dir/x; printf 'out\n*.log\n.env\n' >.gitignore; echo 1 >.env; printf 'out: in\n\t@cp in out\n' >Makefile`)
 	s := w.startPipedShell("shell", "--include", ".env")
 	for i := range 20 {
 		w.saveFile("in", fmt.Sprintln(i))
@@ -160,7 +163,8 @@ func gitFollows(w *world) {
 	const describe = "git status --short --branch; git log -1 --format='%H %s'"
 	w = w.inNewTree("echo 1 >a; echo 1 >b; git config user.name me; git config user.email me@example.org" + commitAll)
 	s := w.startLiveShell()
-	for _, step := range []string{"echo 2 >a", "git add a", "git commit -qm two", "git switch -qc topic/x; git rm -q b; git commit -qm three", "git switch -q -"} {
+	for _, step := range []string{"echo 2 >a", "git add a", "git commit -qm two",
+		"git switch -qc topic/x; git rm -q b; git commit -qm three", "git switch -q -"} {
 		w.editTree(step)
 		s.expectLine(describe, w.runScript(describe).Out)
 	}

@@ -42,7 +42,8 @@ func testLikeLocalCommand(w *world) {
 		`RUN sh -c 'kill -SEGV $$' 2>/dev/null; echo $?`,
 	} {
 		local := w.runScript(strings.ReplaceAll(script, "RUN", ""))
-		if got := w.runScript(strings.ReplaceAll(script, "RUN", "weir exec --")); got.Out != local.Out || got.Code != local.Code || (got.Err != local.Err && !strings.Contains(script, "SEGV")) {
+		if got := w.runScript(strings.ReplaceAll(script, "RUN", "weir exec --")); got.Out != local.Out ||
+			got.Code != local.Code || (got.Err != local.Err && !strings.Contains(script, "SEGV")) {
 			w.Errorf("%s\nremote %+v\n local %+v", script, got, local)
 		}
 	}
@@ -68,7 +69,8 @@ func testPaths(w *world) {
 }
 
 func testLog(w *world) {
-	w.expect(`echo typed-$((1 + 1)) | weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; sleep 0.1; seq 100000' | wc -l`, result{Out: "100000\n", Err: "problem"})
+	w.expect(`echo typed-$((1 + 1)) | weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; sleep 0.1; seq 100000' | wc -l`,
+		result{Out: "100000\n", Err: "problem"})
 	log := w.RunAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id))
 	if !strings.Contains(log, "problem\n1\n2\n") || !strings.Contains(log, "log limit") || strings.Contains(log, "typed-2") || len(log) > 2000 {
 		w.Errorf("the log:\n%.2000s", log)
@@ -88,7 +90,8 @@ func testLog(w *world) {
 func testSlowReader(w *world) {
 	const blocks = 40 // blocks of one megabyte
 	progress := w.shared + "/progress"
-	c := w.command(w.Binary, "exec", "--log-limit", "1KiB", "--", "sh", "-c", fmt.Sprintf(`for i in $(seq %d); do echo >>%s; head -c 1048576 /dev/zero; done`, blocks, progress))
+	c := w.command(w.Binary, "exec", "--log-limit", "1KiB", "--", "sh", "-c",
+		fmt.Sprintf(`for i in $(seq %d); do echo >>%s; head -c 1048576 /dev/zero; done`, blocks, progress))
 	output, err := c.StdoutPipe()
 	w.Must(err)
 	w.Must(c.Start())
@@ -122,7 +125,8 @@ func testSignals(w *world) {
 // SIGINT before it sees the end of its input.
 func testInterruptedPipeline(w *world) {
 	for range 5 {
-		t := w.startOnTerminal("bash", "-c", `trap : INT; (seq 3; sleep 600) | weir exec -- sh -c 'trap "echo interrupted; cat; echo drained; exit" INT; cat; echo committed'`)
+		t := w.startOnTerminal("bash", "-c",
+			`trap : INT; (seq 3; sleep 600) | weir exec -- sh -c 'trap "echo interrupted; cat; echo drained; exit" INT; cat; echo committed'`)
 		t.typeAndAwait("", "3\r\n")
 		t.typeAndAwait("\x03", "drained")
 		t.expectExit(128 + int(syscall.SIGINT))

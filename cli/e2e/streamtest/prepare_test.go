@@ -125,7 +125,8 @@ func checkPrepareStreams(w *world, flags string) {
 		w.expect(command+` -t -- cat deps`, result{Out: "1\r\n", Err: "\nsaid it\n"})
 	}
 	w.expect(command+` -- cat deps 2>&1 | tail -n 2`, result{Out: "said it\n1\n"})
-	w.expect(`echo hidden >$SHARED/key; `+command+` --secret key:$SHARED/key -- sh -c 'cat deps; wc -c <$WEIR_SECRETS/key'`, result{Out: "1\n7\n", Err: "\nsaid it\n"})
+	w.expect(`echo hidden >$SHARED/key; `+command+` --secret key:$SHARED/key -- sh -c 'cat deps; wc -c <$WEIR_SECRETS/key'`,
+		result{Out: "1\n7\n", Err: "\nsaid it\n"})
 	w.expect(command+` --prepare 'exit 3' -- echo ran`, result{Code: 255, Err: prepareFailure})
 }
 
@@ -139,7 +140,8 @@ func TestPrepareInEveryEngine(t *testing.T) {
 	w.startWorker("isolated", 1, append(containers, "--label", "engine=isolated", "--isolate")...)
 	w.startWorker("gvisor", 1, append(containers, "--label", "engine=gvisor", "--runtime", "runsc")...)
 	tests := map[string]func(*world){}
-	for _, job := range []string{"isolated --network private --memory 256MiB", "isolated --image busybox --user 1000", "gvisor --image busybox --network private"} {
+	for _, job := range []string{"isolated --network private --memory 256MiB", "isolated --image busybox --user 1000",
+		"gvisor --image busybox --network private"} {
 		flags := "--label engine=" + job
 		tests[strings.ReplaceAll(job, "--", "")] = func(w *world) {
 			checkPrepareStreams(w, flags)
@@ -151,7 +153,8 @@ func TestPrepareInEveryEngine(t *testing.T) {
 		}
 	}
 	tests["cannot choose what the worker mounts"] = func(w *world) {
-		for _, swap := range []string{"mv isolation away; mkdir isolation; ln -s /etc isolation/tmp; ln -s /etc isolation/var-tmp", "ln -sf /etc/passwd hosts*"} {
+		for _, swap := range []string{"mv isolation away; mkdir isolation; ln -s /etc isolation/tmp; ln -s /etc isolation/var-tmp",
+			"ln -sf /etc/passwd hosts*"} {
 			w := w.withPrepare("cd ..; " + swap)
 			w.expect(`weir exec --label engine=isolated --network private -- echo ran`, result{Code: 255, Err: "it has moved or replaced"})
 		}

@@ -68,7 +68,8 @@ func (h *sessionHistory) chooseChange() (script string, movesHead bool) {
 		edit := fmt.Sprintf("echo %d >%s", h.step, name)
 		return h.pickFrom(edit, edit, "rm -f "+name, "printf '"+rules+"' >.gitignore"), false
 	}
-	git := h.pickFrom("checkout main", "checkout topic", "checkout topic", "stash", "stash pop", "stash pop", "commit -am more", "rebase main || git rebase --abort")
+	git := h.pickFrom("checkout main", "checkout topic", "checkout topic", "stash", "stash pop",
+		"stash pop", "commit -am more", "rebase main || git rebase --abort")
 	return "{ " + asSomebody + git + "; } >/dev/null 2>&1; true", true
 }
 

@@ -18,9 +18,15 @@ import (
 // clients.
 func TestSharedShell(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
-		"source": testSharedSource, "no-cache": testSharedShellGetsNoCache, "no-secrets": testSharedShellGetsNoSecrets, "kept": testSharedKeptDirectory,
-		"no-workspace": testSharedShellGetsNoWorkspace, "running": testSharedRunningJob, "taken-away": testUnsharingEndsShell, "credentials": testSharedShellUsesOwnCredentials,
-		"no-key": testSharedShellHoldsNoKey,
+		"source":       testSharedSource,
+		"no-cache":     testSharedShellGetsNoCache,
+		"no-secrets":   testSharedShellGetsNoSecrets,
+		"kept":         testSharedKeptDirectory,
+		"no-workspace": testSharedShellGetsNoWorkspace,
+		"running":      testSharedRunningJob,
+		"taken-away":   testUnsharingEndsShell,
+		"credentials":  testSharedShellUsesOwnCredentials,
+		"no-key":       testSharedShellHoldsNoKey,
 	})
 }
 
@@ -30,7 +36,8 @@ func (w *world) shareWith(name string, flags ...string) *world {
 	viewer := *w
 	viewer.user = w.Dir + "/" + name + ".cap"
 	w.RunAsAdmin("client", "add", name, "--file", viewer.user)
-	if said := w.RunAsAdmin(append([]string{"client", "share", "me", "--with", name}, flags...)...); !strings.Contains(said, "variables, logs, uploads and artifacts") {
+	if said := w.RunAsAdmin(append([]string{"client", "share", "me", "--with", name}, flags...)...); !strings.Contains(said,
+		"variables, logs, uploads and artifacts") {
 		w.Errorf("the command says: %s", said)
 	}
 	return &viewer
@@ -41,7 +48,8 @@ func testSharedSource(w *world) {
 	job := w.failJob(fmt.Sprint("--env WHO=job --artifact report --input ", w.findLastJob().Id), "echo printed | tee report")
 	ada := w.shareWith("ada")
 	ada.expect(`weir jobs | wc -l; weir jobs --client me -n 1 | grep -c failed`, result{Out: "1\n1\n"})
-	ada.expect(fmt.Sprintf(`weir logs %d | grep -x printed; cd $SHARED; weir job download %[1]d . >/dev/null 2>&1; cat report`, job), result{Out: "printed\nprinted\n"})
+	ada.expect(fmt.Sprintf(`weir logs %d | grep -x printed; cd $SHARED; weir job download %[1]d . >/dev/null 2>&1; cat report`, job),
+		result{Out: "printed\nprinted\n"})
 	ada.expectOffer(job, "with its source")
 	ada.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'echo $WHO; cat sub/file made'`, job), result{Out: "job\ntext\ninput\n", Err: "a job of your own"})
 	if shell := w.findLastJob(); shell.Client != "ada" {
@@ -81,7 +89,8 @@ func testSharedShellGetsNoSecrets(w *world) {
 	job := w.failJob("--keep-failed 10m --secret token:$SHARED/token", `cp $WEIR_SECRETS/token copied || exit 0`)
 	carol := w.shareWith("carol", "--kept-directories")
 	carol.expectOffer(job, "with its source")
-	carol.expect(fmt.Sprintf(`echo 'echo ${WEIR_SECRETS-none}; ! grep -r the-token ..' | weir shell %d`, job), result{Out: "none\n", Err: "had secrets or credentials"})
+	carol.expect(fmt.Sprintf(`echo 'echo ${WEIR_SECRETS-none}; ! grep -r the-token ..' | weir shell %d`, job),
+		result{Out: "none\n", Err: "had secrets or credentials"})
 }
 
 func testSharedKeptDirectory(w *world) {
@@ -139,7 +148,8 @@ func testSharedShellUsesOwnCredentials(w *world) {
 	w.Must(os.WriteFile(login, []byte(strings.Replace(server.URL, "//", "//user:the-password@", 1)+"\n"), 0o600))
 	w.startWorker("lender", 1, "--label", "lends=yes", "--git-credentials", login, "--git-credentials-for", "me")
 	w.Cleanup(w.workers["lender"].Kill)
-	repo.runScript(fmt.Sprintf(`weir submit --label lends=yes --keep-failed 10m --repo %s/.git --commit $(git rev-parse HEAD) -- sh -c 'touch built; exit 3'`, server.URL))
+	repo.runScript(
+		fmt.Sprintf(`weir submit --label lends=yes --keep-failed 10m --repo %s/.git --commit $(git rev-parse HEAD) -- sh -c 'touch built; exit 3'`, server.URL))
 	job := w.findLastJob()
 	if job.Outcome.GetExitCode() != 3 {
 		w.Fatal(job)

@@ -241,8 +241,10 @@ func TestCommandsThatDoNotShare(t *testing.T) {
 func checkSharedHomeAndNetwork(w *world, flags string) {
 	w = w.inNewTree("echo page >index.html")
 	first := w.startPipedShell(append([]string{"shell"}, strings.Fields(flags)...)...)
-	first.expectLine("mkdir -p ~; echo home >~/file; busybox httpd -fp 127.0.0.1:8123 & until busybox nc 127.0.0.1 8123 </dev/null 2>/dev/null; do sleep 0.1; done", "")
-	w.expect("weir exec "+flags+" -- sh -c 'cat ~/file; busybox wget -qO- 127.0.0.1:8123 | tee copy'; cat copy", result{Out: "home\npage\npage\n", Err: "made copy"})
+	first.expectLine("mkdir -p ~; echo home >~/file; "+
+		"busybox httpd -fp 127.0.0.1:8123 & until busybox nc 127.0.0.1 8123 </dev/null 2>/dev/null; do sleep 0.1; done", "")
+	w.expect("weir exec "+flags+" -- sh -c 'cat ~/file; busybox wget -qO- 127.0.0.1:8123 | tee copy'; cat copy",
+		result{Out: "home\npage\npage\n", Err: "made copy"})
 	second := w.startPipedShell(append([]string{"shell"}, strings.Fields(flags)...)...)
 	first.expectLine("kill $!", "")
 	first.expectEnd()
@@ -260,7 +262,8 @@ func TestSharingInEveryEngine(t *testing.T) {
 		testenv.Need(t, name, name)
 	}
 	w := startWorld(t, 1, 1)
-	w.startWorker("isolated", 1, "--allow-sandbox", "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(t), "--label", "engine=isolated", "--isolate")
+	w.startWorker("isolated", 1, "--allow-sandbox", "--registry-mirror",
+		"docker.io=http://"+enginetest.ServeBusybox(t), "--label", "engine=isolated", "--isolate")
 	const service = " --service db=busybox --service-port db:81 --service-arg db:httpd --service-arg db:-fp81"
 	w.runSubtests(map[string]func(*world){
 		"host": func(w *world) {

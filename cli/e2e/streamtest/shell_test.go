@@ -45,13 +45,15 @@ func testShellInWorkspace(w *world) {
 	t := w.startOnTerminal(w.Binary, "shell")
 	t.typeAndAwait("cat ~/note; exit 4\n", "from-before")
 	t.expectExit(4)
-	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat sub/file; test ! -e ~/note'`, w.findLastJob().Id), result{Out: "text\n", Err: "what it built is in your workspace"})
+	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat sub/file; test ! -e ~/note'`, w.findLastJob().Id),
+		result{Out: "text\n", Err: "what it built is in your workspace"})
 }
 
 func testShellInRunningJob(w *world) {
 	job := w.startDetached("--allow-shell --env WHO=job")
 	w.expectOffer(job.Id, "in the running job")
-	w.expect(fmt.Sprintf(`echo in | weir exec --job %d -- sh -c 'cat; echo $WHO $WEIR_JOB_ID; exit 5'`, job.Id), result{Out: fmt.Sprintf("in\njob %d\n", job.Id), Code: 5})
+	w.expect(fmt.Sprintf(`echo in | weir exec --job %d -- sh -c 'cat; echo $WHO $WEIR_JOB_ID; exit 5'`, job.Id),
+		result{Out: fmt.Sprintf("in\njob %d\n", job.Id), Code: 5})
 	w.expect(fmt.Sprintf(`weir exec --job %d --image other -- true`, job.Id), result{Code: 255, Err: "--image does not work"})
 	t := w.startOnTerminal(w.Binary, "shell", fmt.Sprint(job.Id))
 	t.typeAndAwait("echo $WHO $(stty size)\n", "job 30 100")
@@ -80,7 +82,8 @@ func testShellSavesNoCache(w *world) {
 	const flags = `--cache '~/cache' --cache out`
 	w.expect(`weir submit --upload . `+flags+` -- sh -c 'echo good | tee ~/cache/file out/file' >/dev/null 2>&1`, result{})
 	w.WaitUntil("the caches to be saved", func() bool { return strings.Count(w.runScript("weir cache list").Out, " host ") == 2 })
-	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat ~/cache/file; echo bad | tee ~/cache/file >out/file'`, w.findLastJob().Id), result{Out: "good\n", Err: "starting"})
+	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat ~/cache/file; echo bad | tee ~/cache/file >out/file'`,
+		w.findLastJob().Id), result{Out: "good\n", Err: "starting"})
 	if r := w.runScript(`weir submit --upload . ` + flags + ` -- sh -c 'cat ~/cache/file out/file'`); !strings.Contains(r.Out, "good\ngood\n") {
 		w.Errorf("the next job: %+v", r)
 	}
@@ -89,7 +92,8 @@ func testShellSavesNoCache(w *world) {
 func testShellGetsNoOldSecrets(w *world) {
 	w.Must(os.WriteFile(w.shared+"/token", []byte("the-token"), 0o600))
 	job := w.failJob("--keep-failed 10m --secret token:$SHARED/token", `test -s $WEIR_SECRETS/token || exit 0`)
-	w.expect(fmt.Sprintf(`echo 'echo ${WEIR_SECRETS-none}; ! grep -r the-token ..' | weir shell %d`, job), result{Out: "none\n", Err: "--allow-shell --secret token:FILE"})
+	w.expect(fmt.Sprintf(`echo 'echo ${WEIR_SECRETS-none}; ! grep -r the-token ..' | weir shell %d`, job),
+		result{Out: "none\n", Err: "--allow-shell --secret token:FILE"})
 	again := fmt.Sprintf(`weir exec --job %d --secret token:$SHARED/token %%s -- sh -c 'wc -c <$WEIR_SECRETS/token'`, job)
 	w.expect(fmt.Sprintf(again, ""), result{Code: 255, Err: "need --allow-shell"})
 	w.expect(fmt.Sprintf(again, "--allow-shell"), result{Out: "9\n", Err: "directory of job"})
@@ -112,7 +116,8 @@ func testKeptDirectoryIsPrivate(w *world) {
 	job, dir := w.failJob("--keep-failed 10m", "touch private"), w.Dir
 	w.RunAsAdmin("client", "add", "stranger", "--file", dir+"/stranger.cap")
 	for _, name := range []string{"admin", "stranger"} {
-		if r := w.runScript(fmt.Sprintf(`weir exec --connect %s/%s.cap --job %d -- ls`, dir, name, job)); r.Code != 255 || r.Out != "" || strings.Contains(r.Err, "--client") {
+		if r := w.runScript(fmt.Sprintf(`weir exec --connect %s/%s.cap --job %d -- ls`, dir, name, job)); r.Code != 255 ||
+			r.Out != "" || strings.Contains(r.Err, "--client") {
 			w.Errorf("%s: %+v", name, r)
 		}
 	}

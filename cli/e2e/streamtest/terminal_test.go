@@ -166,7 +166,8 @@ func testSuspend(w *world) {
 	t.typeAndAwait("", "unsaved")
 	t.typeAndAwait(":q!\r", prompt)
 
-	t.typeAndAwait("weir exec -- bash -c 'echo up-$0; until test -e $1; do :; done; echo down-$0; read -n1 x; until stty size | grep -q 132; do :; done; echo got-$x > >(cat)' 1 $SHARED/on\r", "up-1")
+	t.typeAndAwait("weir exec -- bash -c 'echo up-$0; until test -e $1; do :; done; echo down-$0; read -n1 x; "+
+		"until stty size | grep -q 132; do :; done; echo got-$x > >(cat)' 1 $SHARED/on\r", "up-1")
 	t.typeAndAwait("\x1a", "Stopped")
 	t.typeAndAwait("bg; touch $SHARED/on\r", "down-1")
 	w.Must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
@@ -262,7 +263,8 @@ func testSharedTerminal(w *world) {
 	t.typeAndAwait("weir exec -- sh -c 'echo up-$0; sleep 1; echo down-$0' 1 &\r", "up-1")
 	t.typeAndAwait("wait $!; echo code-$?\r", "code-0")
 	// The password waits unread until the job has ended, so that weir has every chance to take it.
-	t.typeAndAwait("weir exec -- sh -c 'echo; timeout 2 cat; echo' | (read; stty -echo </dev/tty; echo word$?:; read x; read y </dev/tty; stty echo </dev/tty; echo job-$x-me-$y)\r", "word0:")
+	t.typeAndAwait("weir exec -- sh -c 'echo; timeout 2 cat; echo' | (read; stty -echo </dev/tty; echo word$?:; "+
+		"read x; read y </dev/tty; stty echo </dev/tty; echo job-$x-me-$y)\r", "word0:")
 	t.typeAndAwait("secret\r", "job--me-secret")
 	// Wait for the prompt: until then, weir may still read a typed line as input for the job.
 	t.typeAndAwait("", prompt)

@@ -67,7 +67,8 @@ func BenchmarkBesideRsync(b *testing.B) {
 	b.Run("units", func(b *testing.B) {
 		own := *cluster
 		own.TB = b
-		w := own.inNewTree(`for i in $(seq 30); do echo "int f$i;" >f$i.c; done; echo '*.o' >.gitignore; echo 'all: $(patsubst %.c,%.o,$(wildcard *.c))' >Makefile`)
+		w := own.inNewTree(
+			`for i in $(seq 30); do echo "int f$i;" >f$i.c; done; echo '*.o' >.gitignore; echo 'all: $(patsubst %.c,%.o,$(wildcard *.c))' >Makefile`)
 		w.runScript("make; weir exec -- make")
 		w.expect("echo >>f7.c; weir exec -- make", result{Out: "cc    -c -o f7.o f7.c\n"})
 		w.expect("make", result{Out: "cc    -c -o f7.o f7.c\n"})

@@ -48,7 +48,9 @@ func TestWorkspace(t *testing.T) {
 			w.Must(err)
 			spec := job.Spec
 			spec.Streams = false
-			if _, err := w.AdminClient.Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Client: "other", Spec: spec}); err == nil || !strings.Contains(err.Error(), "private to its client") {
+			if _, err := w.AdminClient.Submit(w.Context(),
+				&pb.SubmitRequest{Pool: "p", Client: "other", Spec: spec}); err == nil ||
+				!strings.Contains(err.Error(), "private to its client") {
 				w.Errorf("an admin has submitted a job with a workspace: %v", err)
 			}
 			w.expect(`cp -r . $SHARED/copy && cd $SHARED/copy && weir exec -- ls`, result{})
@@ -79,7 +81,8 @@ func TestWorkspace(t *testing.T) {
 		},
 		"leaves alone what was edited meanwhile": func(w *world) {
 			w = w.inNewTree("echo 1 >a && echo 1 >b")
-			w.expect(`mkfifo $SHARED/go && weir exec -- sh -c 'echo up; read; echo 2 >a; echo 2 >c; rm b' <>$SHARED/go | { read; echo mine | tee a b >c; echo >$SHARED/go; }; cat a b c`,
+			w.expect(
+				`mkfifo $SHARED/go && weir exec -- sh -c 'echo up; read; echo 2 >a; echo 2 >c; rm b' <>$SHARED/go | { read; echo mine | tee a b >c; echo >$SHARED/go; }; cat a b c`,
 				result{Out: "mine\nmine\nmine\n", Err: "you have changed it meanwhile"})
 		},
 		"returns nothing after Ctrl-C or a commit": func(w *world) {
@@ -90,7 +93,8 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`cat a && weir exec -- cat a kept`, result{Out: "1\n1\n", Err: "are undone"})
 			const git = "git -c user.name=a -c user.email=a@localhost"
 			w.expect(`weir exec -- sh -c 'echo 3 >a; `+git+` commit -qam two' && cat a`, result{Out: "1\n", Err: "has moved HEAD"})
-			w.expect(fmt.Sprint("weir job download ", w.findLastJob().Id, " $SHARED/saved 2>/dev/null; cat $SHARED/saved/.weir-changes/files/a"), result{Out: "3\n"})
+			w.expect(fmt.Sprint("weir job download ", w.findLastJob().Id,
+				" $SHARED/saved 2>/dev/null; cat $SHARED/saved/.weir-changes/files/a"), result{Out: "3\n"})
 			w.expect(`echo 4 >a && weir exec -- `+git+` stash -q 2>&1 | grep -c 'or the stash'; cat a`, result{Out: "1\n4\n"})
 			w.expect(`weir exec -- sh -c 'git log --format=%s; git stash list; git status -s' 2>/dev/null`, result{Out: "one\n M a\n"})
 		},
@@ -102,15 +106,19 @@ func TestWorkspace(t *testing.T) {
 		},
 		"keeps a mode that git ignores": func(w *world) {
 			w = w.inNewTree(`printf '#!/bin/sh\necho ran\n' >s` + commitAll + " && git config core.fileMode false")
-			w.expect(`weir exec -- chmod +x s && weir exec -- sh -c './s; git status -s' && chmod -x s && echo >>s && weir exec -- ./s`, result{Out: "ran\nran\n", Err: "changed s"})
+			w.expect(`weir exec -- chmod +x s && weir exec -- sh -c './s; git status -s' && chmod -x s && echo >>s && weir exec -- ./s`,
+				result{Out: "ran\nran\n", Err: "changed s"})
 			w.expect(`git add --chmod=+x s && weir exec -- ./s && git add --chmod=-x s && weir exec -- test ! -x s`, result{Out: "ran\n"})
 		},
 		"mends what was changed on the worker between commands": func(w *world) {
 			w = w.inNewTree("mkdir d && echo 1 | tee d/cleaned >truncated && weir exec -- true")
-			w.expect(`find $SHARED/.. -path '*/checkout/*' \( -name truncated -exec truncate -s 0 {} + -print -o -name cleaned -delete -print \) 2>/dev/null | wc -l;
+			w.expect(
+				`find $SHARED/.. -path '*/checkout/*' \( -name truncated -exec truncate -s 0 {} + -print -o -name cleaned -delete -print \) 2>/dev/null | wc -l;
 				weir exec -- cat d/cleaned truncated`, result{Out: "2\n1\n1\n"})
 			const showTime = "weir exec -- stat -c %y truncated"
-			w.expect(`before=$(`+showTime+`); find $SHARED/.. -path '*/checkout/truncated' -exec chmod g+w {} + 2>/dev/null; test "$before" = "$(`+showTime+`)"`, result{})
+			w.expect(`before=$(`+showTime+
+				`); find $SHARED/.. -path '*/checkout/truncated' -exec chmod g+w {} + 2>/dev/null; test "$before" = "$(`+
+				showTime+`)"`, result{})
 		},
 		"undoes what was moved or added on the worker between commands": func(w *world) {
 			w = w.inNewTree("mkdir linked && echo 1 >linked/a" + commitAll + " && weir exec -- true")
@@ -120,7 +128,8 @@ func TestWorkspace(t *testing.T) {
 		},
 		"undoes what a command's own ignore rules have hidden": func(w *world) {
 			w = w.inNewTree("echo '*.o' >.gitignore")
-			w.expect(`weir exec --no-write-back -- sh -c 'touch a.o new.c; echo new.c >>.gitignore' && weir exec -- ls && ls`, result{Err: "empty workspace, since the last command has changed"})
+			w.expect(`weir exec --no-write-back -- sh -c 'touch a.o new.c; echo new.c >>.gitignore' && weir exec -- ls && ls`,
+				result{Err: "empty workspace, since the last command has changed"})
 		},
 		"keeps outputs whose ignore rule has come back and gone": func(w *world) {
 			w = w.inNewTree("echo stamp >.gitignore" + commitAll + " && weir exec -- sh -c 'touch stamp gen; echo gen >>.gitignore' 2>/dev/null")
@@ -128,12 +137,14 @@ func TestWorkspace(t *testing.T) {
 		},
 		"starts again if its ignore rules were changed between commands": func(w *world) {
 			w = w.inNewTree("mkdir ruled && echo '*.o' >ruled/.gitignore && weir exec -- touch ruled/a.o")
-			w.expect(`find $SHARED/.. -path '*/checkout/ruled/.gitignore' -delete 2>/dev/null; weir exec -- ls -A ruled`, result{Out: ".gitignore\n", Err: "its own is damaged"})
+			w.expect(`find $SHARED/.. -path '*/checkout/ruled/.gitignore' -delete 2>/dev/null; weir exec -- ls -A ruled`,
+				result{Out: ".gitignore\n", Err: "its own is damaged"})
 		},
 		"changes nothing if a directory is read-only": func(w *world) {
 			w = w.inNewTree("mkdir locked && touch a locked/b")
 			const asUser = "$(test $(id -u) = 0 && echo setpriv --bounding-set=-dac_override) "
-			w.expect(`chmod 555 locked; `+asUser+`weir exec -- mv a locked; echo $?; chmod 755 locked; ls`, result{Out: "255\na\nlocked\n", Err: "nothing was changed"})
+			w.expect(`chmod 555 locked; `+asUser+`weir exec -- mv a locked; echo $?; chmod 755 locked; ls`,
+				result{Out: "255\na\nlocked\n", Err: "nothing was changed"})
 		},
 		"returns no outputs of a directory that was renamed": func(w *world) {
 			w = w.inNewTree("mkdir old && echo out >old/.gitignore && echo '*.o' >.gitignore && weir exec -- sh -c 'mkdir old/out; touch old/out/a old/b.o'")
@@ -141,11 +152,13 @@ func TestWorkspace(t *testing.T) {
 		},
 		"follows ignore rules that a command adds, in any case": func(w *world) {
 			w = w.inNewTree("git config core.ignoreCase true && weir exec -- touch a 2>/dev/null")
-			w.expect(`weir exec -- sh -c 'printf "a\nb\n" >.gitignore; touch B' 2>&1 && weir exec --env LC_ALL=C -- ls a B`, result{Out: "weir: made .gitignore\nB\na\n"})
+			w.expect(`weir exec -- sh -c 'printf "a\nb\n" >.gitignore; touch B' 2>&1 && weir exec --env LC_ALL=C -- ls a B`,
+				result{Out: "weir: made .gitignore\nB\na\n"})
 		},
 		"writes back odd things": func(w *world) {
 			w = w.inNewTree("echo '*.o' >.gitignore && mkdir d && touch a d/f d/mine.o && { chown 1:1 a 2>/dev/null; stat -c %u:%g a >.git/owner; }")
-			w.expect(`weir exec -- sh -c 'echo 1 >a; ln -s . self; touch "$(printf "\033c")"' && stat -c %u:%g a | cmp - .git/owner`, result{Err: "changed a; made ' c' self;"})
+			w.expect(`weir exec -- sh -c 'echo 1 >a; ln -s . self; touch "$(printf "\033c")"' && stat -c %u:%g a | cmp - .git/owner`,
+				result{Err: "changed a; made ' c' self;"})
 			w.expect(`weir exec -- sh -c 'rm -r d; touch d'`, result{Err: "it is a directory here"})
 			w.expect(`weir exec -- test -d d`, result{Err: "are undone"})
 		},
@@ -155,7 +168,9 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`echo d >.gitignore && weir exec -- cat d/a && cat b`, result{Out: "1\n1\n", Err: "made b"})
 		},
 		"returns moved directories, new repositories and tracked ignored files": func(w *world) {
-			w = w.inNewTree(`mkdir gen lib dist && touch gen/old lib/a dist/app && echo 1 >key && chmod 600 key` + commitAll + ` && printf 'dist\nbuild\n' >.gitignore && rm -r dist`)
+			w = w.inNewTree(
+				`mkdir gen lib dist && touch gen/old lib/a dist/app && echo 1 >key && chmod 600 key` + commitAll +
+					` && printf 'dist\nbuild\n' >.gitignore && rm -r dist`)
 			w.expect(`weir exec -- sh -c 'mkdir -p build/gen; touch build/gen/new' &&
 				weir exec -- sh -c 'rm -r gen; mv build/gen .; mv lib pkg; git init -q pkg; mkdir dist; touch dist/app dist/other; mv key moved; git gc -q 2>&-; true'; stat -c %a moved`,
 				result{Out: "600\n", Err: "made dist/app gen/new moved pkg/a; deleted gen/old key lib/a"})
@@ -175,12 +190,14 @@ func TestWorkspace(t *testing.T) {
 		"protects an edit from a download through a link": func(w *world) {
 			w = w.inNewTree("mkdir -p real/sub && echo 1 | tee real/a >real/sub/b && ln -s real/sub link && mkfifo -m 666 $SHARED/edited")
 			w.expect(`cd link && weir run --dir .. --artifact a --download .. -- sh -c "echo up; cat $SHARED/edited; echo 2 >a" 2>&1 |
-				{ while read -r line && [ "$line" != up ]; do :; done; echo mine >../a; : >$SHARED/edited; grep -c 'you have changed it'; }; cat ../a`, result{Out: "1\nmine\n"})
+				{ while read -r line && [ "$line" != up ]; do :; done; echo mine >../a; : >$SHARED/edited; grep -c 'you have changed it'; }; cat ../a`,
+				result{Out: "1\nmine\n"})
 		},
 		"accepts --include-git for a Dockerfile without a repository": func(w *world) {
 			w = w.inNewTree("mkdir -p sub false/.git && echo FROM scratch | tee sub/Dockerfile >false/Dockerfile")
 			for _, dir := range []string{"sub", "false"} {
-				w.expect(`weir job cancel $(weir submit --detach --dockerfile Dockerfile --include-git --upload `+dir+`) >/dev/null`, result{Err: "is not the top of a git repository"})
+				w.expect(`weir job cancel $(weir submit --detach --dockerfile Dockerfile --include-git --upload `+dir+`) >/dev/null`,
+					result{Err: "is not the top of a git repository"})
 			}
 		},
 		"gives git the local answers": checkGitAnswers,
@@ -198,12 +215,16 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- git restore --source=HEAD~2 . || cat a`, result{Out: "2\n", Err: "git has lacked history"})
 			w.expect(`weir exec -- sh -c '{ echo; git show HEAD~2:old; } >a' || cat a`, result{Out: "2\n", Err: "git has lacked history"})
 			w.expect(`weir exec -- sh -c 'git show HEAD~2:old 2>&- || true'`, result{Err: "may have checked nothing; weir has held back old: a file that"})
-			w.expect(`weir run -- sh -c 'git show HEAD~2:old 2>&- || true' 2>&1 | grep -c 'may have checked nothing; weir has held back old'`, result{Out: "1\n"})
+			w.expect(`weir run -- sh -c 'git show HEAD~2:old 2>&- || true' 2>&1 | grep -c 'may have checked nothing; weir has held back old'`,
+				result{Out: "1\n"})
 		},
 		"keeps files whose filter git lacks, and says that the index stays": func(w *world) {
-			w = w.inNewTree(`git config filter.case.clean 'tr a A' && git config filter.case.smudge 'tr A a' && echo 'f filter=case' >.gitattributes && echo a >f` + commitAll)
+			w = w.inNewTree(
+				`git config filter.case.clean 'tr a A' && git config filter.case.smudge 'tr A a' && echo 'f filter=case' >.gitattributes && echo a >f` +
+					commitAll)
 			w.expect(`weir exec -- git checkout -q . && cat f`, result{Out: "a\n", Err: "git has lacked history or a filter"})
-			w.expect(`weir exec -- sh -c 'mkdir -p .git/lfs/logs && touch .git/lfs/logs/1.log && rm f' && cat f`, result{Out: "a\n", Err: "git has lacked history or a filter"})
+			w.expect(`weir exec -- sh -c 'mkdir -p .git/lfs/logs && touch .git/lfs/logs/1.log && rm f' && cat f`,
+				result{Out: "a\n", Err: "git has lacked history or a filter"})
 			w.expect(`weir exec -- sh -c 'test -d .git/hooks && echo 1 >g && git add g'`, result{Err: "run git add yourself"})
 		},
 		"starts from caches, and never changes them": func(w *world) {
@@ -224,10 +245,12 @@ func TestWorkspace(t *testing.T) {
 func checkGitAnswers(w *world) {
 	w = w.inNewTree(`echo secret >old` + commitAll + ` && git rm -q old && echo 1 | tee a b c d >e` + commitAll + ` && git tag -a v1 -m v1 &&
 		git checkout -qb private && echo secret >p` + commitAll + ` && git checkout -q main && echo 2 >a` + commitAll + ` &&
-		git checkout -qb topic v1 && echo 2 >b` + commitAll + ` && git init -q sub && git -C sub -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m sub &&
+		git checkout -qb topic v1 && echo 2 >b` + commitAll +
+		` && git init -q sub && git -C sub -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m sub &&
 		git submodule -q add ./sub sub >/dev/null 2>&1 && touch sub/f && git -C sub add f && echo 2 >c && git add c && echo 3 >c && rm d && echo 1 | tee new hidden >later && git add -N later && echo hidden >>.git/info/exclude &&
 		git config secret.key secret && echo secret >.git/hooks/pre-push`)
-	w.Must(os.WriteFile(w.shared+"/ask", []byte(`git diff-index HEAD; git describe --dirty; git status -sb; git diff HEAD; git diff --cached; git ls-files -s --recurse-submodules
+	w.Must(os.WriteFile(w.shared+"/ask",
+		[]byte(`git diff-index HEAD; git describe --dirty; git status -sb; git diff HEAD; git diff --cached; git ls-files -s --recurse-submodules
 		git diff main; git diff main...; git -C sub log --format=%s; git rev-parse --short HEAD`), 0o644))
 	for _, change := range []string{"true", "echo 2 >e", "git checkout -q e", "git commit -qm two", "git tag v2 && git checkout -q --detach"} {
 		want := w.runScript(change + " && git status >/dev/null && sh $SHARED/ask")
@@ -236,7 +259,8 @@ func checkGitAnswers(w *world) {
 			w.Errorf("after %s, weir run has printed\n%s\nwant\n%s", change, got.Out, want.Out)
 		}
 	}
-	w.expect(`weir exec -- sh -c 'git cat-file --batch-all-objects --batch 2>/dev/null | grep -a secret; grep -r secret .git; git branch --list private'`, result{})
+	w.expect(
+		`weir exec -- sh -c 'git cat-file --batch-all-objects --batch 2>/dev/null | grep -a secret; grep -r secret .git; git branch --list private'`, result{})
 }
 
 func checkGitAnswersInOddStates(w *world) {
@@ -246,7 +270,8 @@ func checkGitAnswersInOddStates(w *world) {
 	for _, change := range []string{
 		"git merge main", "git merge --abort; git cherry-pick main", "git cherry-pick --abort; git rebase main",
 		"git rebase --abort; git update-index --assume-unchanged b; git update-index --skip-worktree c; echo 2 >b; rm c; mkdir -p e/.git; touch e/f",
-		"git clone --filter=tree:0 file://$PWD $SHARED/partial; git -C $SHARED/partial remote set-url origin $SHARED/none; git -C $SHARED/partial branch main origin/main",
+		"git clone --filter=tree:0 file://$PWD $SHARED/partial; " +
+			"git -C $SHARED/partial remote set-url origin $SHARED/none; git -C $SHARED/partial branch main origin/main",
 	} {
 		// Ignore the result, because the change may end with a conflict.
 		w.runScript(change)

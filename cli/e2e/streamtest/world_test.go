@@ -42,7 +42,8 @@ func startWorldWithLease(t testing.TB, nodes, slots int, lease time.Duration, wo
 	testenv.Slow(t, "runs a cluster as processes")
 	w := &world{Fixture: weirtest.Start(t, local.Config{Nodes: nodes}), workers: map[string]*local.Process{}}
 	w.tree, w.shared, w.user = w.Path("tree"), w.Path("shared"), w.Path("me.cap")
-	w.Must(errors.Join(os.MkdirAll(w.tree+"/sub", 0o755), os.WriteFile(w.tree+"/sub/file", []byte("text\n"), 0o644), os.Mkdir(w.shared, 0o777), os.Chmod(w.shared, 0o777)))
+	w.Must(errors.Join(os.MkdirAll(w.tree+"/sub", 0o755), os.WriteFile(w.tree+"/sub/file", []byte("text\n"), 0o644),
+		os.Mkdir(w.shared, 0o777), os.Chmod(w.shared, 0o777)))
 	w.Must(exec.Command("git", "init", "-q", w.tree).Run())
 	w.RunAsAdmin("pool", "create", "p", "--backoff", "10ms", "--lease-ttl", lease.String(), "--worker-cap", w.Path("worker.cap"))
 	w.RunAsAdmin("client", "add", "me", "--file", w.user)
@@ -108,7 +109,8 @@ func (w *world) command(name string, args ...string) *exec.Cmd {
 	c := exec.CommandContext(ctx, name, args...)
 	home := w.Path("home")
 	c.Dir, c.Env = w.tree, []string{
-		"PATH=" + filepath.Dir(w.Binary) + ":" + os.Getenv("PATH"), "HOME=" + home, "TERM=xterm", "WEIR_POOL=p", "WEIR_CAPABILITY=" + w.user, "SHARED=" + w.shared,
+		"PATH=" + filepath.Dir(w.Binary) + ":" + os.Getenv("PATH"), "HOME=" + home, "TERM=xterm",
+		"WEIR_POOL=p", "WEIR_CAPABILITY=" + w.user, "SHARED=" + w.shared,
 	}
 	return c
 }
@@ -151,7 +153,9 @@ func (w *world) expectOutcome(want pb.OutcomeKind) *pb.Job {
 // startSleeper starts weir exec with a command that runs script and then sleeps. It returns once
 // the script has run.
 func (w *world) startSleeper(script string, flags ...string) (c *exec.Cmd, output *weirtest.Buffer) {
-	c, output = w.command(w.Binary, slices.Concat([]string{"exec"}, flags, []string{"--", "sh", "-c", script + "\necho up; sleep 600 & wait"})...), &weirtest.Buffer{}
+	c, output = w.command(w.Binary,
+		slices.Concat([]string{"exec"}, flags,
+			[]string{"--", "sh", "-c", script + "\necho up; sleep 600 & wait"})...), &weirtest.Buffer{}
 	c.Stdout, c.Stderr = output, output
 	w.Must(c.Start())
 	w.Cleanup(func() { _ = c.Wait() })

@@ -132,7 +132,13 @@ type randomRepository struct {
 
 func newRandomRepository(t *testing.T, seed uint64) *randomRepository {
 	dir := makeScratchDir(t)
-	r := &randomRepository{t: t, random: rand.New(rand.NewPCG(seed, 0)), top: dir, store: &memoryStore{}, workspace: &workspacetest.Workspace{Dir: makeScratchDir(t)}}
+	r := &randomRepository{
+		t:         t,
+		random:    rand.New(rand.NewPCG(seed, 0)),
+		top:       dir,
+		store:     &memoryStore{},
+		workspace: &workspacetest.Workspace{Dir: makeScratchDir(t)},
+	}
 	r.isLarge = seed%2 == 0
 	r.must(os.WriteFile(filepath.Join(dir, "commits"), []byte(r.describeCommits(30)), 0o644))
 	setUp := fmt.Sprintf(`set -e; export GIT_DEFAULT_HASH=%s
@@ -143,7 +149,8 @@ git init -q -b main lib; for i in 1 2 3 4 5 6; do echo $i >lib/f; git -C lib add
 git -C lib branch side; git -C lib reset -q --hard HEAD~2
 git submodule -q add ./lib lib; git submodule -q absorbgitdirs; git commit -qm lib`,
 		[]string{"sha1", "sha1", "sha256"}[seed%3], 30-r.random.IntN(8), []string{"", "", "", "--depth=9 --no-single-branch"}[seed%4],
-		[]string{"", "rm c; git -c core.autocrlf=true checkout -q c; git config core.autocrlf input", "", "git checkout -q --detach; git worktree add -q ../other main; cd ../other", ""}[seed%5], 30-r.random.IntN(8))
+		[]string{"", "rm c; git -c core.autocrlf=true checkout -q c; git config core.autocrlf input", "",
+			"git checkout -q --detach; git worktree add -q ../other main; cd ../other", ""}[seed%5], 30-r.random.IntN(8))
 	out, code := r.runScript(dir, "", setUp+" && echo && pwd")
 	if code != 0 {
 		t.Fatal(out)
@@ -262,7 +269,9 @@ func (r *randomRepository) compareAction(action string, mayFail bool) {
 	got, _, hasChanges := r.runJob(script)
 	all := filepath.Dir(r.top)
 	saved := all + "-saved"
-	want, _ := r.runScript(r.top, *jobsGit, fmt.Sprintf("cp -a %s %s; %s; cd /; rm -rf %[1]s; mv %[2]s %[1]s; git -C %[4]s update-index -q --refresh >&-", all, saved, script, r.top))
+	want, _ := r.runScript(r.top, *jobsGit,
+		fmt.Sprintf("cp -a %s %s; %s; cd /; rm -rf %[1]s; mv %[2]s %[1]s; git -C %[4]s update-index -q --refresh >&-",
+			all, saved, script, r.top))
 	_, gotFiles, _ := strings.Cut(got, "exit code ")
 	_, wantFiles, _ := strings.Cut(want, "exit code ")
 	hasSaidSo := strings.Contains(got, "weir: git needs") && !strings.HasPrefix(gotFiles, "0")

@@ -122,7 +122,9 @@ func (c *liveCommand) startFollowing(polls bool) (stop func()) {
 
 // followEdits connects an upload.Follower to the workspace. noteWarning is called with each name
 // that the worker refuses to update.
-func (h *history) followEdits(sent *upload.Result, o upload.FollowOptions, noteWarning func(name string)) (_ *upload.Follower, toClient io.Writer, stop func()) {
+func (h *history) followEdits(
+	sent *upload.Result, o upload.FollowOptions, noteWarning func(name string),
+) (_ *upload.Follower, toClient io.Writer, stop func()) {
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
 	h.must(err)
 	client, worker := os.NewFile(uintptr(ends[0]), "client"), os.NewFile(uintptr(ends[1]), "worker")

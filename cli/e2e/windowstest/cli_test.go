@@ -28,7 +28,8 @@ func testCommandLine(w *world) {
 	w.git("-C", w.Path("tree"), "add", ".")
 	w.git("-C", w.Path("tree"), "add", "--chmod=+x", "s/t/b.sh")
 	w.Must(os.Remove(w.Path("tree/makefile")))
-	out := run(0, "submit", "--pool=win", "--detach", "--upload", "tree", "--dir", `s\t`, "--artifact", "sub", "--", "cmd", "/c", `mkdir sub & copy b.sh sub\b.sh`)
+	out := run(0, "submit", "--pool=win", "--detach", "--upload", "tree", "--dir", `s\t`,
+		"--artifact", "sub", "--", "cmd", "/c", `mkdir sub & copy b.sh sub\b.sh`)
 	w.checkContains(out, `skipped makefile: git also has "Makefile"`)
 	id := jobID.FindString(out)
 	job, _ := w.await(id, succeeded)
@@ -53,7 +54,8 @@ func testCommandLine(w *world) {
 	w.checkContains(run(2, "submit", "--pool=win", "--cache", "%USERPROFILE%/.m2", "--", "x"), "~/ stands for")
 
 	w.startLinuxWorker("l1")
-	code, out := w.runWindows("submit", "--connect", "ci.cap", "--pool=linux", "--upload", "tree", "--dir", `s\t`, "--artifact", "*", "--download", "names", "--",
+	code, out := w.runWindows("submit", "--connect", "ci.cap", "--pool=linux", "--upload",
+		"tree", "--dir", `s\t`, "--artifact", "*", "--download", "names", "--",
 		"sh", "-ec", "./b.sh; touch log-12:00.txt Makefile makefile")
 	w.checkContains(out, `"log-12:00.txt"`, `'!log-12:00.txt' '!makefile'`)
 	if code == 0 || strings.Contains(out, "try again") {

@@ -79,7 +79,8 @@ func testBuildOverLeaderDeath(w *world) {
 	first := w.commit("src/a.txt", "one\n")
 	w.git("checkout", "-b", "other", base)
 	second := w.commit("src/b.txt", "two\n")
-	build := []string{"--repo", url, "--commit", first, "--commit", second, "--artifact", "out", "--cache", "deps", "--", "./build.cmd", onWindows(w.Path("built"))}
+	build := []string{"--repo", url, "--commit", first, "--commit", second, "--artifact",
+		"out", "--cache", "deps", "--", "./build.cmd", onWindows(w.Path("built"))}
 	id := w.submit(build...)
 	w.WaitUntil("the build waits", func() bool { return w.countWaiting("built") == 1 || w.job(id).GetOutcome() != nil })
 	leader, _ := w.FindLeader()
@@ -120,7 +121,8 @@ func testEnvironment(w *world) {
 	if endpoints[0] == endpoints[1] {
 		w.Errorf("two jobs share Visual Studio's servers: %q", endpoints)
 	}
-	job, log := w.await(w.submit("--label", "os=windows", "--env", "temp=mine", "--", "cmd", "/c", "echo [%TEMP%] [%USERPROFILE%] [%WEIR_POOL%] & exit 300"), failed)
+	job, log := w.await(w.submit("--label", "os=windows", "--env", "temp=mine", "--", "cmd",
+		"/c", "echo [%TEMP%] [%USERPROFILE%] [%WEIR_POOL%] & exit 300"), failed)
 	w.checkContains(log, "[mine]", `\home] [win]`)
 	if job.Outcome.ExitCode != 300 {
 		w.Errorf("outcome: %v", job.Outcome)

@@ -55,7 +55,8 @@ func describeEnd(o *pb.Outcome) string {
 var plainExit = lazyregexp.New(`^the program (exited with code \w+|was killed by SIG(INT|PIPE))$`)
 
 // signalNames lists the signals in the order of their numbers on Linux, starting at 1.
-const signalNames = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
+const signalNames = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM " +
+	"STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
 
 // signalNumber returns the number of an outcome's signal, or 0.
 func signalNumber(name string) int {

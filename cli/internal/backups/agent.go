@@ -189,7 +189,8 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 	}
 	a.announceStored(ctx, slot)
 	if len(later) > 0 {
-		a.Log.Warn("some snapshots are named after a time in the future, and are kept: check the agents' clocks", "snapshots", len(later), "first", a.Store.Location(later[0]))
+		a.Log.Warn("some snapshots are named after a time in the future, and are kept: check the agents' clocks",
+			"snapshots", len(later), "first", a.Store.Location(later[0]))
 	}
 	a.removeOldFiles(ctx, surplus)
 	return nil

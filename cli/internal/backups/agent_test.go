@@ -73,7 +73,8 @@ func testStore(t *testing.T, store Store) {
 	if err := second.ensureSnapshot(ctx, slot.Add(5*time.Hour)); err != nil || !second.active {
 		t.Errorf("the second agent did not step in: %v", err)
 	}
-	want := []string{"other.txt", "weir-01234567-20260301T030000Z.snap", "weir-01234567-20260301T040000Z.snap", "weir-01234567-20260301T050000Z.snap", "weir-01234567-yesterday.snap"}
+	want := []string{"other.txt", "weir-01234567-20260301T030000Z.snap", "weir-01234567-20260301T040000Z.snap",
+		"weir-01234567-20260301T050000Z.snap", "weir-01234567-yesterday.snap"}
 	if got, err := store.List(ctx); err != nil || !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 		t.Errorf("the store has %v, %v; want %v", got, err, want)
 	}

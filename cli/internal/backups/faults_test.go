@@ -212,7 +212,10 @@ func TestS3UsesARoleOnlyWhenAsked(t *testing.T) {
 		}
 		return false
 	})
-	for name, value := range map[string]string{"AWS_EC2_METADATA_SERVICE_ENDPOINT": metadata.URL + "/", "AWS_CONTAINER_CREDENTIALS_FULL_URI": metadata.URL + "/backup"} {
+	for name, value := range map[string]string{
+		"AWS_EC2_METADATA_SERVICE_ENDPOINT":  metadata.URL + "/",
+		"AWS_CONTAINER_CREDENTIALS_FULL_URI": metadata.URL + "/backup",
+	} {
 		s3test.UseKeys(t, "", "")
 		t.Setenv("AWS_REGION", "r1")
 		// use the fake, never this machine's metadata service

@@ -49,7 +49,8 @@ func TestS3Mistakes(t *testing.T) {
 		{"s3://backups", "https://id:hidden@127.0.0.1", "https://HOST"},
 		{"s3://backups", "https://127.0.0.1", "AWS_ACCESS_KEY_ID"},
 	} {
-		if _, err := OpenS3(c.place, s3.Options{Endpoint: c.endpoint}); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hidden") {
+		if _, err := OpenS3(c.place, s3.Options{Endpoint: c.endpoint}); err == nil ||
+			!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%s at %s: %v", c.place, c.endpoint, err)
 		}
 	}

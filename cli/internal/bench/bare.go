@@ -99,7 +99,15 @@ func (b *bareService) submitJob(req *pb.SubmitRequest, replies *outbox[*pb.Submi
 	}}}
 	b.commitCommand(c, fail, func() {
 		replies.add(&pb.SubmitReply{Seq: req.Seq, Job: job, Lease: job, Worker: to.holder.Worker})
-		to.add(workerMessage{grant: &pb.Grant{Lease: job, Job: job, Attempt: 1, Spec: spec, Pool: req.Pool, TimeLimitMs: req.Spec.TimeLimitMs, LogLimitBytes: 256 << 20}})
+		to.add(workerMessage{grant: &pb.Grant{
+			Lease:         job,
+			Job:           job,
+			Attempt:       1,
+			Spec:          spec,
+			Pool:          req.Pool,
+			TimeLimitMs:   req.Spec.TimeLimitMs,
+			LogLimitBytes: 256 << 20,
+		}})
 	})
 	return nil
 }

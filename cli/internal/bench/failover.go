@@ -71,7 +71,8 @@ func (b *bench) measureFailover(ctx context.Context) (err error) {
 		transfers = append(transfers, took)
 	}
 	b.printFigure(atMost("leader killed to job started, p50", kills.quantile(0.5), 600*time.Millisecond, fmt.Sprintf("%d kills", len(kills))))
-	b.printFigure(atMost("leader killed to job started, p99", kills.quantile(0.99), 1200*time.Millisecond, "worst "+formatDuration(kills.max())+"; Nomad: 4.1s p50, 8.2s worst"))
+	b.printFigure(atMost("leader killed to job started, p99", kills.quantile(0.99), 1200*time.Millisecond,
+		"worst "+formatDuration(kills.max())+"; Nomad: 4.1s p50, 8.2s worst"))
 	b.printFigure(atMost("transfer of leadership to start, p99", transfers.quantile(0.99), 200*time.Millisecond,
 		fmt.Sprintf("p50 %s, worst %s of %d", formatDuration(transfers.quantile(0.5)), formatDuration(transfers.max()), len(transfers))))
 	return b.checkHeld(ctx, cl, jobs, workers)
@@ -140,6 +141,7 @@ func (b *bench) checkHeld(ctx context.Context, cl *client.Client, jobs []uint64,
 		stopped += w.stopped.Load()
 	}
 	lost := max(len(jobs)-kept, int(stopped))
-	b.printFigure(atMostNumber("leases lost through all of it", float64(lost), 0, "", fmt.Sprintf("%d of %d jobs still run their first attempt", kept, len(jobs))))
+	b.printFigure(atMostNumber("leases lost through all of it", float64(lost), 0, "",
+		fmt.Sprintf("%d of %d jobs still run their first attempt", kept, len(jobs))))
 	return nil
 }

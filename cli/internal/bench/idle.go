@@ -83,7 +83,8 @@ func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what stri
 		}
 		worstMB, worstOwnMB = max(worstMB, mb), max(worstOwnMB, ownMB)
 	}
-	b.printFigure(atMostNumber(what+", resident", worstMB, wantMB, " MB", fmt.Sprintf("%.0f MB of its own; the rest is mapped files, such as the program", worstOwnMB)))
+	b.printFigure(atMostNumber(what+", resident", worstMB, wantMB, " MB",
+		fmt.Sprintf("%.0f MB of its own; the rest is mapped files, such as the program", worstOwnMB)))
 	name, cpu, detail := what+", processor", busiest[1], fmt.Sprintf("of a core; the busiest of three nodes, three times: %.2f to %.2f", busiest[0], busiest[2])
 	if wantCPU == 0 {
 		b.printFigure(plainFigure(name, cpu, " %", formatNumber(cpu)+" %", detail))

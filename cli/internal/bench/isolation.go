@@ -122,7 +122,10 @@ func compareSides(ctx context.Context, sides [2]isolationSide, runs int, image s
 
 func (s isolationSide) runJob(ctx context.Context, image string, argv []string) (jobCost, error) {
 	before := treeCPUTime(s.worker.Pid())
-	elapsed, err := s.timeJob(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: image, Network: s.network, Command: &pb.CommandJob{Argv: argv}}}})
+	elapsed, err := s.timeJob(ctx,
+		&pb.JobSpec{
+			Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: image, Network: s.network, Command: &pb.CommandJob{Argv: argv}}},
+		})
 	if err == nil {
 		err = s.waitWorkerIdle(ctx)
 	}

@@ -70,7 +70,9 @@ const warmUpLogs = 6
 
 // compareLogThroughput alternately sends a build log filled from text and a plain gRPC stream, and
 // returns the median rate of each in MB/s. The first warm rounds are not counted.
-func (r *benchCluster) compareLogThroughput(ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int) (got, limit float64, err error) {
+func (r *benchCluster) compareLogThroughput(
+	ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int,
+) (got, limit float64, err error) {
 	var all, limits []float64
 	for i := range warm + turns {
 		g, err := r.logThroughput(ctx, cl, fmt.Sprintf("%s-%d", kind, i+1), text, size)

@@ -116,8 +116,10 @@ func updateKeptDir(ctx context.Context, dir string, to *pb.GitContext) error {
 // commitFile changes one file on the default branch, and returns the new commit.
 func (r *repository) commitFile(ctx context.Context, name, content string) (string, error) {
 	cmd := gitCommand(ctx, r.dir, "fast-import", "--quiet")
-	cmd.Stdin = strings.NewReader(fmt.Sprintf("commit refs/heads/main\ncommitter Bench <bench@localhost> %d +0000\ndata 0\nfrom refs/heads/main^0\nM 100644 inline %s\ndata %d\n%s\n",
-		time.Now().Unix(), name, len(content), content))
+	cmd.Stdin = strings.NewReader(
+		fmt.Sprintf("commit refs/heads/main\ncommitter Bench <bench@localhost> %d +0000\n"+
+			"data 0\nfrom refs/heads/main^0\nM 100644 inline %s\ndata %d\n%s\n",
+			time.Now().Unix(), name, len(content), content))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("git fast-import: %w: %s", err, out)
 	}

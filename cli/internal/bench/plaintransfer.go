@@ -72,7 +72,9 @@ func runTar(ctx context.Context, in io.Reader, out io.Writer, args ...string) er
 
 // timeTLSStream times sending the output of send to several receivers. Each receiver has its own
 // TLS connection and hashes the data with SHA-256.
-func (c *filesCluster) timeTLSStream(ctx context.Context, receivers int, send func(io.Writer) error, receive func(int, io.Reader) error) (time.Duration, error) {
+func (c *filesCluster) timeTLSStream(
+	ctx context.Context, receivers int, send func(io.Writer) error, receive func(int, io.Reader) error,
+) (time.Duration, error) {
 	config, err := c.loopbackTLSConfig()
 	if err != nil {
 		return 0, err

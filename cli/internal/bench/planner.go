@@ -27,8 +27,10 @@ func (b *bench) measurePlanner(ctx context.Context) error {
 		times       float64
 		full, bare  plannerScenario
 	}{
-		{"100000 jobs that fit nothing", "of %d grants; the limit has nothing else queued", 2, plannerScenario{workers: 100, unfit: 100_000}, plannerScenario{workers: 100}},
-		{"a hint that 1000 workers have", "of %d grants; in the limit 32 of 1000 have it", 2, plannerScenario{workers: 1000, withHint: 1000}, plannerScenario{workers: 1000, withHint: 32}},
+		{"100000 jobs that fit nothing", "of %d grants; the limit has nothing else queued", 2,
+			plannerScenario{workers: 100, unfit: 100_000}, plannerScenario{workers: 100}},
+		{"a hint that 1000 workers have", "of %d grants; in the limit 32 of 1000 have it", 2,
+			plannerScenario{workers: 1000, withHint: 1000}, plannerScenario{workers: 1000, withHint: 32}},
 	} {
 		var full, bare sample
 		for range b.fullOrQuick(5, 3) {

@@ -132,7 +132,10 @@ func (p *proposer) commitGenerated(ctx context.Context, n int, command func(i in
 // trimFinishedJobs removes all but 100 finished jobs. Like a leader, it removes 500 jobs in each
 // command, and then waits three times as long as the command took.
 func (p *proposer) trimFinishedJobs(ctx context.Context, jobs uint64) error {
-	update := &pb.Command{IssuedAtMs: p.nextTimestamp(), Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: poolName, Config: unlimitedPoolConfig(100)}}}
+	update := &pb.Command{
+		IssuedAtMs: p.nextTimestamp(),
+		Op:         &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: poolName, Config: unlimitedPoolConfig(100)}},
+	}
 	if err := p.commitAll(ctx, []*pb.Command{update}); err != nil {
 		return err
 	}

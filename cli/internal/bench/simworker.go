@@ -53,8 +53,16 @@ var simDials = session.NewDialLimit(64)
 
 func newSimWorker(c capability.Capability, pool, name string, slots uint32, logBytes int) *simWorker {
 	w := &simWorker{
-		name: name, pool: pool, spool: spool.Memory(1 << 30), payload: make([]byte, logBytes), key: make([]byte, 32),
-		hold: func(*pb.Grant) bool { return false }, mayShip: make(chan struct{}), seen: map[uint64]bool{}, held: map[uint64]bool{}, results: map[uint64]*pb.FinishedAttempt{},
+		name:    name,
+		pool:    pool,
+		spool:   spool.Memory(1 << 30),
+		payload: make([]byte, logBytes),
+		key:     make([]byte, 32),
+		hold:    func(*pb.Grant) bool { return false },
+		mayShip: make(chan struct{}),
+		seen:    map[uint64]bool{},
+		held:    map[uint64]bool{},
+		results: map[uint64]*pb.FinishedAttempt{},
 	}
 	for i := range w.payload {
 		w.payload[i] = "weir\n"[i%5]

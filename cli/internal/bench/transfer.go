@@ -63,7 +63,8 @@ func (b *bench) measureTransfers(ctx context.Context) error {
 			return fmt.Errorf("transfer %v: %w", t, err)
 		}
 		if t.isTimed {
-			b.printFullSizeFigure(atMostOf(fmt.Sprint(t, " up"), r.up.quantile(0.5), r.plainUp.quantile(0.5), 2, "the limit is tar and zstd through TLS, hashed and synced in three copies"))
+			b.printFullSizeFigure(atMostOf(fmt.Sprint(t, " up"), r.up.quantile(0.5), r.plainUp.quantile(0.5),
+				2, "the limit is tar and zstd through TLS, hashed and synced in three copies"))
 			b.printFullSizeFigure(atMostOf(fmt.Sprint(t, " down"), r.down.quantile(0.5), r.plainDown.quantile(0.5), 2, ""))
 		}
 		b.printFigure(atMostNumber(fmt.Sprint(t, ", more memory"), max(r.clientMB, r.workerMB, r.nodeMB), 200, " MB",

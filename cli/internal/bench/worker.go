@@ -83,7 +83,8 @@ func (b *bench) measureSingleJob(ctx context.Context, cl *client.Client) error {
 		}
 		took = append(took, time.Since(began))
 	}
-	b.printFigure(atMost("one /bin/true to settled, p50", took.quantile(0.5), 100*time.Millisecond, fmt.Sprintf("p99 %s; Nomad: 1.07s p50", formatDuration(took.quantile(0.99)))))
+	b.printFigure(atMost("one /bin/true to settled, p50", took.quantile(0.5), 100*time.Millisecond,
+		fmt.Sprintf("p99 %s; Nomad: 1.07s p50", formatDuration(took.quantile(0.99)))))
 	return nil
 }
 

@@ -41,7 +41,8 @@ func Mint(e *cmdenv.Env, file string, ask func(hash []byte) (*pb.NewCapability, 
 		return fmt.Errorf("%w\nRun the same command again to continue; the secret is in %s", err, pending)
 	}
 	if err := saveCapability(e, made, t, file, finish); err != nil {
-		return fmt.Errorf("made capability %s, but could not write it: %w. Fix this and run the same command again; the secret is in %s", made.Capability.Id, err, pending)
+		return fmt.Errorf("made capability %s, but could not write it: %w. "+
+			"Fix this and run the same command again; the secret is in %s", made.Capability.Id, err, pending)
 	}
 	return os.Remove(pending)
 }

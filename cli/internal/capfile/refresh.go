@@ -106,7 +106,8 @@ func addAliases(ctx context.Context, e *cmdenv.Env, c capability.Capability, mem
 	for _, r := range cl.Survey(ctx) {
 		isMember := slices.ContainsFunc(members, func(m *pb.Member) bool { return r.Status != nil && m.NodeId == r.Status.NodeId })
 		if isMember && len(addresses) < capability.MaxAddresses {
-			e.PrintStatus("keeping %s, which no node advertises, because the cluster answers there: --balancer names only a load balancer, --no-balancer only the nodes", r.Address)
+			e.PrintStatus("keeping %s, which no node advertises, because the cluster answers there: "+
+				"--balancer names only a load balancer, --no-balancer only the nodes", r.Address)
 			addresses = append(addresses, r.Address)
 		}
 	}

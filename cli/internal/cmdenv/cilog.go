@@ -57,7 +57,15 @@ type ciSystem struct {
 
 // CISystems are the systems that --ci names.
 var CISystems = map[string]ciSystem{
-	"github":    {Variable: "GITHUB_ACTIONS", begin: beginGitHub, end: endGitHub, fail: failGitHub, warn: warnGitHub, notice: noticeGitHub, outputs: "GITHUB_OUTPUT"},
+	"github": {
+		Variable: "GITHUB_ACTIONS",
+		begin:    beginGitHub,
+		end:      endGitHub,
+		fail:     failGitHub,
+		warn:     warnGitHub,
+		notice:   noticeGitHub,
+		outputs:  "GITHUB_OUTPUT",
+	},
 	"gitlab":    {Variable: "GITLAB_CI", begin: beginGitLab, end: endGitLab},
 	"buildkite": {Variable: "BUILDKITE", begin: beginBuildkite, fail: failBuildkite, warn: warnBuildkite, notice: noticeBuildkite},
 }

@@ -108,7 +108,10 @@ func TestGitHubAnnotationHasTheLastAttemptsFirstError(t *testing.T) {
 	c := &ciLog{system: CISystems["github"], to: &out, Cause: "failed"}
 	c.BeginJob(3, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Dir: "pkg"}}}, "")
 	c.RecordLog(&pb.LogData{Attempt: 1, Data: []byte("--- FAIL: TestEarlier (0.00s)\nFAIL\n")})
-	c.RecordLog(&pb.LogData{Attempt: 2, Data: []byte("10%\r100%\n./a,b.c:4:2: \x1b[1;31merror\x1b[0m: no\r\nmake: *** Error 1\n" + strings.Repeat("later\n", 50))})
+	c.RecordLog(&pb.LogData{
+		Attempt: 2,
+		Data:    []byte("10%\r100%\n./a,b.c:4:2: \x1b[1;31merror\x1b[0m: no\r\nmake: *** Error 1\n" + strings.Repeat("later\n", 50)),
+	})
 	c.FinishJob(WithExitCode(ExitBuildFailed, errors.New("x")))
 	if want := "\n::error title=weir job 3,file=pkg/a%2Cb.c,line=4::failed%0A./a,b.c:4:2: error: no\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("have %q, want %q at the end", out.String(), want)

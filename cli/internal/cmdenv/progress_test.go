@@ -18,7 +18,8 @@ func TestProgressMakesRoomForMessages(t *testing.T) {
 	e.EndProgress()
 	e.progress.drawText() // simulates a timer that fires just as the line ends
 	got := screen.String()
-	if !strings.HasPrefix(got, "\rweir: waiting [") || !strings.Contains(got, " \rweir: news\n") || (!strings.HasSuffix(got, "\n") && !strings.HasSuffix(got, " \r")) {
+	if !strings.HasPrefix(got, "\rweir: waiting [") || !strings.Contains(got, " \rweir: news\n") ||
+		(!strings.HasSuffix(got, "\n") && !strings.HasSuffix(got, " \r")) {
 		t.Errorf("the screen got %q", got)
 	}
 }

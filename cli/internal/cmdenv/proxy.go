@@ -14,7 +14,8 @@ import (
 const ProxyEnv = "WEIR_HTTP_PROXY"
 
 func (e *Env) AddProxyFlag(fs *pflag.FlagSet) {
-	fs.StringVar(&e.HTTPProxy, "http-proxy", "", "reach the cluster through the HTTP proxy at this `URL` (default: $"+ProxyEnv+", the place for one with a password)")
+	fs.StringVar(&e.HTTPProxy, "http-proxy", "",
+		"reach the cluster through the HTTP proxy at this `URL` (default: $"+ProxyEnv+", the place for one with a password)")
 }
 
 // ProxyURL returns the proxy that the user named, or "".

@@ -136,7 +136,10 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 		args    []string
 		want    func(*scheduler.Config)
 	}{
-		"null":          {file: "data-dir: null\nlisten: ~\nhttp-listen: null\ngossip:\nprofile:\njoin: null\n", environ: []string{"WEIR_ZONE=null", "WEIR_STANDBY="}},
+		"null": {
+			file:    "data-dir: null\nlisten: ~\nhttp-listen: null\ngossip:\nprofile:\njoin: null\n",
+			environ: []string{"WEIR_ZONE=null", "WEIR_STANDBY="},
+		},
 		"quoted null":   {file: `name: "null"`, want: func(c *scheduler.Config) { c.Name = "null" }},
 		"empty string":  {file: `http-listen: ""`, want: func(c *scheduler.Config) { c.HTTPListen = "" }},
 		"bare listener": {file: "http-listen:\n", want: func(c *scheduler.Config) { c.HTTPListen = "" }},

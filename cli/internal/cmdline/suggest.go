@@ -129,7 +129,8 @@ func FindSimilar(word string, names []string) (similar []string) {
 		return similar
 	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return (!strings.HasPrefix(name, word) && (len(word) < 3 || !strings.Contains(name, word)) && (len(name) < 3 || !strings.HasPrefix(word, name))) || word == ""
+		return (!strings.HasPrefix(name, word) && (len(word) < 3 || !strings.Contains(name, word)) &&
+			(len(name) < 3 || !strings.HasPrefix(word, name))) || word == ""
 	})
 }
 

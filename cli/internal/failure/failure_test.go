@@ -140,7 +140,8 @@ func TestFinderKeepsAnOverwrittenTitle(t *testing.T) {
 }
 
 func FuzzFinder(f *testing.F) {
-	for _, name := range []string{"go-test-v", "go-panic", "go-json", "gotestsum", "gotestsum-rerun", "asan-ctest", "nextest", "nextest-flaky", "pytest", "jest-colour", "dune-colour"} {
+	for _, name := range []string{"go-test-v", "go-panic", "go-json", "gotestsum", "gotestsum-rerun",
+		"asan-ctest", "nextest", "nextest-flaky", "pytest", "jest-colour", "dune-colour"} {
 		f.Add(readSample(f, name+".log"))
 	}
 	f.Fuzz(func(t *testing.T, log string) {
@@ -163,25 +164,35 @@ func TestReportListsFailedTests(t *testing.T) {
 		file, want string
 		damaged    bool
 	}{
-		{readSample(t, "pytest.xml"), "2 of 3 [{test_cart: test_total assert 270 == 243 + where 270 = total([90, 90, 90])} {test_cart: test_other KeyError: 'tea'}]", false},
+		{readSample(t, "pytest.xml"),
+			"2 of 3 [{test_cart: test_total assert 270 == 243 + where 270 = total([90, 90, 90])} {test_cart: " +
+				"test_other KeyError: 'tea'}]", false},
 		{readSample(t, "node.xml"), "1 of 4 [{test: gives a discount Expected values to be strictly equal:270 !== 243}]", false},
 		{readSample(t, "gotestsum.xml"), "6 of 9 [{example.org/shop/broken: TestMain FAIL example.org/shop/broken [build failed]} " +
-			"{example.org/shop/cart: TestTotal/three cart_test.go:16: total of 3 items: got 270, want 243} {example.org/shop/cart: TestTotal cart_test.go:12: opening the cart} " +
+			"{example.org/shop/cart: TestTotal/three cart_test.go:16: total of 3 items: " +
+			"got 270, want 243} {example.org/shop/cart: TestTotal cart_test.go:12: opening the cart} " +
 			"{example.org/shop/cart: TestOther cart_test.go:20: the cart is locked} {example.org/shop/db: TestMain cannot reach the database} " +
 			"{example.org/shop/zed: TestExits panic: assignment to entry in nil map [recovered, repanicked]}]", false},
 		{readSample(t, "ctest.xml"), "6 of 9 [{total total of 3 items: got 270, want 243} {stock the shelf is empty} {crash } {slow } " +
 			"{missing Unable to find executable: does-not-exist} {memory AddressSanitizer: heap-use-after-free in cart.c:5}]", false},
-		{"<testsuite><testcase name='a' status='fail'><failure message='Timeout'/><system-out>connecting</system-out></testcase></testsuite>", "1 of 1 [{a Timeout: connecting}]", false},
-		{"<testsuite><testcase name='a'><failure>=== RUN   TestA/b\n    a_test.go:5: no\n    --- FAIL: TestA/b (0.00s)\n</failure></testcase></testsuite>", "1 of 1 [{a a_test.go:5: no}]", false},
+		{"<testsuite><testcase name='a' status='fail'><failure message='Timeout'/><system-out>connecting</system-out></testcase></testsuite>",
+			"1 of 1 [{a Timeout: connecting}]", false},
+		{"<testsuite><testcase name='a'><failure>=== RUN   TestA/b\n    a_test.go:5: no\n    --- FAIL: TestA/b (0.00s)\n" +
+			"</failure></testcase></testsuite>", "1 of 1 [{a a_test.go:5: no}]", false},
 		{readSample(t, "nextest.xml"), "1 of 3 [{shop: tests::discount src/lib.rs:11:45: assertion `left == right` failed left: 270 right: 243}]", false},
-		{"<testsuite><testcase name='a'><failure type='test timeout'/><system-out>running 1 test</system-out></testcase></testsuite>", "1 of 1 [{a test timeout}]", false},
+		{"<testsuite><testcase name='a'><failure type='test timeout'/><system-out>running 1 test</system-out></testcase></testsuite>",
+			"1 of 1 [{a test timeout}]", false},
 		{"<testsuite><testcase name='a'><failure>=== RUN   TestA\n=== PAUSE TestA\n=== CONT  TestA\n</failure></testcase></testsuite>", "1 of 1 [{a }]", false},
-		{"<testsuite><testcase name='a'><failure>=== RUN   Example\n--- FAIL: Example (0.00s)\ngot:\n270\nwant:\n243\n</failure></testcase></testsuite>", "1 of 1 [{a got: 270 want: 243}]", false},
-		{"<testsuite><testcase name='a' status='fail'><failure message=''/><system-out>[NON-XML-CHAR-0x1B][31mred[NON-XML-CHAR-0x1B][0m</system-out></testcase></testsuite>", "1 of 1 [{a red}]", false},
+		{"<testsuite><testcase name='a'><failure>=== RUN   Example\n--- FAIL: Example (0.00s)\ngot:\n270\n" +
+			"want:\n243\n</failure></testcase></testsuite>", "1 of 1 [{a got: 270 want: 243}]", false},
+		{"<testsuite><testcase name='a' status='fail'><failure " +
+			"message=''/><system-out>[NON-XML-CHAR-0x1B][31mred[NON-XML-CHAR-0x1B][0m</system-out></testcase></testsuite>",
+			"1 of 1 [{a red}]", false},
 		{"<testsuite><testcase name='a' status='notrun'><skipped message='Missing Configuration'/><system-out>give -C</system-out></testcase>" +
 			"<testcase name='b' status='notrun'><skipped message='SKIP_RETURN_CODE=77'/></testcase></testsuite>", "1 of 2 [{a give -C}]", false},
 		{readSample(t, "ant.xml"), "1 of 1 [{CartTest java.lang.NoClassDefFoundError: Database}]", false},
-		{"<testsuite name='s'><testsuite name='t'><testcase name='a'><skipped/></testcase></testsuite><failure message='no'/></testsuite>", "1 of 2 [{s no}]", false},
+		{"<testsuite name='s'><testsuite name='t'><testcase name='a'><skipped/></testcase></testsuite><failure message='no'/></testsuite>",
+			"1 of 2 [{s no}]", false},
 		{"<testsuite><testcase name='a'><error>\n\x1b[31mred\x1b[0m\x00</error></testcase><testcase", "1 of 1 [{a red}]", true},
 		{"<coverage><testcase name='a'><failure/></testcase></coverage>", "0 of 0 []", false},
 		{"no XML <", "0 of 0 []", true},

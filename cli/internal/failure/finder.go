@@ -125,7 +125,8 @@ func (f *Finder) addLine(text []byte) {
 		text = term.Text(text)
 	}
 	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
-	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) || isClosingLine(line.text) || (!f.started && IsOpeningLine(line.text)) {
+	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) ||
+		isClosingLine(line.text) || (!f.started && IsOpeningLine(line.text)) {
 		return
 	}
 	f.started = f.started || !IsWorkersLine(line.text)

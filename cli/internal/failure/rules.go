@@ -39,9 +39,11 @@ type rule struct {
 
 var (
 	// proof matches the lines that tools print when they give up after an error.
-	proof = re(`^(g?make(\[\d+\])?: \*\*\* |ninja: build stopped|FAIL\t|FAILED$|test result: FAILED|error: (could not compile|test run failed)|\d+ (warnings? and \d+ )?errors? generated|collect2: error)`)
+	proof = re(
+		`^(g?make(\[\d+\])?: \*\*\* |ninja: build stopped|FAIL\t|FAILED$|test result: FAILED|error: (could not compile|test run failed)|\d+ (warnings? and \d+ )?errors? generated|collect2: error)`)
 	// passedLine matches lines that say that a test passed, or that an error did no harm.
-	passedLine = re(`^\s*(--- (PASS|SKIP): |(TRY \d+ )?PASS\b|PASSED\b|ok\b|test result: ok|test .* \.\.\. ok$|[✔✓√] |=+ \d+ passed|\S+::\S+ PASSED|g?make.*\(ignored\)$)`)
+	passedLine = re(
+		`^\s*(--- (PASS|SKIP): |(TRY \d+ )?PASS\b|PASSED\b|ok\b|test result: ok|test .* \.\.\. ok$|[✔✓√] |=+ \d+ passed|\S+::\S+ PASSED|g?make.*\(ignored\)$)`)
 
 	pytestFailures = re(`^=+ (FAILURES|ERRORS) =+$`)
 	pytestSummary  = re(`^\w+ \S+\.py(::| - |$)`)
@@ -79,11 +81,19 @@ var rules = []*rule{
 	// goleak in TestMain; long stack traces follow its title
 	{prefix: "goleak: ", start: re(`^goleak: Errors on `), stop: re(`^(FAIL|exit status )`)},
 	{ // gcc, clang and tsc
-		hint: "error", start: re(`^[^\s:(]+(:\d+(:\d+)?:|\(\d+,\d+\):|:\d+:\d+ -) (fatal )?error\b`), header: re(`: In (\w+ )?(function|instantiation|constructor)`), lookBack: 1,
-		stop: re(`^(g?make|ninja: |\[ *\d+[%/]|\d+ .*generated|\S+ warning: |\S+: In |(cc|gcc|g\+\+|clang\S*) )`), place: compilerPlace,
+		hint:     "error",
+		start:    re(`^[^\s:(]+(:\d+(:\d+)?:|\(\d+,\d+\):|:\d+:\d+ -) (fatal )?error\b`),
+		header:   re(`: In (\w+ )?(function|instantiation|constructor)`),
+		lookBack: 1,
+		stop:     re(`^(g?make|ninja: |\[ *\d+[%/]|\d+ .*generated|\S+ warning: |\S+: In |(cc|gcc|g\+\+|clang\S*) )`),
+		place:    compilerPlace,
 	},
 	{ // linkers
-		hint: "undefined ", start: re(`: undefined reference to |^\S*ld\S*: error: undefined symbol`), header: re(`: in function `), lookBack: 1, stop: re(`^(g?make|ninja: )`),
+		hint:     "undefined ",
+		start:    re(`: undefined reference to |^\S*ld\S*: error: undefined symbol`),
+		header:   re(`: in function `),
+		lookBack: 1,
+		stop:     re(`^(g?make|ninja: )`),
 	},
 	sanitizerRule,
 	{ // rustc
@@ -104,7 +114,11 @@ var rules = []*rule{
 	{prefix: "ERROR ", start: pytestSummary, proven: true, stop: pytestEnd},
 	unittestRule("FAIL: "), unittestRule("ERROR: "),
 	{ // node:test, and others that speak TAP
-		prefix: "not ok ", start: re(`^ *not ok \d+( [^#]*(\\#[^#]*)*)?$`), proven: true, stop: re(`^ *(\.\.\.$|(not )?ok \d|# Subtest|1\.\.\d)`), place: scriptPlace,
+		prefix: "not ok ",
+		start:  re(`^ *not ok \d+( [^#]*(\\#[^#]*)*)?$`),
+		proven: true,
+		stop:   re(`^ *(\.\.\.$|(not )?ok \d|# Subtest|1\.\.\d)`),
+		place:  scriptPlace,
 	},
 	{ // node:test's human-readable report; in every version its summary has the details
 		prefix: "✖ ", start: re(`^✖ \S.*\([\d.]+m?s\)$`), header: re(`^test at `), lookBack: 1, needsHeader: true, proven: true,
@@ -115,7 +129,14 @@ var rules = []*rule{
 		prefix: "● ", start: re(`^  ● `), proven: true, stop: re(`^(  ● |Test Suites: |PASS |FAIL )`), place: scriptPlace,
 	},
 	{ // Mocha
-		prefix: "1) ", start: re(`^  1\) `), header: re(`^  \d+ failing$`), lookBack: 1, needsHeader: true, proven: true, stop: re(`^(  2\) |npm )`), place: scriptPlace,
+		prefix:      "1) ",
+		start:       re(`^  1\) `),
+		header:      re(`^  \d+ failing$`),
+		lookBack:    1,
+		needsHeader: true,
+		proven:      true,
+		stop:        re(`^(  2\) |npm )`),
+		place:       scriptPlace,
 	},
 	{ // OCaml's compiler, and dune
 		prefix: "Error", start: re(`^Error( \(.*\))?: `), header: ocamlPlace, lookBack: 14, needsHeader: true, proven: true, stop: ocamlStop, place: ocamlPlace,
@@ -158,7 +179,8 @@ func (f *Finder) beginCandidate(line rawLine) *candidate {
 	text := bytes.TrimLeft(line.text, " ")
 	hasColon := bytes.IndexByte(text, ':') >= 0 // a quick filter: every rule with a hint needs a colon
 	for _, r := range rules {
-		if (r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix))) || (r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint)))) {
+		if (r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix))) ||
+			(r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint)))) {
 			continue
 		}
 		if (r.pytest && !f.inTests) || !r.start.Match(line.text) || harmless.Match(line.text) {

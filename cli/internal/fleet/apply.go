@@ -41,7 +41,8 @@ type ApplyOptions struct {
 func AdviseOnAppliedFile(e *cmdenv.Env, name string) {
 	dir := clusterDir(filepath.Dir(name))
 	if _, err := os.Stat(dir.joinPath("tls", tlsdir.CAKeyFile)); err == nil {
-		e.PrintStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
+		e.PrintStatus("warning: %s has the key of the cluster's CA: "+
+			"when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
 	} else if file, err := os.Stat(name); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
 		fmt.Fprintf(e.Stdout, "%s contains secrets and is no longer needed here: delete it.\n", name)
 	}
@@ -133,7 +134,9 @@ func applyNode(ctx context.Context, e *cmdenv.Env, f setup.NodeFile, o ApplyOpti
 	if err := startService(ctx, service, nodeHealthPage.findAddress(m), o.Wait); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.Stdout, "Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n", f.Name, service.Unit, f.Node().Address())
+	fmt.Fprintf(e.Stdout,
+		"Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n",
+		f.Name, service.Unit, f.Node().Address())
 	return nil
 }
 
@@ -247,7 +250,8 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 		return err
 	}
 	if allowed, _ := m.Setting(setup.WorkerConfig, "allow-sandbox"); allowed != "true" && !w.Containers {
-		e.PrintStatus("warning: the worker takes no --image or OBuilder jobs: %s. Fix that and run this command again, or set allow-sandbox and allow-obuilder yourself", whyNoContainers)
+		e.PrintStatus("warning: the worker takes no --image or OBuilder jobs: %s. "+
+			"Fix that and run this command again, or set allow-sandbox and allow-obuilder yourself", whyNoContainers)
 	}
 	if why := report.Missing[jobkind.PrivateNetwork]; why != "" {
 		e.PrintStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
@@ -263,7 +267,12 @@ func installWorker(ctx context.Context, e *cmdenv.Env, m setup.Machine, w setup.
 // inspectMachine tests whether this machine has what a new worker needs to run command, sandbox and
 // obuilder jobs.
 func inspectMachine(ctx context.Context) (*machine.Report, error) {
-	return machine.Check(ctx, machine.Config{Dir: setup.WorkerState, WorkDir: setup.WorkerWork, JobUser: setup.BuildAccount, Kinds: []string{"command", "sandbox", "obuilder"}})
+	return machine.Check(ctx, machine.Config{
+		Dir:     setup.WorkerState,
+		WorkDir: setup.WorkerWork,
+		JobUser: setup.BuildAccount,
+		Kinds:   []string{"command", "sandbox", "obuilder"},
+	})
 }
 
 func refuseTeamsGaps(gaps []string) error {
@@ -348,5 +357,6 @@ func reachAnyNode(ctx context.Context, e *cmdenv.Env, c capability.Capability, p
 	for _, r := range reports {
 		fmt.Fprintf(&lines, "\n  %s: %s", r.Address, explainUnreachable(r))
 	}
-	return fmt.Errorf("the worker has started and keeps trying, but reaches no node:%s\nIf it needs a proxy for that, set http-proxy in %s, and restart weir-worker", lines.String(), setup.WorkerConfigPath)
+	return fmt.Errorf("the worker has started and keeps trying, but reaches no node:%s\n"+
+		"If it needs a proxy for that, set http-proxy in %s, and restart weir-worker", lines.String(), setup.WorkerConfigPath)
 }

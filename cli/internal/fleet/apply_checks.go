@@ -40,7 +40,8 @@ func (p healthPage) checkPort(m setup.Machine) error {
 		return nil
 	}
 	if err := setup.CheckListen(address); err != nil {
-		return fmt.Errorf("weir cannot use %s for health checks and metrics: stop the program that has this port, or write /etc/weir/%s yourself, with another %s (%w)", address, p.config, p.key, err)
+		return fmt.Errorf("weir cannot use %s for health checks and metrics: "+
+			"stop the program that has this port, or write /etc/weir/%s yourself, with another %s (%w)", address, p.config, p.key, err)
 	}
 	return nil
 }

@@ -73,7 +73,11 @@ func (f finisher) createBackupCapability(ctx context.Context, admin *client.Clie
 		return nil
 	}
 	err := capfile.Mint(f.Env, file, func(hash []byte) (*pb.NewCapability, error) {
-		return admin.Admin().CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_BACKUP, TokenSha256: hash, Note: "from weir setup"})
+		return admin.Admin().CreateCapability(ctx, &pb.CreateCapabilityRequest{
+			Kind:        pb.CapabilityKind_CAPABILITY_BACKUP,
+			TokenSha256: hash,
+			Note:        "from weir setup",
+		})
 	})
 	if client.Refused(err) { // Nodes of an early release, for example, refuse to create a backup capability.
 		f.PrintWrapped("warning: the cluster gets no backups: %s", ui.Clean(client.Message(err)))

@@ -33,7 +33,8 @@ func checkRunsMember(ctx context.Context, e *cmdenv.Env, admin health.Cluster, r
 	if !isActive {
 		n, err := findAnsweringNode(ctx, e, admin, member)
 		if n != nil {
-			err = fmt.Errorf("%s does not run there, but node %s answers at %s: it has moved, or was started in another way", setup.NodeService.Unit, member.Name, n.Address)
+			err = fmt.Errorf("%s does not run there, but node %s answers at %s: it has moved, or was started in another way",
+				setup.NodeService.Unit, member.Name, n.Address)
 		}
 		return err
 	}

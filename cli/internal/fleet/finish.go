@@ -180,7 +180,8 @@ func (f finisher) awaitStep(ctx context.Context, what string, problems func() []
 		}
 		text := "\n  " + strings.Join(list, "\n  ")
 		if f.Now().Sub(began) >= f.wait {
-			return cmdenv.WithExitCode(cmdenv.ExitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
+			return cmdenv.WithExitCode(cmdenv.ExitUnreachable,
+				fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
 		}
 		if text != told && f.Now().Sub(toldAt) > 10*time.Second {
 			f.PrintWrapped("waiting for %s:%s", what, text)
@@ -368,7 +369,8 @@ func (f finisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) 
 		return nil, err
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit+f.buildWait, fmt.Errorf("it did not end within %v: `weir pool show %s` says why", f.buildWait, f.pool))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit+f.buildWait,
+		fmt.Errorf("it did not end within %v: `weir pool show %s` says why", f.buildWait, f.pool))
 	defer cancel()
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", testBuildScript}}}, WaitLimitMs: waitLimit.Milliseconds()}
 	var log testBuildLog
@@ -381,7 +383,9 @@ func (f finisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) 
 		where = " on worker " + job.Attempts[len(job.Attempts)-1].Worker
 	}
 	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return job, cmdenv.WithExitCode(cmdenv.ExitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String()))
+		return job, cmdenv.WithExitCode(cmdenv.ExitBuildFailed,
+			fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id,
+				where, ui.Clean(job.Outcome.GetMessage()), log.String()))
 	}
 	f.PrintStatus("the test build, job %d, succeeded%s", job.Id, where)
 	return job, nil

@@ -72,7 +72,8 @@ func (s *installer) install(ctx context.Context, nodes []string, isGiven func(fl
 		}
 	}
 	if s.isNewPlan {
-		s.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; if that is lost, see `weir setup reclaim`", s.dir)
+		s.PrintWrapped("setting up a NEW cluster, since %s has none. To extend one, name its directory with --dir; "+
+			"if that is lost, see `weir setup reclaim`", s.dir)
 	}
 	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
 		return err
@@ -159,7 +160,8 @@ func (s *installer) checkMachines(ctx context.Context) error {
 		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.password.askFor(s.Env, m.Text)); err == nil {
 			var same int
 			if same, err = m.remote.FindSameMachine(remotes); same >= 0 {
-				err = fmt.Errorf("it is the same machine as %s: each node and each worker needs its own, but a node can also be a worker under the same name", open[same].Text)
+				err = fmt.Errorf("it is the same machine as %s: "+
+					"each node and each worker needs its own, but a node can also be a worker under the same name", open[same].Text)
 			}
 		}
 		if err == nil {
@@ -205,7 +207,10 @@ func (s *installer) checkAddresses(ctx context.Context) error {
 	for _, m := range s.machines {
 		if m.node != nil && proxy == "" {
 			if _, err := m.node.LookUp(ctx); err != nil {
-				errs = append(errs, m.describeError(fmt.Errorf("your machine cannot resolve %s: add it to DNS or /etc/hosts, or write the node as %s=ADDRESS", m.node.Host, m.Text)))
+				errs = append(errs,
+					m.describeError(
+						fmt.Errorf("your machine cannot resolve %s: add it to DNS or /etc/hosts, or write the node as %s=ADDRESS",
+							m.node.Host, m.Text)))
 			}
 		}
 	}

@@ -61,7 +61,9 @@ func rankSettingsSource(h setup.Host) int {
 
 // readSettingsFromPeer reads the configuration file named config from the first host that satisfies isSettingsSource
 // and accepts the login. If config is empty, it only checks whether the host has weir's package.
-func (s *installer) readSettingsFromPeer(ctx context.Context, hosts []setup.Host, config string, isSettingsSource func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+func (s *installer) readSettingsFromPeer(
+	ctx context.Context, hosts []setup.Host, config string, isSettingsSource func(setup.Host) bool,
+) (_ setup.Inheritance, ok bool) {
 	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isSettingsSource(h) })
 	var logins []string
 	for _, h := range models[:min(len(models), maxSettingsSources)] {
@@ -148,7 +150,8 @@ func (s *installer) prepareProgram(m *sshMachine) (said string, err error) {
 		said += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
 	}
 	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
-		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: do that by hand, or use a later release\n", version)
+		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, "+
+			"or to check all ports and the disk: do that by hand, or use a later release\n", version)
 	}
 	return said, nil
 }

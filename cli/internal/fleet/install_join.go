@@ -47,7 +47,8 @@ func (s *installer) updateOtherNodes(ctx context.Context) error {
 		switch {
 		case err == nil:
 		case len(s.plan.Addresses())-len(s.added) == 1:
-			return fmt.Errorf("%w\nNo node has been added. Fix this and run the command again; if ssh knows %s by another name, give that as a node too", err, n.Name)
+			return fmt.Errorf("%w\nNo node has been added. Fix this and run the command again; "+
+				"if ssh knows %s by another name, give that as a node too", err, n.Name)
 		default:
 			s.PrintStatus("warning: %v\n  Unless node %s is gone for good, name it in `weir setup ssh` before you replace any node", err, n.Name)
 		}

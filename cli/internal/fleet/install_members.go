@@ -87,11 +87,13 @@ func (s *installer) recognizeMachine(m *sshMachine) (err error) {
 	// Check this here, because weir 0.4.0 on the machine would not know the command that the error
 	// suggests.
 	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != s.Pool {
-		return fmt.Errorf("it is already a worker of pool %s, and serves one pool: to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)
+		return fmt.Errorf("it is already a worker of pool %s, and serves one pool: "+
+			"to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)
 	}
 	isMember := slices.ContainsFunc(s.members, func(member *pb.Member) bool { return member.Name == m.identity.Node })
 	if m.node != nil && slices.Contains(s.added, *m.node) && m.identity.Node != "" && m.remote.HasNodeData && len(s.members) > 0 && !isMember {
-		return fmt.Errorf("it has the data of node %s, which was removed: to add it again, first run `weir setup remove %s --delete-data`", m.identity.Node, m.Text)
+		return fmt.Errorf("it has the data of node %s, which was removed: "+
+			"to add it again, first run `weir setup remove %s --delete-data`", m.identity.Node, m.Text)
 	}
 	return nil
 }

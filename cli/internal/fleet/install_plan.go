@@ -90,7 +90,8 @@ func (s *installer) describeNodes() (nodes []string) {
 
 func (s *installer) planNewCluster() (err error) {
 	if len(s.machines) == 0 {
-		return fmt.Errorf("there is no cluster in %s: name its nodes, or its directory with --dir. If that is lost, `weir setup reclaim` makes a new one", s.dir)
+		return fmt.Errorf("there is no cluster in %s: name its nodes, or its directory with --dir. "+
+			"If that is lost, `weir setup reclaim` makes a new one", s.dir)
 	}
 	if err := s.dir.checkIsEmpty(); err != nil {
 		return err
@@ -131,9 +132,11 @@ func (s *installer) extendPlan(ctx context.Context) error {
 	case s.restoration != nil:
 		return s.dropUnnamedNodes()
 	case len(s.added) > 0 && !hasFile(s.dir.adminFile()):
-		return fmt.Errorf("the cluster of %s (%s) is not finished, so it cannot get node %s: finish it, or delete that directory and uninstall weir from its machines", s.dir, before, s.added[0].Name)
+		return fmt.Errorf("the cluster of %s (%s) is not finished, so it cannot get node %s: "+
+			"finish it, or delete that directory and uninstall weir from its machines", s.dir, before, s.added[0].Name)
 	case len(s.added) >= 3 && len(s.added) == len(s.machines):
-		return fmt.Errorf("%s has a cluster of other nodes (%s): for a new one, name a new directory with --dir; to add these nodes, also name one of its own", s.dir, before)
+		return fmt.Errorf("%s has a cluster of other nodes (%s): for a new one, name a new directory with --dir; "+
+			"to add these nodes, also name one of its own", s.dir, before)
 	}
 	return nil
 }

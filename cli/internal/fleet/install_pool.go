@@ -94,7 +94,8 @@ func (s *installer) choosePool(isGiven bool) error {
 	case s.Pool == s.plan.Pool:
 		return nil
 	case len(s.Workers) == 0:
-		return fmt.Errorf("the cluster of %s began with pool %s: name workers for pool %s with --worker, or a new directory with --dir", s.dir, s.plan.Pool, s.Pool)
+		return fmt.Errorf("the cluster of %s began with pool %s: "+
+			"name workers for pool %s with --worker, or a new directory with --dir", s.dir, s.plan.Pool, s.Pool)
 	case !hasFile(s.dir.adminFile()):
 		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s", s.dir, s.Pool, s.plan.Pool)
 	}
@@ -148,7 +149,8 @@ func (s *installer) refuseRevokedPoolFile(ctx context.Context, c capability.Capa
 	case s.isPoolListed():
 		return fmt.Errorf("%s was revoked: replace it with a capability that the workers of pool %s use now", file, s.Pool)
 	case s.Pool == s.plan.Pool:
-		return fmt.Errorf("pool %s was deleted, so %s no longer works: name another pool with --pool, or delete that file and run `weir pool create %[1]s --worker-cap %[2]s`", s.Pool, file)
+		return fmt.Errorf("pool %s was deleted, so %s no longer works: "+
+			"name another pool with --pool, or delete that file and run `weir pool create %[1]s --worker-cap %[2]s`", s.Pool, file)
 	default:
 		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", s.Pool, file)
 	}
@@ -162,7 +164,8 @@ func (s *installer) loadPoolCapability() (capability.Capability, error) {
 		return capability.Load(file)
 	}
 	if s.isPoolListed() {
-		return capability.Capability{}, fmt.Errorf("pool %s exists, but %s has no capability for its workers: copy /etc/weir/worker.cap from one of them to %s", s.Pool, s.dir, file)
+		return capability.Capability{}, fmt.Errorf("pool %s exists, but %s has no capability for its workers: "+
+			"copy /etc/weir/worker.cap from one of them to %s", s.Pool, s.dir, file)
 	}
 	if len(s.listedPools) == 0 {
 		return capability.Capability{}, fmt.Errorf("the cluster does not list its pools, so it cannot get pool %s: see `weir status`", s.Pool)

@@ -134,7 +134,8 @@ func (s *installer) checkTeams(workers []*pb.Worker) error {
 		if !s.plan.Teams || !w.Connected || (w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0) {
 			continue
 		}
-		err := cmdenv.UsageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.Pool)
+		err := cmdenv.UsageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: "+
+			"name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.Pool)
 		if s.Teams || s.isNamedWorker(w.Name) {
 			errs = append(errs, err)
 		} else {

@@ -85,7 +85,8 @@ func (s *installer) chooseZone(m *sshMachine) error {
 	case m.zone == "" || m.zone == m.identity.Zone || m.zone == s.memberZones[name]:
 		m.zone = m.identity.Zone
 	default:
-		return fmt.Errorf("it is a node already, and not in zone %s: set `zone: %[1]s` in its /etc/weir/%s, and restart it when `weir raft may-stop %s` says yes",
+		return fmt.Errorf("it is a node already, and not in zone %s: set `zone: "+
+			"%[1]s` in its /etc/weir/%s, and restart it when `weir raft may-stop %s` says yes",
 			m.zone, setup.NodeConfig, name)
 	}
 	return nil
@@ -179,7 +180,8 @@ func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 	case s.isNewPlan:
 		return fmt.Sprintf("That is too long for profile %s, and would cause needless elections: use --profile %s.", profile, better)
 	}
-	return fmt.Sprintf("That is too long for profile %s, and would cause needless elections: first set `profile: %s` on all nodes, and restart them one at a time.",
+	return fmt.Sprintf("That is too long for profile %s, and would cause needless elections: "+
+		"first set `profile: %s` on all nodes, and restart them one at a time.",
 		ui.Clean(profile), better)
 }
 

@@ -34,7 +34,8 @@ func (s *maintenance) awaitLock(ctx context.Context, m *memberMachine) error {
 		case err != nil || holder == "":
 			return true, err
 		case time.Now().After(deadline):
-			return true, fmt.Errorf("another `weir setup` is at work there: let it finish\nIf it has lost its connection, end its shell there with `sudo kill %s`", holder)
+			return true, fmt.Errorf("another `weir setup` is at work there: let it finish\n"+
+				"If it has lost its connection, end its shell there with `sudo kill %s`", holder)
 		case !hasTold:
 			s.PrintWrapped("waiting for another `weir setup` to leave %s", m.login)
 			hasTold = true

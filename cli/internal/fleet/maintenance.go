@@ -146,7 +146,8 @@ func (s *maintenance) adviseOnRepeat() string {
 	if !s.hasMissing {
 		return advice
 	}
-	return advice + ". If ssh knows a machine by another name, give\nthat with --login; another user, with --ssh-user. If it is gone for good,\nuse `weir setup remove`"
+	return advice + ". If ssh knows a machine by another name, give\n" +
+		"that with --login; another user, with --ssh-user. If it is gone for good,\nuse `weir setup remove`"
 }
 
 // logInToMachine logs in to a machine and adds it to s.machines, as the node or worker that its

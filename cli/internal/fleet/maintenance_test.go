@@ -55,7 +55,8 @@ func (w *world) expectFailure(err error, code int, phrases ...string) {
 	w.t.Helper()
 	said := strings.Join(strings.Fields(fmt.Sprint(err)), " ")
 	for _, phrase := range phrases {
-		w.expect(cmdenv.ExitCode(err) == code && strings.Contains(said, phrase), "want exit code %d and %q, got %d: %v", code, phrase, cmdenv.ExitCode(err), err)
+		w.expect(cmdenv.ExitCode(err) == code && strings.Contains(said, phrase),
+			"want exit code %d and %q, got %d: %v", code, phrase, cmdenv.ExitCode(err), err)
 	}
 }
 
@@ -85,7 +86,11 @@ func TestUpgradeKeepsItsOrderWhereverItIsInterrupted(t *testing.T) {
 }
 
 func TestUpgradeStopsAtAMachineThatDoesNotReturn(t *testing.T) {
-	says := map[fault]string{crashes: "has stopped soon after its start. Its log says: the log of", hangs: "is not healthy after 1m0s", vanishes: "unknown: it cannot be asked"}
+	says := map[fault]string{
+		crashes:  "has stopped soon after its start. Its log says: the log of",
+		hangs:    "is not healthy after 1m0s",
+		vanishes: "unknown: it cannot be asked",
+	}
 	for fault, phrase := range says {
 		for name, touched := range map[string]string{"n1": "n1", "n3": "n1 n3", "n2": "n1 n2 n3", "w2": "n1 n2 n3 w2"} {
 			runInWorld(t, name+" "+string(fault), func(w *world) {
@@ -93,7 +98,8 @@ func TestUpgradeStopsAtAMachineThatDoesNotReturn(t *testing.T) {
 				services := slices.Concat(w.nodes, w.workers)
 				broken := services[slices.IndexFunc(services, func(s *fakeService) bool { return s.name == name })]
 				broken.fault = fault
-				w.expectFailure(w.upgrade(), cmdenv.ExitInternal, "the upgrade has stopped: "+name+":", phrase, "run the command again", "the snapshot "+string(w.dir))
+				w.expectFailure(w.upgrade(), cmdenv.ExitInternal, "the upgrade has stopped: "+name+":",
+					phrase, "run the command again", "the snapshot "+string(w.dir))
 				w.expect(w.upgrade() != nil, "a repeat succeeds")
 				for _, m := range w.machines {
 					w.expect(m.installed == oldBuild || strings.Contains(touched, m.name), "%s has got the new weir", m.name)
@@ -213,7 +219,8 @@ func TestRenewalRestartsNothingWhereverItIsInterrupted(t *testing.T) {
 		o.mu.Unlock()
 		testenv.Must(o.t, (&operator{world: o.world}).renew())
 		for _, n := range o.nodes {
-			o.expect(n.served == n.stored && n.served.CheckSignatureFrom(ca.Cert) == nil && n.starts == 0, "%s has restarted, or does not use its new certificate", n.name)
+			o.expect(n.served == n.stored && n.served.CheckSignatureFrom(ca.Cert) == nil && n.starts == 0,
+				"%s has restarted, or does not use its new certificate", n.name)
 		}
 	})
 }

@@ -62,7 +62,8 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 	case err != nil:
 		return cmdenv.UsageError("%w", err)
 	case !old.Equal(plan):
-		return cmdenv.UsageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
+		return cmdenv.UsageError("%s has the keys of another plan (%s; pool %s; profile %s): "+
+			"name a new directory with --dir, or delete this one if no machine uses its files",
 			d, strings.Join(old.Addresses(), ", "), old.Pool, old.Profile)
 	default:
 		plan = old // The saved plan also has the nodes that were added later.
@@ -110,7 +111,8 @@ func hasFile(path string) bool {
 
 // lostWorkerFileAdvice says how to get worker.cap back.
 func (d clusterDir) lostWorkerFileAdvice(pool string) string {
-	return fmt.Sprintf("%s is missing: copy /etc/weir/worker.cap back from a worker. If none has it, delete pool %s if it exists, and move %s away while you run `weir setup plan` again",
+	return fmt.Sprintf("%s is missing: copy /etc/weir/worker.cap back from a worker. "+
+		"If none has it, delete pool %s if it exists, and move %s away while you run `weir setup plan` again",
 		d.workerFile(), pool, d.adminFile())
 }
 

@@ -161,7 +161,9 @@ func (r *reclaimer) trustNewCA(context.Context) error {
 			continue
 		}
 		if !setup.IsSignedByAny(n.old.Certificate, trust) {
-			return n.describeError(errors.New("its certificate is from a CA that the directory no longer trusts: renew it by hand, as docs/operate/keys.md says"))
+			return n.describeError(
+				errors.New("its certificate is from a CA that the directory no longer trusts: " +
+					"renew it by hand, as docs/operate/keys.md says"))
 		}
 		if err := n.remote.ReplaceTrust(n.old, trust); err != nil {
 			return n.describeError(err)
@@ -231,8 +233,10 @@ func (r *reclaimer) replaceCertificates(ctx context.Context) error {
 func (r *reclaimer) listUnnamedMembers(members []*pb.Member) (errs []error) {
 	for _, m := range members {
 		if !r.hasFoundNode(m.Name) {
-			errs = append(errs, fmt.Errorf("node %s at %s does not trust the new CA: name it too. If it is gone, or is not yours, run `weir raft remove %[1]s --force --connect %[3]s`",
-				ui.Clean(m.Name), ui.Clean(m.Address), r.dir.adminFile()))
+			errs = append(errs,
+				fmt.Errorf("node %s at %s does not trust the new CA: name it too. "+
+					"If it is gone, or is not yours, run `weir raft remove %[1]s --force --connect %[3]s`",
+					ui.Clean(m.Name), ui.Clean(m.Address), r.dir.adminFile()))
 		}
 	}
 	return errs
@@ -258,7 +262,8 @@ func (r *reclaimer) awaitTrust(ctx context.Context, cl *client.Client) (members 
 		if hasLeader {
 			return false, errors.New(listErrors("the nodes do not use their new ca.pem: see `journalctl -u weir-server` there", describeSilentNodes(reports)))
 		}
-		return false, fmt.Errorf("%s\nStart the other nodes, and name all. If most are lost for good, first run `weir server recover` on those that are left, as docs/operate/recover.md says",
+		return false, fmt.Errorf("%s\nStart the other nodes, and name all. "+
+			"If most are lost for good, first run `weir server recover` on those that are left, as docs/operate/recover.md says",
 			listErrors("the nodes have no leader: see `journalctl -u weir-server` there", describeSilentNodes(reports)))
 	})
 	return members, err
@@ -323,7 +328,8 @@ func (r *reclaimer) confirmRetirement() error {
 		return nil
 	}
 	fmt.Fprintf(r.Stderr, "\n%s\n", ui.WrapMessage(listErrors("These workers have not got the new CA:", r.leftOut), 80))
-	return r.confirmRisk("This ends the trust in the old CA. They stay locked out until a repeat of this command reaches them, or you give them the new CA yourself.")
+	return r.confirmRisk("This ends the trust in the old CA. " +
+		"They stay locked out until a repeat of this command reaches them, or you give them the new CA yourself.")
 }
 
 const stepsAfterLoss = `%s works, with a new CA and a new admin capability. Back it up.

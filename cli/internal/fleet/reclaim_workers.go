@@ -180,7 +180,8 @@ func (r *reclaimer) forgetStrangers(ctx context.Context) error {
 			return true, err
 		})
 		if err != nil && client.Reason(err) != reason.NotFound {
-			r.PrintWrapped("warning: worker %s is cut off, but still listed, so a later --stolen would offer it new keys: run `weir worker forget %s %s --connect %s`",
+			r.PrintWrapped("warning: worker %s is cut off, but still listed, so a later --stolen would offer it new keys: "+
+				"run `weir worker forget %s %s --connect %s`",
 				ui.Clean(key), ui.Clean(pool), ui.Clean(name), r.dir.adminFile())
 			continue
 		}

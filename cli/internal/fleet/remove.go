@@ -98,7 +98,8 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, step := range []func(context.Context) error{r.stopNode, r.drainWorkers, r.stopWorker, r.forgetWorkers, r.deleteMachineData, r.updateOtherNodes, r.updateDirectory} {
+	for _, step := range []func(context.Context) error{r.stopNode, r.drainWorkers, r.stopWorker,
+		r.forgetWorkers, r.deleteMachineData, r.updateOtherNodes, r.updateDirectory} {
 		r.noteState("%s is partly removed: the steps above are done", r.name)
 		if err := step(ctx); err != nil {
 			return withRepeatAdvice(err)
@@ -114,7 +115,9 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 	case r.deletesData:
 		fmt.Fprintf(r.Stdout, "%s has left the cluster, and weir's data and keys there are deleted.\n", r.name)
 	default:
-		fmt.Fprintf(r.Stdout, "%s has left the cluster. Its data and keys are still on the machine:\nto delete them, run `weir setup remove %s --delete-data`.\n", r.name, r.machine.login)
+		fmt.Fprintf(r.Stdout,
+			"%s has left the cluster. Its data and keys are still on the machine:\n"+
+				"to delete them, run `weir setup remove %s --delete-data`.\n", r.name, r.machine.login)
 	}
 	return nil
 }

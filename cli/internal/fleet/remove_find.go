@@ -38,10 +38,12 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 		r.whyNoLogin = errors.Join(r.whyNoLogin, err)
 	}
 	if named == nil {
-		return cmdenv.UsageError("%w\nThe cluster and its plan have no machine called %s: `weir raft list` and `weir worker list` show the names", r.whyNoLogin, ui.Clean(r.name))
+		return cmdenv.UsageError("%w\nThe cluster and its plan have no machine called %s: "+
+			"`weir raft list` and `weir worker list` show the names", r.whyNoLogin, ui.Clean(r.name))
 	}
 	if r.deletesData {
-		return cmdenv.UsageError("%w\nSo its data cannot be deleted, and nothing has been changed. If the machine is dead, leave out --delete-data", r.whyNoLogin)
+		return cmdenv.UsageError("%w\nSo its data cannot be deleted, and nothing has been changed. "+
+			"If the machine is dead, leave out --delete-data", r.whyNoLogin)
 	}
 	return r.awaitSilence(ctx)
 }
@@ -177,7 +179,8 @@ func hasWorker(h setup.Host, w setup.HostWorker) bool {
 }
 
 func sharesRole(a, b setup.Host) bool {
-	return (a.Node != nil && b.Node != nil && a.Node.Name == b.Node.Name) || slices.ContainsFunc(a.Workers, func(w setup.HostWorker) bool { return hasWorker(b, w) })
+	return (a.Node != nil && b.Node != nil && a.Node.Name == b.Node.Name) ||
+		slices.ContainsFunc(a.Workers, func(w setup.HostWorker) bool { return hasWorker(b, w) })
 }
 
 // addDeadRoles adds to found the dead node and workers that the plan or the cluster still lists for

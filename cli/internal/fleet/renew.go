@@ -95,14 +95,17 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 		}
 	}
 	if len(leftOut) > 0 {
-		return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
+		return cmdenv.WithExitCode(cmdenv.ExitInternal,
+			fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
 	}
 	if err := s.checkNoOtherMembers(ctx); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(s.Stdout, "All nodes use their new certificates.")
 	if err == nil && lockedOut != "" {
-		return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("%s\nUnless you have done that yourself, they are now locked out.\n%s", lockedOut, s.dir.adviseOnLeftOutWorkers()))
+		return cmdenv.WithExitCode(cmdenv.ExitInternal,
+			fmt.Errorf("%s\nUnless you have done that yourself, they are now locked out.\n%s",
+				lockedOut, s.dir.adviseOnLeftOutWorkers()))
 	}
 	return err
 }
@@ -345,7 +348,8 @@ func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
 	defer cl.Close()
 	for _, m := range health.KnownMembers(cl.Survey(ctx)) {
 		if !s.hasFoundNode(m.Name) {
-			return cmdenv.WithExitCode(cmdenv.ExitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
+			return cmdenv.WithExitCode(cmdenv.ExitInternal,
+				fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
 		}
 	}
 	return nil

@@ -142,7 +142,8 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	if err := u.saveLogins(); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{u.renewDueCertificates, u.saveSnapshotBefore, u.upgradeNodes, u.updatePlan, u.upgradeWorkers, u.checkResult} {
+	for _, step := range []func(context.Context) error{u.renewDueCertificates, u.saveSnapshotBefore,
+		u.upgradeNodes, u.updatePlan, u.upgradeWorkers, u.checkResult} {
 		if err := step(ctx); err != nil {
 			return u.reportStop(ctx, err)
 		}
@@ -152,7 +153,8 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	if len(u.leftOut) > 0 {
 		return u.reportLeftOut(fmt.Sprintf("the nodes run %s, but the upgrade has left out:", release))
 	}
-	_, err := fmt.Fprintf(u.Stdout, "The cluster runs %s: %s and %s.\n", release, ui.Count(len(u.nodes), "node", "nodes"), ui.Count(len(u.workers), "worker", "workers"))
+	_, err := fmt.Fprintf(u.Stdout, "The cluster runs %s: %s and %s.\n", release,
+		ui.Count(len(u.nodes), "node", "nodes"), ui.Count(len(u.workers), "worker", "workers"))
 	return err
 }
 

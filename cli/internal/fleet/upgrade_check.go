@@ -41,7 +41,8 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	}
 	u.leftOut = append(u.leftOut, missingWorkers...)
 	if len(missingNodes) > 0 {
-		return cmdenv.UsageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
+		return cmdenv.UsageError("%s\nNothing has been changed.\n%s",
+			listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
 	}
 	if err := u.lockUnlessDryRun(ctx); err != nil {
 		return err
@@ -53,7 +54,8 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 		}
 	}
 	if !u.before.Quorum && !slices.ContainsFunc(u.nodes, u.isNodeDown) {
-		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
+		return cmdenv.WithExitCode(cmdenv.ExitUnreachable,
+			errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
 	}
 	return nil
 }
@@ -191,7 +193,8 @@ func (u *upgrader) findServices(m *upgradeMachine) (err error) {
 			m.services = append(m.services, v)
 			continue
 		}
-		err := fmt.Errorf("%s is not run by a service %s that starts %s or %s: upgrade it by hand", v.title, v.unit.Unit, setup.PackagedProgram, setup.PlainProgram)
+		err := fmt.Errorf("%s is not run by a service %s that starts %s or %s: upgrade it by hand",
+			v.title, v.unit.Unit, setup.PackagedProgram, setup.PlainProgram)
 		if v.unit == setup.NodeService {
 			return err
 		}
@@ -206,7 +209,8 @@ func (u *upgrader) checkOneRelease() error {
 	u.target = first.staged.New
 	for _, v := range slices.Concat(u.nodes, u.workers) {
 		if version := v.staged.New.Version; version != u.target.Version {
-			return fmt.Errorf("%s would get %s, but %s would get %s: give packages of one release", first.login, ui.Clean(u.target.Version), v.login, ui.Clean(version))
+			return fmt.Errorf("%s would get %s, but %s would get %s: give packages of one release",
+				first.login, ui.Clean(u.target.Version), v.login, ui.Clean(version))
 		}
 	}
 	return nil
@@ -219,7 +223,8 @@ func (u *upgrader) checkFeatureLevel() (err error) {
 		return err
 	}
 	if agreed := findAgreedLevel(u.before); agreed > u.targetLevel {
-		return fmt.Errorf("the cluster uses feature level %d, and %s knows only %d: only a snapshot leads back to that release, as docs/operate/upgrade.md says",
+		return fmt.Errorf("the cluster uses feature level %d, and %s knows only %d: "+
+			"only a snapshot leads back to that release, as docs/operate/upgrade.md says",
 			agreed, ui.Clean(u.target.Release()), u.targetLevel)
 	}
 	return nil

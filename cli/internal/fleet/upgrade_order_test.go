@@ -75,10 +75,16 @@ func TestUpgradeWaitsForTheBuildOfItsFirstWorker(t *testing.T) {
 func TestUpgradeDoesNotLookForWorkersThatAreLongGone(t *testing.T) {
 	runInWorld(t, "99", func(w *world) {
 		for i := range 99 { // gone0 has LastHeardMsAgo 0, which means that the leader has never heard from it.
-			w.goneWorkers = append(w.goneWorkers, &pb.Worker{Pool: "linux", Name: fmt.Sprint("gone", i), State: "disconnected", LastHeardMsAgo: int64(i) * time.Hour.Milliseconds()})
+			w.goneWorkers = append(w.goneWorkers, &pb.Worker{
+				Pool:           "linux",
+				Name:           fmt.Sprint("gone", i),
+				State:          "disconnected",
+				LastHeardMsAgo: int64(i) * time.Hour.Milliseconds(),
+			})
 		}
 		o := &operator{world: w}
-		w.expectFailure(o.upgradeTo(newBuild), cmdenv.ExitInternal, "99 workers of pool linux", "gone4 and 94 more", "`weir worker forget linux --all --connect "+w.dir.adminFile())
+		w.expectFailure(o.upgradeTo(newBuild), cmdenv.ExitInternal, "99 workers of pool linux",
+			"gone4 and 94 more", "`weir worker forget linux --all --connect "+w.dir.adminFile())
 		w.expect(len(o.logins) == len(w.machines), "it has tried %q", o.logins)
 		w.expectUpgraded()
 	})

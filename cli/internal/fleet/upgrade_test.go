@@ -35,8 +35,14 @@ func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
 		"the last one may have run it": {[]setup.Build{newBuild, {}}, 7 * tlsdir.Day, false},
 	} {
 		dir := clusterDir(t.TempDir())
-		u := &upgrader{maintenance: &maintenance{Env: &cmdenv.Env{Now: func() time.Time { return time.Now().Add(c.age) }}, openedCluster: &openedCluster{dir: dir}},
-			target: newBuild, before: &pb.StatusOfNodes{Quorum: true}}
+		u := &upgrader{
+			maintenance: &maintenance{
+				Env:           &cmdenv.Env{Now: func() time.Time { return time.Now().Add(c.age) }},
+				openedCluster: &openedCluster{dir: dir},
+			},
+			target: newBuild,
+			before: &pb.StatusOfNodes{Quorum: true},
+		}
 		for _, b := range c.nodes {
 			u.nodes = append(u.nodes, serviceRunning(b, nil))
 		}
@@ -54,7 +60,11 @@ func TestUpgradeOffersBackupsWithTheAddressesAndDirectoryOfTheCluster(t *testing
 	for dir, flag := range map[clusterDir]string{DefaultClusterDir: "", "my cluster": " --dir 'my cluster'"} {
 		var said strings.Builder
 		u := &upgrader{maintenance: &maintenance{Env: &cmdenv.Env{Stdout: &said}, openedCluster: &openedCluster{dir: dir}}, before: &pb.StatusOfNodes{}}
-		for _, n := range []setup.Node{{Name: "n1", Host: "n1.example.org", Port: "7000"}, {Name: "n2", Host: "10.0.0.2", Port: "7000"}, {Name: "n3", Host: "n3.example.org", Port: "443"}} {
+		for _, n := range []setup.Node{
+			{Name: "n1", Host: "n1.example.org", Port: "7000"},
+			{Name: "n2", Host: "10.0.0.2", Port: "7000"},
+			{Name: "n3", Host: "n3.example.org", Port: "443"},
+		} {
 			m := &memberMachine{login: "ada@" + n.Name, sshHost: n.Name + ".example.org", node: &n}
 			u.nodes = append(u.nodes, &memberService{upgradeMachine: &upgradeMachine{memberMachine: m}})
 		}

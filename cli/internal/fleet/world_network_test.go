@@ -265,7 +265,15 @@ func (c fakeCluster) ListWorkers(context.Context, *pb.ListWorkersRequest, ...grp
 	list := &pb.ListWorkersReply{}
 	return list, c.o.step("list workers", func() {
 		for _, s := range c.o.workers {
-			w := &pb.Worker{Pool: s.pool, Name: s.name, LastHeardMsAgo: 1, State: "ready", Connected: s.isReady, Running: uint32(s.builds), Version: s.process.Release()}
+			w := &pb.Worker{
+				Pool:           s.pool,
+				Name:           s.name,
+				LastHeardMsAgo: 1,
+				State:          "ready",
+				Connected:      s.isReady,
+				Running:        uint32(s.builds),
+				Version:        s.process.Release(),
+			}
 			switch {
 			case !s.isReady:
 				w.State = "disconnected"

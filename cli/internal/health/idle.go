@@ -15,7 +15,8 @@ import (
 func (r *DrainReporter) AwaitIdle(ctx context.Context, names []string, timeout time.Duration) error {
 	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("jobs are still running after %v; the workers stay paused (to stop the jobs, use weir worker evict)", timeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout,
+			fmt.Errorf("jobs are still running after %v; the workers stay paused (to stop the jobs, use weir worker evict)", timeout))
 		defer cancel()
 	}
 	wanted := map[string]bool{}
@@ -41,7 +42,8 @@ func (r *DrainReporter) AwaitIdle(ctx context.Context, names []string, timeout t
 			line = "no jobs are running on " + names[0]
 		}
 		if len(busy) > 0 {
-			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), ui.AbbreviateNames(busy))
+			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"),
+				ui.Count(len(busy), "worker", "workers"), ui.AbbreviateNames(busy))
 		}
 		r.ReportProgress(ctx, line, busy...)
 		r.Env.ShowProgress("waiting for %s", ui.Count(jobs, "job", "jobs"))

@@ -46,9 +46,44 @@ func TestStatusWarnsOfASmallerLogBudget(t *testing.T) {
 func TestStatusReportsProblems(t *testing.T) {
 	members := []*pb.Member{{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "4", Name: "n4", Suffrage: "nonvoter"}}
 	nodes := []*pb.StatusOfNode{
-		{Address: "a:1", Status: &pb.NodeStatus{Name: "n1", NodeId: "1", State: "leader", Ready: true, Version: "0.3.0", FeatureLevel: 8, Term: 4, AppliedIndex: 99, CommitIndex: 100, Members: members,
-			Zone: "fra", Warning: "the certificate expires", DiskFreeBytes: 3 << 30, DiskBytes: 9 << 30, SnapshotMs: 1_799_999_400_000, LastBackupMs: 1_799_998_800_000, CertificateExpiresMs: 1_800_000_000_000, ClockSkewMs: 120}},
-		{Address: "b:1", Status: &pb.NodeStatus{Name: "n4", NodeId: "4", State: "follower", Version: "0.1.0", FeatureLevel: 6, AppliedIndex: 70, LastContactMs: 300, Members: members, Why: "catching up", Warning: "no room"}},
+		{
+			Address: "a:1",
+			Status: &pb.NodeStatus{
+				Name:                 "n1",
+				NodeId:               "1",
+				State:                "leader",
+				Ready:                true,
+				Version:              "0.3.0",
+				FeatureLevel:         8,
+				Term:                 4,
+				AppliedIndex:         99,
+				CommitIndex:          100,
+				Members:              members,
+				Zone:                 "fra",
+				Warning:              "the certificate expires",
+				DiskFreeBytes:        3 << 30,
+				DiskBytes:            9 << 30,
+				SnapshotMs:           1_799_999_400_000,
+				LastBackupMs:         1_799_998_800_000,
+				CertificateExpiresMs: 1_800_000_000_000,
+				ClockSkewMs:          120,
+			},
+		},
+		{
+			Address: "b:1",
+			Status: &pb.NodeStatus{
+				Name:          "n4",
+				NodeId:        "4",
+				State:         "follower",
+				Version:       "0.1.0",
+				FeatureLevel:  6,
+				AppliedIndex:  70,
+				LastContactMs: 300,
+				Members:       members,
+				Why:           "catching up",
+				Warning:       "no room",
+			},
+		},
 		{Address: "c:1", Name: "n3", Error: "no route"},
 	}
 	want := `NODE  ROLE       READY  VERSION  LEVEL  TERM  INDEX  LAG  HEARD     ZONE  DISK FREE  SNAPSHOT    BACKUP      CERT ENDS   CLOCK  ADDRESS
@@ -73,7 +108,17 @@ n4: it runs an older version, 0.1.0: the new features of the others wait until i
 func TestStatusFitsATerminal(t *testing.T) {
 	why := "the disk is full\x1b[2J\nn9 is fine; " + strings.Repeat("make room on it ", 12)
 	nodes := []*pb.StatusOfNode{
-		{Address: "scheduler-1.builds.example.org:7000", Status: &pb.NodeStatus{Name: "scheduler-1-of-the-builds", State: "leader", Version: "1.0.0-rc1-with-a-long-name", Term: 7, AppliedIndex: 1234567, Why: why}},
+		{
+			Address: "scheduler-1.builds.example.org:7000",
+			Status: &pb.NodeStatus{
+				Name:         "scheduler-1-of-the-builds",
+				State:        "leader",
+				Version:      "1.0.0-rc1-with-a-long-name",
+				Term:         7,
+				AppliedIndex: 1234567,
+				Why:          why,
+			},
+		},
 		{Address: "10.0.0.2:7000", Error: "no route\r\x1b]0;owned\x07"},
 	}
 	for _, width := range []int{80, 100} {
@@ -133,18 +178,25 @@ func TestStatusWithoutAQuorumAdvisesWhatWorks(t *testing.T) {
 		{Name: "n3", Error: "no route; " + describeSilentMember(members[2])},
 	}}
 	text := statusText(t, all, math.MaxInt)
-	if strings.Contains(text, "weir raft") || strings.Contains(text, "(ok)") || !strings.Contains(text, "reconnect n2, n3") || !strings.Contains(text, "weir server recover") {
+	if strings.Contains(text, "weir raft") || strings.Contains(text, "(ok)") ||
+		!strings.Contains(text, "reconnect n2, n3") || !strings.Contains(text, "weir server recover") {
 		t.Errorf("with one node of three:\n%s", text)
 	}
 	all.Nodes[1].Status.NodeId = "n2"
-	if text := statusText(t, all, math.MaxInt); strings.Contains(text, "weir raft") || strings.Contains(text, "recover") || !strings.Contains(text, "No leader answers") {
+	if text := statusText(t, all, math.MaxInt); strings.Contains(text, "weir raft") ||
+		strings.Contains(text, "recover") || !strings.Contains(text, "No leader answers") {
 		t.Errorf("during an election:\n%s", text)
 	}
 }
 
 func TestStatusComparesKeys(t *testing.T) {
 	usual := func() *pb.NodeKeys {
-		return &pb.NodeKeys{CaPins: []string{"sha256:aa", "sha256:bb"}, RevokedCertificates: 1, RevokedFingerprint: "r1", GossipKeyIds: []string{"k1", "k2", "k3"}}
+		return &pb.NodeKeys{
+			CaPins:              []string{"sha256:aa", "sha256:bb"},
+			RevokedCertificates: 1,
+			RevokedFingerprint:  "r1",
+			GossipKeyIds:        []string{"k1", "k2", "k3"},
+		}
 	}
 	for want, change := range map[string]func(*pb.NodeKeys){
 		"": func(k *pb.NodeKeys) { slices.Reverse(k.CaPins); slices.Reverse(k.GossipKeyIds[1:]) },

@@ -148,7 +148,8 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	return []string{
 		fmt.Sprintf("The cluster has no quorum: it needs %d of its %d votes, and has %d. Do not stop a node now. Start or reconnect %s, each with its data: "+
 			"then nothing is lost. Until then nodes cannot be added or removed; reads with --stale may work.", needed, voters, up, strings.Join(missing, ", ")),
-		"The last resort, only if their data is permanently lost, is 'weir server recover' on the nodes that are left. Read docs/operate/recover.md in the manual first.",
+		"The last resort, only if their data is permanently lost, is 'weir server recover' on the nodes that are left. " +
+			"Read docs/operate/recover.md in the manual first.",
 	}
 }
 
@@ -196,7 +197,8 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 	if s == nil {
 		text := "it does not answer: " + n.Error
 		if hasCertificateError(n) {
-			return []string{text + ". It runs: check the TLS files in its tls-dir (" + tlsdir.NodeFile + ", " + tlsdir.NodeKeyFile + ", " + tlsdir.CAFile + "), and that the capability trusts their CA"}
+			return []string{text + ". It runs: check the TLS files in its tls-dir (" + tlsdir.NodeFile + ", " +
+				tlsdir.NodeKeyFile + ", " + tlsdir.CAFile + "), and that the capability trusts their CA"}
 		}
 		if n.Name != "" {
 			text += ". Start it, or check its network"

@@ -48,8 +48,10 @@ func DescribeSharedPools(ctx context.Context, cl *client.Client, workers []*pb.W
 			}
 		}
 		if len(clients) > 1 {
-			remarks = append(remarks, fmt.Sprintf("Pool %s has %d clients, and %s keep them apart: unless they trust each other, use --teams. See weir worker show %[1]s %[4]s",
-				pool, len(clients), ui.Count(len(open[pool]), "worker does not", "workers do not"), open[pool][0]))
+			remarks = append(remarks,
+				fmt.Sprintf("Pool %s has %d clients, and %s keep them apart: unless they trust each other, use --teams. "+
+					"See weir worker show %[1]s %[4]s",
+					pool, len(clients), ui.Count(len(open[pool]), "worker does not", "workers do not"), open[pool][0]))
 		}
 	}
 	return remarks

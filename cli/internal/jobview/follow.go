@@ -39,7 +39,9 @@ func Follow(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, di
 	case errors.Is(err, cmdenv.ErrInterrupted) && cancelled:
 		return nil, cmdenv.WithExitCode(cmdenv.ExitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
 	case errors.Is(err, cmdenv.ErrInterrupted):
-		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id))
+		return nil, cmdenv.WithExitCode(cmdenv.ExitInterrupted,
+			fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: "+
+				"repeat it with `weir job cancel %d`", id, id))
 	}
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
 		e.PrintStatus("job %d %s", id, describeUnfollowedJob(id, disconnect))
@@ -65,7 +67,10 @@ func describeUnfollowedJob(id uint64, disconnect bool) string {
 }
 
 // cancelOnSignal cancels the job at the first signal and reports whether the cluster accepted the request.
-func cancelOnSignal(ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, interrupts *cmdenv.Interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
+func cancelOnSignal(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, id uint64, interrupts *cmdenv.Interrupts,
+	ended <-chan struct{}, leave context.CancelCauseFunc,
+) (cancelled bool) {
 	if !interrupts.AwaitNext(ended) {
 		return false
 	}

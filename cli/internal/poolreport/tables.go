@@ -50,7 +50,8 @@ func (r Report) ClientTable() Table {
 	}
 	for _, c := range r.Clients {
 		t.Rows = append(t.Rows, slices.Concat([]string{
-			c.Client, formatNumber(c.Jobs), formatSlotTime(c.SlotTimeMs), formatPercent(c.UsedFraction), emptyUnless(c.ShareFraction > 0, formatPercent(c.ShareFraction)),
+			c.Client, formatNumber(c.Jobs), formatSlotTime(c.SlotTimeMs), formatPercent(c.UsedFraction),
+			emptyUnless(c.ShareFraction > 0, formatPercent(c.ShareFraction)),
 		}, waitCells(c.Waits)))
 	}
 	if len(r.OnlyClients) == 0 {
@@ -194,7 +195,9 @@ func (r Report) ListWorkerFindings() (findings []string) {
 				w.Worker, w.ComparedFailures, w.ComparedAttempts, w.ExpectedFailures))
 		}
 		if w.Slower {
-			findings = append(findings, fmt.Sprintf("%s is slower: in %d runs, it took %.1f times as long as the other workers.", w.Worker, w.TimedRuns, w.TimeRatio))
+			findings = append(findings,
+				fmt.Sprintf("%s is slower: in %d runs, it took %.1f times as long as the other workers.",
+					w.Worker, w.TimedRuns, w.TimeRatio))
 		}
 	}
 	if len(findings) > findingsShown {

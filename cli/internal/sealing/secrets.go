@@ -148,7 +148,8 @@ func (o *Secrets) checkKeyTrusted(card capability.Capability, pool, key string) 
 		return nil
 	case len(known) == 0:
 		return cmdenv.UsageError("the capability has no key id for the secrets of pool %s, and weir does not trust the cluster alone. Nothing was sent.\n"+
-			"The cluster says %s. Ask the pool's operator whether that is right, then add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW", pool, key, pool, key)
+			"The cluster says %s. Ask the pool's operator whether that is right, then add it: "+
+			"weir cap derive CAPABILITY --pool-key %s=%s --file NEW", pool, key, pool, key)
 	}
 	return cmdenv.UsageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
 		"Either the key was rotated or a node is compromised. Ask the pool's operator, "+

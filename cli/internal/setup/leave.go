@@ -108,7 +108,8 @@ func (r *Remote) DeleteNodeData() (said string, err error) {
 	}
 	settings := parseSettings([]byte(text))
 	return r.shell.Run(fmt.Sprintf("program=%s data=%s keys=%s\n", sshshell.Quote(cmp.Or(r.installed, "weir")),
-		sshshell.Quote(cmp.Or(settings["data-dir"].Value, nodeDataDir)), sshshell.Quote(cmp.Or(settings["tls-dir"].Value, tlsDir))) + deleteFunctions + deleteBackups + deleteNodeData)
+		sshshell.Quote(cmp.Or(settings["data-dir"].Value, nodeDataDir)),
+		sshshell.Quote(cmp.Or(settings["tls-dir"].Value, tlsDir))) + deleteFunctions + deleteBackups + deleteNodeData)
 }
 
 // deleteWorkerData is a script that deletes a worker's state files, and the files that

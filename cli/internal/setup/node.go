@@ -75,7 +75,8 @@ func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error)
 	}
 	c = nodeConfig(f)
 	if isEdited, err = m.checkConfig(c); err == nil && isEdited && f.hasGrown() && !joins {
-		err = fmt.Errorf("%s/%s has settings of its own, with which this node would not rejoin after losing its data: %s", configDir, NodeConfig, f.adviseOnJoin())
+		err = fmt.Errorf("%s/%s has settings of its own, with which this node would not rejoin after losing its data: %s",
+			configDir, NodeConfig, f.adviseOnJoin())
 	}
 	return c, isEdited, err
 }
@@ -154,9 +155,12 @@ func (m Machine) checkNodeKeys(f NodeFile) (hasOwnKeys bool, err error) {
 	case !differs:
 		return false, nil
 	case len(certs) == 0 || !sharePin(PinsOf(have[caFile]), PinsOf([]byte(f.TLS[caFile]))):
-		return false, fmt.Errorf("%s has the keys of another cluster: if you have lost its directory, see `weir setup reclaim`. If this machine has left it, stop weir-server and move away the content of %[1]s and %s", tlsDir, nodeDataDir)
+		return false, fmt.Errorf("%s has the keys of another cluster: if you have lost its directory, "+
+			"see `weir setup reclaim`. "+
+			"If this machine has left it, stop weir-server and move away the content of %[1]s and %s", tlsDir, nodeDataDir)
 	case mtls.NodeName(certs[0]) != f.Name:
-		return false, fmt.Errorf("this machine is already node %s of the cluster, and the file is for %s: apply it on %s", mtls.NodeName(certs[0]), f.Name, f.Node().Host)
+		return false, fmt.Errorf("this machine is already node %s of the cluster, and the file is for %s: apply it on %s",
+			mtls.NodeName(certs[0]), f.Name, f.Node().Host)
 	}
 	return true, nil
 }
@@ -190,9 +194,12 @@ func (f NodeFile) CheckClock(now time.Time) error {
 	show := func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
 	switch {
 	case now.Before(cert.NotBefore):
-		return fmt.Errorf("this machine's clock says %s, but the node's certificate is only valid from %s: correct the clock here, or on the machine that made the plan", show(now), show(cert.NotBefore))
+		return fmt.Errorf("this machine's clock says %s, but the node's certificate is only valid from %s: "+
+			"correct the clock here, or on the machine that made the plan", show(now), show(cert.NotBefore))
 	case now.After(cert.NotAfter):
-		return fmt.Errorf("this machine's clock says %s, but the node's certificate ended on %s: correct the clock, or renew the certificate with `weir tls cert create` and run `weir setup plan` again", show(now), show(cert.NotAfter))
+		return fmt.Errorf("this machine's clock says %s, but the node's certificate ended on %s: "+
+			"correct the clock, or renew the certificate with `weir tls cert create` and run `weir setup plan` again",
+			show(now), show(cert.NotAfter))
 	}
 	return nil
 }
@@ -204,7 +211,8 @@ func (n Node) LookUp(ctx context.Context) ([]string, error) {
 	}
 	ips, err := dial.LookUp(ctx, n.Host)
 	if err != nil {
-		return nil, fmt.Errorf("this machine cannot resolve %s, the host of node %s: add it to DNS or /etc/hosts, or plan with IP addresses (%w)", n.Host, n.Name, err)
+		return nil, fmt.Errorf("this machine cannot resolve %s, the host of node %s: "+
+			"add it to DNS or /etc/hosts, or plan with IP addresses (%w)", n.Host, n.Name, err)
 	}
 	return ips, nil
 }
@@ -237,7 +245,8 @@ func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
 	case isBehindNAT || firstLabel(hostname) == firstLabel(self.Host):
 		return nil
 	default:
-		return fmt.Errorf("the file is for %s, but this machine (%s) does not have the address %s: apply it there, or add --behind-nat if that address is forwarded to this machine", self.Host, hostname, own[0])
+		return fmt.Errorf("the file is for %s, but this machine (%s) does not have the address %s: "+
+			"apply it there, or add --behind-nat if that address is forwarded to this machine", self.Host, hostname, own[0])
 	}
 }
 
@@ -254,7 +263,8 @@ func isLocalAddress(text string) bool {
 // CheckPort refuses a machine on which another program has the node's port.
 func (n Node) CheckPort() error {
 	if err := CheckListen(":" + n.Port); err != nil {
-		return fmt.Errorf("node %s cannot use port %s: stop the program that has it, or plan with %s (%w)", n.Name, n.Port, net.JoinHostPort(n.Host, "PORT"), err)
+		return fmt.Errorf("node %s cannot use port %s: stop the program that has it, or plan with %s (%w)",
+			n.Name, n.Port, net.JoinHostPort(n.Host, "PORT"), err)
 	}
 	return nil
 }
@@ -276,7 +286,8 @@ func (m Machine) CheckGossip(ctx context.Context, n Node, isRunning bool) error 
 	// Prefer the first IPv4 address, as the node's gossip does.
 	ip := ips[max(0, slices.IndexFunc(ips, func(ip string) bool { return !strings.Contains(ip, ":") }))]
 	if net.ParseIP(ip).IsLoopback() {
-		return fmt.Errorf("gossip listens only on loopback, because %s is %s on this machine: in /etc/hosts, give that name the address that the other nodes dial", n.Host, ip)
+		return fmt.Errorf("gossip listens only on loopback, because %s is %s on this machine: "+
+			"in /etc/hosts, give that name the address that the other nodes dial", n.Host, ip)
 	}
 	if isRunning {
 		return nil

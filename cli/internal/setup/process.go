@@ -160,7 +160,9 @@ func (r *Remote) RestartService(s Service) error {
 // ended. Unlike systemctl restart, it sets no time limit, and never makes the worker return an
 // unfinished build to the queue.
 func (r *Remote) DrainProcess(pid int) error {
-	_, err := r.shell.Run(fmt.Sprintf(`[ "$(systemctl show --property MainPID --value %s)" != %d ] || kill -USR2 %[2]d 2>/dev/null || :`, WorkerService.Unit, pid))
+	_, err := r.shell.Run(
+		fmt.Sprintf(`[ "$(systemctl show --property MainPID --value %s)" != %d ] || kill -USR2 %[2]d 2>/dev/null || :`,
+			WorkerService.Unit, pid))
 	return err
 }
 

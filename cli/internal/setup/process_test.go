@@ -20,7 +20,8 @@ func TestWrongClockLeavesTheStatusReady(t *testing.T) {
 }
 
 func TestOrderOfReleases(t *testing.T) {
-	ordered := []string{"0.4.0", "v0.4.0-9-gabc1234", "v0.4.0-12-g1234567-dirty", "0.5.0-rc.2", "v0.5.0-rc.2-3-gabc1234", "0.5.0-rc.10", "v0.5.0-dirty", "0.10.0"}
+	ordered := []string{"0.4.0", "v0.4.0-9-gabc1234", "v0.4.0-12-g1234567-dirty", "0.5.0-rc.2",
+		"v0.5.0-rc.2-3-gabc1234", "0.5.0-rc.10", "v0.5.0-dirty", "0.10.0"}
 	for i, a := range ordered {
 		for j, b := range ordered {
 			if got := IsOlderRelease(a, b); got != (i < j) {

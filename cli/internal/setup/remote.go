@@ -84,7 +84,8 @@ data=$(sed -n 's/ *#.*//; s/^data-dir: *//p' ` + configDir + "/" + NodeConfig + 
 ! ls "${data:-` + nodeDataDir + `}" 2>/dev/null | grep -qvx -e lost+found -e logs -e files || echo state=yes
 [ ! -x ` + PackagedProgram + ` ] || dpkg-query -W -f '${db:Status-Status}\n' weir 2>/dev/null | grep -qvx installed || echo package=yes
 for name in dnf apt-get; do ! command -v $name >/dev/null || echo manager=$name; done
-[ ! -x ` + PackagedProgram + ` ] || ! command -v rpm >/dev/null || dpkg-query -S ` + PackagedProgram + ` >/dev/null 2>&1 || ! rpm -q weir >/dev/null 2>&1 || echo manager=dnf`
+[ ! -x ` + PackagedProgram + ` ] || ! command -v rpm >/dev/null || dpkg-query -S ` + PackagedProgram +
+	` >/dev/null 2>&1 || ! rpm -q weir >/dev/null 2>&1 || echo manager=dnf`
 
 // OpenRemote logs in to a machine as root. The caller must call Close.
 func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPassword) (*Remote, error) {

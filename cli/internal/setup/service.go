@@ -38,7 +38,8 @@ func (s Service) OpenMachine(ctx context.Context) (m Machine, err error) {
 		return m, fmt.Errorf("only root can write to %s and start %s: run the command with sudo", configDir, s.Unit)
 	}
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
-		return m, fmt.Errorf("systemd does not run on this machine, so weir cannot start %s: see docs/operate/by-hand.md, or examples/compose for containers", s.Unit)
+		return m, fmt.Errorf("systemd does not run on this machine, so weir cannot start %s: "+
+			"see docs/operate/by-hand.md, or examples/compose for containers", s.Unit)
 	}
 	switch isInstalled, err := s.CheckUnit(ctx); {
 	case err != nil:
@@ -101,7 +102,8 @@ func (s Service) Stop(ctx context.Context) error {
 // drop-in for autoscaled machines in the manuals up to release 0.3.0 had that effect.
 func (s Service) CheckStopIsHarmless(ctx context.Context) error {
 	if action, _ := s.readProperty(ctx, "SuccessAction"); action != "" && action != "none" {
-		return fmt.Errorf("stopping or restarting it ends this machine (SuccessAction=%s): replace its drop-in with the one in docs/operate/autoscaling.md", action)
+		return fmt.Errorf("stopping or restarting it ends this machine (SuccessAction=%s): "+
+			"replace its drop-in with the one in docs/operate/autoscaling.md", action)
 	}
 	return nil
 }
@@ -134,7 +136,8 @@ func (s Service) readProperty(ctx context.Context, name string) (string, error) 
 
 func (s Service) lastLines(ctx context.Context, since time.Time) string {
 	_, _ = runTool(ctx, "journalctl", "--sync") // Flush the journal first, or the last line may be missing.
-	lines, err := runTool(ctx, "journalctl", "--quiet", "--no-pager", "--output", "cat", "--lines", "8", "--unit", s.Unit, "--since", fmt.Sprint("@", since.Unix()))
+	lines, err := runTool(ctx, "journalctl", "--quiet", "--no-pager", "--output", "cat",
+		"--lines", "8", "--unit", s.Unit, "--since", fmt.Sprint("@", since.Unix()))
 	if err != nil || lines == "" {
 		lines = "(see `journalctl -u " + s.Unit + "`)"
 	}

@@ -14,7 +14,8 @@ docker: auto
 registry-mirror: ["docker.io=https://me:secret@mirror"]
 git-credentials-for: []`
 	got := selectInheritance(WorkerConfig, strings.Replace(text, "isolate: true", "isolate: false", 1))
-	if got.Settings != "git-credentials-for: []\npass-env: [GOPROXY]\n" || !got.Teams || !slices.Equal(got.Skipped, []string{"docker", "isolate", "registry-mirror"}) {
+	if got.Settings != "git-credentials-for: []\npass-env: [GOPROXY]\n" || !got.Teams ||
+		!slices.Equal(got.Skipped, []string{"docker", "isolate", "registry-mirror"}) {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -49,7 +50,8 @@ func TestPlanStaysReadableWhenNodesLeave(t *testing.T) {
 
 func TestFindProxy(t *testing.T) {
 	for _, c := range []struct{ file, text, url, settings string }{
-		{"/etc/environment", "PATH=/bin\nhttps_proxy=\"http://p:1\"\nno_proxy=a,b\n", "http://p:1", "pass-env:\n    - GOPROXY\n    - https_proxy\n    - no_proxy\n"},
+		{"/etc/environment", "PATH=/bin\nhttps_proxy=\"http://p:1\"\nno_proxy=a,b\n", "http://p:1",
+			"pass-env:\n    - GOPROXY\n    - https_proxy\n    - no_proxy\n"},
 		{"/etc/environment", "HTTPS_PROXY=http://me:secret@p:1", "http://me:secret@p:1", "pass-env:\n    - GOPROXY\n"},
 		{"/etc/environment", "# https_proxy=http://p:1", "", "pass-env:\n    - GOPROXY\n"},
 		{"/etc/profile.d/proxy.sh", "export http_proxy='http://p:2'", "http://p:2", "pass-env:\n    - GOPROXY\n"},

@@ -228,10 +228,15 @@ func TestNodesThatWereAddedByHandCount(t *testing.T) {
 	f.Nodes = f.Nodes[:1]
 	running, empty := newMachine(t), newMachine(t)
 	wantError(t, running.InstallNode(f), "")
-	f.SetMembers([]*pb.Member{{Name: "n1", Address: "203.0.113.201:7000"}, {Name: "n3", Address: "a.example.org:7000"}, {Name: "n4", Address: "b.example.org:8000"}})
+	f.SetMembers([]*pb.Member{
+		{Name: "n1", Address: "203.0.113.201:7000"},
+		{Name: "n3", Address: "a.example.org:7000"},
+		{Name: "n4", Address: "b.example.org:8000"},
+	})
 	for _, m := range []Machine{running, empty} {
 		wantError(t, m.InstallNode(must(ParseNodeFile(Encode(f)))), "")
-		if text := string(must(m.readIfExists(configDir + "/" + NodeConfig))); strings.Contains(text, "bootstrap") || !strings.Contains(text, "b.example.org:8000") {
+		if text := string(must(m.readIfExists(configDir + "/" + NodeConfig))); strings.Contains(text, "bootstrap") ||
+			!strings.Contains(text, "b.example.org:8000") {
 			t.Errorf("the configuration of the first node is\n%s", text)
 		}
 	}

@@ -22,8 +22,9 @@ type unitSettings struct {
 }
 
 func (r *Remote) readUnitSettings(s Service, p Process) (unitSettings, error) {
-	shown, err := r.shell.Run(fmt.Sprintf("systemctl show --property ExecStart,Environment,EnvironmentFiles,WorkingDirectory,DropInPaths,NeedDaemonReload,%s %s",
-		strings.Join(copiedProperties, ","), s.Unit))
+	shown, err := r.shell.Run(
+		fmt.Sprintf("systemctl show --property ExecStart,Environment,EnvironmentFiles,WorkingDirectory,DropInPaths,NeedDaemonReload,%s %s",
+			strings.Join(copiedProperties, ","), s.Unit))
 	if err != nil {
 		return unitSettings{}, fmt.Errorf("read the settings of %s: %w", s.Unit, err)
 	}

@@ -105,9 +105,12 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 	case !sharePin(c.have.Pins(), w.Capability.Pins()):
 		err = fmt.Errorf("%s is for another cluster: if this machine has left it, stop weir-worker and move away that file and %s", workerCap, WorkerState)
 	case c.have.Param(capability.ParamPool) != w.Capability.Param(capability.ParamPool):
-		err = fmt.Errorf("this machine is already a worker of pool %s, and serves one pool: to move it, first run `weir setup remove --delete-data` for it, or replace %s and restart weir-worker", c.have.Param(capability.ParamPool), workerCap)
+		err = fmt.Errorf("this machine is already a worker of pool %s, and serves one pool: "+
+			"to move it, first run `weir setup remove --delete-data` for it, or replace %s and restart weir-worker",
+			c.have.Param(capability.ParamPool), workerCap)
 	case !c.have.Token().Equal(w.Capability.Token()):
-		err = fmt.Errorf("this machine is already a worker of pool %s, with another capability: to change that, replace %s and restart weir-worker", c.have.Param(capability.ParamPool), workerCap)
+		err = fmt.Errorf("this machine is already a worker of pool %s, with another capability: "+
+			"to change that, replace %s and restart weir-worker", c.have.Param(capability.ParamPool), workerCap)
 	}
 	if err != nil {
 		return c, err

@@ -30,7 +30,8 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 	} {
 		file := filepath.Join(t.TempDir(), "weir.snap")
 		testenv.Must(t, os.WriteFile(file, []byte(content), 0o600))
-		if err := ProtectFile(e, file, next, strings.NewReader(snapshot("own", 10)), false); (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
+		if err := ProtectFile(e, file, next, strings.NewReader(snapshot("own", 10)),
+			false); (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("got %v, want %q", err, refusal)
 		}
 		err := ProtectFile(e, file, next, strings.NewReader(snapshot("own", 10)), true)

@@ -115,7 +115,8 @@ func describeLoss(now, snapshot *fsm.State) string {
 		text += fmt.Sprintf(" It lacks %d of the cluster's artifacts and uploaded directories, which are kept for a day.", n)
 	}
 	if n := countBundlesOnlyIn(snapshot, now); n > 0 {
-		text += fmt.Sprintf(" It names artifacts and uploaded directories that the cluster no longer lists (%d). Those that a restore has removed in the last day come back; for others, see docs/operate/files.md.", n)
+		text += fmt.Sprintf(" It names artifacts and uploaded directories that the cluster no longer lists (%d). "+
+			"Those that a restore has removed in the last day come back; for others, see docs/operate/files.md.", n)
 	}
 	if n := backup.Compare(snapshot, now).Logs; n > 0 {
 		text += fmt.Sprintf(" A snapshot does not contain build logs: those that the cluster no longer lists (%d) "+

@@ -149,7 +149,9 @@ const explainUnwritableDir = `[ $code = 0 ] || (echo >room && rm room) 2>/dev/nu
 // Run runs a script with sh -e and returns its output. If the script fails, the output becomes the
 // error's text.
 func (s *Shell) Run(script string) (string, error) {
-	code, said, err := s.sendLine(fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; %s; echo \"%s $code\"; }", script, explainUnwritableDir, s.marker))
+	code, said, err := s.sendLine(
+		fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; %s; echo \"%s $code\"; }",
+			script, explainUnwritableDir, s.marker))
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("lost the connection: %w", err)
@@ -166,8 +168,9 @@ func (s *Shell) Run(script string) (string, error) {
 func (s *Shell) TryLock(file string) (holder string, err error) {
 	// Open the file in the long-lived shell itself, not in a subshell as Run would. The "command"
 	// prefix keeps sh from exiting if the open fails.
-	reply, said, err := s.sendLine(fmt.Sprintf(`{ (umask 077; : >>%[1]s) && command exec 9>>%[1]s && flock -n -E 75 9 && echo $$ >%[1]s; echo "%[2]s $? $(cat %[1]s)"; }`,
-		Quote(file), s.marker))
+	reply, said, err := s.sendLine(
+		fmt.Sprintf(`{ (umask 077; : >>%[1]s) && command exec 9>>%[1]s && flock -n -E 75 9 && echo $$ >%[1]s; echo "%[2]s $? $(cat %[1]s)"; }`,
+			Quote(file), s.marker))
 	code, holder, _ := strings.Cut(reply, " ")
 	switch {
 	case err != nil:
@@ -184,8 +187,9 @@ func (s *Shell) TryLock(file string) (holder string, err error) {
 func (s *Shell) Upload(name string, data io.Reader, size int64) error {
 	// sh reads ahead on its input, so wait for "ready" before sending the bytes. If the disk is
 	// full, the second cat discards the remaining bytes, which sh would otherwise run as commands.
-	_, _, err := s.sendLine(fmt.Sprintf(`{ echo %[1]s ready; head -c %[2]d | { cat >%[3]s; code=$?; cat >/dev/null; exit $code; } && chmod 755 %[3]s; echo "%[1]s $?"; }`,
-		s.marker, size, Quote(name)))
+	_, _, err := s.sendLine(
+		fmt.Sprintf(`{ echo %[1]s ready; head -c %[2]d | { cat >%[3]s; code=$?; cat >/dev/null; exit $code; } && chmod 755 %[3]s; echo "%[1]s $?"; }`,
+			s.marker, size, Quote(name)))
 	if err == nil {
 		if _, err = io.CopyN(s.in, data, size); err != nil {
 			s.endSSH()

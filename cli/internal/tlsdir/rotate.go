@@ -92,7 +92,9 @@ func RetireCA(e *cmdenv.Env, dir string) error {
 		_, err = fmt.Fprintf(e.Stdout, "nothing to retire: %s has only one CA. A rotation begins with weir tls ca rotate\n", trusted)
 		return errors.Join(synced, err)
 	}
-	_, err = fmt.Fprintf(e.Stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n%s", trusted, retireConditions)
+	_, err = fmt.Fprintf(e.Stdout,
+		"%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n%s",
+		trusted, retireConditions)
 	return errors.Join(synced, err)
 }
 

@@ -112,7 +112,8 @@ func headingLines(s Sample) []string {
 	}
 	lines := []string{
 		fmt.Sprintf("weir top  %s   leader %s, %d of %s healthy", s.At.Format("15:04:05"), leader, well, ui.Count(len(s.Members), "node", "nodes")),
-		fmt.Sprintf("%s waiting, %d running on %d of %s, %s", ui.Count(int(waiting), "job", "jobs"), running, connected, ui.Count(int(known), "worker", "workers"),
+		fmt.Sprintf("%s waiting, %d running on %d of %s, %s", ui.Count(int(waiting), "job", "jobs"),
+			running, connected, ui.Count(int(known), "worker", "workers"),
 			ui.Count(int(slots), "slot", "slots")),
 	}
 	if s.OwnJobsOnly {
@@ -165,7 +166,10 @@ func usedSlots(s Sample, p *pb.Pool) int {
 			used += int64(ui.SlotsOf(j)) - 1
 		}
 	}
-	if !s.OwnJobsOnly && p.Pause == nil && !slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool { return w.Pool == p.Name && w.Connected && ui.WorkerState(w) != "ready" }) {
+	if !s.OwnJobsOnly && p.Pause == nil &&
+		!slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool {
+			return w.Pool == p.Name && w.Connected && ui.WorkerState(w) != "ready"
+		}) {
 		used = p.Slots - p.FreeSlots
 	}
 	return int(max(min(used, p.Slots), 0))

@@ -17,18 +17,39 @@ import (
 // crowdedSample returns a sample whose lists are all too long for a small terminal.
 func crowdedSample() Sample {
 	at := time.UnixMilli(1_700_000_000_000)
-	s := Sample{At: at, Members: []*pb.Member{{Name: "n1", Leader: true, Health: "ok"}, {Name: "n2", Health: "silent"}}, Queue: map[string]*pb.PoolView{}, Rates: map[string]Rate{}}
+	s := Sample{
+		At:      at,
+		Members: []*pb.Member{{Name: "n1", Leader: true, Health: "ok"}, {Name: "n2", Health: "silent"}},
+		Queue:   map[string]*pb.PoolView{},
+		Rates:   map[string]Rate{},
+	}
 	for i := range 9 {
 		name := fmt.Sprintf("a-pool-with-a-rather-long-name-%d", i)
 		s.Pools = append(s.Pools, &pb.Pool{Name: name, Queued: 123456, Slots: 36864, Running: 99999, FreeSlots: 3, Pause: &pb.Pause{}})
 		s.Rates[name] = Rate{Started: 1234.5, Ended: 1233.2, Failed: 12.1}
 		view := &pb.PoolView{}
 		for j := range 20 {
-			view.Queue = append(view.Queue, &pb.JobView{Job: uint64(1_000_000 + j), Client: strings.Repeat("client", 9), Why: strings.Repeat("why ", 40), Urgent: true, Slots: 8, SubmittedMs: 1})
+			view.Queue = append(view.Queue, &pb.JobView{
+				Job:         uint64(1_000_000 + j),
+				Client:      strings.Repeat("client", 9),
+				Why:         strings.Repeat("why ", 40),
+				Urgent:      true,
+				Slots:       8,
+				SubmittedMs: 1,
+			})
 		}
 		s.Queue[name] = view
 		for j := range 9 {
-			s.Workers = append(s.Workers, &pb.Worker{Pool: name, Name: fmt.Sprintf("%s-%d", strings.Repeat("worker", 9), j), Slots: 4096, Running: uint32(j), State: "not ready", Connected: true, Version: strings.Repeat("v", 60), Pause: &pb.Pause{}})
+			s.Workers = append(s.Workers, &pb.Worker{
+				Pool:      name,
+				Name:      fmt.Sprintf("%s-%d", strings.Repeat("worker", 9), j),
+				Slots:     4096,
+				Running:   uint32(j),
+				State:     "not ready",
+				Connected: true,
+				Version:   strings.Repeat("v", 60),
+				Pause:     &pb.Pause{},
+			})
 		}
 	}
 	return s
@@ -131,7 +152,8 @@ func (downMembers) ListMembers(context.Context, *pb.ListMembersRequest, ...grpc.
 func TestSampleOfUnreachableCluster(t *testing.T) {
 	s := &sampler{cluster: downCluster{}, last: crowdedSample()}
 	got := s.takeSample(context.Background())
-	if text := strings.Join(Frame(got, 80, 24), "\n"); !strings.Contains(text, "OUTDATED") || !strings.Contains(text, "no node answers") || !strings.Contains(text, "a-pool") {
+	if text := strings.Join(Frame(got, 80, 24), "\n"); !strings.Contains(text, "OUTDATED") ||
+		!strings.Contains(text, "no node answers") || !strings.Contains(text, "a-pool") {
 		t.Errorf("\n%s", text)
 	}
 	var out bytes.Buffer

@@ -64,13 +64,16 @@ func DownloadArtifacts(ctx context.Context, e *cmdenv.Env, cl *client.Client, jo
 	if got.Unchanged > 0 {
 		unchanged = fmt.Sprintf("; %d had the same content already", got.Unchanged)
 	}
-	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), ui.DisplayName(to.String()), unchanged)
+	e.PrintStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"),
+		ui.Size(got.Bytes), ui.DisplayName(to.String()), unchanged)
 	return unmatchedError(job, got.Unmatched)
 }
 
 // unpackHoldingIgnored unpacks artifacts into root. If a downloaded .gitignore stops ignoring some
 // of the user's files, those files are excluded from later uploads, and the user is warned.
-func (to Destination) unpackHoldingIgnored(ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, root *os.Root, o bundle.UnpackOptions) (got *bundle.Unpacked, err error) {
+func (to Destination) unpackHoldingIgnored(
+	ctx context.Context, e *cmdenv.Env, reader *bundle.Reader, root *os.Root, o bundle.UnpackOptions,
+) (got *bundle.Unpacked, err error) {
 	if to.sent == nil {
 		return reader.Unpack(ctx, root, o)
 	}

@@ -132,9 +132,11 @@ func checkExpandedHome(e *cmdenv.Env, spec *pb.JobSpec) error {
 		switch rest, inHome := strings.CutPrefix(name, home+"/"); {
 		case !inHome:
 		case spec.GetSandbox() == nil:
-			return cmdenv.UsageError("--cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
+			return cmdenv.UsageError("--cache %q is in your own home, probably because your shell has expanded ~: "+
+				"for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
 		case home != "/root": // /root is also the home in most images, so it may be meant
-			e.PrintStatus("warning: --cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
+			e.PrintStatus("warning: --cache %q is in your own home, probably because your shell has expanded ~: "+
+				"for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
 		}
 	}
 	return nil

@@ -48,6 +48,7 @@ func (o *PrepareOptions) AdviseAfterFailure(e *cmdenv.Env, run *attach.Job, resu
 		return result
 	}
 	cmdenv.PrintError(e.Stderr, result)
-	e.PrintStatus("the command ran in a new workspace, without the ignored files of your earlier one; the key prepare in %s rebuilds them, as in \"prepare: npm ci\"", ProjectFile)
+	e.PrintStatus("the command ran in a new workspace, without the ignored files of your earlier one; "+
+		"the key prepare in %s rebuilds them, as in \"prepare: npm ci\"", ProjectFile)
 	return cmdenv.QuietExit(exit.Code)
 }

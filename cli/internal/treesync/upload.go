@@ -118,7 +118,8 @@ func (o *FileOptions) askAboutPool(ctx context.Context, store *layerStore, needs
 	asks.Go(func() error {
 		lacking, err := store.cl.Unsupported(ctx, jobkind.Layers)
 		if err == nil && lacking != 0 && needsLayers {
-			return cmdenv.RefusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
+			return cmdenv.RefusedError("the cluster supports neither weir exec nor --include-git with an upload: "+
+				"upgrade all of its nodes to a release with feature level %d", lacking.Level())
 		}
 		return err
 	})
@@ -141,7 +142,9 @@ func (o *FileOptions) listIncludes() (patterns []string) {
 	return patterns
 }
 
-func (o *FileOptions) uploadLayers(ctx context.Context, e *cmdenv.Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool) error {
+func (o *FileOptions) uploadLayers(
+	ctx context.Context, e *cmdenv.Env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool,
+) error {
 	capability, err := e.LoadCapability()
 	if err != nil {
 		return err
@@ -236,7 +239,8 @@ func (o *FileOptions) announceUpload(e *cmdenv.Env, s *bundle.Selection) error {
 	if t := o.Tree; t != nil && !o.ForWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
 		return entry.Name == t.jobDir || (entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/"))
 	}) {
-		return cmdenv.UsageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
+		return cmdenv.UsageError("the build cannot run in %q, because that directory is missing, "+
+			"empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.Top, path.Dir(t.jobDir)))
 	}
 	if !o.Quiet {
 		o.printUploadSize(e, s)

@@ -50,7 +50,9 @@ func (o *WorkspaceOptions) AddToSpec(ctx context.Context, e *cmdenv.Env, run *at
 // CollectResults writes a job's changes back to the working tree, and downloads its artifacts. job
 // is nil unless it has finished. It returns the error that weir exits with, which is result unless
 // one of these steps fails.
-func (o *WorkspaceOptions) CollectResults(ctx context.Context, e *cmdenv.Env, cl *client.Client, files *FileOptions, run *attach.Job, job *pb.Job, result error) error {
+func (o *WorkspaceOptions) CollectResults(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, files *FileOptions, run *attach.Job, job *pb.Job, result error,
+) error {
 	// Errors in saving o.state are ignored. At worst, the next command prints a needless warning.
 	request := run.Request.Spec.Workspace
 	if o.state != nil && !run.HasStarted.Load() {
@@ -102,7 +104,9 @@ func hasExited(job *pb.Job) bool {
 
 // writeBack applies the changes stored among a job's artifacts to the working tree. It also returns
 // the entries of all artifacts. applied is nil if there are no changes.
-func (o *FileOptions) writeBack(ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64) (applied *upload.Applied, entries []bundle.Entry, err error) {
+func (o *FileOptions) writeBack(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, job uint64,
+) (applied *upload.Applied, entries []bundle.Entry, err error) {
 	err = cmdenv.RunTransfer(ctx, "it was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err == nil {

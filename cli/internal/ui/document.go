@@ -46,10 +46,24 @@ func (d Document) Print(m proto.Message, _ func(*Table)) error {
 // timestampFields maps the fields that hold a time since the epoch to their names in a Document.
 // Every other field in milliseconds is a duration.
 var timestampFields = map[protoreflect.Name]string{
-	"at_ms": "at", "certificate_expires_ms": "certificate_expires_at", "committed_ms": "committed_at", "created_ms": "created_at", "ended_ms": "ended_at",
-	"fair_start_ms": "fair_start_at", "first_seen_ms": "first_seen_at", "not_before_ms": "not_before", "now_ms": "now",
-	"revoked_ms": "revoked_at", "saved_ms": "saved_at", "settled_ms": "settled_at", "since_ms": "since", "started_ms": "started_at", "submitted_ms": "submitted_at",
-	"snapshot_ms": "snapshot_at", "last_backup_ms": "last_backup_at", "used_ms": "used_at",
+	"at_ms":                  "at",
+	"certificate_expires_ms": "certificate_expires_at",
+	"committed_ms":           "committed_at",
+	"created_ms":             "created_at",
+	"ended_ms":               "ended_at",
+	"fair_start_ms":          "fair_start_at",
+	"first_seen_ms":          "first_seen_at",
+	"not_before_ms":          "not_before",
+	"now_ms":                 "now",
+	"revoked_ms":             "revoked_at",
+	"saved_ms":               "saved_at",
+	"settled_ms":             "settled_at",
+	"since_ms":               "since",
+	"started_ms":             "started_at",
+	"submitted_ms":           "submitted_at",
+	"snapshot_ms":            "snapshot_at",
+	"last_backup_ms":         "last_backup_at",
+	"used_ms":                "used_at",
 }
 
 // timestampLayout always includes milliseconds, so that timestamps sort correctly as text.

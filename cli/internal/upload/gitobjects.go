@@ -44,7 +44,9 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 		lists.Go(func() error {
 			// In a partial clone, --missing=print keeps git from fetching. It prints the id of a
 			// missing object with a leading "?".
-			out, err := x.runGit(ctx, from, slices.Concat([]string{"rev-list", "--objects", "--no-object-names", "--missing=print"}, options, []string{"--stdin"})...)
+			out, err := x.runGit(ctx, from,
+				slices.Concat([]string{"rev-list", "--objects", "--no-object-names", "--missing=print"},
+					options, []string{"--stdin"})...)
 			*ids = strings.Fields(out)
 			return err
 		})

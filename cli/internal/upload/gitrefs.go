@@ -179,7 +179,9 @@ func isPortableRef(name string) bool {
 // user's.
 func (x *export) addConfig() {
 	r := x.refs
-	config := fmt.Appendf(nil, "[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n%s[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n", cmp.Or(len(r.shortHead), 7), x.settings)
+	config := fmt.Appendf(nil,
+		"[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n%s[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n",
+		cmp.Or(len(r.shortHead), 7), x.settings)
 	if r.objectFormat != "sha1" {
 		config = fmt.Appendf(config, "[core]\n\trepositoryformatversion = 1\n[extensions]\n\tobjectformat = %s\n", r.objectFormat)
 	}

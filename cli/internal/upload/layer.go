@@ -36,7 +36,11 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 		if listing, err = (proto.MarshalOptions{Deterministic: true}).Marshal(s.listPending()); err != nil {
 			return err
 		}
-		selection.Entries = append(selection.Entries, bundle.Entry{Name: ".git", Type: bundle.Dir}, bundle.Entry{Name: layers.ListingName, Type: bundle.File, Size: int64(len(listing))})
+		selection.Entries = append(selection.Entries, bundle.Entry{Name: ".git", Type: bundle.Dir}, bundle.Entry{
+			Name: layers.ListingName,
+			Type: bundle.File,
+			Size: int64(len(listing)),
+		})
 		slices.SortStableFunc(selection.Entries, func(a, b bundle.Entry) int { return bundle.CompareNames(a.Name, b.Name) })
 		selection.Entries = slices.CompactFunc(selection.Entries, func(a, b bundle.Entry) bool { return a.Name == b.Name })
 	}

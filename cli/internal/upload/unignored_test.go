@@ -79,7 +79,8 @@ func TestWriteBackHoldsFilesThatGitStopsIgnoring(t *testing.T) {
 				t.Errorf("the next one has held %q", again.Unignored)
 			}
 			r := send(dir)
-			if r.findSent("a/key") != nil || len(r.skipped) != 1 || slices.ContainsFunc(applied.Made, func(name string) bool { return r.findSent(name) == nil }) {
+			if r.findSent("a/key") != nil || len(r.skipped) != 1 ||
+				slices.ContainsFunc(applied.Made, func(name string) bool { return r.findSent(name) == nil }) {
 				t.Errorf("the upload has %v, and has skipped %v", r.files, r.skipped)
 			}
 			if r := send(dir, "a/key"); r.findSent("a/key") == nil {

@@ -51,7 +51,8 @@ func (s *memoryStore) Put(ctx context.Context, packed *bundle.Packed, _ func(int
 		}
 	}
 	s.sent += bundle.StoredBytes(packed.Manifest)
-	s.readers[bundle.Digest(packed.Manifest)], err = bundle.NewReader(packed.Manifest, func(_ context.Context, i int) ([]byte, error) { return slices.Clone(pieces[i]), nil })
+	s.readers[bundle.Digest(packed.Manifest)], err = bundle.NewReader(packed.Manifest,
+		func(_ context.Context, i int) ([]byte, error) { return slices.Clone(pieces[i]), nil })
 	return err
 }
 

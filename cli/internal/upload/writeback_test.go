@@ -50,8 +50,12 @@ func TestWriteBackStaysInTheTreeWhateverTheWorkerSends(t *testing.T) {
 	r, err := Send(t.Context(), store, Options{Dir: tree, AsCommitted: true})
 	testenv.Must(t, err)
 
-	writeFiles(t, files, "theirs", ".git/hooks/pre-commit", ".GIT/config", "real/.git/config", "git/config", "out/file", "out/new", "in/file", ".env", "ignored/file")
-	list, err := proto.Marshal(&pb.WorkspaceChanges{Removed: [][]byte{[]byte("../outside/file"), []byte(".git/HEAD"), []byte("out/file"), []byte("in/file"), []byte(".env"), []byte("/"), nil}})
+	writeFiles(t, files, "theirs", ".git/hooks/pre-commit", ".GIT/config", "real/.git/config",
+		"git/config", "out/file", "out/new", "in/file", ".env", "ignored/file")
+	list, err := proto.Marshal(&pb.WorkspaceChanges{
+		Removed: [][]byte{[]byte("../outside/file"), []byte(".git/HEAD"), []byte("out/file"),
+			[]byte("in/file"), []byte(".env"), []byte("/"), nil},
+	})
 	writeFiles(t, sent, string(list), layers.ChangeList)
 	testenv.Must(t, errors.Join(err, os.Symlink("../outside", files+"/escape"), os.Symlink(".git/hooks", files+"/hooks"), os.Symlink("/etc", files+"/absolute"),
 		os.Symlink("out/../outside", files+"/climbs")))

@@ -101,7 +101,13 @@ func TestAccess(t *testing.T) {
 	_, err := w.admin.Admin().PausePool(w.Context(), &pb.PausePoolRequest{Name: "arm", Reason: "private reason"})
 	w.must(err)
 
-	at, _ := w.serve(web.Options{Capability: read, BaseURL: site, PublicJobs: true, UserHeader: "X-User", Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}})
+	at, _ := w.serve(web.Options{
+		Capability: read,
+		BaseURL:    site,
+		PublicJobs: true,
+		UserHeader: "X-User",
+		Proxies:    []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+	})
 	testLinks(w, at, ci, read)
 	testLists(w.signIn(at, read))
 	testOwnJobs(w, at, ci, other)
@@ -129,7 +135,8 @@ func testLinks(w *world, at string, ci, read capability.Capability) {
 		}
 	}
 	backup, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_BACKUP})
-	if code, _, text := w.newVisitor(at).request("/sign-in", url.Values{"capability": {backup.Reveal()}}); code != http.StatusForbidden || !strings.Contains(text, "cannot read jobs") {
+	if code, _, text := w.newVisitor(at).request("/sign-in",
+		url.Values{"capability": {backup.Reveal()}}); code != http.StatusForbidden || !strings.Contains(text, "cannot read jobs") {
 		w.t.Errorf("signing in with a capability that can open no page: %d %s", code, text)
 	}
 }
@@ -139,7 +146,8 @@ func testLists(v *visitor) {
 	for _, path := range []string{"/", "/jobs", "/pool/linux"} {
 		v.expect(path, ">train the model<", ">acme/payments<", ">fix/timeouts<", ">abcdef0<", "!>"+strings.Repeat("h", 50))
 	}
-	for _, query := range []string{"q=abcdef0", "id=abcdef0", "search=TRAIN+model", "search=acme/pay", "repo=acme/payments", "search=hhh", "unrunnable=true&since=7d"} {
+	for _, query := range []string{"q=abcdef0", "id=abcdef0", "search=TRAIN+model", "search=acme/pay",
+		"repo=acme/payments", "search=hhh", "unrunnable=true&since=7d"} {
 		v.expect("/jobs?"+query, `id="job-3"`, `!id="job-1"`)
 	}
 	v.expect("/jobs?repo=train", "No job matches")
@@ -156,7 +164,8 @@ func testLists(v *visitor) {
 // jobs of other clients.
 func testOwnJobs(w *world, at string, ci, other capability.Capability) {
 	v := w.signIn(at, ci)
-	v.expect("/", "<span>ci</span>", "None of your jobs are running", "Other clients have 1 running job", "job 3 (train the model) cannot start", `!href="/job/4"`)
+	v.expect("/", "<span>ci</span>", "None of your jobs are running", "Other clients have 1 running job",
+		"job 3 (train the model) cannot start", `!href="/job/4"`)
 	v.expect("/pool/linux", ">train the model<", "gpu=yes", `!href="/job/4"`)
 	w.signIn(at, other).expect("/", "<span>other</span>", "Other clients have 1 waiting job", "!No jobs are waiting", "!train the model")
 }
@@ -221,7 +230,8 @@ func testForms(w *world, ci capability.Capability) {
 		{"/jobs", url.Values{"do": {"cancel"}, "job": {id}, "reason": {strings.Repeat("x", 5000)}}, "the reason has 5000 bytes"},
 	} {
 		c.form.Set("csrf", token)
-		if code, _, text := v.request(c.path, c.form); code < http.StatusBadRequest || !strings.Contains(text, c.says) || strings.Contains(text, "another capability") {
+		if code, _, text := v.request(c.path, c.form); code < http.StatusBadRequest || !strings.Contains(text, c.says) ||
+			strings.Contains(text, "another capability") {
 			w.t.Errorf("want %q: %d %s", c.says, code, text)
 		}
 	}

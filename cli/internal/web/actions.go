@@ -25,7 +25,8 @@ const (
 
 var errNoJobChosen = fmt.Errorf("%w: no job is selected", errBadRequest)
 
-var errStaleForm = errors.New("the page belongs to another session, or you have read-only access: reload the page, or sign in with a capability that allows this")
+var errStaleForm = errors.New("the page belongs to another session, or you have read-only access: " +
+	"reload the page, or sign in with a capability that allows this")
 
 // actionFunc carries out a submitted form. It returns the page to redirect to and a notice to show there.
 type actionFunc func(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error)
@@ -148,7 +149,8 @@ func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice str
 		}
 		last = made
 	}
-	notice = fmt.Sprintf("%s %s.", ui.Count(len(ids)-len(refused), "job was", "jobs were"), map[string]string{"cancel": "cancelled", "rerun": "submitted again"}[r.PostFormValue("do")])
+	notice = fmt.Sprintf("%s %s.", ui.Count(len(ids)-len(refused), "job was", "jobs were"),
+		map[string]string{"cancel": "cancelled", "rerun": "submitted again"}[r.PostFormValue("do")])
 	if len(refused) > 0 {
 		notice += " Not done: " + strings.Join(refused, "; ")
 	}

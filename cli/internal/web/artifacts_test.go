@@ -163,7 +163,8 @@ func (s *artifactSite) testArchive() {
 	s.must(err)
 	to := s.t.TempDir()
 	s.must(os.WriteFile(filepath.Join(to, "all.tar"), archive, 0o600))
-	s.runShell(`tar -x -f "$1/all.tar" -C "$1"; diff -r --no-dereference . "$1/job-$2"; cd "$1/job-$2"; [ -x large ]; [ large -ef large2 ]`, to, fmt.Sprint(s.job))
+	s.runShell(`tar -x -f "$1/all.tar" -C "$1"; diff -r --no-dereference . "$1/job-$2"; cd "$1/job-$2"; [ -x large ]; [ large -ef large2 ]`,
+		to, fmt.Sprint(s.job))
 }
 
 // testRights checks that access depends on the visitor's capability, not on the site's.

@@ -157,11 +157,12 @@ func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	if q.Client == "" && r.Form.Has("client") {
 		return nil, fmt.Errorf("%w: the client in the address is empty; name the one whose builds to show", errBadRequest)
 	}
-	list, err := queryOrStale(r.Context(), v.connection, "ended "+q.path(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
-		return findFirstBuild(ctx, cl, &pb.ListJobsRequest{
-			Pool: q.Pool, Client: q.Client, Name: q.Name, Ref: q.Ref, CacheHint: hint, Outcomes: resultOutcomes, Limit: 1, Stale: stale,
+	list, err := queryOrStale(r.Context(), v.connection, "ended "+q.path(),
+		func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+			return findFirstBuild(ctx, cl, &pb.ListJobsRequest{
+				Pool: q.Pool, Client: q.Client, Name: q.Name, Ref: q.Ref, CacheHint: hint, Outcomes: resultOutcomes, Limit: 1, Stale: stale,
+			})
 		})
-	})
 	if len(list.GetJobs()) == 0 {
 		return nil, err
 	}

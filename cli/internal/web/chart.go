@@ -44,8 +44,10 @@ func drawWaitChart(waits []feed.Wait, since int64, now time.Time) template.HTML 
 	}
 	text := fmt.Sprintf("on average %s, at most %s %s", shortDuration(sum/jobs), shortDuration(longest), known)
 	// Safe as HTML: only numbers and fixed words are inserted.
-	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s<span class="wide note"> on average, highest bar %s</span></span>`,
-		chartWidth, chartHeight, text, text, path.String(), shortDuration(sum/jobs), shortDuration(longest)))
+	return template.HTML(
+		fmt.Sprintf(
+			`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s<span class="wide note"> on average, highest bar %s</span></span>`,
+			chartWidth, chartHeight, text, text, path.String(), shortDuration(sum/jobs), shortDuration(longest)))
 }
 
 func shortDuration(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) }

@@ -214,12 +214,13 @@ func typicalDuration(ctx context.Context, a *connection, j *pb.Job) (string, err
 	if j.CacheHint == "" {
 		return "", nil
 	}
-	list, err := queryOrStale(ctx, a, fmt.Sprintf("hint %q %q %q", j.Pool, j.Client, j.CacheHint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
-		return cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{
-			Pool: j.Pool, Client: j.Client, CacheHint: j.CacheHint,
-			Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: typicalSampleSize, Stale: stale,
+	list, err := queryOrStale(ctx, a, fmt.Sprintf("hint %q %q %q", j.Pool, j.Client, j.CacheHint),
+		func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+			return cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{
+				Pool: j.Pool, Client: j.Client, CacheHint: j.CacheHint,
+				Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: typicalSampleSize, Stale: stale,
+			})
 		})
-	})
 	if err != nil {
 		return "", err
 	}

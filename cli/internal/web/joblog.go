@@ -88,7 +88,16 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 	ctx, cancel := context.WithTimeout(r.Context(), indexTimeout)
 	defer cancel()
 	state := v.redactState(log.WaitIndexed(ctx))
-	d := &logData{Steps: describeSteps(log.Steps(1), state.LastAt), LastAt: state.LastAt, Total: state.Lines, Bytes: state.Bytes, Indexed: state.Indexed, Complete: state.Complete, Why: state.Why, Query: r.FormValue("q")}
+	d := &logData{
+		Steps:    describeSteps(log.Steps(1), state.LastAt),
+		LastAt:   state.LastAt,
+		Total:    state.Lines,
+		Bytes:    state.Bytes,
+		Indexed:  state.Indexed,
+		Complete: state.Complete,
+		Why:      state.Why,
+		Query:    r.FormValue("q"),
+	}
 	if state.Err != nil {
 		d.Why, d.Indexed = v.describeError(state.Err), true
 		if code, _ := classifyError(state.Err); code == http.StatusGone {
@@ -232,7 +241,15 @@ func renderLines(ctx context.Context, log *logview.Log, state logview.State, kno
 	if state.Open && next > state.Lines {
 		next = state.Lines
 	}
-	out := linesJSON{Lines: make([]lineJSON, len(lines)), Total: state.Lines, Bytes: state.Bytes, Done: state.Complete, Why: state.Why, Steps: log.Steps(known), LastAt: state.LastAt}
+	out := linesJSON{
+		Lines:  make([]lineJSON, len(lines)),
+		Total:  state.Lines,
+		Bytes:  state.Bytes,
+		Done:   state.Complete,
+		Why:    state.Why,
+		Steps:  log.Steps(known),
+		LastAt: state.LastAt,
+	}
 	for i, l := range lines {
 		out.Lines[i] = lineJSON{N: l.Number, At: l.At, Cut: l.Cut, Hidden: l.Hidden, Own: l.Own}
 		for _, span := range l.Spans {

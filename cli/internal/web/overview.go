@@ -137,7 +137,8 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 func (d *overviewData) readJobs(ctx context.Context, cl *client.Client, pools []*pb.Pool) (err error) {
 	if d.stale || d.OwnOnly {
 		for state, l := range map[string]*jobList{"running": &d.Running, "queued": &d.Waiting} {
-			if l.Rows, l.More, err = listRows(ctx, cl, &pb.ListJobsRequest{Limit: jobsShown, States: stateFilters[state], WithShared: true, Stale: d.stale}); err != nil {
+			if l.Rows, l.More, err = listRows(ctx, cl,
+				&pb.ListJobsRequest{Limit: jobsShown, States: stateFilters[state], WithShared: true, Stale: d.stale}); err != nil {
 				return err
 			}
 		}

@@ -129,7 +129,8 @@ func testSteps(w *world, id uint64) {
 	w.waitUntilTrue(`document.getElementById("L7")`)
 	seen := func(want string) {
 		w.t.Helper()
-		if got := eval[string](w, `[...document.querySelectorAll("#log .l")].filter(e => e.offsetParent).map(e => e.querySelector(".t").textContent).join("|")`); got != want {
+		if got := eval[string](w,
+			`[...document.querySelectorAll("#log .l")].filter(e => e.offsetParent).map(e => e.querySelector(".t").textContent).join("|")`); got != want {
 			w.t.Errorf("the log shows %q, want %q", got, want)
 		}
 	}
@@ -169,7 +170,8 @@ func testEscaping(w *world, id uint64) {
 	w.waitForValue(logText, "Job succeeded")
 	got := eval[string](w, logText)
 	for _, want := range []string{
-		"<script>document.title='taken'</script>\n", "\n<img src=x onerror=alert(1)>\n", "\nred bright\n", "\n100%\n", "\n\ufffdesrever\n", "\n&lt;b&gt; {{.}} ${x} `\n",
+		"<script>document.title='taken'</script>\n", "\n<img src=x onerror=alert(1)>\n", "\nred bright\n",
+		"\n100%\n", "\n\ufffdesrever\n", "\n&lt;b&gt; {{.}} ${x} `\n",
 	} {
 		if !strings.Contains(got, want) {
 			w.t.Errorf("the log lacks %q: %q", want, got)

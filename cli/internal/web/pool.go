@@ -63,7 +63,8 @@ func readPoolJobs(ctx context.Context, cl *client.Client, name string, stale boo
 		return nil, err
 	}
 	d := &poolData{PoolView: &pb.PoolView{Pool: pool}}
-	if d.Waiting, d.More, err = listRows(ctx, cl, &pb.ListJobsRequest{Pool: name, States: stateFilters["queued"], Limit: poolJobsShown, Stale: stale}); err != nil {
+	if d.Waiting, d.More, err = listRows(ctx, cl,
+		&pb.ListJobsRequest{Pool: name, States: stateFilters["queued"], Limit: poolJobsShown, Stale: stale}); err != nil {
 		return nil, err
 	}
 	slices.Reverse(d.Waiting)

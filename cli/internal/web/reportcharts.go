@@ -63,7 +63,8 @@ func drawSlotChart(hours []poolreport.Hour, by string, slots int64) barChart {
 		c.Line, c.LineY = "the pool's slots now", percent(1-float64(slots)/float64(top))
 	}
 	c.addBars(hours, func(h poolreport.Hour) (front, back float64, text string) {
-		text = fmt.Sprintf("%s: %.1f slots on average, %d at most, by %s", h.Label, h.GetMeanSlots(), h.GetPeakSlots(), formatCount(h.GetJobsRun(), "job", "jobs"))
+		text = fmt.Sprintf("%s: %.1f slots on average, %d at most, by %s", h.Label, h.GetMeanSlots(),
+			h.GetPeakSlots(), formatCount(h.GetJobsRun(), "job", "jobs"))
 		return h.GetMeanSlots() / float64(top), float64(h.GetPeakSlots()) / float64(top), text
 	})
 	return c

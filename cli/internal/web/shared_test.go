@@ -122,7 +122,12 @@ func testShared(w *world, ci, read capability.Capability, job uint64) {
 // testProxy checks that users named by a trusted proxy may read, and that the header is ignored
 // from anyone else.
 func testProxy(w *world, read capability.Capability, job uint64) {
-	o := web.Options{Capability: read, BaseURL: "http://ci.example.org", UserHeader: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
+	o := web.Options{
+		Capability: read,
+		BaseURL:    "http://ci.example.org",
+		UserHeader: "X-Forwarded-User",
+		Proxies:    []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+	}
 	named := func(r *http.Request) { r.Header.Set("X-Forwarded-User", "anna <b>") }
 	at, _ := w.serve(o)
 	v, page := w.newVisitor(at), fmt.Sprint("/job/", job)
@@ -283,7 +288,8 @@ func TestPagesWithoutQuorum(t *testing.T) {
 	for _, n := range down {
 		n.Crash()
 	}
-	for _, want := range []string{"The cluster has no leader: ", "2 of its 3 nodes must run", "n1", ": no answer: ", `href="/pool/linux"`, "may be out of date"} {
+	for _, want := range []string{"The cluster has no leader: ", "2 of its 3 nodes must run",
+		"n1", ": no answer: ", `href="/pool/linux"`, "may be out of date"} {
 		w.Wait("the overview to say "+want, func() bool {
 			// the overview does not wait for slow nodes, so ask until it is complete
 			code, _, text := v.request("/", nil)
@@ -309,10 +315,12 @@ func TestPagesWithoutQuorum(t *testing.T) {
 func testPublic(w *world, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
 	v := w.newVisitor(at)
-	if code, _, text := v.request(fmt.Sprint("/job/", job, ".json"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`"page":"http://ci.example.org/job/%d"`, job)) {
+	if code, _, text := v.request(fmt.Sprint("/job/", job, ".json"), nil); code != http.StatusOK ||
+		!strings.Contains(text, fmt.Sprintf(`"page":"http://ci.example.org/job/%d"`, job)) {
 		w.t.Errorf("the summary: %d %s", code, text)
 	}
-	if code, _, text := v.request(fmt.Sprint("/job/", job, "/badge.svg"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`aria-label="job %d: `, job)) {
+	if code, _, text := v.request(fmt.Sprint("/job/", job, "/badge.svg"), nil); code != http.StatusOK ||
+		!strings.Contains(text, fmt.Sprintf(`aria-label="job %d: `, job)) {
 		w.t.Errorf("the badge: %d %s", code, text)
 	}
 	if code, _, text := v.request("/hint/"+url.PathEscape(hostileName)+"/badge.svg", nil); code != http.StatusOK || strings.Contains(text, "<img") {

@@ -29,7 +29,8 @@ func TestSharedJobsOnPages(t *testing.T) {
 	w.shareWithAda(pb.JobAccess_JOB_ACCESS_JOBS)
 	w.submitNamed(ci, "stuck tests", unrunnableJob(""))
 	w.submitNamed(w.NewClient("other"), "private tests", unrunnableJob(""))
-	v.expect("/", ">unit tests<", ">long tests<", ">stuck tests<", "shared with you by", "Other clients have 1 waiting job", "!private tests", "!Your finished jobs")
+	v.expect("/", ">unit tests<", ">long tests<", ">stuck tests<", "shared with you by",
+		"Other clients have 1 waiting job", "!private tests", "!Your finished jobs")
 	v.expect("/jobs", "Your jobs", `href="/jobs?client=ci"`, "!unit tests")
 	v.expect("/jobs?client=ci", "Jobs of ci", "unit tests", "/jobs?client=ci&amp;ref=", `name="client" value="ci"`, "!Run again", "!Cancel…")
 	v.expect(page, "unit tests", "Shared by", "0 of the last 1 build", "!Run again")
@@ -52,7 +53,8 @@ func TestSharedJobsOnPages(t *testing.T) {
 	if rest, err := io.ReadAll(events); err != nil || !strings.Contains(string(rest), "does not share") {
 		t.Errorf("the followed log ends with %v: %s", err, rest)
 	}
-	for _, path := range []string{"", ".json", "/log", "/lines", "/find?q=a", "/follow", "/output", "/badge.svg", "/artifacts", "/artifacts.tar", "/artifact?name=a"} {
+	for _, path := range []string{"", ".json", "/log", "/lines", "/find?q=a", "/follow",
+		"/output", "/badge.svg", "/artifacts", "/artifacts.tar", "/artifact?name=a"} {
 		w.Wait(page+path+" to be refused", func() bool {
 			code, _, _ := v.request(page+path, nil)
 			return code == http.StatusForbidden

@@ -70,7 +70,12 @@ func (p *sessionStore) identifyViewer(r *http.Request) (*viewer, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &viewer{connection: a, ownCapability: true, streams: streamQuota{fmt.Sprintf("%p", a), maxStreamsPerViewer}, release: func() { p.releaseConn(a) }}, nil
+		return &viewer{
+			connection:    a,
+			ownCapability: true,
+			streams:       streamQuota{fmt.Sprintf("%p", a), maxStreamsPerViewer},
+			release:       func() { p.releaseConn(a) },
+		}, nil
 	}
 	v := p.sessionViewer(r)
 	if v == nil {

@@ -93,15 +93,31 @@ func (v views) execute(w io.Writer, p *page) error {
 
 // templateFuncs are the functions available to templates.
 var templateFuncs = template.FuncMap{
-	"ago": formatAgo, "moment": formatTime, "took": formatElapsed, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
-	"mark": jobLabel, "outcome": outcomeLabel, "size": ui.Size, "count": formatCount, "number": formatNumber, "kindNames": kindname.FormatAll,
-	"join": strings.Join,
-	"clip": ui.Clip, "shareCells": ui.ShareCells, "line": newJobLine,
+	"ago":        formatAgo,
+	"moment":     formatTime,
+	"took":       formatElapsed,
+	"short":      func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
+	"mark":       jobLabel,
+	"outcome":    outcomeLabel,
+	"size":       ui.Size,
+	"count":      formatCount,
+	"number":     formatNumber,
+	"kindNames":  kindname.FormatAll,
+	"join":       strings.Join,
+	"clip":       ui.Clip,
+	"shareCells": ui.ShareCells,
+	"line":       newJobLine,
 	"clock": func(at int64) template.HTML {
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
 	},
-	"kind": func(k pb.OutcomeKind) stateLabel { return outcomeLabel(&pb.Outcome{Kind: k}) }, "worker": workerLabel, "blame": ui.DescribeBlame, "spelled": ui.AuditDetail,
-	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause, "measurements": phasetext.FormatWithUsage,
+	"kind":         func(k pb.OutcomeKind) stateLabel { return outcomeLabel(&pb.Outcome{Kind: k}) },
+	"worker":       workerLabel,
+	"blame":        ui.DescribeBlame,
+	"spelled":      ui.AuditDetail,
+	"labels":       formatLabels,
+	"last":         lastAttempt,
+	"why":          outcomeCause,
+	"measurements": phasetext.FormatWithUsage,
 }
 
 // outcomeCause explains the outcome of an attempt or a job. It returns "" if the state says it all.

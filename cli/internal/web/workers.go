@@ -91,7 +91,13 @@ func (s *Server) workerPage(r *http.Request, v *viewer) (*page, error) {
 	d, err := cachedQuery(r.Context(), v.connection, "worker "+pool+"/"+name, func(ctx context.Context, cl *client.Client) (*workerData, error) {
 		return readWorker(ctx, cl, pool, name)
 	})
-	return &page{view: "worker", Title: "Worker " + name, Command: ui.CommandLine([]string{"weir", "worker", "show", pool, name}), RefreshMs: 2000, Data: d}, err
+	return &page{
+		view:      "worker",
+		Title:     "Worker " + name,
+		Command:   ui.CommandLine([]string{"weir", "worker", "show", pool, name}),
+		RefreshMs: 2000,
+		Data:      d,
+	}, err
 }
 
 // readWorker reads a worker and its jobs. For a worker that has left the cluster, it returns only

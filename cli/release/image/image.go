@@ -86,7 +86,11 @@ func (r Release) imageConfig() v1.Config {
 		ExposedPorts: map[string]struct{}{"7000/tcp": {}, "7001/tcp": {}},
 		Labels:       r.imageLabels(),
 		Healthcheck: &v1.HealthConfig{
-			Test: []string{"CMD", Program, "health", "--container"}, Interval: 10 * time.Second, Timeout: 15 * time.Second, StartPeriod: time.Minute, Retries: 3,
+			Test:        []string{"CMD", Program, "health", "--container"},
+			Interval:    10 * time.Second,
+			Timeout:     15 * time.Second,
+			StartPeriod: time.Minute,
+			Retries:     3,
 		},
 	}
 }
@@ -143,7 +147,16 @@ func (r Release) rootFilesystem(program []byte) ([]byte, error) {
 		if f.name[len(f.name)-1] == '/' {
 			kind = tar.TypeDir
 		}
-		header := &tar.Header{Typeflag: kind, Name: f.name, Mode: f.mode, Uid: f.owner, Gid: f.owner, Size: int64(len(f.content)), ModTime: r.Created.Truncate(time.Second), Format: tar.FormatUSTAR}
+		header := &tar.Header{
+			Typeflag: kind,
+			Name:     f.name,
+			Mode:     f.mode,
+			Uid:      f.owner,
+			Gid:      f.owner,
+			Size:     int64(len(f.content)),
+			ModTime:  r.Created.Truncate(time.Second),
+			Format:   tar.FormatUSTAR,
+		}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}

@@ -78,7 +78,8 @@ func (c *agedCluster) growAndAge() {
 	c.fillCachesAndWorkspaces()
 
 	c.own.run(`for i in $(seq 20); do
-			` + oldProgram + ` worker --connect weir-cluster/worker.cap --name gone$i --state-dir /var/lib/gone$i --allow-command --job-user nobody --metrics-listen '' --exit-when-idle 1s >>gone.log 2>&1 &
+			` + oldProgram +
+		` worker --connect weir-cluster/worker.cap --name gone$i --state-dir /var/lib/gone$i --allow-command --job-user nobody --metrics-listen '' --exit-when-idle 1s >>gone.log 2>&1 &
 		done; wait`)
 	c.own.expect(oldProgram+" worker list linux"+asAdmin+" | grep -c gone || cat gone.log", 0, "20\n")
 	c.giveCertificate("n2", "2000h")
@@ -132,7 +133,9 @@ func (c *agedCluster) fillCachesAndWorkspaces() {
 		dir := "project-" + worker
 		c.own.run("git init --quiet " + dir + "; echo output >" + dir + "/.gitignore")
 		c.useOnlyWorker(worker, func() {
-			said := c.own.run("cd " + dir + "; " + oldProgram + " exec --pool linux" + asTeam + " -- sh -c 'head -c 100000 /dev/urandom >output; sha256sum output'")
+			said := c.own.run(
+				"cd " + dir + "; " + oldProgram + " exec --pool linux" + asTeam +
+					" -- sh -c 'head -c 100000 /dev/urandom >output; sha256sum output'")
 			c.outputsByWorkspace[dir] = findChecksum(c.t, said)
 		})
 	}

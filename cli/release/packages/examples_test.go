@@ -54,7 +54,8 @@ func checkJobExamples(own, worker *machine) {
 	own.expect(prefix+"weir submit --image "+exampleServer+"/golang:1.26 -- true", 1, "registry-logins-for")
 	worker.run("sed -i 's/^# registry-logins-for/registry-logins-for/' /etc/weir/worker.yaml; systemctl restart weir-worker")
 
-	local := strings.NewReplacer("\\\n", " ", "https://git.example.org/app.git", "$REPO", "golang:", exampleServer+"/golang:", "postgres:", exampleServer+"/postgres:")
+	local := strings.NewReplacer("\\\n", " ", "https://git.example.org/app.git", "$REPO",
+		"golang:", exampleServer+"/golang:", "postgres:", exampleServer+"/postgres:")
 	jobNumber, count, settings := regexp.MustCompile(` 4[234]\b`), 0, ""
 	for _, page := range []string{"README.md", "docs/files.md"} {
 		for i, block := range strings.Split(local.Replace(readText(t, "../../../"+page)), "```") {
@@ -76,7 +77,8 @@ func checkJobExamples(own, worker *machine) {
 		t.Errorf("found only %d examples, and this .weir.yaml: %s", count, settings)
 	}
 	own.run(prefix + "cat >.weir.yaml <<'END'\n" + settings + "END\nweir run -- make test; [ -x out/bin/app ]")
-	own.expect(prefix+"echo '((from "+exampleServer+`/golang:1.26) (shell /bin/sh -c) (run (shell "echo $((6*7))")))' >spec; weir submit --obuilder spec`, 0, "\n42\n")
+	own.expect(prefix+"echo '((from "+exampleServer+
+		`/golang:1.26) (shell /bin/sh -c) (run (shell "echo $((6*7))")))' >spec; weir submit --obuilder spec`, 0, "\n42\n")
 }
 
 // serveExamples runs a registry that needs a login, and a git server for a directory, on a machine's loopback.
@@ -88,7 +90,12 @@ func serveExamples(m *machine, repositories string) {
 	git, err := exec.LookPath("git")
 	m.must(err)
 	routes := http.NewServeMux()
-	routes.Handle("/", &cgi.Handler{Path: git, Args: []string{"http-backend"}, Env: []string{"GIT_PROJECT_ROOT=.", "GIT_HTTP_EXPORT_ALL=1"}, Dir: copyRepositories(m, repositories)})
+	routes.Handle("/", &cgi.Handler{
+		Path: git,
+		Args: []string{"http-backend"},
+		Env:  []string{"GIT_PROJECT_ROOT=.", "GIT_HTTP_EXPORT_ALL=1"},
+		Dir:  copyRepositories(m, repositories),
+	})
 	routes.HandleFunc("/v2/", func(w http.ResponseWriter, r *http.Request) {
 		if _, password, _ := r.BasicAuth(); password != "password" {
 			w.Header().Set("WWW-Authenticate", `Basic realm="images"`)

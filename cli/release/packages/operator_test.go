@@ -18,7 +18,8 @@ func TestSetupUpgradeByAColleague(t *testing.T) {
 	c := setUpOldCluster(t, buildReleases(t, false), threeNodes+" --worker admin@w1 --worker admin@w2")
 	c.checkConfigsAsServices()
 	for _, m := range c.named {
-		m.run("useradd --create-home ada; echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada; echo 'DenyUsers admin' >>/etc/ssh/sshd_config; systemctl restart sshd-test")
+		m.run("useradd --create-home ada; echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada; " +
+			"echo 'DenyUsers admin' >>/etc/ssh/sshd_config; systemctl restart sshd-test")
 	}
 	c.own.expect(upgradeProgram, 2, "--ssh-user")
 
@@ -115,7 +116,8 @@ func TestSetupReplacesLostNodes(t *testing.T) {
 	own.run("echo ' User admin' >>/root/.ssh/config")
 	own.expect(sshCommand+"n1 n2 n3 --worker n1 --profile local", 0, "The cluster works")
 	wipe := func(name string) {
-		c.named[name].run("systemctl disable --now weir-server; rm -r /etc/weir /var/lib/weir /usr/local/bin/weir /etc/systemd/system/weir-*; systemctl daemon-reload")
+		c.named[name].run("systemctl disable --now weir-server; " +
+			"rm -r /etc/weir /var/lib/weir /usr/local/bin/weir /etc/systemd/system/weir-*; systemctl daemon-reload")
 	}
 	own.run("weir raft may-stop n3 --wait 1m" + asAdmin)
 	wipe("n3")

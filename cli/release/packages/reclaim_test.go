@@ -61,7 +61,8 @@ func TestSetupRestoreAndReclaim(t *testing.T) {
 func TestSetupReclaim(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	c := setUpOldCluster(t, buildReleases(t, false), threeNodes+" --worker admin@n3 --worker admin@w1")
-	if manual := readText(t, "../../../docs/operate/keys.md"); !strings.Contains(manual, reclaimCluster+"\n") || !strings.Contains(manual, reclaimCluster+" --stolen\n") {
+	if manual := readText(t, "../../../docs/operate/keys.md"); !strings.Contains(manual, reclaimCluster+"\n") ||
+		!strings.Contains(manual, reclaimCluster+" --stolen\n") {
 		t.Error("the manual has other commands")
 	}
 	c.own.run("echo ' User admin' >>/root/.ssh/config")
@@ -178,7 +179,9 @@ func (c *oldCluster) checkLostDirectory() {
 func (c *oldCluster) checkStolenDirectory() {
 	const command, asNewAdmin = reclaimCluster + " --stolen --dir third", " --connect third/admin.cap"
 	own := c.own
-	job := strings.TrimSpace(own.run("weir submit --detach --connect second/ci.cap --pool linux -- sh -c 'until [ -e /srv/later ]; do sleep 0.2; done' 2>/dev/null"))
+	job := strings.TrimSpace(
+		own.run("weir submit --detach --connect second/ci.cap --pool linux -- sh -c 'until [ -e /srv/later ]; " +
+			"do sleep 0.2; done' 2>/dev/null"))
 	own.run("weir cap create admin --connect second/admin.cap --note 'for the thief' --file thief.cap")
 	checkSays(c.t, own.expect(command, 2, ""), "submit of client ci", "for the thief", "yours: n3, w1", "nobody is shut out")
 	own.run("weir status --connect thief.cap")
@@ -193,7 +196,8 @@ func (c *oldCluster) checkStolenDirectory() {
 	}
 	own.expect("cp third/tls/ca.pem both.pem; cat second/tls/ca.pem >>both.pem; cp both.pem second/tls/n1/ca.pem\n"+
 		"weir admin init --again --tls-dir second/tls/n1 --node n1.example.org:7000 --wait 2s --file again.cap || echo refused", 0, "refused")
-	own.run("! cmp -s second/tls/gossip.key third/tls/gossip.key; ssh n2 sudo cat /etc/weir/tls/gossip.key | cmp - third/tls/gossip.key; [ ! -e third/reclaim.json ]")
+	own.run("! cmp -s second/tls/gossip.key third/tls/gossip.key; " +
+		"ssh n2 sudo cat /etc/weir/tls/gossip.key | cmp - third/tls/gossip.key; [ ! -e third/reclaim.json ]")
 	own.expect("weir gossip keys list"+asNewAdmin+" | awk 'NR > 1 { print $3 }'", 0, "-\n-\n-\n")
 	own.run("! grep -F \"$(grep -o 'key=[^&]*' second/worker.cap)\" third/worker.cap")
 	own.expect("echo hidden >secret; weir submit --connect third/ci.cap --pool linux --secret s:secret -- sh -c 'wc -c <$WEIR_SECRETS/s'", 0, "\n7\n")

@@ -18,7 +18,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-var releasedPackage = flag.String("released-package", "", "the published .deb of the release that the tests upgrade from (default: its program in today's packaging)")
+var releasedPackage = flag.String("released-package", "",
+	"the published .deb of the release that the tests upgrade from (default: its program in today's packaging)")
 
 // The files in /srv/packages on the operator's machine, which has that directory in its PATH.
 const (
@@ -44,7 +45,13 @@ func buildReleases(t *testing.T, withPackages bool) (files []string) {
 func buildReleasesFrom(t *testing.T, oldVersion string, withPackages bool) (files []string) {
 	testenv.NeedRoot(t)
 	for program, debianPackage := range map[string]string{
-		"dpkg": "dpkg", "systemd-analyze": "systemd", "ip": "iproute2", "/usr/sbin/sshd": "openssh-server", "sudo": "sudo", "runc": "runc", "slirp4netns": "slirp4netns",
+		"dpkg":            "dpkg",
+		"systemd-analyze": "systemd",
+		"ip":              "iproute2",
+		"/usr/sbin/sshd":  "openssh-server",
+		"sudo":            "sudo",
+		"runc":            "runc",
+		"slirp4netns":     "slirp4netns",
 	} {
 		testenv.Need(t, program, debianPackage)
 	}

@@ -108,7 +108,8 @@ func checkRefusals(own, n3 *machine) {
 	n3.expect("weir setup apply n1.setup", 2, "the file is for n1.example.org, but this machine is n3.example.org")
 	n3.expect("install -o nobody -m 600 n3.setup /tmp; setpriv --reuid nobody weir setup apply /tmp/n3.setup", 2, "sudo")
 	n3.expect("unshare --mount sh -c 'mount -t tmpfs none /run; weir setup apply n3.setup'", 2, "systemd does not run")
-	n3.expect("grep -v n2 /etc/hosts >hosts; unshare --mount sh -c 'mount --bind hosts /etc/hosts; weir setup apply n3.setup'", 2, "cannot resolve n2.example.org")
+	n3.expect("grep -v n2 /etc/hosts >hosts; unshare --mount sh -c 'mount --bind hosts /etc/hosts; weir setup apply n3.setup'",
+		2, "cannot resolve n2.example.org")
 	n3.run(`[ -z "$(ls -A /etc/weir/tls)" ]; cmp /etc/weir/node.yaml /usr/share/weir/node.yaml`)
 }
 
@@ -132,11 +133,14 @@ func checkRepeats(steps []step, named map[string]*machine) {
 // checkWorkersThatLeave checks that w1 returns its running job to the queue when it stops, and that
 // a new worker then runs only that job and exits.
 func checkWorkersThatLeave(own, w1 *machine) {
-	const admin, dropIn = " --connect weir-cluster/admin.cap", "mkdir -p /etc/systemd/system/weir-worker.service.d; printf '[Service]\\nRestart=on-failure\\nEnvironment=WEIR_FORGET_ON_EXIT=true %s\\n' "
+	const admin, dropIn = " --connect weir-cluster/admin.cap", "mkdir -p /etc/systemd/system/weir-worker.service.d; " +
+		"printf '[Service]\\nRestart=on-failure\\nEnvironment=WEIR_FORGET_ON_EXIT=true %s\\n' "
 	const install = " >/etc/systemd/system/weir-worker.service.d/autoscale.conf; systemctl daemon-reload"
 	w1.run(dropIn + "WEIR_HAND_BACK=true" + install + "; systemctl restart weir-worker")
 	own.run("weir pool set linux --attempts 1" + admin)
-	job := strings.TrimSpace(own.run(`weir submit --connect weir-cluster/ci.cap --pool linux --detach 2>/dev/null -- sh -c 'echo "on $(uname -n)"; [ $(uname -n) = own ] || sleep 600'`))
+	job := strings.TrimSpace(
+		own.run(
+			`weir submit --connect weir-cluster/ci.cap --pool linux --detach 2>/dev/null -- sh -c 'echo "on $(uname -n)"; [ $(uname -n) = own ] || sleep 600'`))
 	own.await("weir logs " + job + admin + " | grep '^on w1'")
 	w1.run("systemctl stop weir-worker")
 	own.expect("weir logs --attempt 1 "+job+admin, 0, "hands the job back")

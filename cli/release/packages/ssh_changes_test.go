@@ -115,7 +115,8 @@ func bootForChanges(t *testing.T) (own *machine, named map[string]*machine) {
 func killAfterLines(own *machine, command string, lines int) (hasEnded bool) {
 	own.t.Helper()
 	said, _ := own.try(fmt.Sprintf(`: >log; %s >log 2>&1 & pid=$!
-		while kill -0 $pid 2>/dev/null && [ "$(wc -l <log)" -lt %d ]; do sleep 0.01; done; kill -9 $pid 2>/dev/null || :; wait $pid && echo exit 0 || echo exit $?; cat log`, command, lines))
+		while kill -0 $pid 2>/dev/null && [ "$(wc -l <log)" -lt %d ]; do sleep 0.01; done; kill -9 $pid 2>/dev/null || :; wait $pid && echo exit 0 || echo exit $?; cat log`,
+		command, lines))
 	own.t.Logf("%s, killed after %d lines: %s", command, lines, said)
 	if !strings.Contains(said, "exit 0\n") && !strings.Contains(said, "exit 137\n") {
 		own.t.Fatalf("%s has failed", command)

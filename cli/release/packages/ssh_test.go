@@ -39,7 +39,8 @@ func TestManualShowsTheTestedSSHCommands(t *testing.T) {
 	for _, page := range pages {
 		shown = append(shown, regexp.MustCompile("weir setup (ssh|remove) [^`\n]*").FindAllString(readText(t, page), -1)...)
 	}
-	tested := []string{restoreCluster, createForLost, createCluster, createSmall, addWorker, addToPool, removeWorker, addNode, replaceNode, removeNode, replaceNode, createSites, addToZone}
+	tested := []string{restoreCluster, createForLost, createCluster, createSmall, addWorker, addToPool,
+		removeWorker, addNode, replaceNode, removeNode, replaceNode, createSites, addToZone}
 	if !slices.Equal(shown, tested) {
 		t.Errorf("the manual has %q, and the tests run %q", shown, tested)
 	}
@@ -98,7 +99,8 @@ func bootSSHMachines(t *testing.T, program, deb string) (own *machine, named map
 	}
 	connectMachines(t, all)
 	key := own.run(fmt.Sprintf(`cp /srv/packages/%s weir_1.2.3_amd64.deb; mount -t tmpfs -o mode=700 tmpfs /root; mkdir /root/.ssh
-		printf %%s '%s' >/root/.ssh/config; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub`, filepath.Base(deb), sshConfig))
+		printf %%s '%s' >/root/.ssh/config; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub`,
+		filepath.Base(deb), sshConfig))
 	for name, m := range named {
 		// Containers need a file system that supports id-mapped mounts.
 		m.run(fmt.Sprintf(`mount -t tmpfs -o mode=700 tmpfs /root; echo >/root/.bashrc; rm -rf /etc/apt/sources.list* /etc/ssh/sshd_config.d /run/nologin
@@ -123,7 +125,8 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	named["n3"].run("ip rule del pref 2")
 	said := own.expect(createCluster, 0, "The cluster works")
 	t.Log(said)
-	for _, want := range []string{"worker w1 takes command, container, obuilder jobs, and keeps clients apart", "worker w2 takes command jobs", "install runc"} {
+	for _, want := range []string{"worker w1 takes command, container, obuilder jobs, and keeps clients apart",
+		"worker w2 takes command jobs", "install runc"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("it does not say %q", want)
 		}
@@ -237,7 +240,8 @@ func checkChangesByHand(own, w1 *machine) {
 // checkNothingIsLeft checks that weir setup has left no temporary directories on the machines, and
 // no keys outside /etc/weir.
 func checkNothingIsLeft(own *machine, named map[string]*machine) {
-	keys := strings.Fields(own.run(`cd weir-cluster; for key in tls/ca-key.pem tls/*/node-key.pem; do sed -n 3p $key; done; grep -o 'AGE-SECRET-KEY-[A-Z0-9]*' worker.cap`))
+	keys := strings.Fields(
+		own.run(`cd weir-cluster; for key in tls/ca-key.pem tls/*/node-key.pem; do sed -n 3p $key; done; grep -o 'AGE-SECRET-KEY-[A-Z0-9]*' worker.cap`))
 	for _, m := range named {
 		m.await("! ls -d /tmp/weir-setup.* /var/tmp/weir-setup.* /usr/local/weir-setup.* 2>/dev/null | grep .")
 		m.expect("journalctl >/tmp/journal; grep -rlF -D skip -e "+strings.Join(keys, " -e ")+" /tmp /var/tmp /root /home/admin /run", 1, "")
@@ -257,7 +261,8 @@ func checkAutoscaledWorker(own, w *machine) {
 	const file = "/etc/systemd/system/weir-worker.service.d/autoscale.conf"
 	w.run("mkdir -p " + filepath.Dir(file) + "; cat >" + file + " <<'END'" + dropIn + "END\nsystemctl daemon-reload; systemctl restart weir-worker")
 	w.await("weir health")
-	w.run("sed -i s/=10m/=1s/ " + file + "; systemctl daemon-reload; [ ! -e /run/powered-off ]; systemctl stop weir-worker; [ ! -e /run/powered-off ]; systemctl start weir-worker")
+	w.run("sed -i s/=10m/=1s/ " + file + "; systemctl daemon-reload; [ ! -e /run/powered-off ]; " +
+		"systemctl stop weir-worker; [ ! -e /run/powered-off ]; systemctl start weir-worker")
 	w.await("[ -e /run/powered-off ]")
 
 	w.run("rm " + file + ` "$(command -v runc)"; systemctl daemon-reload; systemctl restart weir-worker`)

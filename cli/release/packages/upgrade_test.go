@@ -193,7 +193,8 @@ func TestSetupUpgradeWithFaults(t *testing.T) {
 	c.named["n1"].run("dpkg --unpack " + newPackage + "; touch /var/lib/dpkg/updates/0001")
 	c.named["n2"].run("dpkg --install " + newPackage)
 	c.named["n3"].run("apt-mark hold weir")
-	c.named["w2"].run(`cp /usr/bin/weir /usr/local/bin; sed s,/usr/bin/,/usr/local/bin/, /usr/lib/systemd/system/weir-worker.service >/etc/systemd/system/weir-worker.service
+	c.named["w2"].run(
+		`cp /usr/bin/weir /usr/local/bin; sed s,/usr/bin/,/usr/local/bin/, /usr/lib/systemd/system/weir-worker.service >/etc/systemd/system/weir-worker.service
 		systemctl daemon-reload; systemctl restart weir-worker`)
 	crashNewWeir(c.named["w1"], "weir-worker")
 	said := c.own.expect(upgradePackage, 7, "worker linux/w1 has stopped soon after its start")

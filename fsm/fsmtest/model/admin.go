@@ -61,8 +61,17 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 }
 
 func (m *Model) registerWorker(c *pb.RegisterWorker) fsm.Result {
-	w := &fsm.Worker{Pool: c.GetPool(), Name: c.GetName(), Key: fsm.Digest(c.GetKeySha256()), Slots: max(c.GetSlots(), 1), Version: c.GetVersion(), FirstSeen: m.now,
-		Capability: c.GetCapability(), ExtraSlots: c.GetExtraSlots(), Resources: fsm.ResourcesOf(c.GetResources())}
+	w := &fsm.Worker{
+		Pool:       c.GetPool(),
+		Name:       c.GetName(),
+		Key:        fsm.Digest(c.GetKeySha256()),
+		Slots:      max(c.GetSlots(), 1),
+		Version:    c.GetVersion(),
+		FirstSeen:  m.now,
+		Capability: c.GetCapability(),
+		ExtraSlots: c.GetExtraSlots(),
+		Resources:  fsm.ResourcesOf(c.GetResources()),
+	}
 	for _, l := range c.GetLabels() {
 		w.Labels = append(w.Labels, fsm.Label{Name: l.GetName(), Value: l.GetValue()})
 	}
@@ -72,7 +81,8 @@ func (m *Model) registerWorker(c *pb.RegisterWorker) fsm.Result {
 	id := [2]string{w.Pool, w.Name}
 	if old := m.workers[id]; old != nil && old.Key == w.Key {
 		w.FirstSeen, w.Pause, w.Begun = old.FirstSeen, old.Pause, old.Begun
-		if w.Slots == old.Slots && w.ExtraSlots == old.ExtraSlots && w.Resources == old.Resources && w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
+		if w.Slots == old.Slots && w.ExtraSlots == old.ExtraSlots && w.Resources == old.Resources &&
+			w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
 			return fsm.Result{Worker: w.Name, Repeat: true}
 		}
 	} else if old != nil {

@@ -68,7 +68,16 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 	m.learnDuration(j, a)
 	m.correctCharge(j, a)
 	m.correctHint(j, a)
-	m.emitEvent(fsm.Event{Kind: fsm.AttemptEnded, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client, Outcome: out.GetKind()})
+	m.emitEvent(fsm.Event{
+		Kind:    fsm.AttemptEnded,
+		Job:     j.ID,
+		Attempt: a.No,
+		Lease:   a.Lease,
+		Pool:    j.Pool,
+		Worker:  a.Worker,
+		Client:  j.Client,
+		Outcome: out.GetKind(),
+	})
 	j.Lease = 0
 	infrastructure := out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR ||
 		out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED

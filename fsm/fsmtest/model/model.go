@@ -72,10 +72,21 @@ type requestKey struct {
 // New makes an empty model.
 func New() *Model {
 	return &Model{
-		level: fsm.InitialLevel, pools: map[string]*pool{}, clients: map[string]bool{}, cacheGroups: map[string]string{}, firstJobs: map[string]fsm.JobID{}, allowances: map[[2]string]fsm.Allowance{},
-		next: map[[2]string]int64{}, ends: map[fsm.JobID]int64{}, used: map[[2]string]int64{}, urgents: map[[2]string]*urgentTimes{},
-		workers: map[[2]string]*fsm.Worker{}, hints: map[[3]string]hintUse{}, keys: map[[2]string]*requestKey{}, costs: map[[3]string]*averages{},
-		shared: map[[2]string]pb.JobAccess{},
+		level:       fsm.InitialLevel,
+		pools:       map[string]*pool{},
+		clients:     map[string]bool{},
+		cacheGroups: map[string]string{},
+		firstJobs:   map[string]fsm.JobID{},
+		allowances:  map[[2]string]fsm.Allowance{},
+		next:        map[[2]string]int64{},
+		ends:        map[fsm.JobID]int64{},
+		used:        map[[2]string]int64{},
+		urgents:     map[[2]string]*urgentTimes{},
+		workers:     map[[2]string]*fsm.Worker{},
+		hints:       map[[3]string]hintUse{},
+		keys:        map[[2]string]*requestKey{},
+		costs:       map[[3]string]*averages{},
+		shared:      map[[2]string]pb.JobAccess{},
 	}
 }
 

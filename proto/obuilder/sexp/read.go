@@ -28,7 +28,9 @@ func Read(text string) (Node, []Comment, error) {
 		return Node{}, nil, err
 	}
 	if r.hasMore() {
-		return Node{}, nil, Errorf(r.pos, "the expression that began at line %d ended before this: put everything in one list, or check the parentheses", node.Start.Line)
+		return Node{}, nil, Errorf(r.pos,
+			"the expression that began at line %d ended before this: put everything in one list, or check the parentheses",
+			node.Start.Line)
 	}
 	return node, r.comments, nil
 }

@@ -55,7 +55,9 @@ func decodeOrigin(n sexp.Node, scope []string) (string, error) {
 	case slices.Contains(scope, build):
 		return build, nil
 	case len(scope) == 0:
-		return "", sexp.Errorf(n.Items[1].Start, "unknown build %s: no build comes before this; add (build %s SPEC) in front of (from IMAGE)", sexp.Quote(build), sexp.Quote(build))
+		return "", sexp.Errorf(n.Items[1].Start,
+			"unknown build %s: no build comes before this; add (build %s SPEC) in front of (from IMAGE)",
+			sexp.Quote(build), sexp.Quote(build))
 	}
 	return "", sexp.Errorf(n.Items[1].Start, "unknown build %s%s", sexp.Quote(build), suggestWord(build, scope))
 }

@@ -135,7 +135,9 @@ func decodeNetwork(n sexp.Node) (string, error) {
 	case slices.Equal(names, []string{HostNetwork}), slices.Equal(names, []string{PrivateNetwork}):
 		return names[0], nil
 	}
-	return "", sexp.Errorf(n.Start, "unknown network %s: write (network private) or (network host), or leave the field out for no network", strings.Join(names, " "))
+	return "", sexp.Errorf(n.Start,
+		"unknown network %s: write (network private) or (network host), or leave the field out for no network",
+		strings.Join(names, " "))
 }
 
 // decodeMounts reads the caches or secrets of a run operation.

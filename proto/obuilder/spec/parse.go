@@ -68,7 +68,9 @@ func headAtom(n sexp.Node) string {
 func missingBase(n sexp.Node, rest []sexp.Node) error {
 	switch {
 	case len(n.Items) > 0 && !n.Items[0].List:
-		return sexp.Errorf(n.Start, "this is a single operation: put it in another pair of parentheses after (from IMAGE), as in ((from IMAGE) (run (shell COMMAND)))")
+		return sexp.Errorf(n.Start,
+			"this is a single operation: "+
+				"put it in another pair of parentheses after (from IMAGE), as in ((from IMAGE) (run (shell COMMAND)))")
 	case len(rest) == 0:
 		return sexp.Errorf(n.End, "the base is missing: add (from IMAGE) as the first item, after nested builds")
 	}

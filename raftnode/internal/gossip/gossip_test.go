@@ -97,8 +97,13 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 	t.Cleanup(func() { stop(); running.Wait() })
 	for i, a := range addresses {
 		g := newGossip(Config{
-			Self: identity.Peer{ID: identity.NodeID(fmt.Sprint("node ", i)), Name: fmt.Sprint("n", i), Address: a}, Members: func() []identity.Peer { return nil },
-			Key: testKey, Listen: a, Seeds: addresses, CallTimeout: time.Second, Logger: nodetest.Logger("gossip"),
+			Self:        identity.Peer{ID: identity.NodeID(fmt.Sprint("node ", i)), Name: fmt.Sprint("n", i), Address: a},
+			Members:     func() []identity.Peer { return nil },
+			Key:         testKey,
+			Listen:      a,
+			Seeds:       addresses,
+			CallTimeout: time.Second,
+			Logger:      nodetest.Logger("gossip"),
 		})
 		c, err := g.memberlistConfig()
 		must(t, err)

@@ -39,7 +39,8 @@ func openKeyring(config *Config) (_ *keyring, err error) {
 		return nil, fmt.Errorf("%s is damaged: copy it from another node", k.file)
 	}
 	if keyIndex(keys, gossipkey.ID(config.Key)) < 0 {
-		config.Logger.Warn("using the gossip keys of the last rotation, not the key file: update that file, or delete the keyring if this node missed a rotation",
+		config.Logger.Warn("using the gossip keys of the last rotation, not the key file: "+
+			"update that file, or delete the keyring if this node missed a rotation",
 			"file", config.KeyFile, "keyring", k.file)
 	}
 	k.ring, err = memberlist.NewKeyring(keys, keys[0])

@@ -30,7 +30,12 @@ func NewCA(t testing.TB) *CA {
 
 // Issue returns a loaded identity for a node on loopback.
 func (ca *CA) Issue(t testing.TB, name string) *mtls.Node {
-	pair, err := ca.Authority.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"}, Valid: time.Hour})
+	pair, err := ca.Authority.Issue(mtls.Request{
+		Role:  mtls.RoleNode,
+		Name:  name,
+		Hosts: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"},
+		Valid: time.Hour,
+	})
 	testenv.Must(t, err)
 	files := mtls.Files{Cert: filepath.Join(ca.dir, name+".pem"), Key: filepath.Join(ca.dir, name+".key"), CA: filepath.Join(ca.dir, "ca.pem")}
 	testenv.Must(t, pair.Save(files.Cert, files.Key))

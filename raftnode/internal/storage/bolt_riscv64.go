@@ -21,7 +21,8 @@ var errKeyNotFound = errors.New("not found")
 var stableBucket = []byte("conf")
 
 func openBoltLog(string) (logStore, error) {
-	return nil, configError("there is no bolt log store on riscv64: start the node with --log-store wal; if it has a log in a bolt store, reset it first ('weir server reset')")
+	return nil, configError("there is no bolt log store on riscv64: start the node with --log-store wal; " +
+		"if it has a log in a bolt store, reset it first ('weir server reset')")
 }
 
 // boltStable is a stable store in the format of raft-boltdb.

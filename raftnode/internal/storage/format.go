@@ -43,5 +43,6 @@ func (d *dataDir) checkFormat() error {
 	default:
 		return nil
 	}
-	return configError("data directory %s has format version %d, and this program reads up to version %d: start %s, or a later one", d.path, found, formatVersion, release)
+	return configError("data directory %s has format version %d, and this program reads up to version %d: start %s, or a later one",
+		d.path, found, formatVersion, release)
 }

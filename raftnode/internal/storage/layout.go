@@ -52,7 +52,8 @@ func checkOnlyOwn(dir string, layout owndir.Layout) error {
 	case err != nil:
 		return configError("a reset would remove %s, which may not be the node's (%w): move it away", dir, err)
 	case len(foreign) > 0:
-		return configError("a reset would remove %s, which contains files that weir did not make (%s): move them away, or check --data-dir", dir, owndir.List(foreign))
+		return configError("a reset would remove %s, which contains files that weir did not make (%s): "+
+			"move them away, or check --data-dir", dir, owndir.List(foreign))
 	}
 	return nil
 }

@@ -16,7 +16,8 @@ import (
 // resetFiles are the files of a node's identity and Raft data. The node's id is moved first.
 // Without its id, a node refuses to start with the rest of the data, so an interrupted reset can
 // safely be repeated.
-var resetFiles = []string{nodeIDFile, boltLogFile, walLogDir, snapshotDir, stableFile, clusterIDFile, byHandFile, addressesFile, formatFile, unfitFile, KeyringFile}
+var resetFiles = []string{nodeIDFile, boltLogFile, walLogDir, snapshotDir, stableFile,
+	clusterIDFile, byHandFile, addressesFile, formatFile, unfitFile, KeyringFile}
 
 // Reset moves a stopped node's identity and Raft data, and the files named by others, into a new
 // directory inside its data directory, and returns that directory. The node then starts as a new

@@ -80,7 +80,8 @@ func CheckStore(dir, store string) error {
 	if fileExists(mainLogFile(dir, store)) || !fileExists(other) {
 		return nil
 	}
-	return configError("%s has this node's log, in a %s store: start the node with --log-store %s; to change the store, reset one node after the other ('weir server reset') and let each join again", other, kind, kind)
+	return configError("%s has this node's log, in a %s store: start the node with --log-store %s; "+
+		"to change the store, reset one node after the other ('weir server reset') and let each join again", other, kind, kind)
 }
 
 func fileExists(path string) bool {

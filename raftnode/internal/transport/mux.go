@@ -162,7 +162,8 @@ func (c *untrackingConn) Close() error {
 }
 
 // distrusted is the audit message about a caller that refuses this node's certificate.
-const distrusted = "the caller does not trust this node's certificate: it has expired, or the caller's capability or ca.pem is for another cluster or a replaced CA; the caller's own error says which"
+const distrusted = "the caller does not trust this node's certificate: " +
+	"it has expired, or the caller's capability or ca.pem is for another cluster or a replaced CA; the caller's own error says which"
 
 func isCertRejection(p mtls.Problem) bool {
 	return p == mtls.RefusedCertificate || p == mtls.RefusedOtherCA

@@ -204,7 +204,14 @@ func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, want Purpose, c
 	}
 	if err == nil {
 		var reply preambleReply
-		reply, err = exchangePreamble(conn, preamble{For: want, Cluster: cluster, ID: s.config.Self.ID, Name: s.config.Self.Name, To: to.ID, Timings: s.config.Timings}, to)
+		reply, err = exchangePreamble(conn, preamble{
+			For:     want,
+			Cluster: cluster,
+			ID:      s.config.Self.ID,
+			Name:    s.config.Self.Name,
+			To:      to.ID,
+			Timings: s.config.Timings,
+		}, to)
 		if err == nil {
 			s.config.Node.RecordTimings(to.ID, to.Name, reply.Timings)
 		}

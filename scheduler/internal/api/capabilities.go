@@ -46,7 +46,11 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("add client %q: %v", req.Name, err)}
 	}
 	if len(req.Pools) > 0 && len(req.TokenSha256) == 0 {
-		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("add client %q: pools limit a capability, and none is being made; name the pools when you make one (weir cap create submit)", req.Name)}
+		return nil, &fsm.Refusal{
+			Kind: fsm.Invalid,
+			Message: fmt.Sprintf("add client %q: pools limit a capability, and none is being made; "+
+				"name the pools when you make one (weir cap create submit)", req.Name),
+		}
 	}
 	if err := s.addClient(ctx, req, rate); err != nil {
 		return nil, err

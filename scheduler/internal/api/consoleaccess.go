@@ -19,7 +19,10 @@ func checkMayAttach(id auth.Identity, req *pb.SubmitRequest) error {
 	switch {
 	case !req.GetSpec().GetStreams():
 	case req.About.GetRerunOf() != 0: // a rerun by an older client, which does not know about streams
-		return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("job %d had its client's input, which is not kept: run it again with weir exec", req.About.RerunOf)}
+		return &fsm.Refusal{
+			Kind:    fsm.Refused,
+			Message: fmt.Sprintf("job %d had its client's input, which is not kept: run it again with weir exec", req.About.RerunOf),
+		}
 	case id.Kind != auth.Submit:
 		return &fsm.Refusal{Kind: reason.Denied, Message: "only a job's own client gets its input and output: use a submit capability (weir client add)"}
 	}
@@ -30,7 +33,8 @@ func (s *Server) checkTerminalsAllowed(pool string) (err error) {
 	s.Store.View(func(st *fsm.State) {
 		if p, ok := st.Pool(pool); ok && p.Limits().Terminals == pb.Switch_SWITCH_OFF {
 			err = &fsm.Refusal{Kind: reason.Denied, Message: fmt.Sprintf(
-				"pool %s forbids terminals, second processes and forwarded ports in jobs: its operator can allow them (weir pool set %[1]s --terminals on)", pool)}
+				"pool %s forbids terminals, second processes and forwarded ports in jobs: "+
+					"its operator can allow them (weir pool set %[1]s --terminals on)", pool)}
 		}
 	})
 	return err

@@ -205,7 +205,10 @@ func checkMayCancelOnDisconnect(id auth.Identity) error {
 	if may, ok := auth.Allowed(pb.JobService_Cancel_FullMethodName); ok && may&id.Kind != 0 {
 		return nil
 	}
-	return &fsm.Refusal{Kind: reason.Denied, Message: "cancel_on_disconnect needs the right to cancel jobs: use a submit, operator or admin capability (weir cap create)"}
+	return &fsm.Refusal{
+		Kind:    reason.Denied,
+		Message: "cancel_on_disconnect needs the right to cancel jobs: use a submit, operator or admin capability (weir cap create)",
+	}
 }
 
 // hasClientLeft reports whether the client ended the stream, not this node.

@@ -28,12 +28,26 @@ const (
 // eventNames maps the kinds of event that are shown to their names. Events about logs
 // and about the removal of old jobs are not shown.
 var eventNames = map[fsm.EventKind]string{
-	fsm.JobQueued: "job-queued", fsm.JobBackoff: "job-backoff", fsm.LeaseGranted: "job-started",
-	fsm.CancelRequested: "job-cancelling", fsm.AttemptEnded: "attempt-ended", fsm.JobSettled: "job-ended",
-	fsm.WorkerConnected: "worker-connected", fsm.WorkerDisconnected: "worker-disconnected", fsm.WorkerPaused: "worker-paused",
-	fsm.HintsForgotten: "worker-pruned", fsm.WorkerRegistered: "worker-registered", fsm.WorkerForgotten: "worker-forgotten",
-	fsm.PoolChanged: "pool-changed", fsm.PoolDeleted: "pool-deleted", fsm.LeaderChanged: "leader-changed",
-	fsm.ClientChanged: "client-changed", fsm.TimeSet: "time-set", fsm.StateRestored: "state-restored", fsm.CapabilityCreated: "capability-created", fsm.CapabilityRevoked: "capability-revoked",
+	fsm.JobQueued:          "job-queued",
+	fsm.JobBackoff:         "job-backoff",
+	fsm.LeaseGranted:       "job-started",
+	fsm.CancelRequested:    "job-cancelling",
+	fsm.AttemptEnded:       "attempt-ended",
+	fsm.JobSettled:         "job-ended",
+	fsm.WorkerConnected:    "worker-connected",
+	fsm.WorkerDisconnected: "worker-disconnected",
+	fsm.WorkerPaused:       "worker-paused",
+	fsm.HintsForgotten:     "worker-pruned",
+	fsm.WorkerRegistered:   "worker-registered",
+	fsm.WorkerForgotten:    "worker-forgotten",
+	fsm.PoolChanged:        "pool-changed",
+	fsm.PoolDeleted:        "pool-deleted",
+	fsm.LeaderChanged:      "leader-changed",
+	fsm.ClientChanged:      "client-changed",
+	fsm.TimeSet:            "time-set",
+	fsm.StateRestored:      "state-restored",
+	fsm.CapabilityCreated:  "capability-created",
+	fsm.CapabilityRevoked:  "capability-revoked",
 }
 
 // WatchEvents sends what this node applies, in the order of the log. Events

@@ -55,11 +55,20 @@ func stateWithJobs(t testing.TB, n int) func(func(*fsm.State)) {
 			t.Fatal(r.Refusal)
 		}
 	}
-	apply(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "p", Config: &pb.PoolConfig{MaxQueued: 1_000_000, MaxQueuedPerClient: 1_000_000}}}})
+	apply(&pb.Command{
+		Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{
+			Name:   "p",
+			Config: &pb.PoolConfig{MaxQueued: 1_000_000, MaxQueuedPerClient: 1_000_000},
+		}},
+	})
 	apply(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "c", Rate: 1}}})
 	for i := 1; i <= n; i++ {
 		apply(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
-			Client: "c", Pool: "p", Spec: searchedSpec(t, i), SpecSha256: make([]byte, 32), About: &pb.JobAbout{Name: fmt.Sprintf("shard-%d.", i%1000), Ref: "main"},
+			Client:     "c",
+			Pool:       "p",
+			Spec:       searchedSpec(t, i),
+			SpecSha256: make([]byte, 32),
+			About:      &pb.JobAbout{Name: fmt.Sprintf("shard-%d.", i%1000), Ref: "main"},
 		}}})
 	}
 	return func(f func(*fsm.State)) { f(s) }

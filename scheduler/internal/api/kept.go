@@ -45,7 +45,11 @@ func checkKept(s *pb.JobSpec) error {
 func (s *Server) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error {
 	switch name := req.Spec.KeptOn; {
 	case id.Kind != auth.Submit && (req.Spec.KeepFailedMs != 0 || name != ""):
-		return &fsm.Refusal{Kind: reason.Denied, Message: "a kept directory is private to its client: leave out --keep-failed, or use the client's own capability instead of --client"}
+		return &fsm.Refusal{
+			Kind: reason.Denied,
+			Message: "a kept directory is private to its client: " +
+				"leave out --keep-failed, or use the client's own capability instead of --client",
+		}
 	case name == "" || slices.ContainsFunc(s.Leader.Workers(req.Pool), func(w *pb.Worker) bool {
 		return w.Name == name && (w.State == "ready" || w.State == leader.Awaited)
 	}):

@@ -23,7 +23,8 @@ type method struct {
 
 // methods maps the full name of every method of every service to its description.
 var methods = sync.OnceValue(func() map[string]*method {
-	return describeMethods(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_node_proto, pb.File_weir_v1_backup_proto, pb.File_weir_v1_files_proto, pb.File_weir_v1_console_proto)
+	return describeMethods(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto,
+		pb.File_weir_v1_node_proto, pb.File_weir_v1_backup_proto, pb.File_weir_v1_files_proto, pb.File_weir_v1_console_proto)
 })
 
 // localMethods are answered by the node that is asked. Workers' streams are redirected or

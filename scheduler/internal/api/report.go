@@ -66,7 +66,11 @@ func (s *Server) computeReport(ctx context.Context, req *pb.ReportPoolRequest, s
 		SeesAll: id.Kind != auth.Submit, Slots: slots,
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("the report on pool %s took longer than %v: choose a shorter period with --since", pool.Name, reportTimeout)}
+		return nil, &fsm.Refusal{
+			Kind: fsm.Refused,
+			Message: fmt.Sprintf("the report on pool %s took longer than %v: choose a shorter period with --since",
+				pool.Name, reportTimeout),
+		}
 	}
 	if err != nil {
 		return nil, err

@@ -36,13 +36,21 @@ func (b backups) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnapshotReq
 	r := restore{Server: b.server, id: 1 + rand.Uint64N(1<<62)}
 	if h := file.Header; h.ClusterId != own {
 		if !first.OtherCluster {
-			return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("the snapshot is of cluster %s, and this is cluster %s: use --other-cluster to restore it anyway", h.ClusterId, own)}
+			return &fsm.Refusal{
+				Kind: fsm.Refused,
+				Message: fmt.Sprintf("the snapshot is of cluster %s, and this is cluster %s: "+
+					"use --other-cluster to restore it anyway", h.ClusterId, own),
+			}
 		}
 		r.from = h.ClusterId
 	}
 	if h := file.Header; h.FeatureLevel > fsm.FeatureLevel {
-		return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("the snapshot needs feature level %d, and node %s has %d: upgrade all nodes to weir %s or later, then try again",
-			h.FeatureLevel, b.server.Name, fsm.FeatureLevel, h.Version)}
+		return &fsm.Refusal{
+			Kind: fsm.Refused,
+			Message: fmt.Sprintf(
+				"the snapshot needs feature level %d, and node %s has %d: upgrade all nodes to weir %s or later, then try again",
+				h.FeatureLevel, b.server.Name, fsm.FeatureLevel, h.Version),
+		}
 	}
 	if err := r.run(ctx, file); err != nil {
 		return err

@@ -95,7 +95,10 @@ func addSharedSource(use *pb.SharedUse, st *fsm.State, id auth.Identity, req *pb
 		return invalidError("a job that looks into another client's job has no workspace")
 	case req.Spec.KeptOn == "":
 	case oldSpec.Sealed != nil:
-		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d had secrets or credentials, so only client %s gets its kept directory", old.ID, old.Client)}
+		return &fsm.Refusal{
+			Kind:    fsm.Expired,
+			Message: fmt.Sprintf("job %d had secrets or credentials, so only client %s gets its kept directory", old.ID, old.Client),
+		}
 	case !slices.Equal(req.Spec.Inputs, oldSpec.Inputs):
 		// The kept directory contains the old job's inputs, which may belong to a third client. The
 		// new job must name the same inputs, so that access to them is checked.

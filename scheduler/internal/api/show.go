@@ -105,7 +105,11 @@ func (s *Server) findJobsToEvict(ctx context.Context, req *pb.EvictJobsRequest) 
 		}
 	})
 	if err == nil && !known {
-		err = &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no worker %s in pool %s: 'weir worker list' shows the workers", quote(req.Worker), quote(req.Pool))}
+		err = &fsm.Refusal{
+			Kind: fsm.NotFound,
+			Message: fmt.Sprintf("there is no worker %s in pool %s: 'weir worker list' shows the workers",
+				quote(req.Worker), quote(req.Pool)),
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -113,7 +117,11 @@ func (s *Server) findJobsToEvict(ctx context.Context, req *pb.EvictJobsRequest) 
 	for _, id := range req.Jobs {
 		j, ok := running[id]
 		if !ok {
-			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("worker %s is not running job %d: 'weir worker show %s %s' lists its jobs", req.Worker, id, req.Pool, req.Worker)}
+			return nil, &fsm.Refusal{
+				Kind: fsm.Refused,
+				Message: fmt.Sprintf("worker %s is not running job %d: 'weir worker show %s %s' lists its jobs",
+					req.Worker, id, req.Pool, req.Worker),
+			}
 		}
 		jobs = append(jobs, j)
 	}

@@ -31,7 +31,9 @@ func (s *Server) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitRequest, 
 		return raftnode.ErrNotLeader
 	}
 	defer context.AfterFunc(term, func() {
-		auth.End(stream.Context(), fmt.Errorf("%w: node %s is no longer the leader, repeat the requests that have no answer", raftnode.ErrUnknownOutcome, s.Name))
+		auth.End(stream.Context(),
+			fmt.Errorf("%w: node %s is no longer the leader, repeat the requests that have no answer",
+				raftnode.ErrUnknownOutcome, s.Name))
 	})()
 	id := auth.From(stream.Context())
 	replies := newReplyQueue()

@@ -109,12 +109,15 @@ func (e electorate) recoveryAdvice() string {
 		return "See 'weir status' for what this node waits for"
 	case e.up < need && len(e.emptied) > 0:
 		return fmt.Sprintf("%d of %d nodes must be up with their data, and only %d answered with it. These nodes are empty and cannot vote: %s. "+
-			"Stop them, restore their data directories and start them again, or start other nodes that still have their data; reads with --stale work meanwhile. %s",
+			"Stop them, restore their data directories and start them again, "+
+			"or start other nodes that still have their data; reads with --stale work meanwhile. %s",
 			need, e.voters, e.up, strings.Join(e.emptied, ", "), lastResort)
 	case e.up < need:
-		return fmt.Sprintf("%d of %d nodes must be up and reach each other, and only %d answered: start or reconnect another node; reads with --stale work meanwhile. %s", need, e.voters, e.up, lastResort)
+		return fmt.Sprintf("%d of %d nodes must be up and reach each other, and only %d answered: "+
+			"start or reconnect another node; reads with --stale work meanwhile. %s", need, e.voters, e.up, lastResort)
 	case len(e.ailing) > 0:
-		return fmt.Sprintf("Enough nodes are up, but some have failing disks (see above): %s. Make room on these disks, or repair them: the cluster then recovers automatically; reads with --stale work meanwhile",
+		return fmt.Sprintf("Enough nodes are up, but some have failing disks (see above): %s. "+
+			"Make room on these disks, or repair them: the cluster then recovers automatically; reads with --stale work meanwhile",
 			strings.Join(e.ailing, ", "))
 	default:
 		return "Enough nodes are up, and they elect a leader as soon as they reach each other: try again in a moment"

@@ -22,16 +22,19 @@ func TestOnlyVotersMakeAMajority(t *testing.T) {
 		answered map[string]nodeState
 		want     string
 	}{
-		"a minority":              {three, nil, "2 of 3 nodes must be up and reach each other, and only 1 answered"},
-		"the last resort":         {three, nil, "weir server recover"},
-		"a majority":              {three, map[string]nodeState{"n2": up}, "Enough nodes are up"},
-		"learners make none":      {append(three, learner...), map[string]nodeState{"n4": up, "n5": up}, "2 of 3 nodes must be up and reach each other, and only 1 answered"},
-		"learners raise no bar":   {append(three, learner...), map[string]nodeState{"n3": up}, "Enough nodes are up"},
-		"asked by a learner":      {append(three[1:], member("n1", false)), map[string]nodeState{"n2": up}, "2 of 2 nodes must be up and reach each other, and only 1 answered"},
+		"a minority":      {three, nil, "2 of 3 nodes must be up and reach each other, and only 1 answered"},
+		"the last resort": {three, nil, "weir server recover"},
+		"a majority":      {three, map[string]nodeState{"n2": up}, "Enough nodes are up"},
+		"learners make none": {append(three, learner...), map[string]nodeState{"n4": up, "n5": up},
+			"2 of 3 nodes must be up and reach each other, and only 1 answered"},
+		"learners raise no bar": {append(three, learner...), map[string]nodeState{"n3": up}, "Enough nodes are up"},
+		"asked by a learner": {append(three[1:], member("n1", false)), map[string]nodeState{"n2": up},
+			"2 of 2 nodes must be up and reach each other, and only 1 answered"},
 		"one voter with learners": {append(three[:1:1], learner...), map[string]nodeState{"n4": up}, "weir status"},
 		"not a member yet":        {nil, nil, "weir status"},
 		"two of three wiped": {three, map[string]nodeState{"n2": emptied, "n3": emptied},
-			"2 of 3 nodes must be up with their data, and only 1 answered with it. These nodes are empty and cannot vote: n2, n3. Stop them, restore their data directories"},
+			"2 of 3 nodes must be up with their data, and only 1 answered with it. " +
+				"These nodes are empty and cannot vote: n2, n3. Stop them, restore their data directories"},
 		"one wiped, one down": {three, map[string]nodeState{"n2": emptied}, "are empty and cannot vote: n2. "},
 		"one wiped of three":  {three, map[string]nodeState{"n2": emptied, "n3": up}, "Enough nodes are up"},
 	} {

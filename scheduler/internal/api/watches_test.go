@@ -79,7 +79,8 @@ func TestSettledWatchersGetTheirOwn(t *testing.T) {
 	settled := func(job fsm.JobID, client, pool string) fsm.Event {
 		return fsm.Event{Kind: fsm.JobSettled, Job: job, Client: client, Pool: pool, Outcome: pb.OutcomeKind_OUTCOME_FAILED}
 	}
-	w.dispatchEvents([]fsm.Event{settled(1, "ci", "p"), settled(2, "other", "p"), settled(3, "ci", "q"), {Kind: fsm.JobQueued, Job: 4, Client: "ci", Pool: "p"}})
+	w.dispatchEvents([]fsm.Event{settled(1, "ci", "p"), settled(2, "other", "p"), settled(3, "ci", "q"),
+		{Kind: fsm.JobQueued, Job: 4, Client: "ci", Pool: "p"}})
 	for name, c := range map[string]struct {
 		watch *finishedWatch
 		want  []uint64

@@ -26,7 +26,9 @@ func (id Identity) MayUsePool(pool string) error {
 	if id.InPool(pool) {
 		return nil
 	}
-	return newRefusal(reason.Denied, "the capability is for pool %s, not for %s: ask for a capability that includes the pool (weir cap create)", strings.Join(id.Pools, ", "), pool)
+	return newRefusal(reason.Denied,
+		"the capability is for pool %s, not for %s: ask for a capability that includes the pool (weir cap create)",
+		strings.Join(id.Pools, ", "), pool)
 }
 
 // MayRunCluster refuses a capability that is limited to some pools. It guards the calls that affect
@@ -35,7 +37,9 @@ func (id Identity) MayRunCluster() error {
 	if len(id.Pools) == 0 {
 		return nil
 	}
-	return newRefusal(reason.Denied, "this concerns the whole cluster, but the capability is only for pool %s: ask for a capability without a pool (weir cap create)", strings.Join(id.Pools, ", "))
+	return newRefusal(reason.Denied,
+		"this concerns the whole cluster, but the capability is only for pool %s: "+
+			"ask for a capability without a pool (weir cap create)", strings.Join(id.Pools, ", "))
 }
 
 // SubmitsFor returns the client on whose behalf a job is submitted. This is the capability's own

@@ -58,7 +58,8 @@ var accessRows = map[string][]string{
 	"save snapshots":              {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName},
 	"restore snapshots":           {pb.BackupService_Restore_FullMethodName},
 	"run builds, send their logs": {pb.WorkerService_Session_FullMethodName, pb.WorkerService_ShipLogs_FullMethodName, pb.ConsoleService_Answer_FullMethodName},
-	"status of nodes":             {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName, pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
+	"status of nodes": {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName,
+		pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
 }
 
 // The manual's table of permissions must match what the nodes enforce. A cell is empty if and only

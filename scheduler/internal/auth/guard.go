@@ -138,13 +138,19 @@ func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity
 	case !known && empty && !g.Leads() && g.Empty():
 		return id, newRefusal(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s", g.Name, g.notReadySuffix())
 	case !known && empty && !g.Leads():
-		return id, newRefusal(reason.NoLeader, "node %s has its data, but no majority has confirmed it since the node started, so the node cannot check capabilities yet, not even for reads with --stale%s", g.Name, g.notReadySuffix())
+		return id, newRefusal(reason.NoLeader,
+			"node %s has its data, but no majority has confirmed it since the node started, "+
+				"so the node cannot check capabilities yet, not even for reads with --stale%s", g.Name, g.notReadySuffix())
 	case !known && empty:
 		// Answer with a retryable reason, so that workers and clients of a lost cluster wait until
 		// it is restored.
-		return id, newRefusal(reason.Empty, "the cluster is new and has no capabilities yet: make the first one (weir admin init), or restore a snapshot (weir snapshot restore)")
+		return id, newRefusal(reason.Empty,
+			"the cluster is new and has no capabilities yet: "+
+				"make the first one (weir admin init), or restore a snapshot (weir snapshot restore)")
 	case !known:
-		return id, newRefusal(reason.Unauthenticated, "this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; ask for a new capability (weir cap create)")
+		return id, newRefusal(reason.Unauthenticated,
+			"this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; "+
+				"ask for a new capability (weir cap create)")
 	}
 	id.Capability, id.Client, id.Pools, id.Kind = c.ID, c.Client, c.Pools, kindOf(c.Kind)
 	id.FirstJob = first
@@ -299,7 +305,9 @@ func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
 			return nil
 		}
 	}
-	return newRefusal(reason.WrongCluster, "the caller belongs to cluster %s, node %s to %s: check the caller's addresses; if the cluster was recreated, its workers need a new --state-dir", quoteTruncated(theirs), g.Name, ours)
+	return newRefusal(reason.WrongCluster,
+		"the caller belongs to cluster %s, node %s to %s: check the caller's addresses; "+
+			"if the cluster was recreated, its workers need a new --state-dir", quoteTruncated(theirs), g.Name, ours)
 }
 
 // bearerToken returns the call's token, or "" if there is none.
@@ -314,7 +322,8 @@ func bearerToken(ctx context.Context) (string, error) {
 	}
 	token, err := capability.ParseToken(text)
 	if err != nil {
-		return "", newRefusal(reason.Unauthenticated, "the capability's token is cut off or mistyped: copy all of it, or ask for a new capability (weir cap create)")
+		return "", newRefusal(reason.Unauthenticated,
+			"the capability's token is cut off or mistyped: copy all of it, or ask for a new capability (weir cap create)")
 	}
 	return token.Reveal(), nil
 }

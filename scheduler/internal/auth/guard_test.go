@@ -31,8 +31,10 @@ func TestRefusalsNameTheRemedyAndAreAudited(t *testing.T) {
 		"unknown token": {contextWithToken(t, capability.NewToken()), "weir cap create", "kind=unauthenticated"},
 		"revoked":       {contextWithToken(t, gone), "ask for a new one (weir cap create)", "who=" + id},
 		"wrong kind":    {contextWithToken(t, read), "it needs a capability of kind admin, operator or submit (weir cap create)", "kind=denied"},
-		"wrong scheme":  {metadata.AppendToOutgoingContext(contextWithToken(t, capability.Token{}), reason.MetaAuthorization, "Basic eA=="), "Bearer TOKEN", "kind=unauthenticated"},
-		"cut off":       {metadata.AppendToOutgoingContext(contextWithToken(t, capability.Token{}), reason.MetaAuthorization, "Bearer "+read.Reveal()[:20]), "cut off or mistyped", "kind=unauthenticated"},
+		"wrong scheme": {metadata.AppendToOutgoingContext(contextWithToken(t, capability.Token{}),
+			reason.MetaAuthorization, "Basic eA=="), "Bearer TOKEN", "kind=unauthenticated"},
+		"cut off": {metadata.AppendToOutgoingContext(contextWithToken(t, capability.Token{}),
+			reason.MetaAuthorization, "Bearer "+read.Reveal()[:20]), "cut off or mistyped", "kind=unauthenticated"},
 		"wrong cluster": {contextWithToken(t, read, reason.MetaClusterID, "cluster-b"), "belongs to cluster \"cluster-b\"", "kind=wrong_cluster"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -199,7 +201,11 @@ func TestChangesAreAudited(t *testing.T) {
 }
 
 func TestAccessWithinMethods(t *testing.T) {
-	mine, theirs := &fsm.Job{ID: 1, Pool: "p", Submission: &fsm.Submission{Client: "ci"}}, &fsm.Job{ID: 2, Pool: "q", Submission: &fsm.Submission{Client: "other"}}
+	mine, theirs := &fsm.Job{
+		ID:         1,
+		Pool:       "p",
+		Submission: &fsm.Submission{Client: "ci"},
+	}, &fsm.Job{ID: 2, Pool: "q", Submission: &fsm.Submission{Client: "other"}}
 	for name, c := range map[string]struct {
 		id                Identity
 		seesMine, seesOwn bool

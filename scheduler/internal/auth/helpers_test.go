@@ -62,7 +62,10 @@ func (t *testState) grant(tb testing.TB, c *pb.Capability) (capability.Token, st
 func (t *testState) grantToken(tb testing.TB, token capability.Token, c *pb.Capability) (id string) {
 	tb.Helper()
 	hash := sha256.Sum256([]byte(token.Reveal()))
-	r := t.apply(tb, &pb.Command{MinLevel: fsm.BackupCapabilityLevel, Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{Capability: c, TokenSha256: hash[:]}}})
+	r := t.apply(tb, &pb.Command{
+		MinLevel: fsm.BackupCapabilityLevel,
+		Op:       &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{Capability: c, TokenSha256: hash[:]}},
+	})
 	return r.ID
 }
 

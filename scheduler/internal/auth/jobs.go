@@ -47,9 +47,13 @@ func (id Identity) MaySee(st *fsm.State, job *fsm.Job) error {
 	case id.SeesJob(st, job):
 		return nil
 	case !id.InPool(job.Pool) && isOthers:
-		return newRefusal(reason.Denied, "job %v belongs to another client, and is not in pool %s, which the capability is for: ask for a capability that includes its pool (weir cap create)", job.ID, strings.Join(id.Pools, ", "))
+		return newRefusal(reason.Denied,
+			"job %v belongs to another client, and is not in pool %s, which the capability is for: "+
+				"ask for a capability that includes its pool (weir cap create)", job.ID, strings.Join(id.Pools, ", "))
 	case !id.InPool(job.Pool) || id.Kind != Submit:
-		return newRefusal(reason.Denied, "job %v is in pool %s, but the capability is for %s: ask for a capability that includes the pool (weir cap create)", job.ID, job.Pool, strings.Join(id.Pools, ", "))
+		return newRefusal(reason.Denied,
+			"job %v is in pool %s, but the capability is for %s: "+
+				"ask for a capability that includes the pool (weir cap create)", job.ID, job.Pool, strings.Join(id.Pools, ", "))
 	case !isOthers:
 		return newRefusal(reason.Denied, "job %v belongs to a removed client that was also named %s: use a read capability to see it", job.ID, id.Client)
 	case !hasOwner || !owner.Owns(job):

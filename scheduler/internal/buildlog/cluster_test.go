@@ -148,7 +148,13 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 		Logger: hclog.New(&hclog.LoggerOptions{Name: string(id), Output: testWriter{c.t}, Level: hclog.Debug}),
 	})
 	if _, ok := c.t.(*testing.T); ok { // Speed up background work in tests. Benchmarks keep the real intervals.
-		n.intervals = intervals{repair: 20 * time.Millisecond, audit: 50 * time.Millisecond, sweep: 300 * time.Millisecond, yield: 100 * time.Millisecond, offer: time.Minute}
+		n.intervals = intervals{
+			repair: 20 * time.Millisecond,
+			audit:  50 * time.Millisecond,
+			sweep:  300 * time.Millisecond,
+			yield:  100 * time.Millisecond,
+			offer:  time.Minute,
+		}
 		if c.alone {
 			n.intervals.repair = time.Hour
 		}

@@ -99,7 +99,8 @@ func (r *reader) explainPause(t *term, pool string, a *fsm.Attempt) (done bool, 
 		return true, r.sendIncomplete("attempt %d has ended, and the rest of its log is lost: %s", a.No, why)
 	}
 	if over && r.shouldGiveUp(a, live) {
-		return true, r.sendIncomplete("attempt %d has ended; worker %s of pool %s holds the rest; %s%s", a.No, a.Worker, pool, live, r.suggestRemedy(pool, a, live))
+		return true, r.sendIncomplete("attempt %d has ended; worker %s of pool %s holds the rest; %s%s",
+			a.No, a.Worker, pool, live, r.suggestRemedy(pool, a, live))
 	}
 	if !r.follow {
 		state := "is still running"

@@ -159,7 +159,10 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	last := j.Last()
 	switch {
 	case last != nil && r.attempt < last.No:
-		return true, &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("attempt %d of job %d was removed: only the newest %d are kept", r.attempt, j.ID, fsm.MaxAttempts)}
+		return true, &fsm.Refusal{
+			Kind:    fsm.Expired,
+			Message: fmt.Sprintf("attempt %d of job %d was removed: only the newest %d are kept", r.attempt, j.ID, fsm.MaxAttempts),
+		}
 	case r.passedOn: // The forwarding node knows the attempt, so this node's state is behind.
 		return true, unavailableError("node %s does not know attempt %d of job %d yet", r.nodeName(r.Self), r.attempt, j.ID)
 	case last != nil && (!r.follow || !j.Waiting()):
@@ -332,5 +335,7 @@ func (r *reader) readFromLeader(ctx context.Context) (done bool, err error) {
 		return true, err
 	}
 	// The leader's error is not wrapped: its code would reach the client, for which "not found" is final.
-	return false, r.waitToRetry(ctx, fmt.Errorf("%w: the leader, node %s, does not send the %s: %s", raftnode.ErrNotLeader, leader.Name, logName(r.logKey()), client.Brief(err)))
+	return false, r.waitToRetry(ctx,
+		fmt.Errorf("%w: the leader, node %s, does not send the %s: %s", raftnode.ErrNotLeader,
+			leader.Name, logName(r.logKey()), client.Brief(err)))
 }

@@ -101,7 +101,18 @@ func New(c Config) *Service {
 	if c.HandOver == nil {
 		c.HandOver = func(ctx context.Context) error { return c.Store.Node().Transfer(ctx, "") }
 	}
-	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), intervals: intervals{repair: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: 10 * time.Second}}
+	s := &Service{
+		Config:  c,
+		metrics: newMetrics(c.Meter),
+		failed:  make(chan struct{}, 1),
+		intervals: intervals{
+			repair: 5 * time.Second,
+			audit:  time.Minute,
+			sweep:  10 * time.Minute,
+			yield:  2 * time.Second,
+			offer:  10 * time.Second,
+		},
+	}
 	s.guard, s.counting = &guardedStore{Store: c.Disk}, make(chan struct{}, 1)
 	s.Disk = s.guard
 	s.absences.wake = make(chan struct{}, 1)

@@ -80,7 +80,8 @@ func (k *bucket) hasConditions(ctx context.Context) bool {
 	if time.Since(k.testedAt) > conditionsInterval {
 		err := k.writeProbe(ctx, true)
 		if answer := minio.ToErrorResponse(err); err == nil || answer.StatusCode != 0 {
-			k.lacksConditions = answer.StatusCode == http.StatusNotImplemented || slices.Contains([]string{"NotImplemented", "InvalidArgument", "InvalidRequest"}, answer.Code)
+			k.lacksConditions = answer.StatusCode == http.StatusNotImplemented ||
+				slices.Contains([]string{"NotImplemented", "InvalidArgument", "InvalidRequest"}, answer.Code)
 		}
 		k.testedAt = time.Now()
 	}

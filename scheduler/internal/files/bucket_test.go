@@ -28,7 +28,8 @@ func TestBucketThatRefusesWritesIsReported(t *testing.T) {
 		if !hasReason(err, reason.StoreBroken) {
 			t.Errorf("an upload got %v", err)
 		}
-		if lines := n.ExplainJob(t.Context(), &pb.Job{Spec: &pb.JobSpec{Artifacts: []string{"a"}}}); len(lines) != 1 || !strings.Contains(lines[0], http.StatusText(status)) {
+		if lines := n.ExplainJob(t.Context(), &pb.Job{Spec: &pb.JobSpec{Artifacts: []string{"a"}}}); len(lines) != 1 ||
+			!strings.Contains(lines[0], http.StatusText(status)) {
 			t.Errorf("the explanation is %q", lines)
 		}
 	}
@@ -98,7 +99,12 @@ func (n *testNode) restoreAsOtherCluster() {
 	_, err := n.Store.Copy(nil).WriteTo(&snapshot)
 	testenv.Must(n.t, err)
 	n.apply(&pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{Upload: 1, Data: snapshot.Bytes()}}})
-	n.apply(&pb.Command{MinLevel: fsm.UndoLevel, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{Upload: 1, Parts: 1, Cluster: "old", Undoable: true}}})
+	n.apply(&pb.Command{
+		MinLevel: fsm.UndoLevel,
+		Op: &pb.Command_RestoreSnapshot{
+			RestoreSnapshot: &pb.RestoreSnapshot{Upload: 1, Parts: 1, Cluster: "old", Undoable: true},
+		},
+	})
 }
 
 func TestRestoreSaysWhenTheOldPrefixMayGo(t *testing.T) {

@@ -154,7 +154,9 @@ func (s *Service) bucketWarnings() (all []string) {
 		return nil
 	}
 	if text := s.BucketError(); text != "" {
-		all = append(all, fmt.Sprintf("the bucket for files does not work (%s): check that its server runs and has room, --files-bucket, and the node's keys", text))
+		all = append(all,
+			fmt.Sprintf("the bucket for files does not work (%s): "+
+				"check that its server runs and has room, --files-bucket, and the node's keys", text))
 	}
 	if text := s.describeAdoption(); text != "" {
 		all = append(all, text)
@@ -173,7 +175,8 @@ func (s *Service) describeAdoption() string {
 	case !a.isKnown:
 		return "finding out which stored files are left to copy from the old cluster's prefix in the bucket: do not delete that prefix yet"
 	case a.leftPieces > 0:
-		return fmt.Sprintf("copying stored files from the old cluster's prefix %s (%s left, pieces: %d): do not delete that prefix yet", prefixes, bytesize.Rounded(a.leftBytes), a.leftPieces)
+		return fmt.Sprintf("copying stored files from the old cluster's prefix %s (%s left, pieces: %d): "+
+			"do not delete that prefix yet", prefixes, bytesize.Rounded(a.leftBytes), a.leftPieces)
 	case prefixes != "" && (isRecent || a.hasCopied):
 		return fmt.Sprintf("nothing is left to copy from the old cluster's prefix %s: you may delete it now, unless that cluster still runs", prefixes)
 	}

@@ -146,14 +146,17 @@ func (s *Service) budgetWarning(neededBytes int64) string {
 	own, cluster, stored := s.ownBudgetBytes(), s.clusterBudgetBytes(), s.nodeStorage().Bytes
 	switch budget := cmp.Or(cluster, own); {
 	case own > 0 && stored > own && cluster == 0:
-		return fmt.Sprintf("the cluster's stored files take %s, more than this node's budget of %s, because the cluster has no budget until all nodes have reported theirs: "+
-			"upgrade and start all nodes, or remove those that are gone", bytesize.Rounded(stored), bytesize.Rounded(own))
+		return fmt.Sprintf(
+			"the cluster's stored files take %s, more than this node's budget of %s, "+
+				"because the cluster has no budget until all nodes have reported theirs: "+
+				"upgrade and start all nodes, or remove those that are gone", bytesize.Rounded(stored), bytesize.Rounded(own))
 	case budget > 0 && neededBytes > budget/10*9:
 		return fmt.Sprintf("artifacts and uploaded directories take %s of the budget of %s: raise --files-budget, or lower the pools' --keep-files-for",
 			bytesize.Rounded(neededBytes), bytesize.Rounded(budget))
 	case own > 0 && stored > own && cluster > own+own/10: // disks of one model differ a little
 		return fmt.Sprintf("the cluster's stored files take %s, more than this node's budget of %s, because the cluster's budget is %s: "+
-			"give all nodes the same --files-budget, and disks that have room for it", bytesize.Rounded(stored), bytesize.Rounded(own), bytesize.Rounded(cluster))
+			"give all nodes the same --files-budget, and disks that have room for it", bytesize.Rounded(stored),
+			bytesize.Rounded(own), bytesize.Rounded(cluster))
 	}
 	return ""
 }

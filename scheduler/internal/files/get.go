@@ -167,7 +167,8 @@ func (s *Service) explainAbsence(c caller, p pieceID, away []string) error {
 }
 
 func lostPiece(p pieceID, why string) error {
-	return refusal(reason.Expired, "read %v: %s: it was lost, or the cluster was restored from a snapshot, which has no files; %s", p, why, adviseOnLoss(p.bundle))
+	return refusal(reason.Expired,
+		"read %v: %s: it was lost, or the cluster was restored from a snapshot, which has no files; %s", p, why, adviseOnLoss(p.bundle))
 }
 
 func adviseOnLoss(b *fsm.Bundle) string {

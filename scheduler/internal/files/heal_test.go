@@ -22,7 +22,14 @@ func (n *testNode) storeDamagedSource(pieceBytes int) *fsm.Bundle {
 	content := strings.Repeat("x", pieceBytes)
 	sum := sha256.Sum256([]byte(content))
 	manifest := &pb.Manifest{Pieces: slices.Repeat([]*pb.Piece{{Sha256: sum[:], StoredBytes: int64(pieceBytes)}}, 4)}
-	id := n.apply(fsmtest.BeginBundle(&pb.Bundle{Id: fsmtest.BundleID("s"), Kind: sourceKind, Pool: "p", Client: "ci", Manifest: manifest, InBucket: n.fake != nil}, nil, 0)).ID
+	id := n.apply(fsmtest.BeginBundle(&pb.Bundle{
+		Id:       fsmtest.BundleID("s"),
+		Kind:     sourceKind,
+		Pool:     "p",
+		Client:   "ci",
+		Manifest: manifest,
+		InBucket: n.fake != nil,
+	}, nil, 0)).ID
 	n.apply(fsmtest.CommitBundle(id, nil))
 	b, _ := n.Store.Copy(nil).Bundle(id)
 	for i, first := range []string{"y", "y", "x", "y"} {

@@ -148,7 +148,8 @@ func (s *Service) Incomplete() string {
 	case wasSettled, s.nodeStorage().Bundles == 0:
 		return ""
 	case scarce > 0:
-		return fmt.Sprintf("copying artifacts and uploaded directories that too few other nodes have (%d left): do not replace another node until this one is ready", scarce)
+		return fmt.Sprintf("copying artifacts and uploaded directories that too few other nodes have (%d left): "+
+			"do not replace another node until this one is ready", scarce)
 	}
 	return "finding out which artifacts and uploaded directories this node lacks"
 }
@@ -162,7 +163,8 @@ func (s *Service) Warnings() (all []string) {
 	} else if f.isStuck {
 		warn("this node cannot copy some stored files from the other nodes: look at their logs")
 	} else if f.behindBytes > 0 {
-		warn("this node is still copying artifacts and uploaded directories (%s left): ask 'weir raft may-stop' before you replace another node", bytesize.Rounded(f.behindBytes))
+		warn("this node is still copying artifacts and uploaded directories (%s left): "+
+			"ask 'weir raft may-stop' before you replace another node", bytesize.Rounded(f.behindBytes))
 	}
 	if f.away > 0 {
 		warn("no running node has some artifacts or uploaded directories (%d): start %s", f.away, strings.Join(f.silent, ", "))
@@ -172,7 +174,8 @@ func (s *Service) Warnings() (all []string) {
 			len(lost), describeLostJobs(s.Store.Copy(nil), lost))
 	}
 	if f.inBucket > 0 {
-		warn("some artifacts or uploaded directories are in a bucket (%d), but this node has no --files-bucket: name the bucket again, or wait until they expire", f.inBucket)
+		warn("some artifacts or uploaded directories are in a bucket (%d), but this node has no --files-bucket: "+
+			"name the bucket again, or wait until they expire", f.inBucket)
 	}
 	all = append(all, s.bucketWarnings()...)
 	if text := s.budgetWarning(f.neededBytes); text != "" {

@@ -43,7 +43,12 @@ func TestLocatedFilesKeepTwoCopies(t *testing.T) {
 			var m raftnode.Member
 			m.Name, m.Voter = fmt.Sprint("n", i+1), !strings.HasPrefix(has, "~")
 			m.ID = raftnode.NodeID(m.Name)
-			a := answer{member: m, missing: map[string][]uint32{"b": selectPieces(b, func(p pieceID) bool { return !strings.Contains(has, fmt.Sprint(p.number)) })}}
+			a := answer{
+				member: m,
+				missing: map[string][]uint32{
+					"b": selectPieces(b, func(p pieceID) bool { return !strings.Contains(has, fmt.Sprint(p.number)) }),
+				},
+			}
 			if has == "?" {
 				a.err = errors.New("no answer")
 			}

@@ -68,7 +68,12 @@ func (n *testNode) awaitWarning(text string) {
 func (n *testNode) storeSource(content string) pieceID {
 	n.t.Helper()
 	id := n.apply(fsmtest.BeginBundle(&pb.Bundle{
-		Id: fsmtest.BundleID(content), Kind: sourceKind, Pool: "p", Client: "ci", Manifest: fsmtest.Manifest(content, int64(len(content))), InBucket: n.fake != nil,
+		Id:       fsmtest.BundleID(content),
+		Kind:     sourceKind,
+		Pool:     "p",
+		Client:   "ci",
+		Manifest: fsmtest.Manifest(content, int64(len(content))),
+		InBucket: n.fake != nil,
 	}, nil, 0)).ID
 	b, _ := n.Store.Copy(nil).Bundle(id)
 	n.writePiece(pieceID{b, 0}, content)
@@ -116,7 +121,12 @@ func TestWarningNamesTheJobsOfLostFiles(t *testing.T) {
 	source := n.storeSource("source")
 	n.apply(fsmtest.RegisterWorker("p", "w", 1))
 	job, holder := n.apply(fsmtest.Submit("ci", "p", "", func(c *pb.SubmitJob) { c.GrantTo = "w" })), fsmtest.Holder("p", "w")
-	id := n.apply(fsmtest.BeginBundle(&pb.Bundle{Id: fsmtest.BundleID("a"), Kind: artifactsKind, Lease: uint64(job.Lease), Manifest: fsmtest.Manifest("a", 1)}, holder, 0)).ID
+	id := n.apply(fsmtest.BeginBundle(&pb.Bundle{
+		Id:       fsmtest.BundleID("a"),
+		Kind:     artifactsKind,
+		Lease:    uint64(job.Lease),
+		Manifest: fsmtest.Manifest("a", 1),
+	}, holder, 0)).ID
 	n.apply(fsmtest.CommitBundle(id, holder))
 	n.apply(fsmtest.Submit("ci", "p", "", func(c *pb.SubmitJob) { c.Upload = source.bundle.Digest }))
 	stored, missing, err := CountMissing(t.Context(), n.Dir, n.clusterName(), n.Store.Copy(nil))

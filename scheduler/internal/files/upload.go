@@ -25,7 +25,9 @@ func (s *Service) BeginUpload(ctx context.Context, req *pb.BeginUploadRequest) (
 	if err != nil {
 		return nil, err
 	}
-	result, err := s.propose(ctx, &pb.Command{Op: &pb.Command_BeginBundle{BeginBundle: &pb.BeginBundle{Bundle: m, Holder: c.holder(), BudgetBytes: s.clusterBudgetBytes()}}})
+	result, err := s.propose(ctx, &pb.Command{
+		Op: &pb.Command_BeginBundle{BeginBundle: &pb.BeginBundle{Bundle: m, Holder: c.holder(), BudgetBytes: s.clusterBudgetBytes()}},
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,10 @@ func (t *term) freeDueKeys(now time.Duration) {
 			continue
 		}
 		t.heldKeys[lease] = now + retryDelay // retry if the proposal fails
-		t.proposeAndForget("free concurrency key", &pb.Command{MinLevel: fsm.ConcurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
+		t.proposeAndForget("free concurrency key", &pb.Command{
+			MinLevel: fsm.ConcurrencyLevel,
+			Op:       &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}},
+		})
 	}
 }
 

@@ -68,7 +68,11 @@ func TestFailingWorkerIsNamedAndHeldBack(t *testing.T) {
 	}
 	got := gatherMetrics(t, reg)
 	for name, want := range map[string]float64{
-		"weir_failures_in_a_row p broken": 7, "weir_failures_blamed p broken": 7, "weir_workers_held_back p": 1, "weir_slots_free p": 0, "weir_slots_wanted p": 4,
+		"weir_failures_in_a_row p broken": 7,
+		"weir_failures_blamed p broken":   7,
+		"weir_workers_held_back p":        1,
+		"weir_slots_free p":               0,
+		"weir_slots_wanted p":             4,
 	} {
 		if got[name] != want {
 			t.Errorf("%s is %v, want %v", name, got[name], want)

@@ -67,8 +67,11 @@ func (m *metrics) registerGauges(l *Leader) {
 		held:      desc("client_slots_held", "Slots of a client's running jobs. Only the 20 clients that use the most are listed by name.", "pool", "client"),
 		recent:    desc("client_slots_recent", "Slots that a client has held on average, with a half-life of five minutes.", "pool", "client"),
 		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
-		streaks:   desc("failures_in_a_row", "Attempts that have failed in a row on a worker. Only ready workers with five or more are listed.", "pool", "worker"),
-		blames:    desc("failures_blamed", "Attempts that have failed on a worker although the same work succeeds elsewhere. Only ready workers that are blamed are listed.", "pool", "worker"),
+		streaks: desc("failures_in_a_row",
+			"Attempts that have failed in a row on a worker. Only ready workers with five or more are listed.", "pool", "worker"),
+		blames: desc("failures_blamed",
+			"Attempts that have failed on a worker although the same work succeeds elsewhere. "+
+				"Only ready workers that are blamed are listed.", "pool", "worker"),
 		perPool: []poolGauge{
 			gauge("jobs_queued", "Queued jobs.", func(f *poolStats) int { return f.Queued }),
 			gauge("jobs_queued_urgent", "Queued jobs that are urgent.", func(f *poolStats) int { return f.urgent }),
@@ -80,7 +83,9 @@ func (m *metrics) registerGauges(l *Leader) {
 			gauge("workers_held_back", "Ready workers that are held back because they keep failing.", func(f *poolStats) int { return f.heldBack }),
 			gauge("slots", "Slots of connected workers.", func(f *poolStats) int { return f.slots }),
 			gauge("slots_free", "Free slots of connected workers that are not held back.", func(f *poolStats) int { return f.free }),
-			gauge("slots_wanted", "Slots of running jobs, of waiting jobs that more workers would start, and of workers that are held back.", func(f *poolStats) int { return f.wanted }),
+			gauge("slots_wanted",
+				"Slots of running jobs, of waiting jobs that more workers would start, and of workers that are held back.",
+				func(f *poolStats) int { return f.wanted }),
 		},
 	})
 }

@@ -101,8 +101,16 @@ func (t *term) suggestWorker(name, client string, spec *pb.JobSpec, rerunOf fsm.
 		// Some files are unavailable. Let takeGrants check whether this job needs them.
 		return "", func(bool) {}
 	}
-	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec),
-		Worker: spec.KeptOn, Interactive: spec.Streams, Request: plan.RequestOf(spec)}
+	need := plan.Need{
+		Kind:        jobkind.Of(spec),
+		Slots:       max(spec.Slots, 1),
+		Labels:      labelsOf(spec.Labels),
+		Key:         spec.Sealed.GetKey(),
+		Features:    jobkind.Required(spec),
+		Worker:      spec.KeptOn,
+		Interactive: spec.Streams,
+		Request:     plan.RequestOf(spec),
+	}
 	failedOn := ""
 	if rerunOf != 0 {
 		t.store.View(func(s *fsm.State) { failedOn = plan.FailedWorker(s, name, client, rerunOf) })
@@ -142,11 +150,24 @@ func (s *session) supportsJob(j *fsm.Job) bool {
 func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *pb.GrantFiles) *pb.Grant {
 	timeLimit, logLimit := specLimits(j.Spec)
 	return &pb.Grant{
-		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool, Client: j.Client,
-		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
-		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files, WaitedMs: j.WaitedMs(),
-		Reservation: fsm.ReservationPB(a.Reservation), MemoryReserved: plan.IsMemoryReserved(j, a),
-		MayRepeat: j.Failures+1 < p.limits.Attempts, EarlierFailure: describeEarlierFailure(j),
+		Lease:          uint64(a.Lease),
+		Job:            uint64(j.ID),
+		Attempt:        uint32(a.No),
+		Spec:           j.Spec,
+		Pool:           j.Pool,
+		Client:         j.Client,
+		TimeLimitMs:    resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs),
+		LogLimitBytes:  resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
+		Cached:         a.Cached,
+		Sealed:         j.Sealed,
+		LeashMs:        a.RenewalTimeout,
+		CacheScope:     cacheScope,
+		Files:          files,
+		WaitedMs:       j.WaitedMs(),
+		Reservation:    fsm.ReservationPB(a.Reservation),
+		MemoryReserved: plan.IsMemoryReserved(j, a),
+		MayRepeat:      j.Failures+1 < p.limits.Attempts,
+		EarlierFailure: describeEarlierFailure(j),
 	}
 }
 

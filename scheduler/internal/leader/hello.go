@@ -43,13 +43,15 @@ func (t *term) admitWorker(stream SessionStream, hello *pb.WorkerHello, by Calle
 	ctx := stream.Context()
 	g := registration{hello: hello, caller: by, key: sha256.Sum256(hello.InstanceKey)}
 	if len(hello.InstanceKey) < minInstanceKeyBytes {
-		return nil, invalidError("the worker's instance key has %d bytes, at least %d are needed: remove the key file from its state directory and restart it", len(hello.InstanceKey), minInstanceKeyBytes)
+		return nil, invalidError("the worker's instance key has %d bytes, at least %d are needed: "+
+			"remove the key file from its state directory and restart it", len(hello.InstanceKey), minInstanceKeyBytes)
 	}
 	if err := jobkind.Check(hello.Kinds); err != nil {
 		return nil, invalidError("the worker's job kinds: %v", err)
 	}
 	if len(hello.Keys) > maxKeys {
-		return nil, invalidError("the worker holds %d keys of its pool, at most %d are allowed: leave the oldest out ('weir cap derive --newest-key')", len(hello.Keys), maxKeys)
+		return nil, invalidError("the worker holds %d keys of its pool, at most %d are allowed: "+
+			"leave the oldest out ('weir cap derive --newest-key')", len(hello.Keys), maxKeys)
 	}
 	if !t.hasPool(hello.Pool) {
 		return nil, poolNotFound(hello.Pool)
@@ -122,8 +124,17 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	m.pause, s.slots = w.Pause, w.Slots
 	s.awaitedLevel = levelForOffer(g.hello, w)
 	p.plan.Join(plan.Worker{
-		Name: s.name, Slots: w.Slots, ExtraSlots: w.ExtraSlots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features, Missing: s.missing,
-		Resources: w.Resources, Inactive: s.inactiveReason(), MaxJobs: s.maxJobs(),
+		Name:       s.name,
+		Slots:      w.Slots,
+		ExtraSlots: w.ExtraSlots,
+		Labels:     w.Labels,
+		Kinds:      g.hello.Kinds,
+		Keys:       g.hello.Keys,
+		Features:   s.features,
+		Missing:    s.missing,
+		Resources:  w.Resources,
+		Inactive:   s.inactiveReason(),
+		MaxJobs:    s.maxJobs(),
 	})
 	chans.Wake(t.results.wake)
 	s.start(stream)

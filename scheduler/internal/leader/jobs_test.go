@@ -185,7 +185,12 @@ func TestExplain(t *testing.T) {
 	if got := explain(id); got != "0: attempt 1 runs on worker w [] <nil>" {
 		t.Error(got)
 	}
-	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}}}})
+	c.mustPropose(&pb.Command{
+		Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{
+			Name:   "p",
+			Config: &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000},
+		}},
+	})
 	w.finish(g.Lease, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
 	if got := explain(id); (!strings.HasPrefix(got, "0: attempt 2 of 3 may start in 59m") && !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 1h")) ||
 		!strings.Contains(got, "; attempt 1 on worker w ended: worker error") {

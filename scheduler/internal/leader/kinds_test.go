@@ -32,7 +32,8 @@ func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
 	if g := boxes.awaitGrant(); g.Job != uint64(first) {
 		t.Fatalf("granted job %d, want %d", g.Job, first)
 	}
-	if _, why, _, err := c.explain(waits); err != nil || why != "no connected worker of the pool takes command jobs: a command without --image needs a worker with allow-command" {
+	if _, why, _, err := c.explain(waits); err != nil ||
+		why != "no connected worker of the pool takes command jobs: a command without --image needs a worker with allow-command" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 	host := takes("host", "command")

@@ -116,7 +116,14 @@ func (s *instantWorkerStream) Send(m *pb.NodeMessage) error {
 func (c *cluster) startInstantWorkers(ctx context.Context, n int, slots uint32, restful bool) (all []*instantWorker, ended *sync.WaitGroup) {
 	ended = &sync.WaitGroup{}
 	for i := range n {
-		r := &instantWorker{c: c, hello: workerHello(fmt.Sprint("w", i), slots), flaky: restful, seed: uint64(i), unacked: map[uint64]bool{}, started: map[uint64]bool{}}
+		r := &instantWorker{
+			c:       c,
+			hello:   workerHello(fmt.Sprint("w", i), slots),
+			flaky:   restful,
+			seed:    uint64(i),
+			unacked: map[uint64]bool{},
+			started: map[uint64]bool{},
+		}
 		all = append(all, r)
 		ended.Go(func() { r.run(ctx) })
 	}

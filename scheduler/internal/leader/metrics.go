@@ -39,12 +39,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_" + name, Help: help})
 	}
 	m := &metrics{
-		registry:         reg,
-		terms:            counter("leader_terms_total", "Terms in which this node began its work as the leader."),
-		granted:          counter("leases_granted_total", "Leases granted while this node was the leader."),
-		refused:          counter("grants_refused_total", "Grants that the leader proposed and the state refused."),
-		expired:          counter("leases_expired_total", "Leases that expired because the worker was silent or its capability was revoked."),
-		suspected:        counter("leader_suspicions_total", "Times this leader suspected that it was cut off itself, because many workers fell silent at once."),
+		registry: reg,
+		terms:    counter("leader_terms_total", "Terms in which this node began its work as the leader."),
+		granted:  counter("leases_granted_total", "Leases granted while this node was the leader."),
+		refused:  counter("grants_refused_total", "Grants that the leader proposed and the state refused."),
+		expired:  counter("leases_expired_total", "Leases that expired because the worker was silent or its capability was revoked."),
+		suspected: counter("leader_suspicions_total",
+			"Times this leader suspected that it was cut off itself, because many workers fell silent at once."),
 		cancelledWaiting: counter("jobs_cancelled_waiting_total", "Jobs that were cancelled before a worker got them."),
 		trimmed:          counter("jobs_trimmed_total", "Finished jobs that were removed because the pool keeps no more."),
 		waiting: prometheus.NewHistogram(prometheus.HistogramOpts{

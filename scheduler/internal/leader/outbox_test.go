@@ -125,7 +125,8 @@ func TestSpecLimits(t *testing.T) {
 func TestOutboxRedirectsLast(t *testing.T) {
 	t.Parallel()
 	o := new(outbox)
-	for _, put := range []error{o.queueRedirect(&pb.Redirect{Leader: "n2:7000"}), o.queueGrant(&pb.Grant{Lease: 1}), o.queueFinishAck(&pb.FinishAck{Lease: 2})} {
+	for _, put := range []error{o.queueRedirect(&pb.Redirect{Leader: "n2:7000"}), o.queueGrant(&pb.Grant{Lease: 1}),
+		o.queueFinishAck(&pb.FinishAck{Lease: 2})} {
 		if put != nil {
 			t.Fatal(put)
 		}

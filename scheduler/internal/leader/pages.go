@@ -66,7 +66,11 @@ func (l *Leader) Page(ctx context.Context, poolName, worker, page string) ([]byt
 	}
 	nonce, answer, ok := s.pages.startRequest()
 	if !ok {
-		return nil, &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf("worker %s of pool %s has not answered %d requests for metrics: scrape it less often", worker, poolName, maxPendingPages)}
+		return nil, &fsm.Refusal{
+			Kind: fsm.Full,
+			Message: fmt.Sprintf("worker %s of pool %s has not answered %d requests for metrics: scrape it less often",
+				worker, poolName, maxPendingPages),
+		}
 	}
 	defer s.pages.cancelRequest(nonce)
 	s.endOnError(s.out.queuePageRequest(&pb.PageRequest{Nonce: nonce, Name: page}))
@@ -76,7 +80,11 @@ func (l *Leader) Page(ctx context.Context, poolName, worker, page string) ([]byt
 		case p.Error != "":
 			return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("worker %s of pool %s: %s", worker, poolName, p.Error)}
 		case len(p.Gzip) > maxPageBytes:
-			return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("worker %s of pool %s sent a page of %d bytes; at most %d", worker, poolName, len(p.Gzip), maxPageBytes)}
+			return nil, &fsm.Refusal{
+				Kind: fsm.Invalid,
+				Message: fmt.Sprintf("worker %s of pool %s sent a page of %d bytes; at most %d",
+					worker, poolName, len(p.Gzip), maxPageBytes),
+			}
 		}
 		return p.Gzip, nil
 	case <-time.After(pageTimeout):

@@ -150,7 +150,9 @@ func (t *term) leasesToExpire(p *pool, v silenceReport, now time.Duration) (all 
 	}
 	for _, o := range v.orphans {
 		t.log.Warn("expiring a lease that its worker no longer reports", "pool", p.name, "worker", o.worker.name, "lease", o.lease)
-		all = append(all, leaseExpiry{o.lease, pb.OutcomeKind_OUTCOME_WORKER_LOST, fmt.Sprintf("worker %s is not running it and has not reported a result", o.worker.name)})
+		all = append(all,
+			leaseExpiry{o.lease, pb.OutcomeKind_OUTCOME_WORKER_LOST,
+				fmt.Sprintf("worker %s is not running it and has not reported a result", o.worker.name)})
 	}
 	return all
 }

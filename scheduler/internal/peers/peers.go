@@ -180,7 +180,9 @@ func (s *Set) interceptUnary(ctx context.Context, method string, req, reply any,
 	return call(s.withClusterID(ctx), method, req, reply, cc, opts...)
 }
 
-func (s *Set) interceptStream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (s *Set) interceptStream(
+	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	return open(s.withClusterID(ctx), desc, cc, method, opts...)
 }
 

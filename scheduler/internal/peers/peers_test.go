@@ -181,7 +181,10 @@ func TestAnotherNodeAtAMembersAddressIsRefused(t *testing.T) {
 	testenv.Must(t, err)
 	address, stop := serve(t, newNode(t, ca, "n2"), "127.0.0.1:0")
 	defer stop()
-	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "id-2", Name: "n2", Address: address}}, {Peer: raftnode.Peer{ID: "id-3", Name: "n3", Address: address}}}
+	members := []raftnode.Member{
+		{Peer: raftnode.Peer{ID: "id-2", Name: "n2", Address: address}},
+		{Peer: raftnode.Peer{ID: "id-3", Name: "n3", Address: address}},
+	}
 	set := New(Config{Credentials: newNode(t, ca, "n1").Dialing(), Cluster: func() string { return "" }, Members: func() []raftnode.Member { return members }})
 	defer set.Close()
 	ask := func(id string) error {

@@ -139,7 +139,10 @@ func (l *Log) addReader(r *reader, follow bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if follow && len(l.readers) >= maxReaders {
-		return &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf("%d readers already follow this node's log, which is the limit: end one of them first", maxReaders)}
+		return &fsm.Refusal{
+			Kind:    fsm.Full,
+			Message: fmt.Sprintf("%d readers already follow this node's log, which is the limit: end one of them first", maxReaders),
+		}
 	}
 	for _, line := range l.recent.all {
 		if hclog.LevelFromString(line.Level) >= r.level {

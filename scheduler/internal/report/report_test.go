@@ -55,24 +55,51 @@ func TestReportHasTheKnownAnswers(t *testing.T) {
 		load(1, 30, 30, 1, waits(1, 1, 30, 30)),
 	}
 	test := &pb.NameReport{
-		Name: "test", Client: "ci", Repository: repository, Jobs: 2, SlotTimeMs: 140 * minute, Runs: 2, FailedRuns: 1, MedianSuccessMs: 40 * minute,
-		MeasuredJobs: 2, MedianMemoryBytes: 100, PeakMemoryBytes: 300, RepeatedBuilds: 1, FlakyBuilds: 1, FlakyExample: &pb.FlakyExample{FailedJob: 4, SucceededJob: 3},
+		Name:              "test",
+		Client:            "ci",
+		Repository:        repository,
+		Jobs:              2,
+		SlotTimeMs:        140 * minute,
+		Runs:              2,
+		FailedRuns:        1,
+		MedianSuccessMs:   40 * minute,
+		MeasuredJobs:      2,
+		MedianMemoryBytes: 100,
+		PeakMemoryBytes:   300,
+		RepeatedBuilds:    1,
+		FlakyBuilds:       1,
+		FlakyExample:      &pb.FlakyExample{FailedJob: 4, SucceededJob: 3},
 	}
 	unnamed := &pb.NameReport{
 		Command: "make test", Client: "ada", Repository: repository, Jobs: 1, SlotTimeMs: 90 * minute, Runs: 1, MedianSuccessMs: 30 * minute,
 		MeasuredJobs: 1, MedianMemoryBytes: 900, PeakMemoryBytes: 900,
 	}
 	want := &pb.PoolReport{
-		Pool: "linux", SinceMs: midnight + hour, NowMs: midnight + 210*minute, Jobs: 6, Load: load(4, 270, 150, 5, waits(5, 2, 20, 50)),
-		ClientCount: 3, Clients: []*pb.ClientReport{
+		Pool:        "linux",
+		SinceMs:     midnight + hour,
+		NowMs:       midnight + 210*minute,
+		Jobs:        6,
+		Load:        load(4, 270, 150, 5, waits(5, 2, 20, 50)),
+		ClientCount: 3,
+		Clients: []*pb.ClientReport{
 			{Client: "ci", Jobs: 3, SlotTimeMs: 180 * minute, UsedFraction: 2.0 / 3, ShareFraction: 0.6, Waits: waits(2, 0, 20, 50)},
 			{Client: "ada", Jobs: 2, SlotTimeMs: 90 * minute, UsedFraction: 1.0 / 3, ShareFraction: 0.2, Waits: waits(2, 1, 2, 30)},
 			{Client: "bob", Jobs: 1, ShareFraction: 0.2, Waits: waits(1, 1, 8, 8)},
 		},
-		NameCount: 3, NamesByTime: []*pb.NameReport{test, unnamed, {Name: "still runs", Client: "ci", Repository: repository, Jobs: 1, SlotTimeMs: 40 * minute}},
-		NamesByMemory: []*pb.NameReport{unnamed, test}, FlakyNameCount: 1, FlakyNames: []*pb.NameReport{test},
-		WorkerCount: 2,
-		Repeats:     []*pb.RepeatReport{{Cause: "worker lost", Attempts: 1, LastJob: 4}}, Workers: []*pb.WorkerReport{
+		NameCount: 3,
+		NamesByTime: []*pb.NameReport{test, unnamed, {
+			Name:       "still runs",
+			Client:     "ci",
+			Repository: repository,
+			Jobs:       1,
+			SlotTimeMs: 40 * minute,
+		}},
+		NamesByMemory:  []*pb.NameReport{unnamed, test},
+		FlakyNameCount: 1,
+		FlakyNames:     []*pb.NameReport{test},
+		WorkerCount:    2,
+		Repeats:        []*pb.RepeatReport{{Cause: "worker lost", Attempts: 1, LastJob: 4}},
+		Workers: []*pb.WorkerReport{
 			{Worker: "w0", Jobs: 2, SlotTimeMs: 120 * minute, Attempts: 2, FailedRuns: 1, ComparedAttempts: 2, ComparedFailures: 1, ExpectedFailures: 2},
 			{Worker: "w1", Jobs: 3, SlotTimeMs: 150 * minute, Attempts: 2, WorkerErrors: 1, ComparedAttempts: 1, ComparedFailures: 1, ExpectedFailures: 0.5},
 		},
@@ -182,7 +209,12 @@ func TestFlakyNeedsTheSameBuild(t *testing.T) {
 		"memory":    {func(s *pb.JobSpec) { s.Limits = &pb.Limits{MemoryBytes: 1 << 30} }, 0},
 		"a shell":   {func(s *pb.JobSpec) { s.Reopens = 1 }, 0},
 	} {
-		st := play(t, job{name: "test", submitted: 1, runs: ran("w0", 1, 2, failed)}, job{name: "test", submitted: 3, change: c.change, runs: ran("w0", 3, 4, ok)})
+		st := play(t, job{name: "test", submitted: 1, runs: ran("w0", 1, 2, failed)}, job{
+			name:      "test",
+			submitted: 3,
+			change:    c.change,
+			runs:      ran("w0", 3, 4, ok),
+		})
 		if got := compute(t, st, 0, hour).FlakyNameCount; got != c.flaky {
 			t.Errorf("with a change of %s, %d names are flaky, want %d", name, got, c.flaky)
 		}

@@ -38,7 +38,10 @@ func BenchmarkApply(b *testing.B) {
 		encode(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "ci", Rate: 10}}}),
 		encode(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{Pool: "linux", Name: "w1", KeySha256: key, Slots: 512}}}),
 	)
-	spec, err := proto.Marshal(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-C", "some/where", "test"}}}, TimeLimitMs: 600_000})
+	spec, err := proto.Marshal(&pb.JobSpec{
+		Kind:        &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-C", "some/where", "test"}}},
+		TimeLimitMs: 600_000,
+	})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -30,7 +30,8 @@ type GoneError struct{ Asked, First uint64 }
 
 // Error includes the index to resume from.
 func (e *GoneError) Error() string {
-	return fmt.Sprintf("events before index %d are no longer kept, but index %d was requested: start from %[1]d, and read the current state for earlier changes", e.First, e.Asked)
+	return fmt.Sprintf("events before index %d are no longer kept, but index %d was requested: "+
+		"start from %[1]d, and read the current state for earlier changes", e.First, e.Asked)
 }
 
 // AheadError means that the position is beyond the end of the log.

@@ -49,5 +49,6 @@ func (s *Store) checkLevel(level uint32) *fsm.Refusal {
 		return nil
 	}
 	return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
-		"this needs feature level %d, and the cluster has agreed on %d: every member must run this version (weir raft list shows them), then try again", level, agreed)}
+		"this needs feature level %d, and the cluster has agreed on %d: "+
+			"every member must run this version (weir raft list shows them), then try again", level, agreed)}
 }

@@ -17,7 +17,9 @@ func CheckPatterns(spec *pb.JobSpec) error {
 	for _, text := range spec.GetArtifacts() {
 		p := parsePattern(text)
 		if p.isAbsolute && spec.GetObuilder() == nil && spec.GetDocker() == nil {
-			return jobfault.Failed("--artifact %q is an absolute path, which only OBuilder and Dockerfile jobs may have: use a path in the working directory", text)
+			return jobfault.Failed(
+				"--artifact %q is an absolute path, which only OBuilder and Dockerfile jobs may have: "+
+					"use a path in the working directory", text)
 		}
 		if err := bundle.CheckPattern(p.withGlob(p.glob)); err != nil {
 			return jobfault.Failed("--artifact: %v", err)

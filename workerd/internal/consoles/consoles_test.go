@@ -43,7 +43,12 @@ type fixture struct {
 }
 
 func openJob(t *testing.T, spec *pb.JobSpec) *fixture {
-	f := &fixture{t: t, task: executor.Task{Lease: 7, Spec: spec, Files: &jobfiles.Attempt{}}, cancelled: make(chan string, 9), streams: make(chan pipeStream, 1)}
+	f := &fixture{
+		t:         t,
+		task:      executor.Task{Lease: 7, Spec: spec, Files: &jobfiles.Attempt{}},
+		cancelled: make(chan string, 9),
+		streams:   make(chan pipeStream, 1),
+	}
 	f.hub = NewHub(func(ctx context.Context, _ string) (console.Stream, error) {
 		s := <-f.streams
 		var end func()

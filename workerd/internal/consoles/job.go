@@ -151,12 +151,19 @@ func (j *Job) findProcess(r *pb.AttachRequest) (*process, error) {
 // runGuest hands a guest to the executor, which takes it once the job's command runs, and waits for its end.
 func (j *Job) runGuest(p *process, spec *pb.GuestProcess) *pb.Outcome {
 	result := make(chan *pb.Outcome, 1)
-	guest := executor.Guest{Argv: spec.Argv, Ports: spec.ForwardedPorts, Console: p.newConsole(spec.Terminal), Hangup: p.hungUp, Signal: p.getSignal, Ended: func(o *pb.Outcome, err error) {
-		if err != nil {
-			o = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: err.Error()}
-		}
-		result <- o
-	}}
+	guest := executor.Guest{
+		Argv:    spec.Argv,
+		Ports:   spec.ForwardedPorts,
+		Console: p.newConsole(spec.Terminal),
+		Hangup:  p.hungUp,
+		Signal:  p.getSignal,
+		Ended: func(o *pb.Outcome, err error) {
+			if err != nil {
+				o = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: err.Error()}
+			}
+			result <- o
+		},
+	}
 	offers := j.offers
 	if j.edits != nil && len(spec.ForwardedPorts) == 0 {
 		ctx, cancel := context.WithCancel(context.Background())

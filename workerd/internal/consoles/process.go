@@ -48,8 +48,16 @@ type process struct {
 // hangs up, or stays away for awayLimit.
 func newProcess(awayLimit time.Duration, hasTerminal bool, cancel func(*executor.CancelledError)) *process {
 	p := &process{
-		endpoint: console.New(), awayLimit: awayLimit, hasTerminal: hasTerminal, cancel: cancel, resized: make(chan executor.WindowSize, 1), endStream: func() {},
-		mayStart: make(chan struct{}), hungUp: make(chan struct{}), stopping: make(chan struct{}), hurry: make(chan struct{}),
+		endpoint:    console.New(),
+		awayLimit:   awayLimit,
+		hasTerminal: hasTerminal,
+		cancel:      cancel,
+		resized:     make(chan executor.WindowSize, 1),
+		endStream:   func() {},
+		mayStart:    make(chan struct{}),
+		hungUp:      make(chan struct{}),
+		stopping:    make(chan struct{}),
+		hurry:       make(chan struct{}),
 	}
 	p.away = time.AfterFunc(awayLimit, func() { p.hangUp("its client has been away for too long") })
 	return p

@@ -106,7 +106,8 @@ func (p *Pruner) pruneUntilFree(ctx context.Context, changed func()) {
 			p.Log.Info("pruned caches to free disk space")
 			return
 		case p.hasMinFree() && (running == 0 || !p.futileAt.IsZero()):
-			p.Log.Warn("pruning all caches did not free enough disk space: remove other files, or lower the share that must be free; jobs continue", "why", short, "pruned", caches)
+			p.Log.Warn("pruning all caches did not free enough disk space: "+
+				"remove other files, or lower the share that must be free; jobs continue", "why", short, "pruned", caches)
 			p.futileAt = time.Now()
 			return
 		case running > 0:

@@ -91,7 +91,8 @@ func TestPruner(t *testing.T) {
 			s.expectAfter(t, time.Minute, 0)
 
 			disktest.Fill(t, dir)
-			s.expectAfter(t, time.Minute, 4, "is 0.0% free, at least 50% required: pruning a cache", ": waiting for running jobs to end, to prune a cache again")
+			s.expectAfter(t, time.Minute, 4, "is 0.0% free, at least 50% required: pruning a cache",
+				": waiting for running jobs to end, to prune a cache again")
 			s.expectAfter(t, 3*time.Minute, 0)
 			s.setState(0, nil)
 			s.expectAfter(t, 5*time.Second, 3, "")
@@ -177,7 +178,8 @@ func TestPrunerPrunesAllCachesOfOneDisk(t *testing.T) {
 				}
 				told += k.Why()
 			})
-			if want := []string{"new 168h0m0s", "old 168h0m0s", "new 24h0m0s", "old 24h0m0s"}; !slices.Equal(pruned, want) || !strings.HasSuffix(told, ": pruning new, old") {
+			if want := []string{"new 168h0m0s", "old 168h0m0s", "new 24h0m0s",
+				"old 24h0m0s"}; !slices.Equal(pruned, want) || !strings.HasSuffix(told, ": pruning new, old") {
 				t.Errorf("%s: pruned %q, told %q", what, pruned, told)
 			}
 		}

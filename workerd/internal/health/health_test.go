@@ -84,7 +84,8 @@ func TestFailureIsReportedUntilFixed(t *testing.T) {
 func gauges(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
-	if err != nil || len(families) != 2 || families[0].GetName() != "weir_worker_health_check_passed" || families[1].GetName() != "weir_worker_health_check_seconds" {
+	if err != nil || len(families) != 2 || families[0].GetName() != "weir_worker_health_check_passed" ||
+		families[1].GetName() != "weir_worker_health_check_seconds" {
 		t.Fatalf("the metrics: %v, %v", families, err)
 	}
 	got := map[string]float64{}

@@ -21,7 +21,8 @@ func TestDatingLeavesCheckoutClean(t *testing.T) {
 		must(t, os.Mkdir(checkout, 0o755))
 		shell := func(script string) string {
 			t.Helper()
-			cmd := exec.Command("sh", "-ec", `git() { command git -c safe.directory='*' -c protocol.file.allow=always -c user.name=a -c user.email=a@b "$@"; }; `+script)
+			cmd := exec.Command("sh", "-ec",
+				`git() { command git -c safe.directory='*' -c protocol.file.allow=always -c user.name=a -c user.email=a@b "$@"; }; `+script)
 			cmd.Dir = checkout
 			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_DEFAULT_HASH=" + format, "LIB=" + lib}
 			out, err := cmd.CombinedOutput()

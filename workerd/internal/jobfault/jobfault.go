@@ -27,5 +27,6 @@ func Failed(format string, args ...any) *Failure { return &Failure{Text: fmt.Spr
 // DescribeMachineKill returns the message for a process that was killed because the machine had no
 // memory left. what is the subject of the message, such as "the program".
 func DescribeMachineKill(what string) string {
-	return what + " was killed because the worker ran out of memory, not at a limit of its own: use a larger worker, or give all large jobs --memory in a pool that reserves it"
+	return what + " was killed because the worker ran out of memory, not at a limit of its own: " +
+		"use a larger worker, or give all large jobs --memory in a pool that reserves it"
 }

@@ -91,7 +91,8 @@ func (a *Attempt) IsRescuingChanges() bool {
 
 // NoRoomForArtifacts returns the failure of a job whose artifacts have filled the worker's disk.
 func NoRoomForArtifacts(cause error) error {
-	return newFailure("the artifacts were not stored: the worker's disk has no room for a copy of them (%v); select fewer files, or use a worker with more free space", cause)
+	return newFailure("the artifacts were not stored: the worker's disk has no room for a copy of them (%v); "+
+		"select fewer files, or use a worker with more free space", cause)
 }
 
 // Upload returns once the artifacts are durable. It waits for the cluster as long as ctx lasts, but returns
@@ -140,7 +141,9 @@ func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 	}
 }
 
-func (a *Attempt) uploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64)) (record *pb.Bundle, err error) {
+func (a *Attempt) uploadBundle(
+	ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64),
+) (record *pb.Bundle, err error) {
 	req.Proof = a.grant.Proof
 	err = a.manager.withCluster(electionTimeout, func(cluster Cluster) (err error) {
 		if record, err = cluster.UploadBundle(ctx, req, packed, progress); err == nil {

@@ -99,7 +99,10 @@ func (a *Attempt) hashCommand() string {
 	s := a.grant.Spec
 	command := cmp.Or(s.GetCommand(), s.GetSandbox().GetCommand())
 	return fmt.Sprintf("%.6x", sha256.Sum256(fmt.Appendf(nil, "%q", [][]string{
-		{a.describeRepository(), a.project, s.GetCacheHint(), s.GetSandbox().GetImage(), s.GetCustom().GetKind(), command.GetDir()}, command.GetArgv(), s.GetCaches()})))
+		{a.describeRepository(), a.project, s.GetCacheHint(), s.GetSandbox().GetImage(), s.GetCustom().GetKind(), command.GetDir()},
+		command.GetArgv(),
+		s.GetCaches(),
+	})))
 }
 
 // hashInvocation is like hashCommand, but also covers the job's environment variables.

@@ -260,5 +260,6 @@ func (c *Caches) holdsName(name string) bool {
 	if c != nil && c.attempt.workspace != nil {
 		return !c.attempt.update.Has(name)
 	}
-	return c != nil && !c.place.Sources.Has(name) && slices.ContainsFunc(c.open, func(o *openCache) bool { return o.inCheckout != "" && isWithin(name, o.inCheckout) })
+	return c != nil && !c.place.Sources.Has(name) &&
+		slices.ContainsFunc(c.open, func(o *openCache) bool { return o.inCheckout != "" && isWithin(name, o.inCheckout) })
 }

@@ -118,7 +118,9 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into Tree, owner *bundle.Own
 }
 
 // unpackNeeded unpacks a bundle without which the job cannot run, and returns its entries.
-func (a *Attempt) unpackNeeded(ctx context.Context, id, what string, into Tree, options bundle.UnpackOptions, log io.Writer) (entries []bundle.Entry, err error) {
+func (a *Attempt) unpackNeeded(
+	ctx context.Context, id, what string, into Tree, options bundle.UnpackOptions, log io.Writer,
+) (entries []bundle.Entry, err error) {
 	root, err := helddir.OpenRoot(into.Root, into.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("unpack %s: %w", what, err)

@@ -36,9 +36,12 @@ func (a *Attempt) explainLimit(err error) error {
 	pool := a.grant.Proof.GetPool()
 	switch {
 	case ok && a.HasChanges():
-		return newFailure("they include the command's changes, which are over pool %s's --max-upload or --max-upload-files; list in .gitignore what need not come back", pool)
+		return newFailure(
+			"they include the command's changes, which are over pool %s's --max-upload or --max-upload-files; "+
+				"list in .gitignore what need not come back", pool)
 	case ok && limit.Limit == bundle.LimitBytes:
-		return newFailure("they are over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload", pool, bytesize.Rounded(limit.Max))
+		return newFailure("they are over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload",
+			pool, bytesize.Rounded(limit.Max))
 	case ok && limit.Limit == bundle.LimitFiles:
 		return newFailure("they are over pool %s's limit of %d files; select fewer files, or ask an operator to raise --max-upload-files", pool, limit.Max)
 	}

@@ -41,9 +41,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return c
 	}
 	return &metrics{
-		uploaded: newCounter("weir_worker_files_uploaded_bytes_total", "Compressed bytes of the artifacts and caches that this worker has stored in the cluster.",
+		uploaded: newCounter("weir_worker_files_uploaded_bytes_total",
+			"Compressed bytes of the artifacts and caches that this worker has stored in the cluster.",
 			"kind", "artifacts", "cache"),
-		downloaded: newCounter("weir_worker_files_downloaded_bytes_total", "Compressed bytes of the sources, artifacts and caches that this worker has unpacked.",
+		downloaded: newCounter("weir_worker_files_downloaded_bytes_total",
+			"Compressed bytes of the sources, artifacts and caches that this worker has unpacked.",
 			"kind", "artifacts", "cache", "source"),
 		cacheStarts: newCounter("weir_worker_cache_starts_total", "Caches that jobs have started with, by where they came from.",
 			"from", fromWorker, fromCluster, fromReadScope, fromNowhere),

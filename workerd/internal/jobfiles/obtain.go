@@ -147,7 +147,9 @@ func (c *Caches) listIdle(o *openCache, scope string) []offer {
 	a := c.attempt
 	for _, name := range o.names {
 		key := a.keyIn(scope, name)
-		if idle, record := a.manager.store.FindIdle(func(idle *copies.Copy) bool { return idle.Key == key && idle.UID == c.uid() && idle.Filled != 0 }); idle != nil {
+		if idle, record := a.manager.store.FindIdle(func(idle *copies.Copy) bool {
+			return idle.Key == key && idle.UID == c.uid() && idle.Filled != 0
+		}); idle != nil {
 			return []offer{{key: key, lease: record.NewestLease(), bytes: record.CountBytes(), idle: idle}}
 		}
 	}

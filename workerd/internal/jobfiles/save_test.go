@@ -11,7 +11,13 @@ func TestLargeCacheIsSavedOnlyForLargeOrOldChanges(t *testing.T) {
 		before, after int64
 		age           time.Duration
 		want          bool
-	}{{1 << 20, 1<<20 + 1, 0, true}, {1 << 30, 1<<30 + 1, 0, false}, {1 << 30, 1<<30 + 1, resaveInterval, true}, {1 << 30, 5 << 28, 0, true}, {1 << 30, 3 << 28, 0, true}} {
+	}{
+		{1 << 20, 1<<20 + 1, 0, true},
+		{1 << 30, 1<<30 + 1, 0, false},
+		{1 << 30, 1<<30 + 1, resaveInterval, true},
+		{1 << 30, 5 << 28, 0, true},
+		{1 << 30, 3 << 28, 0, true},
+	} {
 		if got := (savedVersion{"a", c.before, start}).differsEnough(savedVersion{"b", c.after, start.Add(c.age)}); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}

@@ -55,7 +55,8 @@ func (a *Attempt) CopyKept(ctx context.Context, p KeptPlace, notice func(line st
 		tellUser("%s", a.explainMissingKept(key, ""))
 		return false, nil
 	case record.Shareable == nil:
-		tellUser("the directory of job %d is not shared, since a job with secrets has run in it, or an older release has kept it: starting from the job's source", job)
+		tellUser("the directory of job %d is not shared, since a job with secrets has run in it, "+
+			"or an older release has kept it: starting from the job's source", job)
 		return false, nil
 	}
 	scratch, err := store.MakeScratchDir()

@@ -43,7 +43,9 @@ func (a *Attempt) CheckJoining(spec *pb.JobSpec) (whyNot string, warnings []stri
 		warnings = append(warnings, warning)
 	}
 	if all.HasStaged {
-		warnings = append(warnings, "warning: git's index in the workspace has what another command has staged, and yours has not; git reset there, or git add here, ends that")
+		warnings = append(warnings,
+			"warning: git's index in the workspace has what another command has staged, and yours has not; "+
+				"git reset there, or git add here, ends that")
 	}
 	return "", warnings
 }

@@ -79,7 +79,8 @@ func TestUploadGivesUpOnlyOnABrokenStore(t *testing.T) {
 			x := &Artifacts{attempt: &Attempt{manager: m}, Packed: &artifacts.Packed{Content: new(bundle.Packed)}}
 			err := x.Upload(t.Context(), io.Discard)
 			_, gaveUp := errors.AsType[*outage.Error](err)
-			if took := time.Since(begun); gaveUp != c.givesUp || (gaveUp && (took < 4*time.Minute || took > 5*time.Minute)) || (!gaveUp && x.Bundle != "stored") {
+			if took := time.Since(begun); gaveUp != c.givesUp ||
+				(gaveUp && (took < 4*time.Minute || took > 5*time.Minute)) || (!gaveUp && x.Bundle != "stored") {
 				t.Errorf("%s: %v after %v", name, err, took)
 			}
 		})

@@ -42,7 +42,9 @@ func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, 
 	canStore := hasFiles && (w.changes != nil || w.storeForDownload(&workspace.Changes{Commits: changes.Commits}, end))
 	for _, commits := range changes.Commits {
 		if canStore && len(commits.Files) > 0 {
-			w.tellUser(log, "commits and stashes do not come back; weir job download %d has them in %q (see docs/reference/exec.md)", a.grant.Proof.GetJob(), commits.StoredDir())
+			w.tellUser(log,
+				"commits and stashes do not come back; weir job download %d has them in %q (see docs/reference/exec.md)",
+				a.grant.Proof.GetJob(), commits.StoredDir())
 		} else {
 			w.tellUser(log, "warning: the command's commits and stashes in %q do not come back, and could not be stored", commits.GitDir)
 		}

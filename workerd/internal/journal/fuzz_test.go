@@ -53,7 +53,8 @@ func FuzzOpen(f *testing.F) {
 			t.Fatal(err)
 		}
 		first, second := openAgain(t, dir), openAgain(t, dir)
-		if !reflect.DeepEqual(first.leases, second.leases) || first.highest != second.highest || !slices.EqualFunc(first.results, second.results, equalResults) {
+		if !reflect.DeepEqual(first.leases, second.leases) || first.highest != second.highest ||
+			!slices.EqualFunc(first.results, second.results, equalResults) {
 			t.Errorf("opened as %+v, then as %+v", first, second)
 		}
 	})

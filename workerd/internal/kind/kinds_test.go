@@ -66,7 +66,12 @@ var kinds = map[string]struct {
 			return e
 		},
 		newJob: func(script, dir string) *pb.JobSpec {
-			return &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: "busybox", Command: &pb.CommandJob{Argv: []string{"sh", "-c", script}, Dir: dir}}}}
+			return &pb.JobSpec{
+				Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{
+					Image:   "busybox",
+					Command: &pb.CommandJob{Argv: []string{"sh", "-c", script}, Dir: dir},
+				}},
+			}
 		},
 		hasDir: true, knowsItsID: true,
 	},
@@ -84,8 +89,14 @@ var kinds = map[string]struct {
 	"docker": {
 		open: openDocker,
 		newJob: func(script, dir string) *pb.JobSpec {
-			return &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{Dir: dir, Dockerfile: &pb.DockerJob_Contents{Contents: "FROM busybox\nCOPY . /\n" +
-				"RUN --mount=type=secret,id=token --mount=type=secret,id=PASSED WEIR_SECRETS=/run/secrets; PASSED=$(cat /run/secrets/PASSED); " + script}}}}
+			return &pb.JobSpec{
+				Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{
+					Dir: dir,
+					Dockerfile: &pb.DockerJob_Contents{Contents: "FROM busybox\nCOPY . /\n" +
+						"RUN --mount=type=secret,id=token --mount=type=secret,id=PASSED WEIR_SECRETS=/run/secrets; " +
+						"PASSED=$(cat /run/secrets/PASSED); " + script},
+				}},
+			}
 		},
 		hasDir: true,
 	},
@@ -126,7 +137,11 @@ func TestKindsAgree(t *testing.T) {
 				withInput := newJob("cut -d, -f1 out >in; echo $(cat in source) >out", "sub")
 				withInput.Inputs = []uint64{first.Job}
 				w.Run(withInput).Want(files.Succeeded, "out=uploaded below")
-				for dir, says := range map[string]string{"nosuch": "does not exist in the checkout", "source": "is not a directory", "..": "leads outside the checkout"} {
+				for dir, says := range map[string]string{
+					"nosuch": "does not exist in the checkout",
+					"source": "is not a directory",
+					"..":     "leads outside the checkout",
+				} {
 					w.Run(newJob("true", dir)).Want(files.Failed, "", fmt.Sprintf("%q %s", dir, says))
 				}
 			}
@@ -164,7 +179,10 @@ func openHost(t *testing.T, s jobdir.Settings, r *supervise.Runner) *command.Exe
 func openEngine(t *testing.T) *engine.Engine {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
-	e, err := linux.Open(t.Context(), linux.Config{Dir: t.TempDir(), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
+	e, err := linux.Open(t.Context(), linux.Config{
+		Dir:     t.TempDir(),
+		Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}},
+	})
 	testenv.Must(t, err)
 	t.Cleanup(func() { testenv.Must(t, e.Close()) })
 	return e.Engine

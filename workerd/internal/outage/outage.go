@@ -100,7 +100,8 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 		// Jitter spreads out the retries of attempts that wait for the same service.
 		pause := backoff.Next()
 		wait := min(pause/2+rand.N(pause), left)
-		if _, err := fmt.Fprintf(log, "%s; trying again in %v, giving up in %v\n", away, wait.Round(100*time.Millisecond), left.Round(time.Second)); err != nil {
+		if _, err := fmt.Fprintf(log, "%s; trying again in %v, giving up in %v\n", away,
+			wait.Round(100*time.Millisecond), left.Round(time.Second)); err != nil {
 			return err
 		}
 		if retry.Sleep(ctx, wait) != nil {

@@ -31,7 +31,8 @@ func TestDoRetriesUntilServiceIsBack(t *testing.T) {
 		if err != nil || time.Since(began) > 3*time.Minute {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
-		if lines := strings.Count(log.String(), "\n"); lines < 8 || lines > 30 || !strings.Contains(log.String(), "git server git.example.org is unavailable: connection refused; trying again in ") {
+		if lines := strings.Count(log.String(), "\n"); lines < 8 || lines > 30 ||
+			!strings.Contains(log.String(), "git server git.example.org is unavailable: connection refused; trying again in ") {
 			t.Errorf("%d lines in the log: %q", lines, log.String())
 		}
 	})

@@ -146,7 +146,8 @@ func TestRawPacketsObeyTheRouter(t *testing.T) {
 		testenv.Must(t, err)
 		defer outside.Close()
 		testenv.Must(t, privatenet.RunIn(n.File(), func() error {
-			return sendFrames("127.0.0.1", "0.0.0.0", world.Worker, "169.254.76.2", "224.0.0.1", "255.255.255.255", "10.0.2.255", world.LinkLocal, world.Outside)
+			return sendFrames("127.0.0.1", "0.0.0.0", world.Worker, "169.254.76.2", "224.0.0.1",
+				"255.255.255.255", "10.0.2.255", world.LinkLocal, world.Outside)
 		}))
 		// Packets keep their order, so the last packet sent is the first to arrive only if all
 		// others were dropped.
@@ -195,7 +196,8 @@ func sendFrames(addresses ...string) error {
 		}
 		sum = ^(sum % 0xffff)
 		header[10], header[11] = byte(sum>>8), byte(sum)
-		frame := string(router) + string(link.HardwareAddr) + "\x08\x00" + string(header) + "\x1b\x58\x1b\x58\x00" + string([]byte{byte(8 + len(to))}) + "\x00\x00" + to
+		frame := string(router) + string(link.HardwareAddr) + "\x08\x00" + string(header) + "\x1b\x58\x1b\x58\x00" +
+			string([]byte{byte(8 + len(to))}) + "\x00\x00" + to
 		if err := syscall.Sendto(fd, []byte(frame), 0, &syscall.SockaddrLinklayer{Ifindex: link.Index}); err != nil {
 			return err
 		}

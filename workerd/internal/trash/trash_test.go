@@ -92,7 +92,8 @@ func TestStopLeavesLargeTreesToTheNextStart(t *testing.T) {
 
 			tree := filepath.Join(parent, "tree")
 			files := filepath.Join(tree, "read-only")
-			err := errors.Join(os.MkdirAll(files, 0o755), os.Symlink(outside, filepath.Join(files, "link")), os.WriteFile(filepath.Join(outside, "kept"), nil, 0o644))
+			err := errors.Join(os.MkdirAll(files, 0o755), os.Symlink(outside, filepath.Join(files, "link")),
+				os.WriteFile(filepath.Join(outside, "kept"), nil, 0o644))
 			for i := range 20 {
 				err = errors.Join(err, os.WriteFile(filepath.Join(files, strconv.Itoa(i)), nil, 0o644))
 			}

@@ -24,7 +24,9 @@ type OpenFunc = func(*bundle.Entry) (io.ReadCloser, error)
 // AddToArtifacts returns a selection with a job's artifacts and its changes, and the function with
 // which bundle.Pack opens the changes. openChanged opens a file by its name in the checkout. If
 // forWriteBack is false, the changes are stored only for the user to download.
-func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool, openChanged func(name string) (io.ReadCloser, error)) (*bundle.Selection, OpenFunc, error) {
+func (c *Changes) AddToArtifacts(
+	artifacts *bundle.Selection, forWriteBack bool, openChanged func(name string) (io.ReadCloser, error),
+) (*bundle.Selection, OpenFunc, error) {
 	list := proto.CloneOf(&c.details)
 	for _, name := range c.Removed {
 		list.Removed = append(list.Removed, []byte(name))
@@ -40,7 +42,13 @@ func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool,
 	}
 	deleted := formatDeletedList(c.Deleted)
 	if len(deleted) > 0 {
-		all.Entries = append(all.Entries, bundle.Entry{Name: layers.DeletedList, Type: bundle.File, Mode: 0o644, Size: int64(len(deleted)), ModTime: time.Now()})
+		all.Entries = append(all.Entries, bundle.Entry{
+			Name:    layers.DeletedList,
+			Type:    bundle.File,
+			Mode:    0o644,
+			Size:    int64(len(deleted)),
+			ModTime: time.Now(),
+		})
 	}
 	dirs := map[string]bool{layers.ChangesDir: true}
 	namesInCheckout := map[string]string{}

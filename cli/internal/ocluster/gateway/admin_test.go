@@ -61,7 +61,8 @@ func TestAdmin(t *testing.T) {
 	if out := w.dialClient(uri.ID).submit("p", obuilderJob("ok new")).output(); out != "new" {
 		t.Error(out)
 	}
-	if err := admin.Call(t.Context(), schema.Admin, schema.AdminAddClient, nameParams("new", 0, nil), nil); err == nil || !strings.Contains(err.Error(), "already exists") {
+	if err := admin.Call(t.Context(), schema.Admin, schema.AdminAddClient, nameParams("new", 0, nil), nil); err == nil ||
+		!strings.Contains(err.Error(), "already exists") {
 		t.Errorf("the same client again: %v", err)
 	}
 	if clients := list(admin, schema.Admin, schema.AdminListClients); !slices.Equal(clients, []string{"ci", "new"}) {
@@ -74,7 +75,8 @@ func TestAdmin(t *testing.T) {
 		w.must(pool.Call(t.Context(), schema.PoolAdmin, method, p, nil))
 	}
 	call(schema.PoolSetRate, nameParams("new", 1, func(b capnp.Builder) { b.SetUint64(0, math.Float64bits(2.5)) }))
-	if err := pool.Call(t.Context(), schema.PoolAdmin, schema.PoolSetRate, nameParams("new", 1, nil), nil); err == nil || !strings.Contains(err.Error(), "above 0") {
+	if err := pool.Call(t.Context(), schema.PoolAdmin, schema.PoolSetRate, nameParams("new", 1, nil), nil); err == nil ||
+		!strings.Contains(err.Error(), "above 0") {
 		t.Errorf("a rate of 0: %v", err)
 	}
 	var shown string
@@ -121,7 +123,8 @@ func TestAdmin(t *testing.T) {
 		t.Errorf("%q", all)
 	}
 	call(schema.PoolForget, nameParams("w2", 0, nil))
-	if err := pool.Call(t.Context(), schema.PoolAdmin, schema.PoolUpdate, nameParams("w1", 0, nil), nil); err == nil || !strings.Contains(err.Error(), "takes no updates") {
+	if err := pool.Call(t.Context(), schema.PoolAdmin, schema.PoolUpdate, nameParams("w1", 0, nil), nil); err == nil ||
+		!strings.Contains(err.Error(), "takes no updates") {
 		t.Errorf("update of a worker that cannot: %v", err)
 	}
 	w.must(admin.Call(t.Context(), schema.Admin, schema.AdminRemoveClient, nameParams("new", 0, nil), nil))

@@ -38,11 +38,24 @@ func (a *account) watchJob(id uint64, d *jobRequest, key digest) *build {
 	g := a.gateway
 	ctx, unwatch := context.WithCancel(g.ctx)
 	push := d.spec.GetDocker()
-	b := &build{account: a.retain(), digest: key, id: id, hideOutput: push != nil && push.Push == "", unwatch: unwatch, changed: make(chan struct{}), holders: 1, output: map[uint32]outputState{}}
+	b := &build{
+		account:    a.retain(),
+		digest:     key,
+		id:         id,
+		hideOutput: push != nil && push.Push == "",
+		unwatch:    unwatch,
+		changed:    make(chan struct{}),
+		holders:    1,
+		output:     map[uint32]outputState{},
+	}
 	g.work.Go(func() {
 		defer a.release()
 		defer unwatch()
-		err := a.client.Watch(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: true, AwayMs: uint32(orphanTimeout.Milliseconds())}, func(e *pb.JobEvent) error {
+		err := a.client.Watch(ctx, &pb.WatchRequest{
+			Id:                 id,
+			CancelOnDisconnect: true,
+			AwayMs:             uint32(orphanTimeout.Milliseconds()),
+		}, func(e *pb.JobEvent) error {
 			return b.applyJobEvent(ctx, e.Job)
 		})
 		if err != nil && !errors.Is(err, errBuildLost) {

@@ -60,7 +60,13 @@ func startFixture(t *testing.T, slots int) *fixture { return startFixtureWithNod
 const leaseMs = 120_000
 
 func startFixtureWithNodes(t *testing.T, nodes, slots int) *fixture {
-	w := &fixture{t: t, cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), tasks: make(chan executor.Task, 10_000), state: t.TempDir(), oldSlots: 1}
+	w := &fixture{
+		t:        t,
+		cluster:  clustertest.Start(t, clustertest.Options{Nodes: nodes}),
+		tasks:    make(chan executor.Task, 10_000),
+		state:    t.TempDir(),
+		oldSlots: 1,
+	}
 	secret, err := seal.NewKey()
 	w.must(err)
 	worker := w.cluster.NewPool("p", &pb.PoolConfig{Recipient: secret.Recipient(), BackoffMs: 1, LeaseTtlMs: leaseMs})
@@ -286,7 +292,8 @@ func TestJobs(t *testing.T) {
 	t.Run("two attempts", func(t *testing.T) {
 		s := c.submit("p", obuilderJob("lost x"))
 		log := s.wholeLog()
-		if !strings.Contains(log, "first try\n") || !strings.Contains(log, "\n[attempt 1 on w1 ended: worker error: ") || !strings.HasSuffix(log, "done\nJob succeeded\n") {
+		if !strings.Contains(log, "first try\n") || !strings.Contains(log, "\n[attempt 1 on w1 ended: worker error: ") ||
+			!strings.HasSuffix(log, "done\nJob succeeded\n") {
 			t.Errorf("log %q", log)
 		}
 		at := strings.Index(log, "attempt 1")
@@ -480,7 +487,8 @@ func TestJobSpecDecoding(t *testing.T) {
 	if len(task.Spec.Git.Commits) != 2 || !strings.HasPrefix(task.Spec.CacheHint, "sha256:") || task.TimeLimit != time.Hour {
 		t.Errorf("%v, %v", task.Spec, task.TimeLimit)
 	}
-	if login := string(task.Secrets["docker-config"]); string(task.Secrets["token"]) != "value" || !strings.Contains(login, `"registry.example.org":{"auth":"YW5uOnBhc3M="}`) {
+	if login := string(task.Secrets["docker-config"]); string(task.Secrets["token"]) != "value" ||
+		!strings.Contains(login, `"registry.example.org":{"auth":"YW5uOnBhc3M="}`) {
 		t.Errorf("%q", task.Secrets)
 	}
 	// A custom payload arrives as a message of its own.

@@ -114,7 +114,8 @@ func (l *buildLog) appendNextAttempt(j *pb.Job, last uint32) {
 		}
 		if i > 0 && at > 0 {
 			was := j.Attempts[i-1]
-			text := fmt.Sprintf("\n[attempt %d on %s ended: %s%s; attempt %d runs on %s]\n", was.Number, was.Worker, ui.Outcome(was.Outcome), ui.Why(was.Outcome), a.Number, a.Worker)
+			text := fmt.Sprintf("\n[attempt %d on %s ended: %s%s; attempt %d runs on %s]\n", was.Number,
+				was.Worker, ui.Outcome(was.Outcome), ui.Why(was.Outcome), a.Number, a.Worker)
 			l.segments = append(l.segments, logSegment{from: at, end: at + int64(len(text)), text: text})
 			at += int64(len(text))
 		}

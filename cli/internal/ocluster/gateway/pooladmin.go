@@ -93,7 +93,13 @@ func (o *poolAdmin) listWorkers(ctx context.Context) (vat.Payload, error) {
 }
 
 func (o *poolAdmin) setActive(ctx context.Context, name string, active, create bool) error {
-	_, err := o.account.client.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: o.pool, Names: []string{name}, Resume: active, Create: create, Reason: "paused with ocluster-admin"})
+	_, err := o.account.client.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{
+		Pool:   o.pool,
+		Names:  []string{name},
+		Resume: active,
+		Create: create,
+		Reason: "paused with ocluster-admin",
+	})
 	return err
 }
 

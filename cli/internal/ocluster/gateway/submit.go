@@ -71,7 +71,9 @@ func (a *account) omitUnsupportedOptions(ctx context.Context, spec *pb.JobSpec) 
 	lacking, err := a.client.Unsupported(ctx, jobkind.Pull|jobkind.BuildKit)
 	if lacking.Has(jobkind.Pull) {
 		spec.Pull = false
-		a.gateway.log.Warn("a Dockerfile may be built on an outdated base image, because the cluster is too old to ask its worker for a pull: upgrade the nodes")
+		a.gateway.log.Warn(
+			"a Dockerfile may be built on an outdated base image, " +
+				"because the cluster is too old to ask its worker for a pull: upgrade the nodes")
 	}
 	if lacking.Has(jobkind.BuildKit) && job.Buildkit {
 		job.Buildkit, job.Squash = false, false // older workers squash with the classic builder
@@ -177,7 +179,8 @@ func (a *account) checkSealKey(pool, recipient string) error {
 	}
 	known := slices.ContainsFunc(a.credential.Values(capability.ParamSeal), func(s string) bool { return strings.HasPrefix(s, pool+":") })
 	if known {
-		return fmt.Errorf("the cluster names key %s for the secrets of pool %s, but the capability trusts another one: make a new capability with `weir cap ocluster` if the key was changed", key, pool)
+		return fmt.Errorf("the cluster names key %s for the secrets of pool %s, but the capability trusts another one: "+
+			"make a new capability with `weir cap ocluster` if the key was changed", key, pool)
 	}
 	return errors.New("the capability names no key for the secrets of pool " + pool + ": make a new one with `weir cap ocluster`")
 }

@@ -74,11 +74,16 @@ func (w *fixture) startOClusterWorker(id, name string) *oclusterWorker {
 func (w *fixture) register(id, name string) (*oclusterWorker, error) {
 	w.t.Helper()
 	o := &oclusterWorker{oclusterClient: w.dialClient(id), updated: make(chan struct{})}
-	registered := o.boot.Ref().Ask(schema.Registration, schema.Register, vat.Payload{Data: 1, Pointers: 2, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) {
-		b.SetText(0, name)
-		b.SetCapability(1, 0)
-		b.SetUint32(0, w.oldSlots)
-	}})
+	registered := o.boot.Ref().Ask(schema.Registration, schema.Register, vat.Payload{
+		Data:     1,
+		Pointers: 2,
+		Objects:  []vat.Object{o},
+		Fill: func(b capnp.Builder) {
+			b.SetText(0, name)
+			b.SetCapability(1, 0)
+			b.SetUint32(0, w.oldSlots)
+		},
+	})
 	_, err := registered.Wait(w.t.Context())
 	o.queue = registered.Ref(0)
 	return o, err
@@ -107,7 +112,11 @@ func (j *oclusterJob) Call(c *vat.Call) vat.Work {
 // pop waits for a job, serves it with j, and returns its JobDescr.
 func (o *oclusterWorker) pop(j vat.Object) capnp.Struct {
 	o.t.Helper()
-	r, err := o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{Pointers: 1, Objects: []vat.Object{j}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}).Wait(o.t.Context())
+	r, err := o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{
+		Pointers: 1,
+		Objects:  []vat.Object{j},
+		Fill:     func(b capnp.Builder) { b.SetCapability(0, 0) },
+	}).Wait(o.t.Context())
 	testenv.Must(o.t, err)
 	return r.Content.Struct().Pointer(0).Struct()
 }
@@ -126,7 +135,8 @@ func TestOClusterWorkers(t *testing.T) {
 		b.SetText(1, "hint")
 	})
 	d := o1.pop(&oclusterJob{log: "Building on o1\nsolved\nJob succeeded\n", output: "an answer"})
-	if a := d.Pointer(0).Struct(); d.Uint16(0) != schema.ActionCustom || a.Pointer(0).Text() != "solve" || a.Pointer(1).Struct().Pointer(0).Text() != "what to solve" || d.Pointer(1).Text() != "hint" {
+	if a := d.Pointer(0).Struct(); d.Uint16(0) != schema.ActionCustom || a.Pointer(0).Text() != "solve" ||
+		a.Pointer(1).Struct().Pointer(0).Text() != "what to solve" || d.Pointer(1).Text() != "hint" {
 		t.Errorf("the worker was given %v", d)
 	}
 	if log := s.wholeLog(); log != "Building on o1\nsolved\nJob succeeded\n" {
@@ -136,7 +146,12 @@ func TestOClusterWorkers(t *testing.T) {
 		t.Error(out)
 	}
 
-	for name, want := range map[string]string{"metrics": "agent 1\n", "host-metrics": "host 1\n", "room": "room 21.5\n", "cellar": `the OCluster worker has no page "cellar"`} {
+	for name, want := range map[string]string{
+		"metrics":      "agent 1\n",
+		"host-metrics": "host 1\n",
+		"room":         "room 21.5\n",
+		"cellar":       `the OCluster worker has no page "cellar"`,
+	} {
 		if page := w.getPage("/pool/old/worker/o1/" + name); !strings.Contains(page, want) {
 			t.Errorf("page %s: %q", name, page)
 		}
@@ -244,7 +259,11 @@ func TestRefusedWorkersLeaveNothingOnDisk(t *testing.T) {
 func TestJobsThatOClusterWorkersCannotBuildSayWhyTheyWait(t *testing.T) {
 	w := startFixture(t, 1)
 	o := w.startOClusterWorker(w.createOClusterPool(), "o1")
-	o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{Pointers: 1, Objects: []vat.Object{&oclusterJob{}}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }})
+	o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{
+		Pointers: 1,
+		Objects:  []vat.Object{&oclusterJob{}},
+		Fill:     func(b capnp.Builder) { b.SetCapability(0, 0) },
+	})
 	cl := w.cluster.Client(w.card)
 	for want, spec := range map[string]*pb.JobSpec{
 		"add custom:day10 to the gateway's --worker-kinds": {Kind: &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: "day10"}}},

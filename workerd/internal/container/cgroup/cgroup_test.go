@@ -141,8 +141,19 @@ func TestWatchLimitIgnoresTheLimitsOfSubgroups(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	for version, want := range map[string]map[string]string{
-		"1": {"/memory/new/memory.limit_in_bytes": "1048576", "/memory/new/memory.memsw.limit_in_bytes": "3145728", "/pids/new/pids.max": "20", "/cpu/new/cpu.cfs_quota_us": "150000"},
-		"2": {"/new/memory.max": "1048576", "/new/memory.swap.max": "0", "/new/pids.max": "20", "/new/cpu.max": "150000 100000", "/cgroup.subtree_control": "+cpu+memory+pids"},
+		"1": {
+			"/memory/new/memory.limit_in_bytes":       "1048576",
+			"/memory/new/memory.memsw.limit_in_bytes": "3145728",
+			"/pids/new/pids.max":                      "20",
+			"/cpu/new/cpu.cfs_quota_us":               "150000",
+		},
+		"2": {
+			"/new/memory.max":         "1048576",
+			"/new/memory.swap.max":    "0",
+			"/new/pids.max":           "20",
+			"/new/cpu.max":            "150000 100000",
+			"/cgroup.subtree_control": "+cpu+memory+pids",
+		},
 	} {
 		files := machineOf(version)
 		g := In(files)

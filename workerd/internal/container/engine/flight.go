@@ -178,7 +178,15 @@ func withDiskError(err, fault error, dir string) error {
 	var failure *jobfault.Failure
 	switch {
 	case errors.As(err, &failure) && full != "":
-		return &diskspace.FullError{Dir: dir, Err: &jobfault.Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted, MemoryKill: failure.MemoryKill}}
+		return &diskspace.FullError{
+			Dir: dir,
+			Err: &jobfault.Failure{
+				Text:       failure.Text + "; " + full,
+				ExitCode:   failure.ExitCode,
+				NotStarted: failure.NotStarted,
+				MemoryKill: failure.MemoryKill,
+			},
+		}
 	case diskspace.IsFull(err):
 		return &diskspace.FullError{Dir: dir, Err: err}
 	case fault != nil && failure != nil:

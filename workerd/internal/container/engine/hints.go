@@ -17,17 +17,19 @@ const hintLines = 200
 
 // What programs print, in lower case, when they fail for one of the causes that weir knows.
 var (
-	noNetworkSigns = lazyregexp.New(`(could not|couldn't|cannot|can't|unable to|failed to) (resolve (host|proxy|address|')|lookup address|download|fetch|reach|retrieve)|` +
-		`(failure|error) (in name resolution|resolving)|name or service not known|name does not resolve|no such host|bad address '|unknown ?host|` +
-		`getaddrinfo|eai_again|enotfound|enetunreach|network (is )?unreachable|dns (error|lookup)|dial (tcp|udp):? lookup|` +
-		`temporary error \(try again|could not (transfer artifact|get resource)|(internet|network) connection|curl failed`)
+	noNetworkSigns = lazyregexp.New(
+		`(could not|couldn't|cannot|can't|unable to|failed to) (resolve (host|proxy|address|')|lookup address|download|fetch|reach|retrieve)|` +
+			`(failure|error) (in name resolution|resolving)|name or service not known|name does not resolve|no such host|bad address '|unknown ?host|` +
+			`getaddrinfo|eai_again|enotfound|enetunreach|network (is )?unreachable|dns (error|lookup)|dial (tcp|udp):? lookup|` +
+			`temporary error \(try again|could not (transfer artifact|get resource)|(internet|network) connection|curl failed`)
 
 	highIDSigns = lazyregexp.New(`(chown|chgrp|owner|[ug]id\b|setgroups).*(invalid argument|einval)|(invalid argument|einval).*chown`)
 	deviceSigns = lazyregexp.New(`(mknod|device (file|node)).*not permitted|mounted with noexec or nodev`)
 	rawSigns    = lazyregexp.New(`ping: (permission denied|socket: operation not permitted)|(raw socket|sock_raw|tcpdump).*(not permitted|permission)`)
 
-	filteredSigns = lazyregexp.New(`(io_uring|perf_event|\bbpf|userfaultfd|keyctl|add_key|mempolicy|mbind|personality|address space randomization|setns|sethostname|set hostname)` +
-		`.*(not permitted|not implemented|eperm|enosys)`)
+	filteredSigns = lazyregexp.New(
+		`(io_uring|perf_event|\bbpf|userfaultfd|keyctl|add_key|mempolicy|mbind|personality|address space randomization|setns|sethostname|set hostname)` +
+			`.*(not permitted|not implemented|eperm|enosys)`)
 	nestingSigns = lazyregexp.New(`(unshare|namespace|\bclone).*not permitted|no permissions to creat\w* (a )?new namespace`)
 	gvisorSigns  = lazyregexp.New(`function not implemented|enosys`)
 )

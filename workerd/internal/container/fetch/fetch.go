@@ -210,9 +210,12 @@ func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.S
 			return jobfault.Failed("image %s: the registry denied access to the job's login: check the name, and the secret %s", ref, logins.Secret)
 		}
 		if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
-			return jobfault.Failed("image %s: the registry denied access: check the name, give the job a login (--secret %s:FILE), or add its client to the worker's registry-logins-for", ref, logins.Secret)
+			return jobfault.Failed("image %s: the registry denied access: "+
+				"check the name, give the job a login (--secret %s:FILE), "+
+				"or add its client to the worker's registry-logins-for", ref, logins.Secret)
 		}
-		return jobfault.Failed("image %s: the registry denied access: check the name, or give the job (--secret %s:FILE) or the worker credentials for the registry", ref, logins.Secret)
+		return jobfault.Failed("image %s: the registry denied access: "+
+			"check the name, or give the job (--secret %s:FILE) or the worker credentials for the registry", ref, logins.Secret)
 	}
 	if text := err.Error(); l.Mask(text) != text {
 		return fmt.Errorf("fetch image %s: %s", ref, l.Mask(text))

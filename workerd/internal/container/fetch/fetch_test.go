@@ -255,7 +255,8 @@ func TestWrongReferences(t *testing.T) {
 		host + "/a@sha256:" + strings.Repeat("0", 64): "does not exist in its registry",
 	} {
 		var failure *jobfault.Failure
-		if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard); !errors.As(err, &failure) || !strings.Contains(err.Error(), says) {
+		if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(),
+			io.Discard); !errors.As(err, &failure) || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v", ref, err)
 		}
 	}

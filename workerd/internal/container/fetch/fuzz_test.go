@@ -151,7 +151,8 @@ func TestWhiteouts(t *testing.T) {
 		t.Errorf("the tree is %q, want %q", got, want)
 	}
 	for _, name := range []string{"a/b/.wh.", "a/b/.wh..", "a/b/.wh..."} {
-		if err := unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark(name)), t.TempDir()); err == nil || !strings.Contains(err.Error(), "does not name an entry") {
+		if err := unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark(name)), t.TempDir()); err == nil ||
+			!strings.Contains(err.Error(), "does not name an entry") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -161,7 +161,8 @@ func TestLayerCacheLeavesRoomForImages(t *testing.T) {
 		content  string
 		wantKept int
 	}{{string(noise), 0}, {string(noise[:80<<10]), 1}, {strings.Repeat("x", 980<<10), 0}} {
-		ref := serve(t, "a:v1", fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("a", c.content, 0o644)}), func(h http.Handler) http.Handler { return h })
+		ref := serve(t, "a:v1", fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("a", c.content, 0o644)}),
+			func(h http.Handler) http.Handler { return h })
 		into, _ := os.MkdirTemp(disk, "")
 		_, err := fetch.New(fetch.Config{Layers: cache}).Fetch(t.Context(), ref+"/a:v1", nil, into, io.Discard)
 		text, _ := os.ReadFile(into + "/a")

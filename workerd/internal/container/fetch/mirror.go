@@ -56,7 +56,9 @@ func (m Mirror) candidateRoutes() []route {
 
 // fromMirror asks a mirror. It does not use the job's logins, because all jobs share the
 // result.
-func (f *Fetcher) fromMirror(ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer) (v1.Image, error) {
+func (f *Fetcher) fromMirror(
+	ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer,
+) (v1.Image, error) {
 	var reasons []string
 	for _, route := range m.candidateRoutes() {
 		r, err := f.connectMirror(ctx, m, route, ref, out)

@@ -72,7 +72,8 @@ func pickPlatformImage(index v1.ImageIndex) (v1.Image, error) {
 	}
 	best := bestForPlatform(manifest.Manifests)
 	if len(best) == 0 {
-		return nil, jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s", runtime.GOARCH, describePlatforms(manifest.Manifests))
+		return nil, jobfault.Failed("it is not available for linux/%s, which this worker runs, only for %s",
+			runtime.GOARCH, describePlatforms(manifest.Manifests))
 	}
 	return imageFromIndex(index, best[0])
 }

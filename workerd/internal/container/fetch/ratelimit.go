@@ -39,7 +39,8 @@ func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if wait <= 0 {
 			wait = pause
 		}
-		if _, err := fmt.Fprintf(h.log, "%s answered that it gets too many requests (429); trying again in %v\n", r.URL.Host, wait.Round(time.Second)); err != nil {
+		if _, err := fmt.Fprintf(h.log, "%s answered that it gets too many requests (429); trying again in %v\n",
+			r.URL.Host, wait.Round(time.Second)); err != nil {
 			return nil, err
 		}
 		if err := retry.Sleep(r.Context(), wait); err != nil {

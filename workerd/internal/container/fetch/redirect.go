@@ -29,7 +29,9 @@ func ParseRedirectTargets(texts []string) (targets []netip.Prefix, err error) {
 			target, err = ip.Prefix(ip.BitLen())
 		}
 		if err != nil {
-			return nil, fmt.Errorf("--allow-redirect-to %q: give an IP address or a range, such as 10.0.0.7 or 10.0.0.0/24; host names need no permission", text)
+			return nil, fmt.Errorf(
+				"--allow-redirect-to %q: give an IP address or a range, such as 10.0.0.7 or 10.0.0.0/24; "+
+					"host names need no permission", text)
 		}
 		targets = append(targets, target)
 	}

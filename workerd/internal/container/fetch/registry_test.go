@@ -213,7 +213,8 @@ func TestOldManifest(t *testing.T) {
 		t.Fatal(answer, err)
 	}
 	var failure *jobfault.Failure
-	if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), host+"/a:old", nil, t.TempDir(), io.Discard); !errors.As(err, &failure) || !strings.Contains(err.Error(), "schema 1") {
+	if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), host+"/a:old", nil, t.TempDir(),
+		io.Discard); !errors.As(err, &failure) || !strings.Contains(err.Error(), "schema 1") {
 		t.Errorf("%v", err)
 	}
 }
@@ -265,7 +266,9 @@ func TestPlatforms(t *testing.T) {
 		for _, ref := range []string{host + "/a:" + tag, "oci:" + dir} {
 			img, err := fetch.New(fetch.Config{Local: true}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard)
 			var failure *jobfault.Failure
-			if c.want == "" && (!errors.As(err, &failure) || !strings.Contains(err.Error(), "it is not available for linux/"+runtime.GOARCH+", which this worker runs, only for linux/mips64")) {
+			if c.want == "" && (!errors.As(err, &failure) ||
+				!strings.Contains(err.Error(),
+					"it is not available for linux/"+runtime.GOARCH+", which this worker runs, only for linux/mips64")) {
 				t.Errorf("%s: %v, %v", ref, img, err)
 			}
 			if c.want != "" && (err != nil || !slices.Equal(img.Env, []string{c.want})) {

@@ -50,7 +50,8 @@ func TestCacheWithDamagedRecordStartsEmpty(t *testing.T) {
 	}
 	defer s.Close()
 	dir := filepath.Join(s.root, cachesDir, cacheDirName("s", "c"))
-	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "1"), 0o700), os.WriteFile(filepath.Join(dir, "current"), []byte(`{"version":1,"lay`), 0o600)); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "1"), 0o700),
+		os.WriteFile(filepath.Join(dir, "current"), []byte(`{"version":1,"lay`), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if _, version, layers, err := s.Cache("s", "c"); version != 0 || len(layers) != 0 || err != nil {

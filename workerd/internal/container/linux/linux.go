@@ -103,7 +103,14 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if err == nil {
 		e.Engine, err = engine.Open(engine.Config{
 			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics, AreLoginsLimited: c.AreLoginsLimited,
-			Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, RedirectTargets: c.Redirects, Keychain: authn.DefaultKeychain, IsKeychainLimited: c.AreLoginsLimited, Local: c.Local, Layers: e.layers}),
+			Fetcher: fetch.New(fetch.Config{
+				Mirrors:           c.Mirrors,
+				RedirectTargets:   c.Redirects,
+				Keychain:          authn.DefaultKeychain,
+				IsKeychainLimited: c.AreLoginsLimited,
+				Local:             c.Local,
+				Layers:            e.layers,
+			}),
 		})
 	}
 	if err != nil {

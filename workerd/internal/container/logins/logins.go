@@ -70,13 +70,17 @@ func Of(secrets map[string][]byte) (*Set, error) {
 		_ = json.Unmarshal([]byte(textfile.String(text)), &s.stores) // the store names are only used in error messages
 	}
 	if err == nil && len(c.Auths) == 0 && (s.stores.Default != "" || len(s.stores.ByRegistry) > 0) {
-		return nil, fmt.Errorf("the secret %s has no credentials, because Docker keeps them in a credential store (credsStore or credHelpers): %s", Secret, loginAdvice)
+		return nil, fmt.Errorf(
+			"the secret %s has no credentials, because Docker keeps them in a credential store (credsStore or credHelpers): %s",
+			Secret, loginAdvice)
 	}
 	if err == nil && len(c.Auths) > 0 {
 		err = s.loadConfig(c)
 	}
 	if err != nil || len(c.Auths) == 0 { // Leave err out of the message: it could quote a credential.
-		return nil, fmt.Errorf("the secret %s must be a config.json with credentials under auths, as docker login writes it when no credential helper is configured", Secret)
+		return nil, fmt.Errorf(
+			"the secret %s must be a config.json with credentials under auths, "+
+				"as docker login writes it when no credential helper is configured", Secret)
 	}
 	for _, l := range c.Auths {
 		s.addMaskedValues(l)

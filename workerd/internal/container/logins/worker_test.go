@@ -22,7 +22,8 @@ func TestConfigWithWorkerLogins(t *testing.T) {
 	for file, text := range map[string]string{
 		"docker-credential-sound":  "#!/bin/sh\necho '{\"Username\":\"helper\",\"Secret\":\"h\"}'\n",
 		"docker-credential-broken": "#!/bin/sh\nexit 1\n",
-		"config.json": `{"auths":{"https://plain.test":` + worker + `,"both.test":` + worker + `,"stub.test":` + worker + `,"https://index.docker.io/v1/":` + worker + `},
+		"config.json": `{"auths":{"https://plain.test":` + worker + `,"both.test":` + worker + `,"stub.test":` + worker +
+			`,"https://index.docker.io/v1/":` + worker + `},
 			"credHelpers":{"named.test":"sound","unnamed.test":"sound","named.broken.test":"broken"},"proxies":{"default":{"httpProxy":"proxy.test"}}}`,
 	} {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o700))

@@ -100,7 +100,8 @@ func (s *Store) layerDirs(id string) ([]string, error) {
 		}
 		all = append(all, filepath.Join(s.Tree(id), "fs"))
 		if len(all) > MaxLayers {
-			return nil, jobfault.Failed("the build has more than %d steps, the maximum for overlayfs: merge some steps, or copy the result of a nested build", MaxLayers)
+			return nil, jobfault.Failed("the build has more than %d steps, the maximum for overlayfs: "+
+				"merge some steps, or copy the result of a nested build", MaxLayers)
 		}
 		id = string(base)
 	}

@@ -105,7 +105,9 @@ func (g guest) prepareCommand(wanted supervise.Guest) (c supervise.Command, err 
 		c.PIDFile = g.file("pid")
 		args = append(args, "--detach", "--pid-file", c.PIDFile)
 	}
-	c.Argv = slices.Concat([]string{program}, g.runcArguments("--log", g.file("log"), "--log-format", "json", "exec", "--process", g.file("process.json")), args, []string{g.id})
+	c.Argv = slices.Concat([]string{program},
+		g.runcArguments("--log", g.file("log"), "--log-format", "json", "exec", "--process", g.file("process.json")),
+		args, []string{g.id})
 	return c, err
 }
 

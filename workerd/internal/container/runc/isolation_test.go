@@ -75,7 +75,8 @@ func TestIsolatedRootIsNotTheMachinesRoot(t *testing.T) {
 		t.Errorf("the container's root is the machine's user %d", uid)
 	}
 	var out strings.Builder
-	if _, err := s.Run(t.Context(), enginetest.BusyboxTree(t), shellCommand("stat -c %u /bin/busybox /proc/version"), &out); err != nil || out.String() != "0\n65534\n" {
+	if _, err := s.Run(t.Context(), enginetest.BusyboxTree(t), shellCommand("stat -c %u /bin/busybox /proc/version"),
+		&out); err != nil || out.String() != "0\n65534\n" {
 		t.Errorf("the owners of its own file and of the machine's: %q, %v", &out, err)
 	}
 }
@@ -109,7 +110,8 @@ func TestIsolatedContainerJoinsNetwork(t *testing.T) {
 	path := fmt.Sprintf("/proc/%d/ns/net", owner.Process.Pid)
 	name, err := os.Readlink(path)
 	testenv.Must(t, err)
-	c := shellCommand("readlink /proc/self/ns/net; cat /sys/class/net/lo/flags; tail -n 1 /etc/hosts; cat /etc/resolv.conf; ip link set lo up 2>/dev/null || echo refused")
+	c := shellCommand("readlink /proc/self/ns/net; cat /sys/class/net/lo/flags; tail -n 1 /etc/hosts; " +
+		"cat /etc/resolv.conf; ip link set lo up 2>/dev/null || echo refused")
 	c.Join = &container.JoinedNetwork{Path: path, Hosts: "127.0.0.1 db\n", Resolver: "nameserver 127.0.0.1\n"}
 	var out strings.Builder
 	if _, err := s.Run(t.Context(), root, c, &out); err != nil || out.String() != name+"\n0x8\n127.0.0.1 db\nnameserver 127.0.0.1\nrefused\n" {
@@ -137,7 +139,8 @@ func TestRuntimeMayHaveRelativePath(t *testing.T) {
 	root, dir := enginetest.BusyboxTree(t), t.TempDir()
 	testenv.Must(t, os.Symlink(testenv.Need(t, "runc", "runc"), filepath.Join(dir, "our-runc")))
 	t.Chdir(dir)
-	if exit, err := open(t, Config{Dir: t.TempDir(), Program: "./our-runc"}).Run(t.Context(), root, shellCommand("exit 3"), io.Discard); err != nil || exit.Code != 3 {
+	if exit, err := open(t, Config{Dir: t.TempDir(), Program: "./our-runc"}).Run(t.Context(),
+		root, shellCommand("exit 3"), io.Discard); err != nil || exit.Code != 3 {
 		t.Errorf("%+v, %v", exit, err)
 	}
 }

@@ -48,7 +48,8 @@ func (s *Sandbox) provideOwnProgram() error {
 	}
 	defer source.Close()
 	if needsLoader(source) {
-		return jobfault.Failed("the worker's program is linked dynamically, so it cannot run in a container: install a release there, or build it with CGO_ENABLED=0")
+		return jobfault.Failed("the worker's program is linked dynamically, so it cannot run in a container: " +
+			"install a release there, or build it with CGO_ENABLED=0")
 	}
 	draft := s.ownProgramDir() + ".draft"
 	if err := writeProgram(draft, source); err != nil {

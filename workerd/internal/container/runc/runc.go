@@ -214,9 +214,21 @@ func (s *Sandbox) newContainer(root string, c container.Command) *instance {
 	oomScore := supervise.JobOOMScore(c.IsMemoryReserved)
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
-	return &instance{Sandbox: s, Command: c, root: root, id: id, oomScore: oomScore, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
-		secrets: filepath.Join(s.secrets.dir, id), started: make(chan struct{}), ended: make(chan struct{}), suspensions: make(chan func(), 1),
-		hasLeftovers: make(chan struct{}), interrupts: make(chan struct{}, 1)}
+	return &instance{
+		Sandbox:      s,
+		Command:      c,
+		root:         root,
+		id:           id,
+		oomScore:     oomScore,
+		group:        filepath.Join("/", s.home, id),
+		bundle:       filepath.Join(s.pathTo("bundles"), id),
+		secrets:      filepath.Join(s.secrets.dir, id),
+		started:      make(chan struct{}),
+		ended:        make(chan struct{}),
+		suspensions:  make(chan func(), 1),
+		hasLeftovers: make(chan struct{}),
+		interrupts:   make(chan struct{}, 1),
+	}
 }
 
 func (k *instance) writeBundle() error {

@@ -123,7 +123,10 @@ func (groupFiles) Delegated(string) bool { return false }
 func TestSwapIsNotCounted(t *testing.T) {
 	for _, counts := range []bool{true, false} {
 		f := groupFiles{"cgroup.controllers": true, "cgroup.subtree_control": true, "memory.max": true, "memory.swap.max": counts}
-		k := &instance{Sandbox: &Sandbox{limitSwap: canLimitSwap(f, "/weir-x")}, Command: container.Command{Options: container.Options{Limits: container.Limits{Memory: 1 << 20}}}}
+		k := &instance{
+			Sandbox: &Sandbox{limitSwap: canLimitSwap(f, "/weir-x")},
+			Command: container.Command{Options: container.Options{Limits: container.Limits{Memory: 1 << 20}}},
+		}
 		if limited := k.resourceConfig().Memory.Swap != nil; limited != counts {
 			t.Errorf("the kernel counts swap: %v; runc is to limit it: %v", counts, limited)
 		}

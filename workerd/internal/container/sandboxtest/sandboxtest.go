@@ -25,8 +25,19 @@ import (
 // Run runs the test suite on a sandbox, skipping the tests named in except.
 func Run(t *testing.T, s container.Sandbox, except ...string) {
 	for name, test := range map[string]func(*suite){
-		"process": testProcess, "outputs": testOutputs, "confined": testConfinement, "user": testUser, "network": testNetwork, "secrets": testSecrets, "binds": testBinds,
-		"failures": testFailures, "background": testBackgroundProcesses, "cancel": testCancel, "limits": testLimits, "big line": testLongLine, "together": testConcurrentRuns,
+		"process":    testProcess,
+		"outputs":    testOutputs,
+		"confined":   testConfinement,
+		"user":       testUser,
+		"network":    testNetwork,
+		"secrets":    testSecrets,
+		"binds":      testBinds,
+		"failures":   testFailures,
+		"background": testBackgroundProcesses,
+		"cancel":     testCancel,
+		"limits":     testLimits,
+		"big line":   testLongLine,
+		"together":   testConcurrentRuns,
 	} {
 		if slices.Contains(except, name) {
 			continue
@@ -137,7 +148,8 @@ func testNetwork(s *suite) {
 	c.Argv[2] = "cat /etc/hosts; echo 192.0.2.1 added >> /etc/hosts"
 	before, _ := os.ReadFile("/etc/hosts")
 	for range 2 {
-		if out, exit := s.run(c); exit.Code != 0 || !strings.HasPrefix(out, string(before)) || !strings.Contains(out, " builder\n") || strings.Contains(out, "1 added") {
+		if out, exit := s.run(c); exit.Code != 0 || !strings.HasPrefix(out, string(before)) ||
+			!strings.Contains(out, " builder\n") || strings.Contains(out, "1 added") {
 			s.Errorf("/etc/hosts on the machine's network: %+v\n%s", exit, out)
 		}
 	}
@@ -160,7 +172,8 @@ func testSecrets(s *suite) {
 
 func testBinds(s *suite) {
 	dir := s.TempDir()
-	c := shellCommand("echo 1 > /var/cache/x/f; cp /bin/busybox /var/cache/x/sh; chmod u+s /var/cache/x/sh; grep ' /var/cache/x ' /proc/mounts | grep nosuid | grep -c nodev")
+	c := shellCommand("echo 1 > /var/cache/x/f; cp /bin/busybox /var/cache/x/sh; chmod u+s /var/cache/x/sh; " +
+		"grep ' /var/cache/x ' /proc/mounts | grep nosuid | grep -c nodev")
 	c.Binds = []container.Bind{{Source: dir, Target: "/var/cache/x"}}
 	s.wantOutput(c, "1\n")
 	if text, err := os.ReadFile(filepath.Join(dir, "f")); err != nil || string(text) != "1\n" {

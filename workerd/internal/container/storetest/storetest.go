@@ -26,9 +26,19 @@ type Open func(root string) (container.Store, error)
 func Run(t *testing.T, open Open) {
 	testenv.NeedRoot(t)
 	for name, test := range map[string]func(*suite){
-		"keeps": testAttributesAreKept, "private": testDraftIsolation, "changes": testChanges, "renames": testRenames, "discards": testDiscard, "deep": testDeepStack,
-		"caches": testCaches, "cache conflict": testCacheConflict, "cache layers": testCacheLayers, "drop caches": testDropCaches, "cache scopes": testCacheScopes,
-		"restart": testRestart, "locked": testLock,
+		"keeps":          testAttributesAreKept,
+		"private":        testDraftIsolation,
+		"changes":        testChanges,
+		"renames":        testRenames,
+		"discards":       testDiscard,
+		"deep":           testDeepStack,
+		"caches":         testCaches,
+		"cache conflict": testCacheConflict,
+		"cache layers":   testCacheLayers,
+		"drop caches":    testDropCaches,
+		"cache scopes":   testCacheScopes,
+		"restart":        testRestart,
+		"locked":         testLock,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &suite{T: t, root: t.TempDir(), open: open}

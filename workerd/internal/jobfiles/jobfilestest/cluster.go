@@ -88,8 +88,15 @@ func (c *Cluster) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, 
 	if err := errors.Join(context.Cause(ctx), c.nextFault()); err != nil {
 		return nil, err
 	}
-	b := &stored{Bundle: &pb.Bundle{Id: strconv.Itoa(len(c.bundles)), Kind: req.Kind, Manifest: packed.Manifest, Job: req.Proof.GetJob(), Lease: req.Proof.GetLease(),
-		CacheName: req.CacheName, CreatedMs: time.Now().UnixMilli()}}
+	b := &stored{Bundle: &pb.Bundle{
+		Id:        strconv.Itoa(len(c.bundles)),
+		Kind:      req.Kind,
+		Manifest:  packed.Manifest,
+		Job:       req.Proof.GetJob(),
+		Lease:     req.Proof.GetLease(),
+		CacheName: req.CacheName,
+		CreatedMs: time.Now().UnixMilli(),
+	}}
 	if req.Proof != nil {
 		b.CacheScope = c.scopes[req.Proof.Lease-1]
 	}

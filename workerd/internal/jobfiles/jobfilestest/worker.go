@@ -75,7 +75,17 @@ func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.
 	check(w.t, err)
 	log := &watchedLog{line: line, then: func() { then(stop) }}
 	r := Result{Job: grant.Proof.Job, t: w.t}
-	task := executor.Task{Lease: 1<<32 + r.Job, Job: "7", Attempt: 1, Pool: "p", Spec: spec, Files: files, CacheScope: w.Scope, TimeLimit: w.TimeLimit, Secrets: w.Secrets}
+	task := executor.Task{
+		Lease:      1<<32 + r.Job,
+		Job:        "7",
+		Attempt:    1,
+		Pool:       "p",
+		Spec:       spec,
+		Files:      files,
+		CacheScope: w.Scope,
+		TimeLimit:  w.TimeLimit,
+		Secrets:    w.Secrets,
+	}
 	r.Outcome, r.Err = w.exec.Run(ctx, task, log)
 	files.Finish(r.GetKind() == Succeeded)
 	for tick := time.Tick(time.Millisecond); w.CountSaves() > 0; {

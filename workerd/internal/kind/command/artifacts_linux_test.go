@@ -13,7 +13,8 @@ import (
 func TestArtifactsNoteSurprises(t *testing.T) {
 	w, _, _ := newFilesWorker(t, new(files.Cluster))
 	w.Run(withArtifacts("mkdir -p out/.git; touch lib.1 out/a.o; echo 1 > out/key.pem; ln -s lib.1 lib", "lib", "out", "!*.pem", "!**/*.o")).
-		Want(files.Succeeded, "lib->lib.1 out/key.pem=1", `"lib" is a link to "lib.1", which is not stored`, `"!*.pem" matched nothing; to leave out`, `skipped "out/.git"`)
+		Want(files.Succeeded, "lib->lib.1 out/key.pem=1", `"lib" is a link to "lib.1", which is not stored`,
+			`"!*.pem" matched nothing; to leave out`, `skipped "out/.git"`)
 	if r := w.Run(withArtifacts("touch a b.o; ln -s a l", "*", "!./*.o")); r.Message != "" {
 		t.Errorf("needless notes: %s", r.Message)
 	}

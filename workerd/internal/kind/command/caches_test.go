@@ -70,7 +70,10 @@ func TestSourceThatAJobHasChangedIsNotRecorded(t *testing.T) {
 }
 
 func TestGeneratorWithAStampRunsAgain(t *testing.T) {
-	for name, c := range map[string]struct{ before, suffix string }{"in the same command": {}, "in the build tool": {"touch build/tool; sleep 0.05; ", "; true"}} {
+	for name, c := range map[string]struct{ before, suffix string }{
+		"in the same command": {},
+		"in the build tool":   {"touch build/tool; sleep 0.05; ", "; true"},
+	} {
 		t.Run(name, func(t *testing.T) {
 			f, w := newCacheFixture(t)
 			job := withCaches(c.before+"[ build/stamp -nt b.src ] || { cp b.src a.src; touch build/stamp; }; echo has $(cat a.src)", "build")
@@ -185,7 +188,8 @@ func TestProjectsWithOnePathGetWarm(t *testing.T) {
 func TestShortJobDoesNotReplaceCacheOfLongOne(t *testing.T) {
 	f, w := newCacheFixture(t)
 	goOn := filepath.Join(openDir(t), "go-on")
-	long, short := withCaches("echo has $(ls ~/c); touch ~/c/long; echo ready; until [ -e "+goOn+" ]; do sleep 0.01; done", "~/c"), withCaches("echo has $(ls ~/c); touch ~/c/short", "~/c")
+	long, short := withCaches("echo has $(ls ~/c); touch ~/c/long; echo ready; until [ -e "+goOn+" ]; do sleep 0.01; done",
+		"~/c"), withCaches("echo has $(ls ~/c); touch ~/c/short", "~/c")
 	w.RunUntil(long, "ready", func(context.CancelCauseFunc) {
 		f.newWorker().Run(short)
 		if err := os.WriteFile(goOn, nil, 0o644); err != nil {
@@ -248,9 +252,15 @@ func TestCacheHoldsNoSource(t *testing.T) {
 
 func TestEveryChangeOfACacheIsSaved(t *testing.T) {
 	f, w := newCacheFixture(t)
-	for _, step := range [][2]string{{"echo 1 >c/v; touch -d 2020-01-01 c/v", "1"}, {"echo 2 >c/v; touch -d 2020-01-01 c/v", "2"}, {"chmod 2750 c", "2 2750"}, {"rm -r c", "755"}} {
+	for _, step := range [][2]string{
+		{"echo 1 >c/v; touch -d 2020-01-01 c/v", "1"},
+		{"echo 2 >c/v; touch -d 2020-01-01 c/v", "2"},
+		{"chmod 2750 c", "2 2750"},
+		{"rm -r c", "755"},
+	} {
 		w.Run(withCaches(step[0], "c")).Want(files.Succeeded, "")
-		f.newWorker().Run(withCaches("echo has $(find c -type f -exec cat {} +) $(stat -c %a c) $(ls -A c | grep weir)end", "c")).Want(files.Succeeded, "", "has "+step[1], " end")
+		f.newWorker().Run(withCaches("echo has $(find c -type f -exec cat {} +) $(stat -c %a c) $(ls -A c | grep weir)end",
+			"c")).Want(files.Succeeded, "", "has "+step[1], " end")
 	}
 }
 

@@ -82,7 +82,9 @@ func New(c Config) (*Executor, error) {
 		paths: c.Paths, engineSockets: listEngineSockets(uid)}
 	e.canLinkForeignFiles = findLinkHazard(c, "/proc/sys/fs/protected_hardlinks")
 	if e.canLinkForeignFiles {
-		e.area.Log.Warn("this worker gets no jobs with --artifact or --cache, since they could read root's files through hard links: set the sysctl fs.protected_hardlinks to 1")
+		e.area.Log.Warn(
+			"this worker gets no jobs with --artifact or --cache, since they could read root's files through hard links: " +
+				"set the sysctl fs.protected_hardlinks to 1")
 	}
 	if e.limiter, err = openLimiter(area.WorkDir, c.Limits, e.area.Log); err != nil {
 		return nil, err

@@ -26,10 +26,12 @@ func TestEnvironmentMatchesDocumentation(t *testing.T) {
 	t.Setenv("NOT_PASSED", "x")
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r, func(c *Config) { c.PassEnv = []string{"PASSED", "NOT_SET_AT_ALL"} })
-		o, log := run(t, e, script(`env -u PWD | sort; [ -w "$HOME" ] && [ -w "$TMPDIR" ] && echo "private: $(stat -c %a "$HOME" "$TMPDIR" .. | tr '\n' ' ')"; pwd`,
-			&pb.EnvVar{Name: "MINE", Value: "a b\nc"}, &pb.EnvVar{Name: "LANG", Value: "de_DE"}))
+		o, log := run(t, e,
+			script(`env -u PWD | sort; [ -w "$HOME" ] && [ -w "$TMPDIR" ] && echo "private: $(stat -c %a "$HOME" "$TMPDIR" .. | tr '\n' ' ')"; pwd`,
+				&pb.EnvVar{Name: "MINE", Value: "a b\nc"}, &pb.EnvVar{Name: "LANG", Value: "de_DE"}))
 		dir := filepath.Join(e.area.WorkDir, "attempt-")
-		got := strings.NewReplacer(dir, "DIR-", "USER="+accountName(e.area.JobUser), "USER=me", "LOGNAME="+accountName(e.area.JobUser), "LOGNAME=me").Replace(log)
+		got := strings.NewReplacer(dir, "DIR-", "USER="+accountName(e.area.JobUser), "USER=me",
+			"LOGNAME="+accountName(e.area.JobUser), "LOGNAME=me").Replace(log)
 		for i := leases.Load(); i > 0; i-- {
 			got = strings.ReplaceAll(got, "DIR-"+itoa(i), "DIR")
 		}
@@ -134,7 +136,8 @@ func TestBadDirectoriesAreRefused(t *testing.T) {
 		if _, err := New(Config{Settings: jobdir.Settings{WorkDir: open}}); err == nil || !strings.Contains(err.Error(), "--job-user") {
 			t.Errorf("root without a job user: %v", err)
 		}
-		if _, err := New(Config{Settings: jobdir.Settings{WorkDir: filepath.Join(closed, "work"), JobUser: jobUser()}}); err == nil || !strings.Contains(err.Error(), "may not pass "+closed) {
+		if _, err := New(Config{Settings: jobdir.Settings{WorkDir: filepath.Join(closed, "work"), JobUser: jobUser()}}); err == nil ||
+			!strings.Contains(err.Error(), "may not pass "+closed) {
 			t.Errorf("a closed directory on the way: %v", err)
 		}
 	}
@@ -143,7 +146,9 @@ func TestBadDirectoriesAreRefused(t *testing.T) {
 func TestAttemptLeavesNothingBehind(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r)
-		o, log := run(t, e, script(`mkdir -p a/b/c "$HOME/x" && echo 1 > a/b/c/file && ln -s /etc a/link && mkfifo a/fifo && chmod 000 a/b/c/file a/b/c a/b a "$HOME" "$TMPDIR" ..`))
+		o, log := run(t, e,
+			script(
+				`mkdir -p a/b/c "$HOME/x" && echo 1 > a/b/c/file && ln -s /etc a/link && mkfifo a/fifo && chmod 000 a/b/c/file a/b/c a/b a "$HOME" "$TMPDIR" ..`))
 		if o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Errorf("%v, log %q", o, log)
 		}
@@ -230,7 +235,8 @@ func TestTimeLimit(t *testing.T) {
 			t.Errorf("got %v", o)
 		}
 		log = regexp.MustCompile(`Processes that were still running:\n( *\d+  .*\n)+`).ReplaceAllString(log, "PROCESSES\n")
-		if want := fmt.Sprintf("Building on w1\nbegun\n\nTime limit of %[1]v reached: stopping the job\nPROCESSES\nJob failed: time limit of %[1]v reached\n", limit); log != want {
+		if want := fmt.Sprintf("Building on w1\nbegun\n\nTime limit of %[1]v reached: stopping the job\n"+
+			"PROCESSES\nJob failed: time limit of %[1]v reached\n", limit); log != want {
 			t.Errorf("log %q, want %q", log, want)
 		}
 		wantNothingLeft(t, e)

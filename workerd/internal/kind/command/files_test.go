@@ -49,8 +49,10 @@ func withCaches(text string, paths ...string) *pb.JobSpec {
 
 func TestArtifactsFollowTheOutcome(t *testing.T) {
 	w, e, dir := newFilesWorker(t, new(files.Cluster))
-	r := w.Run(withArtifacts("mkdir out; echo 1 > out/a; echo 2 > out/b.o; ln -s /etc out/l; mkfifo out/p; printf unfinished", "out", "!**/*.o", "none", "out/l/passwd")).
-		Want(files.Succeeded, "out/a=1 out/l->/etc", "unfinished\nArtifacts: --artifact \"none\" matched nothing\n", "Stored the artifacts: 2 files, 2 B\nJob succeeded\n")
+	r := w.Run(withArtifacts("mkdir out; echo 1 > out/a; echo 2 > out/b.o; ln -s /etc out/l; mkfifo out/p; printf unfinished",
+		"out", "!**/*.o", "none", "out/l/passwd")).
+		Want(files.Succeeded, "out/a=1 out/l->/etc", "unfinished\nArtifacts: --artifact \"none\" matched nothing\n",
+			"Stored the artifacts: 2 files, 2 B\nJob succeeded\n")
 	if !strings.Contains(r.Message, `"none" matched nothing`) || !strings.Contains(r.Message, `skipped "out/p"`) {
 		t.Errorf("message %q", r.Message)
 	}
@@ -63,7 +65,8 @@ func TestArtifactsFollowTheOutcome(t *testing.T) {
 
 	waits := withArtifacts("echo 1 > a; echo ready; sleep 1000", "a")
 	w.RunUntil(waits, "ready", func(stop context.CancelCauseFunc) { stop(executor.ErrCancelled) }).Want(files.Cancelled, "")
-	if r := w.RunUntil(waits, "ready", func(stop context.CancelCauseFunc) { stop(executor.ErrFenced) }); !errors.Is(r.Err, executor.ErrFenced) || r.Artifacts != "" {
+	if r := w.RunUntil(waits, "ready",
+		func(stop context.CancelCauseFunc) { stop(executor.ErrFenced) }); !errors.Is(r.Err, executor.ErrFenced) || r.Artifacts != "" {
 		t.Errorf("fenced: %+v", r)
 	}
 	wantNothingLeft(t, e)
@@ -93,7 +96,8 @@ func TestRefusedArtifactsFailTheJob(t *testing.T) {
 	w.Run(withArtifacts("touch a", "a")).Want(files.Failed, "", "Job failed: the artifacts were not stored: raise --max-stored-per-client\n")
 	w.Files = &pb.GrantFiles{MaxUploadBytes: 4, MaxUploadFiles: 2}
 	w.Run(withArtifacts("touch a b c", "*")).Want(files.Failed, "", "limit of 2 files", "--max-upload-files")
-	if r := w.Run(withArtifacts("echo 12345 > a; exit 3", "a")).Want(files.Failed, "", "code 3; the artifacts were not stored", "--max-upload\n"); r.ExitCode != 3 {
+	if r := w.Run(withArtifacts("echo 12345 > a; exit 3", "a")).Want(files.Failed, "",
+		"code 3; the artifacts were not stored", "--max-upload\n"); r.ExitCode != 3 {
 		t.Errorf("exit code %d", r.ExitCode)
 	}
 }
@@ -104,7 +108,8 @@ func TestUploadAndInputs(t *testing.T) {
 	first := w.Run(withArtifacts("echo first | tee a > b", "*")).Job
 	second := w.Run(withArtifacts("echo second > b", "*")).Job
 	spec := withArtifacts(`cat a b c; test -O a -a -O c`, "b")
-	spec.Upload, spec.Inputs, spec.GetCommand().Dir = cluster.Upload(t, map[string]string{"sub/a": "old\n", "sub/c": "source\n"}), []uint64{first, second}, "sub"
+	spec.Upload, spec.Inputs, spec.GetCommand().Dir = cluster.Upload(t,
+		map[string]string{"sub/a": "old\n", "sub/c": "source\n"}), []uint64{first, second}, "sub"
 	cluster.FailNext(errNoLeader)
 	w.Run(spec).Want(files.Succeeded, "b=second", "file store is unavailable: no leader", "first\nsecond\nsource\n")
 
@@ -135,7 +140,8 @@ func TestCachesStayWarm(t *testing.T) {
 	cluster := new(files.Cluster)
 	w, e, dir := newFilesWorker(t, cluster)
 	count := withCaches(countRuns, "~/go/mod", "~/go/mod/inner")
-	left := w.Run(count).Want(files.Succeeded, "", "Cache ~/go/mod: starts empty, since no job has saved one\n", "inner: part of the cache ~/go/mod\n", "runs 1").LeftCache
+	left := w.Run(count).Want(files.Succeeded, "", "Cache ~/go/mod: starts empty, since no job has saved one\n",
+		"inner: part of the cache ~/go/mod\n", "runs 1").LeftCache
 	w.Run(count).Want(files.Succeeded, "", "Cache ~/go/mod: kept on this worker\n", "runs 2")
 	w.Run(withCaches("cat ~/go/mod/*/f", "~/go/mod")).Want(files.Succeeded, "")
 	w.Run(withCaches(countRuns+"; false", "~/go/mod")).Want(files.Failed, "", "runs 3")

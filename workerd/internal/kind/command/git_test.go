@@ -35,7 +35,8 @@ func serveProject(t testing.TB, moreFiles ...string) (server *httptest.Server, u
 	}
 	git("init", "--quiet", "--initial-branch=main", ".")
 	write := func(name, content string) {
-		if err := errors.Join(os.MkdirAll(filepath.Join(work, filepath.Dir(name)), 0o755), os.WriteFile(filepath.Join(work, name), []byte(content), 0o755)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Join(work, filepath.Dir(name)), 0o755),
+			os.WriteFile(filepath.Join(work, name), []byte(content), 0o755)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -79,7 +80,10 @@ func TestCommandRunsInCheckout(t *testing.T) {
 				t.Errorf("%v, log %q", o, log)
 			}
 		}
-		o, log := run(t, e, spec("", "sh", "-c", "git status --porcelain; git log --format=%s; echo more > new && git add new && git -c user.name=a -c user.email=a@b commit -qm two && git log --format=%s"))
+		o, log := run(t, e,
+			spec("", "sh", "-c",
+				"git status --porcelain; git log --format=%s; "+
+					"echo more > new && git add new && git -c user.name=a -c user.email=a@b commit -qm two && git log --format=%s"))
 		if o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.HasSuffix(log, "\none\ntwo\none\n") {
 			t.Errorf("git in the checkout: %v, log %q", o, log)
 		}

@@ -169,7 +169,14 @@ func roleWorker() {
 	}
 	r := &supervise.Runner{Mode: mode}
 	defer r.Close()
-	e, err := New(Config{Settings: jobdir.Settings{WorkDir: filepath.Join(base, "work"), JobUser: jobUser(), Hide: []string{filepath.Join(base, "state")}}, Runner: r})
+	e, err := New(Config{
+		Settings: jobdir.Settings{
+			WorkDir: filepath.Join(base, "work"),
+			JobUser: jobUser(),
+			Hide:    []string{filepath.Join(base, "state")},
+		},
+		Runner: r,
+	})
 	if err != nil {
 		fmt.Println("broken:", err)
 		return

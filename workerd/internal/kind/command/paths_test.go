@@ -50,7 +50,11 @@ func TestPathsRepeatAlsoForConcurrentJobs(t *testing.T) {
 func TestPathsAreTheHostsForJobsWithAContainerEngine(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		if !r.Mode.HasNamespaces() {
-			if _, err := New(Config{Settings: jobdir.Settings{WorkDir: openDir(t), JobUser: jobUser()}, Runner: r, Paths: SamePaths}); err == nil || !strings.Contains(err.Error(), "--job-paths") {
+			if _, err := New(Config{
+				Settings: jobdir.Settings{WorkDir: openDir(t), JobUser: jobUser()},
+				Runner:   r,
+				Paths:    SamePaths,
+			}); err == nil || !strings.Contains(err.Error(), "--job-paths") {
 				t.Errorf("the same paths without mounts: %v", err)
 			}
 			return

@@ -63,7 +63,8 @@ func TestJobsDoNotSeeEachOther(t *testing.T) {
 			t.Skip("jobs of one user share what that user may reach in this mode")
 		}
 		e := newExecutor(t, r)
-		look := script(`echo private > "$HOME/mine"; echo $(ls "$WEIR_CHECKOUT/../.." 2>&1 | wc -l); cat "$WEIR_CHECKOUT"/../../*/home/mine; set -- /proc/[0-9]*; [ $# -lt 6 ] && echo few; sleep 0.3`)
+		look := script(
+			`echo private > "$HOME/mine"; echo $(ls "$WEIR_CHECKOUT/../.." 2>&1 | wc -l); cat "$WEIR_CHECKOUT"/../../*/home/mine; set -- /proc/[0-9]*; [ $# -lt 6 ] && echo few; sleep 0.3`)
 		var logs [2]bytes.Buffer
 		var group errgroup.Group
 		for i := range logs {

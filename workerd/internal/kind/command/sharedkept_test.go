@@ -29,7 +29,8 @@ func TestKeptCopyHasNoCaches(t *testing.T) {
 	// the failed job's caches are left out even if this job names none
 	viewer.Run(reopening(job, script(look))).Want(files.Succeeded, "")
 
-	w.Run(reopening(job, withAll("test ! -e mine && cat sub/file build/file ~/cache/file"))).Want(files.Succeeded, "", "as the failure left it", "left\ncached\ncached\n")
+	w.Run(reopening(job, withAll("test ! -e mine && cat sub/file build/file ~/cache/file"))).Want(files.Succeeded,
+		"", "as the failure left it", "left\ncached\ncached\n")
 	// the owner's job above has left ~/cache in the directory
 	viewer.Run(reopening(job, script(look))).Want(files.Succeeded, "")
 	wantNothingLeft(t, e)

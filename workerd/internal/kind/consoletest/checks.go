@@ -203,7 +203,8 @@ func (k Kind) checkGuestTerminal(t *testing.T) {
 
 func (k Kind) checkTimeLimit(t *testing.T) {
 	t.Parallel()
-	want := regexp.MustCompile(`stopping the job\nProcesses that were still running:\n +\d+  /bin/sh -c .*\n +\d+    /bin/sh -c sleep 1000; : \*\*\* \?\[2J x\n +\d+      sleep 1000\n`)
+	want := regexp.MustCompile(
+		`stopping the job\nProcesses that were still running:\n +\d+  /bin/sh -c .*\n +\d+    /bin/sh -c sleep 1000; : \*\*\* \?\[2J x\n +\d+      sleep 1000\n`)
 	var log bytes.Buffer
 	for limit := 500 * time.Millisecond; limit < 20*time.Second && !want.Match(log.Bytes()); limit *= 3 { // a busy machine needs longer
 		log.Reset()

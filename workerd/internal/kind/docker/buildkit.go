@@ -49,7 +49,13 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 	if program, err = filepath.Abs(program); err != nil {
 		return nil, fmt.Errorf("find buildctl: %w", err)
 	}
-	b := &BuildKit{addr: cmp.Or(c.BuildkitAddr, DefaultBuildkitAddr), root: cmp.Or(c.BuildkitRoot, DefaultBuildkitRoot), program: program, runner: c.Runner, answerTimeout: c.answerTimeout}
+	b := &BuildKit{
+		addr:          cmp.Or(c.BuildkitAddr, DefaultBuildkitAddr),
+		root:          cmp.Or(c.BuildkitRoot, DefaultBuildkitRoot),
+		program:       program,
+		runner:        c.Runner,
+		answerTimeout: c.answerTimeout,
+	}
 	if help, err := b.runBuildctl(ctx, "build", "--help"); err != nil {
 		return nil, err
 	} else if !strings.Contains(help, "rawjson") {

@@ -75,7 +75,10 @@ func TestBuildKit(t *testing.T) {
 // with a note if that log may come from other sources.
 func testBuildContext(b *fixture) {
 	p := b.newProject()
-	one := p.commit(map[string]string{"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n", "file": "one\n"})
+	one := p.commit(map[string]string{
+		"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n",
+		"file":           "one\n",
+	})
 	job := pathJob("app/Dockerfile")
 	job.BuildArgs = []*pb.EnvVar{{Name: "V", Value: "v 1"}}
 	b.mustBuild(one, job, "] RUN echo first v 1\nfirst v 1\n[", "] RUN ls -A /src; cat /src/file\napp\nfile\none\n")
@@ -95,7 +98,8 @@ func testInlineDockerfile(b *fixture) {
 	b.mustBuild(nil, inlineJob(text), "RUN tail -n 1 /x # and not: cat\n")
 	p := b.newProject()
 	b.mustBuild(p.commit(map[string]string{"Dockerfile": "FROM nosuch\n"}), inlineJob(text+"# over a file"), "\n# over a file")
-	b.mustBuild(p.commit(map[string]string{"file": "kept\n"}), inlineJob("FROM busybox\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n"), "Dockerfile\nfile\nkept\n")
+	b.mustBuild(p.commit(map[string]string{"file": "kept\n"}),
+		inlineJob("FROM busybox\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n"), "Dockerfile\nfile\nkept\n")
 	target := filepath.Join(b.TempDir(), "target")
 	if err := os.WriteFile(target, []byte("safe"), 0o600); err != nil {
 		b.Fatal(err)
@@ -104,7 +108,8 @@ func testInlineDockerfile(b *fixture) {
 	if now, err := os.ReadFile(target); err != nil || string(now) != "safe" {
 		b.Errorf("behind a link now is %q, %v", now, err)
 	}
-	b.mustBuild(b.newProject().commit(map[string]string{"Dockerfile/file": "in a directory\n"}), inlineJob("FROM busybox\nCOPY Dockerfile /x\nRUN cat /x/file\n"), "in a directory\n")
+	b.mustBuild(b.newProject().commit(map[string]string{"Dockerfile/file": "in a directory\n"}),
+		inlineJob("FROM busybox\nCOPY Dockerfile /x\nRUN cat /x/file\n"), "in a directory\n")
 }
 
 func testBuildOptions(b *fixture) {
@@ -189,8 +194,14 @@ func testFailures(b *fixture) {
 	b.mustFail(nil, inlineJob("FROM "+b.registry.host+"/nosuch\n"), "not found")
 	b.mustFail(nil, inlineJob("FROM busybox\nCOPY nosuch /x\n"), `"/nosuch": not found`)
 	for path, says := range map[string]string{
-		"link": "symbolic link", "dirlink/x": "symbolic link", "evil": "symbolic link", "nosuch": "does not exist in the repository", "real/x": "does not exist in the repository",
-		"dir": "not a regular file", "../real": "outside the repository", "/etc/hostname": "outside the repository",
+		"link":          "symbolic link",
+		"dirlink/x":     "symbolic link",
+		"evil":          "symbolic link",
+		"nosuch":        "does not exist in the repository",
+		"real/x":        "does not exist in the repository",
+		"dir":           "not a regular file",
+		"../real":       "outside the repository",
+		"/etc/hostname": "outside the repository",
 	} {
 		b.mustFail(git, pathJob(path), says)
 	}
@@ -286,7 +297,8 @@ func testLongLine(b *fixture) {
 // A worker's variable reaches the steps that ask for it, and a proxy variable reaches all steps. Neither is
 // part of the cache key.
 func testPassedEnv(b *fixture) {
-	const ask = "RUN --mount=type=secret,id=PASSED --mount=type=secret,id=NOT_SET echo $(cat /run/secrets/PASSED) $(cat /run/secrets/NOT_SET || echo none) by $ftp_proxy"
+	const ask = "RUN --mount=type=secret,id=PASSED --mount=type=secret,id=NOT_SET echo $(cat " +
+		"/run/secrets/PASSED) $(cat /run/secrets/NOT_SET || echo none) by $ftp_proxy"
 	job := inlineJob("FROM busybox\n" + ask + "\n")
 	b.withPassedEnv("ftp_proxy", "one").mustBuild(nil, job, "\n"+os.Getenv("PASSED")+" none by one\n")
 	b = b.withPassedEnv("PASSED", "another").withPassedEnv("ftp_proxy", "two")

@@ -100,8 +100,18 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if err != nil {
 		return "", err
 	}
-	r := Request{Context: a.WorkingDir(), KeepsOrder: t.Files.HasUploadTimes(), Job: job, Options: container.OptionsOf(t.Spec, t.MemoryReserved), Sources: describeSources(t.Spec), Passed: e.area.Passed, OnBaseImage: based,
-		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
+	r := Request{
+		Context:     a.WorkingDir(),
+		KeepsOrder:  t.Files.HasUploadTimes(),
+		Job:         job,
+		Options:     container.OptionsOf(t.Spec, t.MemoryReserved),
+		Sources:     describeSources(t.Spec),
+		Passed:      e.area.Passed,
+		OnBaseImage: based,
+		CacheScope:  e.scopeOf(t),
+		Kill:        t.Kill,
+		Grace:       func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
+	}
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err
 	}

@@ -39,7 +39,8 @@ func classifyError(reason, of string) error {
 }
 
 // exitCodePattern matches the ways in which engines report a step's exit code, after its command.
-var exitCodePattern = lazyregexp.New(`^(?:.*: )?(?:process ".*" did not complete successfully: exit code: |executor failed running \[.*\]: exit code: |The command '.*' returned a non-zero code: )([0-9]+)$`)
+var exitCodePattern = lazyregexp.New(
+	`^(?:.*: )?(?:process ".*" did not complete successfully: exit code: |executor failed running \[.*\]: exit code: |The command '.*' returned a non-zero code: )([0-9]+)$`)
 
 // exitCode returns the exit code of a step's program. Text in the step's command never counts.
 func exitCode(reason string) int {
@@ -57,8 +58,10 @@ func exitCode(reason string) int {
 // Registry answers that fail a build permanently: the image does not exist, or access is denied. The
 // registry protocol defines them, so the list can be complete.
 var (
-	rejectedPattern = lazyregexp.New(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not (match|provide) the specified platform|^no such image: |no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
-	deniedPattern   = lazyregexp.New(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
+	rejectedPattern = lazyregexp.New(
+		`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not (match|provide) the specified platform|^no such image: |no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
+	deniedPattern = lazyregexp.New(
+		`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
 	// retryablePattern matches answers after which the build may succeed later, or on another worker.
 	retryablePattern = lazyregexp.New(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
 	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is down.

@@ -24,7 +24,8 @@ func TestClassifyBuildError(t *testing.T) {
 	for _, c := range []struct{ step, fault, said, want string }{
 		{run, `process "/bin/sh -c curl x: connection refused" did not complete successfully: exit code: 7`, "", "failure 7"},
 		{run, `process "/bin/sh -c echo exit code: 75; false" did not complete successfully: exit code: 1`, "", "failure 1"},
-		{run, `process "/bin/sh -c echo 'x\" did not complete successfully: exit code: 75'; exit 2" did not complete successfully: exit code: 2`, "", "failure 2"},
+		{run, `process "/bin/sh -c echo 'x\" did not complete successfully: exit code: 75'; exit 2" did not complete successfully: exit code: 2`,
+			"", "failure 2"},
 		{"", "", "dockerfile parse error on line 2: unknown instruction: exit code: 75", "failure 0"},
 		{"[2/2] COPY x /", `"/x": not found`, "", "failure 0"},
 		{metadata, "r/app:1: not found", "", "failure 0"},
@@ -39,7 +40,8 @@ func TestClassifyBuildError(t *testing.T) {
 		{from, "failed to copy: local error: tls: bad record MAC", "", "stumble r/app:1@sha256:00"},
 		{"resolve image config for docker-image://docker.io/docker/dockerfile:1", "net/http: request canceled", "", "stumble docker.io/docker/dockerfile:1"},
 		{"https://example.org/x", `Get "https://example.org/x": read: connection reset by peer`, "", "stumble https://example.org/x"},
-		{exportStep, "failed to push r/pushed:1: unexpected status from PUT request to http://r:5/v2/x/blobs: 503 Service Unavailable", "", "stumble r/pushed:1"},
+		{exportStep, "failed to push r/pushed:1: unexpected status from PUT request to http://r:5/v2/x/blobs: " +
+			"503 Service Unavailable", "", "stumble r/pushed:1"},
 		{"exporting cache to registry", "error writing layer blob: EOF", "", "stumble r/cache:1"},
 		{"", "", "Unavailable: error reading from server: EOF", "stumble "},
 	} {
@@ -77,7 +79,10 @@ func kindOf(err error) string {
 // A failed cache import does not hide why a build has failed, and is never reported as the cause.
 func TestClassifyIgnoresCacheImportErrors(t *testing.T) {
 	n := &outputParser{out: &strings.Builder{}}
-	for name, fault := range map[string]string{cacheImportPrefix + "r/cache:1": "r/cache:1: not found", "[2/2] RUN x": `process "x" did not complete successfully: exit code: 3`} {
+	for name, fault := range map[string]string{
+		cacheImportPrefix + "r/cache:1": "r/cache:1: not found",
+		"[2/2] RUN x":                   `process "x" did not complete successfully: exit code: 3`,
+	} {
 		s := n.newStep(name, nil, name)
 		s.completed, s.errorText = true, fault
 		testenv.Must(t, n.finishStep(s))

@@ -33,7 +33,8 @@ func writeInPieces(t *testing.T, w io.Writer, text []byte, size int) {
 func FuzzRecords(f *testing.F) {
 	type m = map[string]any
 	f.Add([]byte(record(f, []m{vertex("a", nil), vertex("b", m{"inputs": []string{"a"}})}, []m{logEntry("a", "one\n"), logEntry("b", "hunter2-in")})+
-		record(f, []m{vertex("a", m{"completed": time.Unix(2, 0)}), vertex("b", m{"completed": time.Unix(2, 0), "error": "exit code: 2"})}, []m{logEntry("b", "-pieces\n")})+
+		record(f, []m{vertex("a", m{"completed": time.Unix(2, 0)}),
+			vertex("b", m{"completed": time.Unix(2, 0), "error": "exit code: 2"})}, []m{logEntry("b", "-pieces\n")})+
 		"error: failed to solve: broke\n"), uint8(3))
 	f.Add([]byte(record(f, []m{vertex("a", m{"cached": true, "completed": time.Unix(2, 0), "inputs": []string{"a"}})}, nil)), uint8(1))
 	f.Fuzz(func(t *testing.T, text []byte, size uint8) {

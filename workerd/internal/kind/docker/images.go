@@ -28,7 +28,8 @@ func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err err
 		if !strings.HasPrefix(tag, p.mark) {
 			continue
 		}
-		_, _, _ = p.queryDocker(ctx, "container", "prune", "--force", "--filter", "label="+containerLabel+"="+p.mark) // the next call reports a daemon that fails
+		// the next call reports a daemon that fails
+		_, _, _ = p.queryDocker(ctx, "container", "prune", "--force", "--filter", "label="+containerLabel+"="+p.mark)
 		said, ok, err := p.queryDocker(ctx, "rmi", "--force", imageRepository+":"+tag)
 		if err == nil && !ok {
 			err = errors.New(said)

@@ -44,7 +44,8 @@ func checkLimitsSupported(addr string, l cgroup.Limits) error {
 	if l == (cgroup.Limits{}) || strings.HasPrefix(addr, "unix://") {
 		return nil
 	}
-	return fmt.Errorf("limit the steps of Dockerfiles: buildkitd at %s may be on another machine: set the limits in its own configuration, and leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids", addr)
+	return fmt.Errorf("limit the steps of Dockerfiles: buildkitd at %s may be on another machine: "+
+		"set the limits in its own configuration, and leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids", addr)
 }
 
 // Build implements Engine. If the kernel has killed a step at the memory limit, the error says so.
@@ -58,7 +59,9 @@ func (e limitedEngine) Build(ctx context.Context, r Request, out io.Writer) erro
 	wasExhausted := stopWatching()
 	if failure, ok := errors.AsType[*jobfault.Failure](err); ok && failure.ExitCode == 128+9 && wasExhausted {
 		failure.MemoryKill = pb.MemoryKill_MEMORY_KILL_OWN_LIMIT
-		failure.Text += fmt.Sprintf(" (killed: the steps of all Dockerfiles on this worker together reached their memory limit of %v)", bytesize.Size(e.limits.Memory))
+		failure.Text += fmt.Sprintf(
+			" (killed: the steps of all Dockerfiles on this worker together reached their memory limit of %v)",
+			bytesize.Size(e.limits.Memory))
 	}
 	return err
 }
@@ -68,5 +71,6 @@ func refuseLimits(l cgroup.Limits) error {
 	if l == (cgroup.Limits{}) {
 		return nil
 	}
-	return errors.New("limit the steps of Dockerfiles: Docker's daemon does not support these limits: use --docker=buildkit, or leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids")
+	return errors.New("limit the steps of Dockerfiles: Docker's daemon does not support these limits: " +
+		"use --docker=buildkit, or leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids")
 }

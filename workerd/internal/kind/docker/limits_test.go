@@ -66,7 +66,13 @@ func TestBuildKitWithLimits(t *testing.T) {
 	checkLimits(b, group)
 	b.mustBuild(nil, jobWithinLimits(group), "---> cached; its log:\nmodest\n")
 
-	_, _, err = docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseBuildKit, BuildkitAddr: "tcp://127.0.0.1:1", Dir: b.dir, Runner: b.runner, Limits: smallLimits})
+	_, _, err = docker.Open(t.Context(), docker.EngineConfig{
+		Kind:         docker.UseBuildKit,
+		BuildkitAddr: "tcp://127.0.0.1:1",
+		Dir:          b.dir,
+		Runner:       b.runner,
+		Limits:       smallLimits,
+	})
 	if err == nil || !strings.Contains(err.Error(), "may be on another machine") {
 		t.Errorf("an engine on another machine: %v", err)
 	}

@@ -76,7 +76,12 @@ func testNeedsBuildKit(b *fixture) {
 	heredoc.Squash, asks.Squash = false, false
 	b.mustFail(nil, heredoc, "has a heredoc, but this worker has only Docker's classic builder: install buildx")
 	b.mustFail(nil, asks, "needs BuildKit, because the job asks for it")
-	git := b.newProject().commit(map[string]string{"a": "FROM scratch\nCOPY . /\n", "a.dockerignore": "key", "b": "FROM scratch\nCOPY . /\n", "sub/.dockerignore": "->../a.dockerignore"})
+	git := b.newProject().commit(map[string]string{
+		"a":                 "FROM scratch\nCOPY . /\n",
+		"a.dockerignore":    "key",
+		"b":                 "FROM scratch\nCOPY . /\n",
+		"sub/.dockerignore": "->../a.dockerignore",
+	})
 	b.mustFail(git, pathJob("a"), "a .dockerignore file of its own")
 	linked := pathJob("b")
 	linked.Dir = "sub"
@@ -120,7 +125,12 @@ func testContextSubdirectory(b *fixture) {
 	job = inlineJob(list)
 	job.Dir = "link"
 	b.mustBuild(git, job, "has Dockerfile:644 file:644 sub:755 sub/x:644.\n")
-	for dir, says := range map[string]string{"nosuch": "does not exist", "build/Dockerfile": "is not a directory", "up": "leads outside", "absolute": "leads outside"} {
+	for dir, says := range map[string]string{
+		"nosuch":           "does not exist",
+		"build/Dockerfile": "is not a directory",
+		"up":               "leads outside",
+		"absolute":         "leads outside",
+	} {
 		job.Dir = dir
 		b.mustFail(git, job, fmt.Sprintf("(--dir) %q %s", dir, says))
 	}
@@ -157,7 +167,8 @@ func testNoCacheAndPull(b *fixture) {
 	}
 	b.registry.publishVersion(b, repository, "two")
 	job.NoCache = false
-	if o, said := b.runSpec(job, &pb.JobSpec{Pull: true}); !strings.Contains(said, "on two run") || !strings.HasSuffix(o.Message, b.registry.digest(b, repository)) {
+	if o, said := b.runSpec(job, &pb.JobSpec{Pull: true}); !strings.Contains(said, "on two run") ||
+		!strings.HasSuffix(o.Message, b.registry.digest(b, repository)) {
 		b.Errorf("%v\n%s", o, said)
 	}
 }
@@ -169,7 +180,9 @@ func testSharedMemory(b *fixture) {
 }
 
 func testSharedMemoryRefused(b *fixture) {
-	if o, _ := b.runSpec(inlineJob("FROM busybox\n"), &pb.JobSpec{ShmBytes: 200 << 20}); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "ignores --shm-size") {
+	if o, _ := b.runSpec(inlineJob("FROM busybox\n"),
+		&pb.JobSpec{ShmBytes: 200 << 20}); o.Kind != pb.OutcomeKind_OUTCOME_FAILED ||
+		!strings.Contains(o.Message, "ignores --shm-size") {
 		b.Errorf("%v", o)
 	}
 }

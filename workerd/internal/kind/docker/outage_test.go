@@ -125,7 +125,8 @@ func testBuildKitRestart(b *fixture, d *dockertest.BuildKit) {
 		b.Errorf("a health check without the daemon: %v", err)
 	}
 	b = b.withOutageLimit(time.Second)
-	if o, err := b.executor.Run(b.Context(), b.task(nil, inlineJob("FROM busybox\n")), io.Discard); err == nil || !strings.Contains(err.Error(), "BuildKit at "+d.Addr+" was unavailable for ") {
+	if o, err := b.executor.Run(b.Context(), b.task(nil, inlineJob("FROM busybox\n")), io.Discard); err == nil ||
+		!strings.Contains(err.Error(), "BuildKit at "+d.Addr+" was unavailable for ") {
 		b.Errorf("%v, %v", o, err)
 	}
 	if b.executor.Unready() == "" {

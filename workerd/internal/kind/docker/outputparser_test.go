@@ -43,9 +43,11 @@ func TestOutputParserTellsStepsApart(t *testing.T) {
 	type m = map[string]any
 	input := record(t, []m{vertex("a", nil), vertex("b", nil)}, nil) +
 		record(t, nil, []m{logEntry("a", "one "), logEntry("a", "line\n"), logEntry("b", "half"), logEntry("a", "two\n"), logEntry("b", "done\n")}) +
-		record(t, []m{vertex("a", m{"completed": time.Unix(2, 0), "error": "context canceled"}), vertex("b", m{"completed": time.Unix(2, 0), "error": "broke"})}, nil) +
+		record(t, []m{vertex("a", m{"completed": time.Unix(2, 0), "error": "context canceled"}),
+			vertex("b", m{"completed": time.Unix(2, 0), "error": "broke"})}, nil) +
 		"Dockerfile:2\nerror: failed to solve: broke\nand more\n"
-	want := "[1/2] RUN a\n[1/2] RUN b\n[1/2] RUN a\none line\n[1/2] RUN b\nhalf\n[1/2] RUN a\ntwo\n[1/2] RUN b\ndone\nDockerfile:2\nerror: failed to solve: broke\nand more\n"
+	want := "[1/2] RUN a\n[1/2] RUN b\n[1/2] RUN a\none line\n[1/2] RUN b\nhalf\n[1/2] RUN a\n" +
+		"two\n[1/2] RUN b\ndone\nDockerfile:2\nerror: failed to solve: broke\nand more\n"
 	for _, size := range []int{1, 7, 4096} {
 		var out bytes.Buffer
 		n := &outputParser{out: &out}

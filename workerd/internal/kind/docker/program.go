@@ -95,7 +95,8 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 func (p *Program) String() string {
 	switch {
 	case !p.buildkit:
-		return "Docker " + p.version + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, and no cache once two clients have built here: " + installBuildxAdvice
+		return "Docker " + p.version + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, " +
+			"and no cache once two clients have built here: " + installBuildxAdvice
 	case p.recordPolicy == recordsPermanent, p.mixesStepOutput():
 		return "Docker " + p.version + " with BuildKit, but not for jobs with secrets: " + installBuildxAdvice
 	}
@@ -228,8 +229,13 @@ func (p *Program) runWithBuildConfig(ctx context.Context, r Request, modern bool
 		engine = "DOCKER_BUILDKIT=1"
 	}
 	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
-	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(modern, args),
-		Env: p.dockerEnv(append(r.passedEnv(), engine, noGit, noProvenance, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
+	exit, err := p.runner.Run(ctx, supervise.Command{
+		Argv:  p.commandLine(modern, args),
+		Env:   p.dockerEnv(append(r.passedEnv(), engine, noGit, noProvenance, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...),
+		Dir:   r.Scratch,
+		Grace: r.Grace,
+		Kill:  r.Kill,
+	}, out)
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

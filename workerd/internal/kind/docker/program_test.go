@@ -28,7 +28,12 @@ func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more .
 		t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
 		t.Setenv("DOCKER_HOST", d.Host)
 		t.Setenv("DOCKER_CONFIG", config)
-		e, what, err := docker.Open(t.Context(), docker.EngineConfig{Kind: docker.Auto, BuildkitAddr: "unix:///nosuch", Dir: b.dir + "/steps", Runner: b.runner})
+		e, what, err := docker.Open(t.Context(), docker.EngineConfig{
+			Kind:         docker.Auto,
+			BuildkitAddr: "unix:///nosuch",
+			Dir:          b.dir + "/steps",
+			Runner:       b.runner,
+		})
 		testenv.Must(t, err)
 		if !strings.HasPrefix(what, is) || !strings.HasSuffix(what, " with BuildKit") {
 			t.Errorf("it is %s", what)
@@ -155,7 +160,10 @@ func testOldBuildx(b *fixture) {
 
 func testDockerContext(b *fixture) {
 	p := b.newProject()
-	git := p.commit(map[string]string{"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n", "file": "one\n"})
+	git := p.commit(map[string]string{
+		"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n",
+		"file":           "one\n",
+	})
 	job := pathJob("app/Dockerfile")
 	job.BuildArgs = []*pb.EnvVar{{Name: "V", Value: "v 1"}}
 	b.mustBuild(git, job, "first v 1\n", "one\n")

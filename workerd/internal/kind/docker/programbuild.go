@@ -49,7 +49,8 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 			return err
 		}
 	case !p.buildkit:
-		return jobfault.Failed("this job needs BuildKit, because %s, but this worker has only Docker's classic builder: %s on it, or use a worker with BuildKit", need, installBuildxAdvice)
+		return jobfault.Failed("this job needs BuildKit, because %s, but this worker has only Docker's classic builder: "+
+			"%s on it, or use a worker with BuildKit", need, installBuildxAdvice)
 	}
 	if need != "" {
 		if _, err := fmt.Fprintf(out, "This job needs BuildKit, because %s\n", need); err != nil {
@@ -71,13 +72,17 @@ func (p *Program) checkOptions(r Request) error {
 	case r.Job.GetCacheTo() != "":
 		return jobfault.Failed("this worker's engine is Docker, which cannot export a cache: %s", otherWorker)
 	case len(jobkind.Platforms(r.Job)) > 1 && (!p.multiPlatform || p.buildx == ""):
-		return jobfault.Failed("this worker's Docker cannot build one image for several platforms: give it buildx and containerd's image store, or %s", otherWorker)
+		return jobfault.Failed("this worker's Docker cannot build one image for several platforms: "+
+			"give it buildx and containerd's image store, or %s", otherWorker)
 	case r.ShmBytes > 0 && p.usesBuildKit(r) && majorVersion(p.server) < 23:
 		return jobfault.Failed("BuildKit in this worker's Docker %s ignores --shm-size: upgrade to Docker 23 or later, or %s", p.server, otherWorker)
 	case len(r.Secrets) > 0 && p.mixesStepOutput():
-		return jobfault.Failed("this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or %s", installBuildxAdvice, otherWorker)
+		return jobfault.Failed(
+			"this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or %s",
+			installBuildxAdvice, otherWorker)
 	case len(r.Secrets) > 0 && p.recordPolicy == recordsPermanent:
-		return jobfault.Failed("this worker's Docker daemon would keep the output of steps, with any secrets in it: %s on it, or %s", installBuildxAdvice, otherWorker)
+		return jobfault.Failed("this worker's Docker daemon would keep the output of steps, with any secrets in it: %s on it, or %s",
+			installBuildxAdvice, otherWorker)
 	}
 	return nil
 }
@@ -159,7 +164,9 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 		}
 	}
 	if len(r.Job.GetCacheFrom()) > 0 {
-		if _, err := fmt.Fprintln(out, "Docker's classic builder imports no cache from a registry: --cache-from finds only images that the daemon has"); err != nil {
+		if _, err := fmt.Fprintln(out,
+			"Docker's classic builder imports no cache from a registry: "+
+				"--cache-from finds only images that the daemon has"); err != nil {
 			return err
 		}
 	}
@@ -273,7 +280,8 @@ func (p *Program) checkPlatform(ctx context.Context, r Request) error {
 	}
 	arch, _, _ := strings.Cut(rest, "/")
 	if built := said.lastLine(); built != system+"/"+cmp.Or(architectures[arch], arch) {
-		return jobfault.Failed("Docker's classic builder has built an image for %s instead of %s: base the last stage on an image for that platform, or build with BuildKit", built, r.Job.GetPlatform())
+		return jobfault.Failed("Docker's classic builder has built an image for %s instead of %s: "+
+			"base the last stage on an image for that platform, or build with BuildKit", built, r.Job.GetPlatform())
 	}
 	return nil
 }

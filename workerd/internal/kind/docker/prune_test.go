@@ -61,7 +61,11 @@ func testPruneFullDisk(b *fixture) {
 		t.Errorf("what was used just now is said to be pruned: %v", err)
 	}
 	b.mustBuild(nil, job, "---> cached")
-	k := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 0 }, Caches: []diskspace.Cache{{Name: "BuildKit's cache", Dir: engine.Dir(), FreePercent: 70, Prune: b.executor.Prune}}}
+	k := &diskspace.Pruner{
+		Log:     hclog.NewNullLogger(),
+		Running: func() int { return 0 },
+		Caches:  []diskspace.Cache{{Name: "BuildKit's cache", Dir: engine.Dir(), FreePercent: 70, Prune: b.executor.Prune}},
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	told, ended := make(chan string, 2), make(chan struct{})
 	go func() { defer close(ended); k.Run(ctx, func() { told <- k.Why() }) }()

@@ -71,7 +71,9 @@ func hideCacheNamespace(r *Request, log io.Writer) error {
 	}
 	r.Job = proto.CloneOf(r.Job)
 	r.Job.BuildArgs = slices.Insert(r.Job.BuildArgs, 0, &pb.EnvVar{Name: namespaceArg, Value: rand.Text()})
-	_, err = fmt.Fprintf(log, "Warning: this build gets empty cache mounts, since ARG %s would publish the secret name of this client's caches: remove that ARG\n", namespaceArg)
+	_, err = fmt.Fprintf(log,
+		"Warning: this build gets empty cache mounts, "+
+			"since ARG %s would publish the secret name of this client's caches: remove that ARG\n", namespaceArg)
 	return err
 }
 

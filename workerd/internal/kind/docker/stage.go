@@ -50,7 +50,9 @@ func (p *Program) exportStage(ctx context.Context, r Request) error {
 // checkExportable refuses artifacts from an image of which Docker can export only a part.
 func checkExportable(r Request) error {
 	if r.StageFile != "" && len(jobkind.Platforms(r.Job)) > 1 {
-		return jobfault.Failed("this worker's engine is Docker, which cannot take artifacts from an image for several platforms: use a worker with --docker=buildkit")
+		return jobfault.Failed(
+			"this worker's engine is Docker, which cannot take artifacts from an image for several platforms: " +
+				"use a worker with --docker=buildkit")
 	}
 	return nil
 }

@@ -13,7 +13,9 @@ func testFiles(b *fixture) {
 	cluster := new(files.Cluster)
 	w := cluster.NewWorker(b, b.executor, b.TempDir())
 	w.Scope = b.scope
-	job := inlineJob("FROM busybox AS build\nCOPY in /\nRUN mkdir /out && cp /in /a && ln /a /out/a && ln -s /etc/passwd /out/l && cat /in /in > /twice\nFROM scratch\nCOPY --from=build /twice /in\n")
+	job := inlineJob("FROM busybox AS build\nCOPY in /\n" +
+		"RUN mkdir /out && cp /in /a && ln /a /out/a && ln -s /etc/passwd /out/l && cat /in /in > /twice\n" +
+		"FROM scratch\nCOPY --from=build /twice /in\n")
 	job.Dir, job.Target = "sub", "build"
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: job}, Artifacts: []string{"/out", "none"}, Upload: cluster.Upload(b, map[string]string{"sub/in": "x"})}
 	w.Run(spec).Want(files.Succeeded, "out/a=x out/l->/etc/passwd", `"none" matched nothing`)

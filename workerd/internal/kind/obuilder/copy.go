@@ -66,9 +66,14 @@ func (b *build) scanAndCopy(ctx context.Context, c *buildState, op spec.Copy, in
 		}
 		input.Items = append(input.Items, it)
 	}
-	return b.advanceBy(ctx, c, engine.Step{ID: engine.ComputeID("copy", input), Base: c.base, BorrowsContext: true, Produce: func(ctx context.Context, dir string, _ io.Writer) error {
-		return copyInto(ctx, dir, root, input)
-	}})
+	return b.advanceBy(ctx, c, engine.Step{
+		ID:             engine.ComputeID("copy", input),
+		Base:           c.base,
+		BorrowsContext: true,
+		Produce: func(ctx context.Context, dir string, _ io.Writer) error {
+			return copyInto(ctx, dir, root, input)
+		},
+	})
 }
 
 // openCopySource opens the directory that a copy reads.

@@ -23,10 +23,14 @@ import (
 // A spec's Dockerfile copies the same files as the spec, to the same places.
 func TestDockerfileCopiesTheSame(t *testing.T) {
 	b := newFixture(t, "overlay")
-	r := obuilder.Request{Spec: b.parse(`((build one ((from busybox) (shell /bin/sh -c) (run (shell "mkdir /o; printf 1 >/o/f; printf 2 >/g"))))` + busybox(`(workdir "/t/it's $w") (copy (src lib file) (dst /t/into/)) (copy (src lib) (dst /t/as)) (copy (src file) (dst /t/name))
+	r := obuilder.Request{
+		Spec: b.parse(
+			`((build one ((from busybox) (shell /bin/sh -c) (run (shell "mkdir /o; printf 1 >/o/f; printf 2 >/g"))))` +
+				busybox(`(workdir "/t/it's $w") (copy (src lib file) (dst /t/into/)) (copy (src lib) (dst /t/as)) (copy (src file) (dst /t/name))
 		(copy (src /lib/sub/ .) (dst rel/)) (copy (src ./lib/sub) (dst ./))
 		(copy (src "odd [a]*.txt" q? "a\\b" "do$l'ar\"" --x) (dst "/t/it's/"))
-		(user (uid 5) (gid 6)) (copy (from (build one)) (src /o /g) (dst /t/one/)) (copy (src lib) (dst /t/))`)[1:])}
+		(user (uid 5) (gid 6)) (copy (from (build one)) (src /o /g) (dst /t/one/)) (copy (src lib) (dst /t/))`)[1:]),
+	}
 	r.Context = b.writeFiles(map[string]string{"lib/a": "1", "lib/sub/b": "2", "lib/sub/link": "->../a", "file": "3", "odd [a]*.txt": "4", "odd a.txt": "no",
 		"q?": "5", "qq": "no", `a\b`: "6", "ab": "no", `do$l'ar"`: "7", "--x": "8", "empty/": ""})
 	err := filepath.Walk(r.Context, func(path string, info os.FileInfo, err error) error {

@@ -141,7 +141,8 @@ func TestFailuresAreNotKept(t *testing.T) {
 			out := newOutput()
 			_, err := b.Build(b.Context(), r, out)
 			f, ok := err.(*jobfault.Failure)
-			if !ok || f.Text != `line 1, column 36: (run (shell "echo before; exit 3")): the command exited with code 3` || f.ExitCode != 3 || !strings.Contains(out.String(), "\nbefore\n") {
+			if !ok || f.Text != `line 1, column 36: (run (shell "echo before; exit 3")): the command exited with code 3` ||
+				f.ExitCode != 3 || !strings.Contains(out.String(), "\nbefore\n") {
 				b.Errorf("%v; log:\n%s", err, out)
 			}
 		}
@@ -149,7 +150,9 @@ func TestFailuresAreNotKept(t *testing.T) {
 			b.Errorf("%d results, %d misses", b.Count(), b.metricValue("cache_misses_total"))
 		}
 		b.checkNothingLeft()
-		f := b.mustFail(obuilder.Request{Spec: b.parse("((build a ((from busybox)))\n (from " + b.mirror.Host + "/nosuch))")}, "/nosuch does not exist in its registry")
+		f := b.mustFail(obuilder.Request{
+			Spec: b.parse("((build a ((from busybox)))\n (from " + b.mirror.Host + "/nosuch))"),
+		}, "/nosuch does not exist in its registry")
 		if !strings.HasPrefix(f.Text, "line 2, column 2: ") {
 			b.Errorf("a missing base fails with %q", f.Text)
 		}

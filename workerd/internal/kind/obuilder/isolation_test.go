@@ -118,7 +118,13 @@ func TestIsolatedJobIsRefusedSystemCalls(t *testing.T) {
 	image := enginetest.ServeBusybox(t) + "/perl"
 	perl := testenv.Need(t, "perl", "perl-base")
 	enginetest.PushBusyboxWith(t, image, enginetest.HostPrograms(t, perl))
-	calls := map[string]int{"keyctl": unix.SYS_KEYCTL, "io_uring": unix.SYS_IO_URING_SETUP, "perf": unix.SYS_PERF_EVENT_OPEN, "bpf": unix.SYS_BPF, "fsync": unix.SYS_FSYNC}
+	calls := map[string]int{
+		"keyctl":   unix.SYS_KEYCTL,
+		"io_uring": unix.SYS_IO_URING_SETUP,
+		"perf":     unix.SYS_PERF_EVENT_OPEN,
+		"bpf":      unix.SYS_BPF,
+		"fsync":    unix.SYS_FSYNC,
+	}
 	var script string
 	for name, number := range calls {
 		script += fmt.Sprintf(`print "%s ", syscall(%d, -1, 0, 0, 0, 0) < 0 ? $!+0 : 0, "\n";`, name, number)
@@ -186,7 +192,8 @@ func TestGVisor(t *testing.T) {
 	image := enginetest.ServeBusybox(t) + "/library/busybox"
 	withEngine(t, linux.Config{Dir: filepath.Join(t.TempDir(), "engine"), Runtime: "runsc"}, func(e *linux.Engine) {
 		wantLines(t, buildSteps(t, e, image, `(run (cache (c (target /c))) (shell "echo tree >/f; echo cache >/c/f"))
-			(user (uid 7) (gid 7)) (run (network host) (cache (c (target /c))) (shell "echo $(cat /f /c/f) $(dmesg | grep -c 'Starting gVisor')"))`), "tree cache 1")
+			(user (uid 7) (gid 7)) (run (network host) (cache (c (target /c))) (shell "echo $(cat /f /c/f) $(dmesg | grep -c 'Starting gVisor')"))`),
+			"tree cache 1")
 
 		checkout := t.TempDir()
 		job := func(argv ...string) container.Command {
@@ -210,7 +217,9 @@ func TestGVisor(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		log := &cancelOnOutput{cancel: cancel}
-		if _, err := runCommand(ctx, e.Engine, image, job("sh", "-c", "trap 'echo cleaned; exit' TERM; echo ready; while :; do sleep 0.1; done"), log); !errors.Is(err, context.Canceled) {
+		if _, err := runCommand(ctx, e.Engine, image,
+			job("sh", "-c", "trap 'echo cleaned; exit' TERM; echo ready; while :; do sleep 0.1; done"),
+			log); !errors.Is(err, context.Canceled) {
 			t.Errorf("cancelled: %v", err)
 		}
 		wantLines(t, log.String(), "cleaned")

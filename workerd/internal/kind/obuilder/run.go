@@ -36,7 +36,18 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 	if err != nil {
 		return err
 	}
-	input := runInput{Base: c.base, Workdir: c.workdir, User: c.user, Env: c.env, Shell: c.shell, Command: op.Command, Network: op.Network, Scope: b.scopeOf(op), Owner: owner, Options: b.Options}
+	input := runInput{
+		Base:    c.base,
+		Workdir: c.workdir,
+		User:    c.user,
+		Env:     c.env,
+		Shell:   c.shell,
+		Command: op.Command,
+		Network: op.Network,
+		Scope:   b.scopeOf(op),
+		Owner:   owner,
+		Options: b.Options,
+	}
 	command := container.Command{
 		Argv: append(slices.Clone(c.shell), op.Command), Env: c.env.WithDefaults(b.Passed), Dir: c.workdir,
 		User: c.user, Network: op.Network, Options: b.Options,
@@ -46,9 +57,13 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 		input.Secrets = append(input.Secrets, signedSecret{m.Target, b.SignSecret(value)})
 		command.Secrets = append(command.Secrets, container.Secret{Target: m.Target, Value: value})
 	}
-	return b.advanceBy(ctx, c, engine.Step{ID: engine.ComputeID("run", input), Base: c.base, Produce: func(ctx context.Context, dir string, log io.Writer) error {
-		return b.runInDraft(ctx, dir, command, owner, op.Caches, log)
-	}})
+	return b.advanceBy(ctx, c, engine.Step{
+		ID:   engine.ComputeID("run", input),
+		Base: c.base,
+		Produce: func(ctx context.Context, dir string, log io.Writer) error {
+			return b.runInDraft(ctx, dir, command, owner, op.Caches, log)
+		},
+	})
 }
 
 // scopeOf returns the cache scope that may use the result of a run step, or "" if every build may.

@@ -129,7 +129,8 @@ func TestResultsOfLimits(t *testing.T) {
 		{container.Limits{}, "found all\n---> saved"}, {container.Limits{PIDs: 30}, "found\n---> using"},
 	} {
 		r.Limits = c.limits
-		if _, log := b.build(r); !strings.Contains(strings.ReplaceAll(log, "[the command succeeded, but one of its processes was killed at the memory limit of 32MiB]\n", ""), c.want) {
+		if _, log := b.build(r); !strings.Contains(strings.ReplaceAll(log,
+			"[the command succeeded, but one of its processes was killed at the memory limit of 32MiB]\n", ""), c.want) {
 			t.Errorf("limits %v: want %q; log:\n%s", c.limits, c.want, log)
 		}
 	}

@@ -54,7 +54,8 @@ func TestCompareWithDocker(t *testing.T) {
 	testenv.Must(t, os.Chmod(clone, 0o755))
 	output(t, "git", "clone", "--quiet", source.Url, clone)
 	want := parseResults(output(t, filepath.Join(docker.Bin, "docker"),
-		append([]string{"--host", docker.Host, "run", "--rm", "--init", "--network", "none", "--volume", clone + ":/workspace", "--workdir", "/workspace", image}, argv...)...))
+		append([]string{"--host", docker.Host, "run", "--rm", "--init", "--network", "none", "--volume",
+			clone + ":/workspace", "--workdir", "/workspace", image}, argv...)...))
 	if listed := strings.Count(string(script), "\nprobe ") + 4; len(want) != listed || listed < 40 {
 		t.Fatalf("Docker gave %d results of %d: %v", len(want), listed, want)
 	}
@@ -139,12 +140,21 @@ func (b *fixture) openExecutors() map[string]executor.Executor {
 	t.Cleanup(func() { testenv.Must(t, protected.Close()) })
 	executors := map[string]executor.Executor{}
 	for prefix, engine := range map[string]*linux.Engine{"": b.engine, isolated: protected} {
-		executors[prefix+imageJob], err = sandbox.New(sandbox.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(work, prefix+"sandbox"), Source: source, JobUser: user}, Engine: engine})
+		executors[prefix+imageJob], err = sandbox.New(sandbox.Config{
+			Settings: jobdir.Settings{WorkDir: filepath.Join(work, prefix+"sandbox"), Source: source, JobUser: user},
+			Engine:   engine,
+		})
 		testenv.Must(t, err)
-		executors[prefix+obuilderStep], err = job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(work, prefix+"obuilder"), Source: source, JobUser: user}, Builder: obuilder.Builder{Engine: engine.Engine}})
+		executors[prefix+obuilderStep], err = job.New(job.Config{
+			Settings: jobdir.Settings{WorkDir: filepath.Join(work, prefix+"obuilder"), Source: source, JobUser: user},
+			Builder:  obuilder.Builder{Engine: engine.Engine},
+		})
 		testenv.Must(t, err)
 	}
-	executors[hostJob], err = command.New(command.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(work, "host"), Source: source, JobUser: user}, Runner: runner})
+	executors[hostJob], err = command.New(command.Config{
+		Settings: jobdir.Settings{WorkDir: filepath.Join(work, "host"), Source: source, JobUser: user},
+		Runner:   runner,
+	})
 	testenv.Must(t, err)
 	return executors
 }

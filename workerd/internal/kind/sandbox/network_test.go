@@ -24,7 +24,11 @@ func (b *fixture) runBoth(network, script string) []string {
 	b.Helper()
 	j := shell(script)
 	j.Network = network
-	steps, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(b.TempDir(), "steps")}, Builder: obuilder.Builder{Engine: b.engine.Engine}, Networks: b.config.Networks})
+	steps, err := job.New(job.Config{
+		Settings: jobdir.Settings{WorkDir: filepath.Join(b.TempDir(), "steps")},
+		Builder:  obuilder.Builder{Engine: b.engine.Engine},
+		Networks: b.config.Networks,
+	})
 	testenv.Must(b.T, err)
 	step := b.task(nil)
 	step.Spec.Kind = &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (shell /bin/sh -c) (run (network ` + network + `) (shell "` +

@@ -45,7 +45,8 @@ func TestServiceIsNotReadyWhenAnotherAnswers(t *testing.T) {
 		dying := scriptService("a", "until nc b 80 </dev/null; do sleep 0.05; done; sleep 0.5; exit 4", 80)
 		var out bytes.Buffer
 		o, err := b.executor.Run(t.Context(), b.taskWith("true", dying, scriptService("b", "echo mine; exec httpd -f -p 80")), &out)
-		if log := out.String(); err != nil || o.Message != "service a exited with code 4" || strings.Contains(log, "answers") || !strings.Contains(log, "b | mine\n") {
+		if log := out.String(); err != nil || o.Message != "service a exited with code 4" ||
+			strings.Contains(log, "answers") || !strings.Contains(log, "b | mine\n") {
 			t.Errorf("%v, %v\n%s", o, err, log)
 		}
 	})
@@ -59,7 +60,9 @@ func TestServiceOutputFollowsAFailure(t *testing.T) {
 			log := &watchedLog{want: "hanging\n", then: func() { stop(&executor.TimeLimitError{Limit: time.Second}) }}
 			o, err := b.executor.Run(ctx, b.taskWith(script, scriptService("db", "echo the cause; exec httpd -f -p 80", 80)), log)
 			stop(nil)
-			if err != nil || strings.HasSuffix(log.text.String(), "\n[service db ran until the job ended; its last output follows]\ndb | the cause\n") != isShown {
+			if err != nil ||
+				strings.HasSuffix(log.text.String(),
+					"\n[service db ran until the job ended; its last output follows]\ndb | the cause\n") != isShown {
 				t.Errorf("%s: %v, %v\n%s", script, o, err, &log.text)
 			}
 		}

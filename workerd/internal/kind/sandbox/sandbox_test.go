@@ -107,7 +107,8 @@ func (b *fixture) run(j *pb.SandboxJob) (*pb.Outcome, string) {
 
 func TestCommand(t *testing.T) {
 	b := newFixture(t, container.Limits{})
-	j := shell(`pwd; id -u; echo "$A,$ORIGIN,$SANDBOX_TEST_PASSED,$HOME,$WEIR_JOB_ID,$WEIR_ATTEMPT,$WEIR_POOL,$WEIR_CHECKOUT"; ls /sys/class/net; touch here /left`)
+	j := shell(
+		`pwd; id -u; echo "$A,$ORIGIN,$SANDBOX_TEST_PASSED,$HOME,$WEIR_JOB_ID,$WEIR_ATTEMPT,$WEIR_POOL,$WEIR_CHECKOUT"; ls /sys/class/net; touch here /left`)
 	j.Command.Env = []*pb.EnvVar{{Name: "A", Value: "b c"}}
 	for range 2 { // The second job sees nothing of the first.
 		o, said := b.run(j)
@@ -206,7 +207,8 @@ func TestFailures(t *testing.T) {
 func TestKilledProcessIsReported(t *testing.T) {
 	b := newFixture(t, container.Limits{Memory: 64 << 20})
 	o, said := b.run(shell("sh -c 'x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done'; printf on"))
-	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.HasSuffix(said, "on\n[the command succeeded, but one of its processes was killed at the memory limit of 64MiB]\n") {
+	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED ||
+		!strings.HasSuffix(said, "on\n[the command succeeded, but one of its processes was killed at the memory limit of 64MiB]\n") {
 		t.Errorf("%v\n%s", o, said)
 	}
 }
@@ -264,13 +266,15 @@ func TestCancel(t *testing.T) {
 		script, ends string
 		kill         bool
 	}{
-		"heeded":             {`trap 'echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
-		"a shell's command":  {`sh -c 'trap "echo bye; sleep 0.3; echo clean; exit" TERM; echo begun; while :; do sleep 0.1; done'; echo next`, "\nbye\nclean\n", false},
-		"its command first":  {`trap 'echo bye; exit' TERM; sh -c 'echo begun; sleep 1000'`, "\nbye\n", false},
-		"waits for a daemon": {`(sleep 1000 & echo $! >/pid); trap 'while [ -e /proc/$(cat /pid) ]; do :; done; echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
-		"ignored":            {`trap '' TERM; echo begun; sleep 1000`, "begun\n", false},
-		"not known":          {`echo begun; sleep 1000`, "begun\n", false},
-		"no grace":           {`trap 'echo waits' TERM; echo begun; while :; do sleep 0.1; done`, "", true},
+		"heeded": {`trap 'echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
+		"a shell's command": {`sh -c 'trap "echo bye; sleep 0.3; echo clean; exit" TERM; echo begun; while :; do sleep 0.1; done'; echo next`,
+			"\nbye\nclean\n", false},
+		"its command first": {`trap 'echo bye; exit' TERM; sh -c 'echo begun; sleep 1000'`, "\nbye\n", false},
+		"waits for a daemon": {`(sleep 1000 & echo $! >/pid); trap 'while [ -e /proc/$(cat /pid) ]; do :; done; echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`,
+			"\nbye\n", false},
+		"ignored":   {`trap '' TERM; echo begun; sleep 1000`, "begun\n", false},
+		"not known": {`echo begun; sleep 1000`, "begun\n", false},
+		"no grace":  {`trap 'echo waits' TERM; echo begun; while :; do sleep 0.1; done`, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
@@ -311,7 +315,8 @@ func TestPrivateImage(t *testing.T) {
 	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.HasSuffix(out.String(), "\nin:\n") {
 		t.Errorf("%v, %v\n%s", o, err, out.String())
 	}
-	if o, err := b.executor.Run(t.Context(), task([]byte("hunter2")), &out); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "must be a config.json") {
+	if o, err := b.executor.Run(t.Context(), task([]byte("hunter2")), &out); err != nil ||
+		o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "must be a config.json") {
 		t.Errorf("%v, %v", o, err)
 	}
 }

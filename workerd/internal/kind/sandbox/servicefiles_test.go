@@ -48,7 +48,8 @@ func TestServiceFilesStayWithinBothTrees(t *testing.T) {
 		err := copyServiceFiles(t.Context(), dir+"/checkout", tree, []*pb.ServiceFile{{Source: c.source, Target: c.target}}, spec.User{UID: 7})
 		_, isJobsFault := errors.AsType[*jobfault.Failure](err)
 		text, _ := os.ReadFile(filepath.Join(tree, c.copy))
-		if (c.failure == "" && (err != nil || string(text) != "schema\n")) || (c.failure != "" && (!isJobsFault || !strings.Contains(fmt.Sprint(err), c.failure))) {
+		if (c.failure == "" && (err != nil || string(text) != "schema\n")) ||
+			(c.failure != "" && (!isJobsFault || !strings.Contains(fmt.Sprint(err), c.failure))) {
 			t.Errorf("%+v: %q, %v", c, text, err)
 		}
 	}

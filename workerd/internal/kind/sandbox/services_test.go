@@ -150,7 +150,8 @@ func TestServicesOfTwoJobs(t *testing.T) {
 				&pb.Service{Name: "cache", Image: "redis"})
 			task.Spec.GetSandbox().Image = "postgres"
 			jobs.Go(func() {
-				if log := b.mustSucceed(b.executor, task); !strings.HasSuffix(log, "[service db answers on port 5432]\n[service cache answers on port 6379]\n"+who+" $3 "+who+" +OK <>\n") {
+				if log := b.mustSucceed(b.executor, task); !strings.HasSuffix(log,
+					"[service db answers on port 5432]\n[service cache answers on port 6379]\n"+who+" $3 "+who+" +OK <>\n") {
 					t.Errorf("the log of %s is\n%s", who, log)
 				}
 			})
@@ -170,7 +171,10 @@ func TestServiceFilesInitializePostgreSQL(t *testing.T) {
 		cluster.NewWorker(t, b.executor, t.TempDir()).Run(&pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: job}, Artifacts: []string{"out"},
 			Upload: cluster.Upload(t, map[string]string{"sql/1.sql": "create table t (who text);", "seed": "insert into t values ('ann');"}),
 			Services: []*pb.Service{{Name: "db", Image: "postgres", Env: []*pb.EnvVar{{Name: "POSTGRES_PASSWORD", Value: "test"}},
-				Files: []*pb.ServiceFile{{Source: "sql", Target: "/docker-entrypoint-initdb.d"}, {Source: "seed", Target: "/docker-entrypoint-initdb.d/2.sql"}}}},
+				Files: []*pb.ServiceFile{
+					{Source: "sql", Target: "/docker-entrypoint-initdb.d"},
+					{Source: "seed", Target: "/docker-entrypoint-initdb.d/2.sql"},
+				}}},
 		}).Want(files.Succeeded, "out=ann")
 	})
 }
@@ -178,11 +182,24 @@ func TestServiceFilesInitializePostgreSQL(t *testing.T) {
 func TestServicesFollowTheirImage(t *testing.T) {
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		b := newFixture(t, container.Limits{})
-		b.publishService("echo", v1.Config{User: "postgres", WorkingDir: "/srv", Env: []string{"A=image", "B=image"}, ExposedPorts: exposing("80/tcp", "53/udp"),
-			Entrypoint: []string{"sh", "-c", `exec nc -ll -p $0 -e echo $(id -u):$(id -g) $PWD $HOME $A $B $(tr '\0' '\n' </proc/$$/environ | grep ^b.c=) "<$WEIR_JOB_ID>" $(df -k /dev/shm | grep -c ' 4096 ')`}, Cmd: []string{"80"}})
+		b.publishService("echo", v1.Config{
+			User:         "postgres",
+			WorkingDir:   "/srv",
+			Env:          []string{"A=image", "B=image"},
+			ExposedPorts: exposing("80/tcp", "53/udp"),
+			Entrypoint: []string{"sh", "-c",
+				`exec nc -ll -p $0 -e echo $(id -u):$(id -g) $PWD $HOME $A $B $(tr '\0' '\n' </proc/$$/environ | grep ^b.c=) "<$WEIR_JOB_ID>" $(df -k /dev/shm | grep -c ' 4096 ')`},
+			Cmd: []string{"80"},
+		})
 		run := func() {
 			task := b.taskWith("nc a 80 -e sh -c 'cat >/tmp/a'; nc b 81 -e sh -c 'cat >/tmp/b'; cat /tmp/a /tmp/b", &pb.Service{Name: "a", Image: "echo"},
-				&pb.Service{Name: "b", Image: "echo", Args: []string{"81"}, Ports: []uint32{81}, Env: []*pb.EnvVar{{Name: "B", Value: "own"}, {Name: "b.c", Value: "d"}}})
+				&pb.Service{
+					Name:  "b",
+					Image: "echo",
+					Args:  []string{"81"},
+					Ports: []uint32{81},
+					Env:   []*pb.EnvVar{{Name: "B", Value: "own"}, {Name: "b.c", Value: "d"}},
+				})
 			task.Spec.ShmBytes = 4 << 20
 			const both = "999:998 /srv /var/lib/postgresql image "
 			if log := b.mustSucceed(b.executor, task); !strings.HasSuffix(log, both+"image <> 1\n"+both+"own b.c=d <> 1\n") {
@@ -237,10 +254,20 @@ func TestServicesThatFail(t *testing.T) {
 			message, log string
 		}{
 			{[]*pb.Service{script("seq 100; exit 3")}, 0, "^service db exited with code 3$", "its last output follows]\ndb | 51\n"},
-			{[]*pb.Service{script("sleep 600")}, time.Second, "^service db did not answer on port 80 within 1s: .*--service-port db:PORT", "it has printed nothing]"},
+			{
+				[]*pb.Service{script("sleep 600")},
+				time.Second,
+				"^service db did not answer on port 80 within 1s: .*--service-port db:PORT",
+				"it has printed nothing]",
+			},
 			{[]*pb.Service{script("x=xxxxxxxx; while :; do x=$x$x; done")}, 0, "^service db exceeded its memory limit of 32 ?MiB", ""},
 			{[]*pb.Service{{Name: "db", Image: "busybox"}}, 0, "^service db cannot start: its image has no entry point", ""},
-			{[]*pb.Service{{Name: "db", Image: "busybox", Args: []string{"nosuch"}, Ports: []uint32{80}}}, 0, "^service db cannot start: .*command not found", ""},
+			{
+				[]*pb.Service{{Name: "db", Image: "busybox", Args: []string{"nosuch"}, Ports: []uint32{80}}},
+				0,
+				"^service db cannot start: .*command not found",
+				"",
+			},
 			{[]*pb.Service{{Name: "db", Image: "busybox", Args: []string{"nosuch"}}}, 0, "^service db cannot start: .*command not found", ""},
 			{[]*pb.Service{{Name: "db", Image: "busybox", Args: []string{"/bin"}}}, 0, "^service db cannot start: .*not executable", ""},
 			{[]*pb.Service{{Name: "db", Image: b.registry + "/nosuch"}}, 0, "^service db cannot start: .*nosuch", ""},
@@ -253,7 +280,8 @@ func TestServicesThatFail(t *testing.T) {
 			task.Spec.Limits = &pb.Limits{MemoryBytes: 32 << 20}
 			var out bytes.Buffer
 			o, err := b.executor.Run(t.Context(), task, &out)
-			if log := out.String(); err != nil || !regexp.MustCompile(c.message).MatchString(o.Message) || !strings.Contains(log, c.log) || strings.Contains(log, "the job ran") {
+			if log := out.String(); err != nil || !regexp.MustCompile(c.message).MatchString(o.Message) ||
+				!strings.Contains(log, c.log) || strings.Contains(log, "the job ran") {
 				t.Errorf("%v, %v; want %q and %q\n%s", o, err, c.message, c.log, log)
 			}
 		}
@@ -272,7 +300,13 @@ func TestServicesBeforeTheJobStarts(t *testing.T) {
 
 		// The service named "once" has long ended when db answers.
 		b.mustSucceed(b.executor, b.taskWith("true", &pb.Service{Name: "once", Image: "busybox", Args: []string{"true"}},
-			&pb.Service{Name: "db", Image: "busybox", After: []string{"once"}, Ports: []uint32{80}, Args: []string{"sh", "-c", "sleep 0.5; exec nc -ll -p 80 -e true"}}))
+			&pb.Service{
+				Name:  "db",
+				Image: "busybox",
+				After: []string{"once"},
+				Ports: []uint32{80},
+				Args:  []string{"sh", "-c", "sleep 0.5; exec nc -ll -p 80 -e true"},
+			}))
 
 		// Service a answers only after db has printed more than a pipe holds. The job then still
 		// waits for db.

@@ -192,4 +192,5 @@ const Script = `for to in ` + OutsideName + ` ` + HostsName + ` 127.0.0.1 ` + Wo
 done`
 
 // Reached is the output of Script in a private network.
-const Reached = OutsideName + ": " + Outside + ".\n" + HostsName + ": " + Outside2 + ".\n127.0.0.1: .\n" + Worker + ": .\n" + LinkLocal + ": .\n" + Outside6 + ": .\n"
+const Reached = OutsideName + ": " + Outside + ".\n" + HostsName + ": " + Outside2 + ".\n127.0.0.1: .\n" + Worker +
+	": .\n" + LinkLocal + ": .\n" + Outside6 + ": .\n"

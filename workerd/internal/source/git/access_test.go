@@ -61,7 +61,9 @@ func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 	testenv.Must(t, os.Chmod(home+"/bin/git-lfs-authenticate", 0o755))
 	t.Setenv("PATH", os.Getenv("PATH")+":"+home+"/bin")
 	host, port, _ := strings.Cut(serveSSH(t, home, os.Getuid()), ":")
-	write(t, home+"/config", fmt.Sprintf("Host forge\n\tHostName %s\n\tPort %s\n\tIdentityFile %s/key\n\tUserKnownHostsFile %[3]s/ssh_known_hosts\n", host, port, home))
+	write(t, home+"/config",
+		fmt.Sprintf("Host forge\n\tHostName %s\n\tPort %s\n\tIdentityFile %s/key\n\tUserKnownHostsFile %[3]s/ssh_known_hosts\n",
+			host, port, home))
 	write(t, home+"/with-command", "[core]\n\tsshCommand = ssh -F ~/config\n")
 	for _, variable := range []string{"GIT_SSH_COMMAND=ssh -F ~/config", "GIT_CONFIG_GLOBAL=" + home + "/with-command"} {
 		b := newConfiguredFixture(t, Config{Env: []string{"HOME=" + home, variable}})

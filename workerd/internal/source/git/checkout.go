@@ -126,11 +126,23 @@ func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string
 	if w.lfs {
 		settings = append(settings, lfsFilters...)
 	}
-	return w.runGit(ctx, command{program: program, dir: w.Dir, args: args, user: cmp.Or(w.User, w.jobUser), local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: settings, env: []string{
-		"GIT_CEILING_DIRECTORIES=" + filepath.Dir(w.Dir),
-		"GIT_AUTHOR_NAME=weir", "GIT_AUTHOR_EMAIL=weir@localhost", "GIT_AUTHOR_DATE=" + mergeDate,
-		"GIT_COMMITTER_NAME=weir", "GIT_COMMITTER_EMAIL=weir@localhost", "GIT_COMMITTER_DATE=" + mergeDate,
-	}})
+	return w.runGit(ctx, command{
+		program:  program,
+		dir:      w.Dir,
+		args:     args,
+		user:     cmp.Or(w.User, w.jobUser),
+		local:    true,
+		log:      log,
+		hide:     w.Hide,
+		keep:     w.Keep,
+		home:     w.Home,
+		settings: settings,
+		env: []string{
+			"GIT_CEILING_DIRECTORIES=" + filepath.Dir(w.Dir),
+			"GIT_AUTHOR_NAME=weir", "GIT_AUTHOR_EMAIL=weir@localhost", "GIT_AUTHOR_DATE=" + mergeDate,
+			"GIT_COMMITTER_NAME=weir", "GIT_COMMITTER_EMAIL=weir@localhost", "GIT_COMMITTER_DATE=" + mergeDate,
+		},
+	})
 }
 
 // maxCheckoutWorkers limits the processes that write the files of one checkout.

@@ -54,7 +54,8 @@ func TestCrashLeftovers(t *testing.T) {
 	}
 	for name, harm := range map[string]func(t *testing.T, clone string){
 		"stale locks": func(t *testing.T, clone string) {
-			for _, file := range []string{"HEAD.lock", "config.lock", "packed-refs.lock", "shallow.lock", "refs/weir/x.lock", "gc.pid", "objects/pack/tmp_pack_1"} {
+			for _, file := range []string{"HEAD.lock", "config.lock", "packed-refs.lock",
+				"shallow.lock", "refs/weir/x.lock", "gc.pid", "objects/pack/tmp_pack_1"} {
 				write(t, filepath.Join(clone, file), "")
 			}
 		},

@@ -81,7 +81,8 @@ func TestCredentialsAreReadAsGitReadsThem(t *testing.T) {
 	} {
 		testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
 		git := exec.Command("git", "-c", credentialHelper(file), "credential", "fill")
-		git.Env, git.Stdin = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0"}, strings.NewReader("url=https://example.org\n")
+		git.Env, git.Stdin = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1",
+			"GIT_TERMINAL_PROMPT=0"}, strings.NewReader("url=https://example.org\n")
 		found := git.Run() == nil
 		err := checkCredentials(file, hclog.NewNullLogger())
 		if found != (err == nil) || (err != nil && (!strings.Contains(err.Error(), "line 1") || strings.Contains(err.Error(), "sesame"))) {

@@ -100,7 +100,8 @@ func (c *clone) packObjects(ctx context.Context, hashes []string, gitDir string)
 	defer input.Close()
 	objects := filepath.Join(gitDir, "objects")
 	said, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input,
-		env:  []string{"GIT_DIR=" + c.bare, "GIT_OBJECT_DIRECTORY=" + objects, "GIT_ALTERNATE_OBJECT_DIRECTORIES=" + quoteForGit(filepath.Join(c.bare, "objects"))},
+		env: []string{"GIT_DIR=" + c.bare, "GIT_OBJECT_DIRECTORY=" + objects,
+			"GIT_ALTERNATE_OBJECT_DIRECTORIES=" + quoteForGit(filepath.Join(c.bare, "objects"))},
 		args: []string{"pack-objects", "-q", "--revs", "--delta-base-offset", "--window=0", "--compression=0", filepath.Join(objects, "pack", "pack")}})
 	if err == nil && !ok {
 		err = packingError(said, "copy commits to the checkout")

@@ -80,7 +80,8 @@ func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, e
 	case err != nil:
 		return "", false, err
 	case exit.Signal == syscall.SIGSEGV || exit.Signal == syscall.SIGABRT: // a crash, not a kill from outside
-		return "", false, newFailure("git %s crashed on this repository (%s): check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
+		return "", false, newFailure("git %s crashed on this repository (%s): "+
+			"check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
 	case exit.Signal != 0:
 		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)
 	}

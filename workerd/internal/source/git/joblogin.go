@@ -77,7 +77,9 @@ func (c *clone) makeJobAccess(ctx context.Context, login *jobLogin) (*access, er
 	}
 	// Limit the helper to this server. Git and git-lfs ask for credentials again at each server
 	// that they are redirected to.
-	own.settings = append(own.settings, fmt.Sprintf(`credential.%s://%s.helper=!f() { test "$1" = get && cat %s; }; f`, server.Scheme, server.Host, quoteForShell(login.file)))
+	own.settings = append(own.settings,
+		fmt.Sprintf(`credential.%s://%s.helper=!f() { test "$1" = get && cat %s; }; f`,
+			server.Scheme, server.Host, quoteForShell(login.file)))
 	return own, nil
 }
 
@@ -108,7 +110,8 @@ func (c *clone) makeJobSSHCommand(ctx context.Context, keyFile string) (string, 
 		jump += " " + quoteForShell("ssh://"+jumps[last])
 		settings["proxycommand"] = "sh -c " + strings.ReplaceAll(quoteForShell(jump), "%", "%%")
 	}
-	text := "ssh -F /dev/null -o IdentitiesOnly=yes -o IdentityAgent=none -o PreferredAuthentications=publickey -o UpdateHostKeys=no -i " + quoteForShell(keyFile)
+	text := "ssh -F /dev/null -o IdentitiesOnly=yes -o IdentityAgent=none -o PreferredAuthentications=publickey " +
+		"-o UpdateHostKeys=no -i " + quoteForShell(keyFile)
 	for _, name := range routeOptions {
 		if value := settings[name]; value != "" {
 			text += " -o " + quoteForShell(name+"="+value)

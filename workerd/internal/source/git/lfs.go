@@ -62,7 +62,9 @@ func (c *clone) fetchLFS(ctx context.Context) error {
 		return err
 	}
 	if !c.lfs {
-		_, err := fmt.Fprintf(c.out, "Warning: %s keeps files in Git LFS, but git-lfs is not installed on this worker: the checkout has pointer files instead\n", c.url)
+		_, err := fmt.Fprintf(c.out,
+			"Warning: %s keeps files in Git LFS, but git-lfs is not installed on this worker: "+
+				"the checkout has pointer files instead\n", c.url)
 		return err
 	}
 	c.lfsFiles = map[string]bool{}
@@ -139,8 +141,9 @@ func (c *clone) forgetLFSLogins(ctx context.Context) error {
 var (
 	// lfsUnavailableMessage matches the messages of git-lfs for a server that does not answer, or that
 	// has a transient problem with a file.
-	lfsUnavailableMessage = lazyregexp.New(`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
-		`Could not resolve hostname|Connection (closed|reset)|\[` + transientStatus + `\]`)
+	lfsUnavailableMessage = lazyregexp.New(
+		`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
+			`Could not resolve hostname|Connection (closed|reset)|\[` + transientStatus + `\]`)
 	// lfsUnavailableTrace matches a response with a transient HTTP status in git-lfs's trace. Its
 	// messages omit the status if the server sends a text.
 	lfsUnavailableTrace = lazyregexp.New(`trace git-lfs: HTTP: ` + transientStatus + `\n`)

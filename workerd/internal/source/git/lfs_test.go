@@ -178,7 +178,13 @@ func TestLFSFilesAreThoseOfAClone(t *testing.T) {
 		"example.txt", example, "a.bin", l.pointer("a file", true), "plain.bin", "never converted", "empty.bin", "")
 	for range 2 {
 		dir, _ := b.mustCheckout(t, r.url, commit)
-		for name, want := range map[string]string{".data/huge.bin": excluded, "example.txt": example, "a.bin": "a file", "plain.bin": "never converted", "empty.bin": ""} {
+		for name, want := range map[string]string{
+			".data/huge.bin": excluded,
+			"example.txt":    example,
+			"a.bin":          "a file",
+			"plain.bin":      "never converted",
+			"empty.bin":      "",
+		} {
 			wantFile(t, dir, name, want)
 		}
 		write(t, lfsFile(b.cloneDir(t), fmt.Sprintf("%x", sha256.Sum256([]byte("a file")))), "broken")
@@ -226,7 +232,8 @@ func TestLFSStallIsAnOutage(t *testing.T) {
 	s.before.Store(&silent)
 	b.stallTimeout = 600 * time.Millisecond
 	_, log, err := b.checkout(t.Context(), r.url, commit)
-	if away, ok := errors.AsType[*outage.Error](err); !ok || !strings.Contains(away.Service, "Git LFS") || !strings.Contains(err.Error(), "it sent nothing for") {
+	if away, ok := errors.AsType[*outage.Error](err); !ok || !strings.Contains(away.Service, "Git LFS") ||
+		!strings.Contains(err.Error(), "it sent nothing for") {
 		t.Errorf("%v; log %q", err, log)
 	}
 }

@@ -33,7 +33,8 @@ func (w *worktree) mergeCommit(ctx context.Context, earlier []string, commit str
 		return newFailure("commit %s does not merge onto %s: conflict in %s; rebase one onto the other", commit, onto, strings.Join(conflicts, ", "))
 	}
 	if _, err := os.Lstat(filepath.Join(w.Dir, ".git", "shallow")); err == nil && strings.Contains(said, "unrelated histories") {
-		return newFailure("cannot merge %s onto %s: the server's repository is a shallow clone without their common history: run git fetch --unshallow there", commit, onto)
+		return newFailure("cannot merge %s onto %s: "+
+			"the server's repository is a shallow clone without their common history: run git fetch --unshallow there", commit, onto)
 	}
 	return w.failureError(said, fmt.Sprintf("merge %s onto %s", commit, onto))
 }

@@ -73,7 +73,9 @@ func (c *clone) omitCaseConflicts() error {
 	}
 	c.omittedRefs = conflicts
 	c.serverRefs = slices.DeleteFunc(c.serverRefs, c.isOmitted)
-	_, err := fmt.Fprintf(c.out, "Warning: the checkout of %s lacks %s: other names differ only in case, which this worker's file system ignores; git 2.%d or later keeps all\n",
+	_, err := fmt.Fprintf(c.out,
+		"Warning: the checkout of %s lacks %s: other names differ only in case, which this worker's file system ignores; "+
+			"git 2.%d or later keeps all\n",
 		c.url, strings.Join(conflicts, ", "), reftableVersion)
 	return err
 }

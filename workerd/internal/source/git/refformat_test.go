@@ -21,7 +21,9 @@ func (b *fixture) useGit3Defaults(t *testing.T) {
 	git, err := exec.LookPath("git")
 	testenv.Must(t, err)
 	dir := filepath.Dir(b.work)
-	script := fmt.Sprintf("#!/bin/sh\nGIT_DEFAULT_REF_FORMAT=reftable GIT_DEFAULT_HASH=sha256 GIT_GRAFT_FILE=none exec '%s' -c safe.bareRepository=explicit \"$@\"\n", git)
+	script := fmt.Sprintf(
+		"#!/bin/sh\nGIT_DEFAULT_REF_FORMAT=reftable GIT_DEFAULT_HASH=sha256 GIT_GRAFT_FILE=none "+
+			"exec '%s' -c safe.bareRepository=explicit \"$@\"\n", git)
 	// write through a shell, so that no child of the test inherits the open file
 	write := exec.Command("sh", "-c", `printf %s "$1" >git && chmod 755 git`, "sh", script)
 	write.Dir = dir
@@ -70,7 +72,8 @@ func TestBranchesThatDifferOnlyInCase(t *testing.T) {
 		}
 		dir, log := b.mustCheckout(t, r.url, commit)
 		have := strings.Fields(gitOutput(t, dir, "for-each-ref", "--format=%(refname:lstrip=3)", "refs/remotes"))
-		if strings.Join(have, " ") != want || strings.Count(log, "lacks refs/heads/Main, refs/heads/login") != warnings || strings.Contains(log, "Fetching") != fetches {
+		if strings.Join(have, " ") != want || strings.Count(log, "lacks refs/heads/Main, refs/heads/login") != warnings ||
+			strings.Contains(log, "Fetching") != fetches {
 			t.Errorf("the branches are %s, want %s; log:\n%s", have, want, log)
 		}
 	}

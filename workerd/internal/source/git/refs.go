@@ -174,7 +174,8 @@ func trackDefaultBranch(gitDir, branch string) error {
 	return errors.Join(
 		os.MkdirAll(dir, 0o755),
 		os.WriteFile(filepath.Join(dir, "HEAD"), []byte("ref: "+originPrefix+branch+"\n"), 0o644),
-		appendToFile(filepath.Join(gitDir, "config"), fmt.Sprintf("[branch %s]\n\tremote = origin\n\tmerge = %s\n", quoteForGit(branch), quoteForGit(branchPrefix+branch))),
+		appendToFile(filepath.Join(gitDir, "config"),
+			fmt.Sprintf("[branch %s]\n\tremote = origin\n\tmerge = %s\n", quoteForGit(branch), quoteForGit(branchPrefix+branch))),
 	)
 }
 

@@ -176,7 +176,11 @@ func TestTagHashResolvesToCommit(t *testing.T) {
 	}
 	tags := map[string]string{"tag": tag("v1", main), "tag of a tag": tag("v1-signed", "v1")}
 	topicTag := tag("topic-tag", topic)
-	nothing := map[string]string{"tree": r.git("rev-parse", main+"^{tree}"), "blob": r.git("rev-parse", main+":a"), "tag of something": tag("tree", main+"^{tree}")}
+	nothing := map[string]string{
+		"tree":             r.git("rev-parse", main+"^{tree}"),
+		"blob":             r.git("rev-parse", main+":a"),
+		"tag of something": tag("tree", main+"^{tree}"),
+	}
 	for _, bare := range []bool{false, true} {
 		t.Run(fmt.Sprintf("without history is %v", bare), func(t *testing.T) {
 			b := newFixture(t)
@@ -237,7 +241,8 @@ func TestTagsOfSubmodules(t *testing.T) {
 func TestRefListParsesTags(t *testing.T) {
 	a, b := strings.Repeat("a", 40), strings.Repeat("b", 64)
 	var list refList
-	for piece := range slices.Chunk([]byte("warning: of no use\n"+a+"\trefs/tags/v1\n"+b+"\trefs/tags/v1^{}\n"+b+" refs/tags/v2\n"+a+" refs/pull/1/head\n"+a+"\trefs/ta"), 7) {
+	for piece := range slices.Chunk(
+		[]byte("warning: of no use\n"+a+"\trefs/tags/v1\n"+b+"\trefs/tags/v1^{}\n"+b+" refs/tags/v2\n"+a+" refs/pull/1/head\n"+a+"\trefs/ta"), 7) {
 		if _, err := list.Write(piece); err != nil {
 			t.Fatal(err)
 		}

@@ -83,7 +83,8 @@ func (b *fixture) wantAdmitted(t *testing.T, c Client, url string, commits ...st
 	if strings.Contains(log, sesame) {
 		t.Errorf("the log shows the password: %s", log)
 	}
-	if sums, err := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c}, []Selection{{Path: "."}}, io.Discard); len(sums) != 1 {
+	if sums, err := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c},
+		[]Selection{{Path: "."}}, io.Discard); len(sums) != 1 {
 		t.Errorf("%s gets no fingerprint of %s: %v", c.Name, url, err)
 	}
 	return dir
@@ -260,7 +261,9 @@ func TestJobKeyReplacesTheWorkersKeys(t *testing.T) {
 	write(t, dir+"/authorized", string(ssh.MarshalAuthorizedKey(worker.PublicKey()))+string(ssh.MarshalAuthorizedKey(job.PublicKey())))
 	testenv.Must(t, os.WriteFile(dir+"/key", workerKey, 0o600))
 	_, port, _ := net.SplitHostPort(startSSHD(t, dir, dir+"/authorized"))
-	write(t, dir+"/config", fmt.Sprintf("Host behind\nProxyJump forge\nHost *\nHostName 127.0.0.1\nPort %s\nUser %s\nIdentityFile %s/key\nUserKnownHostsFile %[3]s/known_hosts\n", port, me.Username, dir))
+	write(t, dir+"/config",
+		fmt.Sprintf("Host behind\nProxyJump forge\nHost *\nHostName 127.0.0.1\nPort %s\nUser %s\nIdentityFile %s/key\n"+
+			"UserKnownHostsFile %[3]s/known_hosts\n", port, me.Username, dir))
 	b := newLoginFixture(t, Config{Env: []string{"GIT_SSH_COMMAND=ssh -F " + dir + "/config"}, Clients: []string{"ann"}})
 	r := newServer(t).repo(t, "private")
 	commit, url := r.commitAndPush("a", "1"), "forge:"+r.bare

@@ -96,7 +96,19 @@ type Source struct {
 // New creates the directory of the clones, checks that git is installed, and prunes clones
 // above the limit.
 func New(ctx context.Context, c Config) (*Source, error) {
-	s := &Source{dir: c.Dir, runner: c.Runner, jobUser: c.JobUser, stallTimeout: defaultStallTimeout, limit: c.Limit, credentials: c.Credentials, clients: c.Clients, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics), memos: map[string]memo{}}
+	s := &Source{
+		dir:          c.Dir,
+		runner:       c.Runner,
+		jobUser:      c.JobUser,
+		stallTimeout: defaultStallTimeout,
+		limit:        c.Limit,
+		credentials:  c.Credentials,
+		clients:      c.Clients,
+		outage:       c.Outage,
+		log:          c.Log,
+		metrics:      newMetrics(c.Metrics),
+		memos:        map[string]memo{},
+	}
 	if s.log == nil {
 		s.log = hclog.NewNullLogger()
 	}

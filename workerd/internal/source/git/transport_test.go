@@ -86,9 +86,11 @@ func TestOverSSH(t *testing.T) {
 			defer self.Close()
 			user := strconv.Itoa(uid)
 			cmd := exec.Command("unshare", "--mount", "sh", "-ec",
-				`mount --bind "$1" /etc/ssh; exec setpriv --reuid "$2" --regid "$2" --clear-groups /proc/self/fd/3 -test.v -test.run '^TestAsSomebodyOverSSH$'`, "sh", etc, user)
+				`mount --bind "$1" /etc/ssh; exec setpriv --reuid "$2" --regid "$2" --clear-groups /proc/self/fd/3 -test.v -test.run '^TestAsSomebodyOverSSH$'`,
+				"sh", etc, user)
 			cmd.Dir, cmd.ExtraFiles = "/", []*os.File{self}
-			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + tempDirFor(t, uid), sshURL + "=ssh://git@" + address + s.root + "/project.git", sshCommit + "=" + commit}
+			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + tempDirFor(t, uid),
+				sshURL + "=ssh://git@" + address + s.root + "/project.git", sshCommit + "=" + commit}
 			out, err := cmd.CombinedOutput()
 			if err != nil || !strings.Contains(string(out), "--- PASS") {
 				t.Errorf("%v\n%s", err, out)

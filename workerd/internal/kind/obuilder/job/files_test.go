@@ -24,7 +24,10 @@ func newFilesWorker(t *testing.T, cluster *files.Cluster) *files.Worker {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
 	dir := t.TempDir()
-	engine, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(dir, "engine"), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
+	engine, err := linux.Open(t.Context(), linux.Config{
+		Dir:     filepath.Join(dir, "engine"),
+		Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}},
+	})
 	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if err := engine.Close(); err != nil {
@@ -46,7 +49,9 @@ func specWithSteps(steps string, artifacts ...string) *pb.JobSpec {
 func TestFilesInAndOut(t *testing.T) {
 	cluster := new(files.Cluster)
 	w := newFilesWorker(t, cluster)
-	build := specWithSteps(`(run (shell "mkdir /real; ln -s /real /app; echo x | tee /tmp/a /tmp/b.o")) (workdir /app) (run (shell "echo 1 | tee out skip"))`, "*", "/tmp", "!**/*.o", "!skip")
+	build := specWithSteps(
+		`(run (shell "mkdir /real; ln -s /real /app; echo x | tee /tmp/a /tmp/b.o")) (workdir /app) (run (shell "echo 1 | tee out skip"))`,
+		"*", "/tmp", "!**/*.o", "!skip")
 	w.Run(build).Want(files.Succeeded, "out=1 tmp/a=x")
 	first := w.Run(build).Want(files.Succeeded, "out=1 tmp/a=x", "from cache").Job
 	w.Run(specWithSteps(`(run (shell "mkdir /app; echo half > /app/out; false")) (workdir /app)`, "out")).Want(files.Failed, "out=half")

@@ -78,8 +78,15 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	}
 	var bases []string
 	r := obuilder.Request{
-		Spec: s, Passed: e.area.Passed, Secrets: t.Secrets, Logins: own.WithWorkerLogins(t.HasWorkerLogins), Scope: t.CacheScope, Options: container.OptionsOf(t.Spec, t.MemoryReserved),
-		Files: t.Files, Networks: e.networks, OnBaseImage: func(image string) { bases = append(bases, image) },
+		Spec:        s,
+		Passed:      e.area.Passed,
+		Secrets:     t.Secrets,
+		Logins:      own.WithWorkerLogins(t.HasWorkerLogins),
+		Scope:       t.CacheScope,
+		Options:     container.OptionsOf(t.Spec, t.MemoryReserved),
+		Files:       t.Files,
+		Networks:    e.networks,
+		OnBaseImage: func(image string) { bases = append(bases, image) },
 	}
 	if t.WantsArtifacts() {
 		r.Collect = t.CollectArtifacts

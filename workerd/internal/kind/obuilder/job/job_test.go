@@ -38,7 +38,10 @@ func TestMain(m *testing.M) {
 func TestOutcomes(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
-	engine, err := linux.Open(t.Context(), linux.Config{Dir: t.TempDir(), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
+	engine, err := linux.Open(t.Context(), linux.Config{
+		Dir:     t.TempDir(),
+		Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}},
+	})
 	testenv.Must(t, err)
 	t.Cleanup(func() {
 		if err := engine.Close(); err != nil {
@@ -46,11 +49,22 @@ func TestOutcomes(t *testing.T) {
 		}
 	})
 	t.Setenv("JOB_TEST_PASSED", "yes")
-	e, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(t.TempDir(), "work"), PassEnv: []string{"JOB_TEST_PASSED", "JOB_TEST_UNSET"}, Log: hclog.NewNullLogger()}, Builder: obuilder.Builder{Engine: engine.Engine}})
+	e, err := job.New(job.Config{
+		Settings: jobdir.Settings{
+			WorkDir: filepath.Join(t.TempDir(), "work"),
+			PassEnv: []string{"JOB_TEST_PASSED", "JOB_TEST_UNSET"},
+			Log:     hclog.NewNullLogger(),
+		},
+		Builder: obuilder.Builder{Engine: engine.Engine},
+	})
 	testenv.Must(t, err)
 	t.Run("processes at the time limit", func(t *testing.T) {
 		var log strings.Builder
-		spec := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (shell /bin/sh -c) (run (shell "sleep $((1000+3)); :")))`}}}
+		spec := &pb.JobSpec{
+			Kind: &pb.JobSpec_Obuilder{
+				Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (shell /bin/sh -c) (run (shell "sleep $((1000+3)); :")))`},
+			},
+		}
 		for limit := time.Second; !strings.Contains(log.String(), "    sleep 1003\n"); limit *= 3 { // a busy machine needs longer
 			if o, err := executor.Timed(e).Run(t.Context(), executor.Task{Lease: 7, Spec: spec, TimeLimit: limit}, &log); err != nil || limit > 20*time.Second {
 				t.Fatalf("%v, %v; log:\n%s", o, err, &log)
@@ -171,7 +185,10 @@ func TestLeftoverCheckoutsAreRemoved(t *testing.T) {
 func TestWorkDirOutOfReach(t *testing.T) {
 	closed := filepath.Join(t.TempDir(), "closed")
 	testenv.Must(t, os.Mkdir(closed, 0o700))
-	_, err := job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(closed, "work"), JobUser: &supervise.User{Name: "nobody", UID: 65534, GID: 65534}}})
+	_, err := job.New(job.Config{Settings: jobdir.Settings{
+		WorkDir: filepath.Join(closed, "work"),
+		JobUser: &supervise.User{Name: "nobody", UID: 65534, GID: 65534},
+	}})
 	if err == nil || !strings.Contains(err.Error(), "may not pass "+closed) {
 		t.Error(err)
 	}

@@ -44,7 +44,11 @@ func newProject(t *testing.T) *project {
 	p := &project{t: t, root: t.TempDir()}
 	p.config = linux.Config{Dir: t.TempDir(), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}}
 	programs := p.runShell(".", "git init -q app; git init -q lib; git --exec-path")
-	server := httptest.NewServer(&cgi.Handler{Path: filepath.Join(programs, "git-http-backend"), Env: []string{"GIT_PROJECT_ROOT=" + p.root, "GIT_HTTP_EXPORT_ALL=1"}, Stderr: io.Discard})
+	server := httptest.NewServer(&cgi.Handler{
+		Path:   filepath.Join(programs, "git-http-backend"),
+		Env:    []string{"GIT_PROJECT_ROOT=" + p.root, "GIT_HTTP_EXPORT_ALL=1"},
+		Stderr: io.Discard,
+	})
 	t.Cleanup(server.Close)
 	p.server = server.URL
 	runner, err := supervise.New(t.Context())
@@ -63,7 +67,10 @@ func (p *project) openEngine() {
 	if p.engine, err = linux.Open(p.t.Context(), p.config); err != nil {
 		p.t.Fatal(err)
 	}
-	if p.executor, err = job.New(job.Config{Settings: jobdir.Settings{WorkDir: filepath.Join(p.root, "work"), Source: p.source}, Builder: obuilder.Builder{Engine: p.engine.Engine}}); err != nil {
+	if p.executor, err = job.New(job.Config{
+		Settings: jobdir.Settings{WorkDir: filepath.Join(p.root, "work"), Source: p.source},
+		Builder:  obuilder.Builder{Engine: p.engine.Engine},
+	}); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -78,7 +85,8 @@ func (p *project) runShell(dir, script string) string {
 	p.t.Helper()
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir = filepath.Join(p.root, dir)
-	cmd.Env = append(os.Environ(), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b")
+	cmd.Env = append(os.Environ(), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a",
+		"GIT_AUTHOR_EMAIL=a@b", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b")
 	var said strings.Builder
 	cmd.Stderr = &said
 	out, err := cmd.Output()
