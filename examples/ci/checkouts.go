@@ -5,15 +5,17 @@ package main
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 )
 
-// addSubmodule is a script that adds the repository $3 to the repository $2 as its submodule lib.
-// $1 is the server's address.
-const addSubmodule = `git clone -q "$1/$2" .
+// pushWithSubmodule is a script that pushes its directory to the repository $2, with the repository $3
+// as the submodule lib. $1 is the server's address. It pushes only once, because Gitea may start a run
+// for an earlier push too, and then cancel that run.
+const pushWithSubmodule = `git init -q -b main; git add .
 git update-index --add --cacheinfo "160000,$(git ls-remote "$1/$3" HEAD | cut -f 1),lib"
 printf '[submodule "lib"]\npath = lib\nurl = ../../%s.git\n' "$3" >.gitmodules
-git add .gitmodules; git -c user.name=A -c user.email=a@example.org commit -qm submodule; git push -q origin HEAD`
+git add .gitmodules; git -c user.name=A -c user.email=a@example.org commit -qm submodule; git push -q "$1/$2" main`
 
 // checkSubmodules checks that a build gets submodules only if the runner has checked them out.
 // Otherwise the build must work without permission to read them.
@@ -39,15 +41,20 @@ func (w workflow) checkWithSubmodule(g *gitea) error {
 	if err != nil {
 		return err
 	}
+	files := map[string]string{"Makefile": projectMakefile, actionPath: g.action, ".github/workflows/build.yml": text}
+	for name, content := range files {
+		file := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(content), 0o644)); err != nil {
+			return err
+		}
+	}
 	project := giteaUser + "/" + w.repository
 	library := project + "-lib"
 	err = errors.Join(
 		g.callAPI("POST", "/user/repos", map[string]any{"name": w.repository}, nil),
 		g.callAPI("POST", "/user/repos", map[string]any{"name": w.repository + "-lib", "private": w.isPrivate}, nil),
 		g.pushFiles(library, "main", map[string]string{"Makefile": projectMakefile}),
-		g.pushFiles(project, "main", map[string]string{"Makefile": projectMakefile, actionPath: g.action}),
-		g.runProgram("sh", "-ec", `cd "$4"; `+addSubmodule, "sh", g.urlWithLogin(), project, library, dir),
-		g.pushFiles(project, "main", map[string]string{".github/workflows/build.yml": text}),
+		g.runProgram("sh", "-ec", `cd "$4"; `+pushWithSubmodule, "sh", g.urlWithLogin(), project, library, dir),
 	)
 	if err != nil {
 		return err
