@@ -41,7 +41,7 @@ func followManual(r *runbook) {
 	r.startLinuxWorker()
 	for _, procedure := range []func(){
 		r.runReadOnlyCommands, r.maintainWorker, r.replaceAdminCapability, r.rotateGossipKey, r.usesBalancerAndSync,
-		r.backUp, r.restoreAndUndo, r.resetDamagedNode, r.recoverLostMajority, r.moveAllNodes,
+		r.backUp, r.restoreAndUndo, r.restoreWithTemporaryCapability, r.resetDamagedNode, r.recoverLostMajority, r.moveAllNodes,
 		func() { r.replaceNode(r.Nodes[0]) }, r.changeNodes, r.shutOutStolenKey, r.setZonesAndBucket, r.restoreIntoNewNodes,
 	} {
 		procedure()

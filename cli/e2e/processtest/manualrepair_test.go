@@ -88,6 +88,14 @@ func (r *runbook) restoreAndUndo() {
 	r.run("weir jobs", "younger")
 }
 
+// restoreWithTemporaryCapability runs the restore of the procedure for nothing but a snapshot. The
+// whole procedure needs ssh, so cli/release/packages tests it.
+func (r *runbook) restoreWithTemporaryCapability() {
+	r.run("weir snapshot save weir.snap", "saved")
+	r.here["temporary/admin.cap"] = r.AdminFile
+	r.run("weir snapshot restore weir.snap --other-cluster --connect temporary/admin.cap", "restored the state")
+}
+
 // restoreIntoNewNodes restores a snapshot into empty nodes. Each new node gets an old node's build
 // logs, and one node also gets the stored files.
 func (r *runbook) restoreIntoNewNodes() {
