@@ -119,6 +119,7 @@ func (c *survivalCluster) storeRandomWork() {
 		reply, err := c.Client(c.ci).Jobs().Submit(c.Context(), submit("p", fmt.Sprint("log", i), "ok", fmt.Sprint(1+c.random.IntN(200_000))))
 		c.must(err)
 		c.must(errorOf(watchUntilFinished(c.Context(), c.admin, reply.Job)))
+		c.awaitCompleteLogs() // a job's result can arrive before its log
 		_, c.logs[reply.Job], err = readAll(c.Context(), c.admin, reply.Job)
 		c.must(err)
 	}
@@ -140,13 +141,17 @@ func (c *survivalCluster) uploadCache(b *testBundle, name string) *testBundle {
 	return b
 }
 
-// askAtRest waits until the cluster has settled, and returns its answer to whether it survives the
-// loss of a zone. A negative answer must name a machine that really is small.
-func (c *survivalCluster) askAtRest() (answer *pb.ZoneTolerance) {
+func (c *survivalCluster) awaitCompleteLogs() {
 	c.Wait("all logs to be complete", func() bool {
 		jobs := slices.Collect(c.Leader().Server.Store().Copy(nil).AllJobs())
 		return !slices.ContainsFunc(jobs, func(j *fsm.Job) bool { return j.Attempts[len(j.Attempts)-1].Log == nil })
 	})
+}
+
+// askAtRest waits until the cluster has settled, and returns its answer to whether it survives the
+// loss of a zone. A negative answer must name a machine that really is small.
+func (c *survivalCluster) askAtRest() (answer *pb.ZoneTolerance) {
+	c.awaitCompleteLogs()
 	c.Wait("an answer that does not depend on time", func() bool {
 		c.evictions = c.countEvictions()
 		report, err := c.admin.Members().GetAutopilot(c.Context(), &pb.GetAutopilotRequest{})
