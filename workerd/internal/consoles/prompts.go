@@ -46,6 +46,7 @@ type promptWatcher struct {
 	stateAtPrompt   proclist.ShellState // the state at the last poll; zero if the shell was busy
 	stateAtLastLine proclist.ShellState
 	hasLine         bool // a line was entered since the last announced prompt
+	isPassingLine   bool // the worker has read a line, and has not written it to the shell yet
 	hasKeys         bool // any input has arrived since the last poll at a prompt
 }
 
@@ -100,7 +101,9 @@ func (w *promptWatcher) checkPrompt(isLineDelivered bool) (isAtPrompt, isNew boo
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	state := w.readState()
-	if !state.IsAtPrompt {
+	// A shell that has yet to read its line is about to run it, so its prompt must start no scan.
+	isBeforeLine := w.isPassingLine || state == w.stateAtLastLine
+	if !state.IsAtPrompt || isBeforeLine {
 		w.stateAtPrompt = proclist.ShellState{}
 		return false, false
 	}
@@ -124,14 +127,23 @@ func (w *promptWatcher) isStillAtPrompt() bool {
 	return false
 }
 
-// isAtUnusedPrompt is called for each chunk of input lines. It reports whether the shell is at a
+// beginPassingLine is called for each chunk of input lines. It reports whether the shell is at a
 // prompt that no earlier line is about to consume.
-func (w *promptWatcher) isAtUnusedPrompt() bool {
+func (w *promptWatcher) beginPassingLine() (isAtUnusedPrompt bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.isPassingLine = true
 	previous := w.stateAtLastLine
 	w.stateAtLastLine = w.readState()
 	return w.stateAtLastLine.IsAtPrompt && w.stateAtLastLine != previous
+}
+
+// endPassingLine is called when the shell has got its lines, and restarts the polling.
+func (w *promptWatcher) endPassingLine() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isPassingLine = false
+	chans.Wake(w.woken)
 }
 
 // isShellAlone reports whether the job is known to have no process but the shell.
@@ -145,7 +157,7 @@ func (w *promptWatcher) isShellAlone() bool {
 func (w *promptWatcher) hasNewLine() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.hasLine
+	return w.hasLine || w.isPassingLine
 }
 
 // readState asks the kernel what the shell is doing. If the kernel cannot tell, a pause in the
@@ -181,13 +193,13 @@ type watchedInput struct {
 func (in *watchedInput) Read(p []byte) (int, error) {
 	w := in.watcher
 	if in.hadLine { // the caller reads again only after it has passed that line to the shell
-		chans.Wake(w.woken)
+		w.endPassingLine()
 	}
 	n, err := in.from.Read(p)
 	lines := max(bytes.Count(p[:n], []byte("\r")), bytes.Count(p[:n], []byte("\n")))
 	in.hadLine = lines > 0
 	if in.hadLine {
-		w.beginLines(in.waitingLines+lines, w.isAtUnusedPrompt())
+		w.beginLines(in.waitingLines+lines, w.beginPassingLine())
 		in.waitingLines = 0
 		if p[n-1] != '\r' && p[n-1] != '\n' {
 			in.waitingLines = lines

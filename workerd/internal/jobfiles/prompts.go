@@ -48,8 +48,8 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 	s.command.IsIdle = false // the shell may have changed files, even if it has got no line
 	s.isSettled, s.isUnchanged = false, false
 	all, err := s.findChanges()
-	s.command.IsIdle = !hasNewLine()
-	if err != nil { // the check before the next line reports the error
+	s.command.IsIdle = true // a line that has arrived meanwhile waits in BeginLines
+	if err != nil {         // the check before the next line reports the error
 		return prompt
 	}
 	changes := s.update.SelectOwn(all, s.command)
@@ -57,10 +57,10 @@ func (s *editSession) describePrompt(hasNewLine func() bool, isAlone bool) *pb.P
 		prompt.HasChanges = s.update.HasUndeclinedChanges(changes)
 		prompt.Notes = s.selectNewNotes(changes.Notes)
 	}
-	s.isSettled = s.command.IsIdle && !prompt.HasChanges
+	s.isSettled = !prompt.HasChanges
 	isSoleWriter := isAlone && len(s.sessions) == 1 && !s.hasGuests
 	s.isUnchanged = s.isSettled && isSoleWriter && s.update.DescribeDifference(all, nil) == ""
-	if s.hasUncheckedLines && s.command.IsIdle {
+	if s.hasUncheckedLines {
 		s.warnOfDifference(all)
 		s.warnOfUncheckedLines(all)
 	}
@@ -91,7 +91,7 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 	}
 	s.hasUncheckedLines = !isAtPrompt || count > 1
 	s.isSettled, s.isUnchanged = false, false
-	if s.command.IsIdle {
+	if isAtPrompt {
 		s.update.MarkBusy(s.command)
 	}
 }
@@ -219,7 +219,7 @@ func (a *Attempt) packChanges(ctx context.Context, isStillAtPrompt func() bool) 
 	s := a.edits.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isResting := func() bool { return s.hasEnded || (isStillAtPrompt != nil && isStillAtPrompt()) }
+	isResting := func() bool { return s.hasEnded || (isStillAtPrompt != nil && isStillAtPrompt() && s.command.IsIdle) }
 	if s.hasLeft || !isResting() {
 		// Check before packing too: a command that ends during the packing would pass the later
 		// check.
