@@ -63,7 +63,7 @@ func scriptsLinesAreChecked(w *world) {
 	const warning = `may have seen other versions of "code"`
 	w.expect(`printf '`+asSomebody+`stash -q\ncat code\ngit stash pop -q\n' | weir shell`, result{Out: "good\n", Err: warning})
 	w.expect(`printf 'mv code ~/away\nls\nmv ~/away code\n' | weir shell --no-write-back`, result{Err: warning})
-	w.expect(`printf 'cat code\ncat code\n' | weir shell 2>&1 | grep -v 'waits for your edits'`, result{Out: "broken\nbroken\n"})
+	w.expect(`printf 'cat code\ncat code\n' | weir shell`, result{Out: "broken\nbroken\n"})
 }
 
 func outputInTheWayIsNamedAtEachLine(w *world) {

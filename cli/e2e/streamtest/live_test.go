@@ -83,11 +83,10 @@ func (s *pipedShell) expectLine(line, want string) {
 	}
 }
 
-// waitNotice matches the notices that tests ignore, because a busy machine can cause them at any
-// time. To check for the warning about differences, use expectDifference.
-var waitNotice = regexp.MustCompile(
-	`weir: (the \w+ waits for your edits|the changes to .* come back with those of another|` + differenceNotice + `|` +
-		uncheckedNotice + `).*\n`)
+// timingNotice matches the notices that depend on whether a line arrives before or after the
+// shell's prompt. To check for the warning about differences, use expectDifference.
+var timingNotice = regexp.MustCompile(
+	`weir: (the changes to .* come back with those of another|` + differenceNotice + `|` + uncheckedNotice + `).*\n`)
 
 const (
 	differenceNotice = "warning: the worker differs from your tree in "
@@ -111,7 +110,7 @@ func (s *pipedShell) expectEnd(texts ...string) {
 	s.w.Helper()
 	s.w.Must(s.lines.Close())
 	code := awaitExitCode(s.cmd)
-	said := waitNotice.ReplaceAllString(s.errs.String(), "")
+	said := timingNotice.ReplaceAllString(dropDelayNotices(s.errs.String()), "")
 	isMissing := func(text string) bool { return !strings.Contains(said, text) }
 	if code != 0 || strings.Count(said, "\n") != len(texts) || slices.ContainsFunc(texts, isMissing) {
 		s.w.Errorf("exit code %d and %q, want %q", code, said, texts)
@@ -362,9 +361,9 @@ while True:
 	c, out := w.command(w.Binary, "exec", "--live", "--", "python3", "-c", watcher), &weirtest.Buffer{}
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(strings.Repeat("unread\n", 1<<20)), out, out
 	w.Must(c.Start())
-	w.WaitUntil("the watcher", func() bool { return out.String() != "" })
+	w.WaitUntil("the watcher", func() bool { return startLine.MatchString(out.String()) })
 	w.editTree("echo 2 >../saved; mv ../saved a")
-	if code := awaitExitCode(c); code != 0 || out.String() != "up\nmoved_to a 2\nmodify a 2\nclose_write a 2\n" {
+	if code := awaitExitCode(c); code != 0 || dropDelayNotices(out.String()) != "up\nmoved_to a 2\nmodify a 2\nclose_write a 2\n" {
 		w.Errorf("exit code %d and %q", code, out)
 	}
 }
@@ -463,7 +462,7 @@ func keysPassHeldLine(w *world) {
 func failedEditsAreReported(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	s := w.startPipedShell("shell")
-	w.editTree("truncate -s 100G huge; echo 2 >a")
+	w.editTree("truncate -s 100G ../huge; mv ../huge .; echo 2 >a")
 	s.expectLine("ls", "a\n")
 	w.editTree("rm huge")
 	s.expectLine("cat a", "2\n")

@@ -60,7 +60,7 @@ func TestPrepare(t *testing.T) {
 			w.expect(`weir exec --prepare= -- cat web/f; cat web/f`, result{Err: "are undone"})
 			w.expect(`weir run --keep-failed 1m -- echo ran 2>&1 | grep -c '^ran\|^went on\|^Job failed: prepare has failed'`, result{Out: "1\n"})
 			w.expect(fmt.Sprint(`echo cat web/f | weir shell `, w.findLastJob().Id), result{Out: "1\n", Err: "prepare has failed"})
-			w.expect(`weir exec --timeout 2s --prepare 'sleep 600' -- echo ran`, result{Code: 255, Err: "prepare was stopped"})
+			w.expect(`weir exec --timeout 6s --prepare 'sleep 600' -- echo ran`, result{Code: 255, Err: "prepare was stopped"})
 		},
 		"runs again if its changes to sources are undone": func(w *world) {
 			w = w.withPrepare("echo 1 >generated")

@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -125,8 +128,8 @@ func (h *sessionHistory) expectUsersFiles() {
 }
 
 // checkLine enters a line, and checks that no ignored file was deleted or copied between the user
-// and the worker. isRight reports that weir warned before the line if and only if the shell's
-// sources differ from the user's.
+// and the worker. isRight reports that weir's warning before the line names exactly the sources
+// that differ between the shell and the user, so that no write-back is under way.
 func (h *sessionHistory) checkLine() (said string, isRight bool) {
 	users, before := h.runScript(showSources).Out, len(h.shell.errs.String())
 	mark := fmt.Sprintf("line %d of errors\n", h.shell.count)
@@ -137,7 +140,25 @@ func (h *sessionHistory) checkLine() (said string, isRight bool) {
 		h.Fatalf("the shell's secrets and outputs are %q, want %q", got, h.outputs)
 	}
 	h.expect(showOutputs, result{})
-	return said, (found != users) == strings.Contains(said, differenceNotice)
+	if found == users {
+		return said, !strings.Contains(said, differenceNotice)
+	}
+	return said, strings.Contains(said, differenceNotice+listDifferences(found, users)+": ")
+}
+
+// listDifferences compares two outputs of showSources, and lists the files as weir's warning does.
+func listDifferences(found, users string) string {
+	var names []string
+	for _, name := range []string{".gitignore", "a", "b", "c"} {
+		lines := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(name) + `:.*`)
+		if !slices.Equal(lines.FindAllString(found, -1), lines.FindAllString(users, -1)) {
+			names = append(names, strconv.Quote(name))
+		}
+	}
+	if len(names) > 3 {
+		return strings.Join(names[:3], ", ") + " and 1 more"
+	}
+	return strings.Join(names, ", ")
 }
 
 // askShell enters a line and returns its output. Within the line, file descriptor 3 is weir's

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -117,8 +118,20 @@ func (w *world) command(name string, args ...string) *exec.Cmd {
 
 type result = weirtest.Result
 
+// delayNotice matches the notices that weir prints if a step is slow, as any step may be on a busy
+// machine.
+var delayNotice = regexp.MustCompile(`weir: (` + strings.Join([]string{
+	`the \w+ waits for your edits.*`, `job \d+ is waiting: .*`, `.*; trying (again|another)`,
+	`the cluster does not answer; .*(\n  .*)*\n.*`, `the cluster answers again`,
+}, "|") + `)\n`)
+
+func dropDelayNotices(said string) string { return delayNotice.ReplaceAllString(said, "") }
+
+// runScript runs a script in the working tree. The result has no notices about delays.
 func (w *world) runScript(script string) result {
-	return weirtest.Run(w.TB, w.command("bash", "-c", script))
+	r := weirtest.Run(w.TB, w.command("bash", "-c", script))
+	r.Out, r.Err = dropDelayNotices(r.Out), dropDelayNotices(r.Err)
+	return r
 }
 
 // expect runs a script, which must exit with want.Code and print exactly want.Out. Its standard
@@ -159,9 +172,12 @@ func (w *world) startSleeper(script string, flags ...string) (c *exec.Cmd, outpu
 	c.Stdout, c.Stderr = output, output
 	w.Must(c.Start())
 	w.Cleanup(func() { _ = c.Wait() })
-	w.WaitUntil("the command to start", func() bool { return strings.Contains(output.String(), "up") })
+	w.WaitUntil("the command to start", func() bool { return startLine.MatchString(output.String()) })
 	return c, output
 }
+
+// startLine matches a whole line, because weir's own notices also contain "up".
+var startLine = regexp.MustCompile(`(?m)^up\r?$`)
 
 func awaitExitCode(c *exec.Cmd) int {
 	_ = c.Wait() // the exit code is checked instead
