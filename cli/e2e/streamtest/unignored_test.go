@@ -123,6 +123,17 @@ func TestUnignoredFiles(t *testing.T) {
 			w.startPipedShell("shell").expectEnd()
 			w.expect("rm .gitignore; weir exec -- cat a", result{Out: "1\n"})
 		},
+		"leave no workspace because an ended command's --include matches them": func(w *world) {
+			w = w.inNewTree("echo 1 >a.env")
+			s := w.startPipedShell("shell")
+			w.expect("weir exec --include '*.env' -- true", result{})
+			s.expectLine("true", "")
+			w.saveFile(".gitignore", "*.env\n")
+			s.expectLine("ls", "a.env\n")
+			w.expect("weir exec -- ls", result{Out: "a.env\n", Err: "git now ignores it"})
+			s.expectEnd("git now ignores it")
+			w.expect("weir exec -- ls", result{Out: "a.env\n"})
+		},
 		"of --include leave with the last command that has asked for them": func(w *world) {
 			w = w.inNewTree("echo '*.env' >.gitignore; echo 1 | tee a.env >b.env")
 			s := w.startPipedShell("shell")

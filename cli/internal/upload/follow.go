@@ -266,6 +266,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 		return err
 	}
 	f.view.seenAt = startedAt
+	f.forgetEndedInclusions()
 	return nil
 }
 

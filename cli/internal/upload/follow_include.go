@@ -3,6 +3,7 @@ package upload
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/weirbuild/weir/proto/bundle"
@@ -55,7 +56,23 @@ func (f *Follower) noteEndedInclusions(ctx context.Context) {
 	}
 }
 
-// isIncluded reports whether the --include of any command in the workspace has matched a name.
+// forgetEndedInclusions drops the patterns of ended commands once their files are off the worker.
+// Otherwise a source that matches them would be removed too, if git began to ignore it later.
+func (f *Follower) forgetEndedInclusions() {
+	refused := slices.Collect(maps.Keys(f.refusals))
+	for _, in := range slices.Clone(f.result.inclusions) {
+		if in.hasEnded && !slices.ContainsFunc(refused, in.matches) {
+			f.result.forgetInclusion(in.Job)
+			f.options.Journal.addEntry(journalEntry{WithdrawnJob: in.Job})
+		}
+	}
+}
+
+func (r *Result) forgetInclusion(job uint64) {
+	r.inclusions = slices.DeleteFunc(r.inclusions, func(in inclusion) bool { return in.Job == job })
+}
+
+// isIncluded reports whether the --include of a command in the workspace may have sent a name.
 func (r *Result) isIncluded(name string) bool {
 	return slices.ContainsFunc(r.inclusions, func(in inclusion) bool { return in.matches(name) })
 }

@@ -57,6 +57,9 @@ func (f *Follower) catchUp() {
 			markAbsent(gitFiles, f.result.gitFiles)
 		}
 		f.result.inclusions = append(f.result.inclusions, entry.Inclusions...)
+		if entry.WithdrawnJob != 0 && entry.WithdrawnJob != f.options.Job {
+			f.result.forgetInclusion(entry.WithdrawnJob)
+		}
 		for _, file := range entry.Files {
 			files[file.Name] = file
 		}
