@@ -23,6 +23,7 @@ func TestDifferences(t *testing.T) {
 		"spare":             spareWorkspaceIsPreparedAgain,
 		"typed ahead":       pastedLinesAreChecked,
 		"script":            scriptsLinesAreChecked,
+		"script with git":   scriptsMovesOfHeadAreNamed,
 		"output":            outputInTheWayIsNamedAtEachLine,
 		"read-only":         sessionNeedsNoWritableGit,
 		"deleted directory": deletedDirectoryIsNamedAtEachLine,
@@ -64,6 +65,26 @@ func scriptsLinesAreChecked(w *world) {
 	w.expect(`printf '`+asSomebody+`stash -q\ncat code\ngit stash pop -q\n' | weir shell`, result{Out: "good\n", Err: warning})
 	w.expect(`printf 'mv code ~/away\nls\nmv ~/away code\n' | weir shell --no-write-back`, result{Err: warning})
 	w.expect(`printf 'cat code\ncat code\n' | weir shell`, result{Out: "broken\nbroken\n"})
+	w.expect(`echo 'touch code' | weir shell`, result{})
+}
+
+// The lines bring a file back and delete it again, so no source shows a trace of them.
+func scriptsMovesOfHeadAreNamed(w *world) {
+	w = w.inNewTree("touch a gone" + commitAll + "; rm gone")
+	const warning = "git has moved HEAD or the stash meanwhile"
+	for _, stash := range []string{"stash -q", "stash -q -- gone"} {
+		w.expect(`printf '`+asSomebody+stash+`\nls\ngit stash pop -q\n' | weir shell`, result{Out: "a\ngone\n", Err: warning})
+	}
+	w.expect(`printf 'git checkout -qb other\ngit checkout -q main\n' | weir shell`, result{Err: warning})
+
+	s := w.startPipedShell("shell")
+	s.expectLine("git status -s\ntrue", " D gone\n")
+	w.editTree("true" + commitAll)
+	s.expectLine("git status -s", "")
+	s.expectEnd()
+	if s.errs.Contains(uncheckedNotice) {
+		w.Errorf("weir takes the user's commit for the shell's: %s", &s.errs)
+	}
 }
 
 func outputInTheWayIsNamedAtEachLine(w *world) {

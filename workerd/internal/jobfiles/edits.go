@@ -42,8 +42,9 @@ type editSession struct {
 	command *workspace.Command
 	notice  func(line string)
 
-	hasPrompts        bool // the command is a shell whose changes come back at its prompts
-	hasUncheckedLines bool // the command got an input line without a check for changes just before it
+	hasPrompts        bool   // the command is a shell whose changes come back at its prompts
+	hasUncheckedLines bool   // the command got an input line without a check for changes just before it
+	headStamps        string // workspace.Update.StampHeads at the last line that followed a check
 
 	lastScan    *workspace.Changes // the changes of all commands, scanned when this one ended before others
 	isSettled   bool               // the write-back after the shell's last line is over, or there is none
@@ -177,5 +178,17 @@ func (g *editGate) applyEdit(ctx context.Context, edit *layers.Edit, limits bund
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(scratchDir) }() // anything left is removed with the workspace
+	if edit.IsGit {
+		defer g.renewHeadStamps(root, g.update.StampHeads(root))
+	}
 	return g.update.ApplyEdit(ctx, root, edit, scratchDir, g.owner)
+}
+
+// renewHeadStamps keeps the user's own commit or checkout from counting as the work of a shell's lines.
+func (g *editGate) renewHeadStamps(root *os.Root, beforeEdit string) {
+	for _, s := range g.sessions {
+		if s.headStamps == beforeEdit {
+			s.headStamps = g.update.StampHeads(root)
+		}
+	}
 }

@@ -89,11 +89,24 @@ func (a *Attempt) BeginLines(count int, isAtPrompt bool) {
 	if (isAtPrompt || isScript) && !s.isUnchanged {
 		s.checkBeforeLine(isAtPrompt)
 	}
-	s.hasUncheckedLines = !isAtPrompt || count > 1
+	followsCheck := isAtPrompt || s.headStamps == "" // nothing has run before the first line
+	if followsCheck {
+		s.headStamps = s.stampHeads()
+	}
+	s.hasUncheckedLines = !followsCheck || count > 1
 	s.isSettled, s.isUnchanged = false, false
 	if isAtPrompt {
 		s.update.MarkBusy(s.command)
 	}
+}
+
+func (s *editSession) stampHeads() string {
+	root, err := s.tree.OpenCheckout()
+	if err != nil { // the next scan reports the error
+		return ""
+	}
+	defer root.Close()
+	return s.update.StampHeads(root)
 }
 
 func (s *editSession) checkBeforeLine(isAtPrompt bool) {
@@ -121,11 +134,11 @@ func (s *editSession) warnOfDifference(all *workspace.Changes) {
 	}
 }
 
-// warnOfUncheckedLines names the sources that pasted or typed-ahead lines may have changed and then
-// restored. If there are none, the next prompt is checked too: the worker may have seen the old
-// prompt while the lines were still on their way to the shell.
+// warnOfUncheckedLines warns if pasted or typed-ahead lines may have changed sources and then
+// restored them. If they have not so far, the next prompt is checked too, because a script's
+// question also looks like a prompt.
 func (s *editSession) warnOfUncheckedLines(all *workspace.Changes) {
-	line := all.DescribeRewritten()
+	line := all.DescribeUncheckedLines(s.headStamps)
 	if s.hasUncheckedLines && line != "" {
 		s.notice(line)
 		s.hasUncheckedLines = false

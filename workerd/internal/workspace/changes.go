@@ -43,6 +43,7 @@ type Changes struct {
 	hasOtherHead      bool     // HEAD itself has moved, and not only the stash
 	shortened         []string // the files that are gone or shorter
 	rewritten         []string // see listRewritten
+	headStamps        string   // see StampHeads
 	lackedObjectMarks []string
 }
 
@@ -143,6 +144,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	changes.notePermissions(u.files, files)
 	changes.rewritten = listRewritten(u.files, files)
+	changes.headStamps = u.StampHeads(root)
 	if takesDetails {
 		u.describeTimes(files, &changes.details)
 		changes.details.IgnoredMoves, err = u.findIgnoredMoves(root, files)

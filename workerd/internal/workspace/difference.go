@@ -93,11 +93,16 @@ func listRewritten(recorded, scanned []tree.File) (names []string) {
 	return names
 }
 
-// DescribeRewritten returns the warning for shell lines that ran without a check between them, or
-// "" if no source was rewritten meanwhile.
-func (c *Changes) DescribeRewritten() string {
-	if len(c.rewritten) == 0 {
-		return ""
+// DescribeUncheckedLines returns the warning for shell lines that ran without a check between them,
+// or "" if they have rewritten no source and moved neither HEAD nor the stash. headStamps is the
+// result of StampHeads before the first of those lines.
+func (c *Changes) DescribeUncheckedLines(headStamps string) string {
+	const warning = "warning: your last lines ran without a check between them, and may have seen "
+	switch {
+	case len(c.rewritten) > 0:
+		return warning + "other versions of " + listFirstNames(c.rewritten)
+	case c.headStamps != headStamps:
+		return warning + "other files, since git has moved HEAD or the stash meanwhile"
 	}
-	return "warning: your last lines ran without a check between them, and may have seen other versions of " + listFirstNames(c.rewritten)
+	return ""
 }

@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -50,4 +51,19 @@ func (u *Update) listMovedHeads(root *os.Root) []string {
 func (u *Update) isStash(name string) bool {
 	gitDir, isRef := strings.CutSuffix(name, "refs/stash")
 	return isRef && u.Has(strings.TrimSuffix(gitDir, "logs/")+"HEAD")
+}
+
+// StampHeads returns a token that changes whenever git moves HEAD or the stash in a repository,
+// even if git moves it back. git logs each move of HEAD, and locks the stash in the directory refs.
+func (u *Update) StampHeads(root *os.Root) string {
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	var stamps []uint64
+	for _, prefix := range listRepositories(u.files) {
+		for _, name := range []string{".git/logs/HEAD", ".git/refs"} {
+			stat, _ := disk.Stat(prefix + name) // a missing file has a stamp of its own
+			stamps = append(stamps, stat.Stamp())
+		}
+	}
+	return fmt.Sprint(stamps)
 }
