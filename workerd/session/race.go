@@ -95,11 +95,18 @@ func (s *Session) startNextAttempt(latest *attempt) *attempt {
 	s.dialer.LearnNames(s.route.addrs...)
 	s.closeUnusableConns()
 	if leader := s.route.leader; leader != "" {
-		isTried := s.race.pending[leader] != nil || (latest != nil && latest.addr == leader)
-		if !isTried || !s.isSilent(leader) {
-			return s.startAttempt(leader)
+		isPending := s.race.pending[leader] != nil
+		isTried := isPending || (latest != nil && latest.addr == leader)
+		isUnreachable := isTried && s.isSilent(leader)
+		if !isUnreachable {
+			// If the worker may not dial yet, it waits. But it does not wait to dial the node that
+			// it has lost, because the other nodes may name a new leader meanwhile.
+			started := s.startAttempt(leader)
+			if started != nil || isPending || leader != s.spread.lost {
+				return started
+			}
 		}
-		s.route.giveUpLeader(true)
+		s.route.giveUpLeader(isUnreachable)
 	}
 	for range len(s.route.addrs) + 1 {
 		if started := s.startAttempt(s.route.nextAddress()); started != nil {
@@ -122,7 +129,7 @@ func (s *Session) isSilent(addr string) bool {
 // no attempt may start now.
 func (s *Session) startAttempt(addr string) *attempt {
 	r, earlier := s.race, s.race.pending[addr]
-	a := &attempt{addr: addr, started: time.Now()}
+	a := &attempt{addr: addr}
 	switch {
 	case earlier == nil && s.conns[addr] != nil:
 		a.isProbe, a.conn = true, s.conns[addr]
@@ -130,7 +137,9 @@ func (s *Session) startAttempt(addr string) *attempt {
 		return nil
 	case !s.claimHandshake(addr):
 		return nil
-	case r.silentSince[addr].IsZero():
+	}
+	a.started = time.Now() // The time spent in claimHandshake does not count as silence.
+	if !a.isProbe && r.silentSince[addr].IsZero() {
 		r.silentSince[addr] = a.started
 	}
 	r.pending[addr] = a

@@ -325,3 +325,46 @@ func TestLargePoolReturnsSoon(t *testing.T) {
 		})
 	}
 }
+
+// Overloaded nodes answer slowly. An idle worker must not add to their load by dialling all of them.
+func TestIdleWorkerWaitsForSlowNodes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 0)
+		for i := range w.roundTrips {
+			w.roundTrips[i] = 600 * time.Millisecond
+		}
+		s := w.newWorker("w", w.cluster.Capability(t, w.cluster.Nodes[1]), false)
+		w.runWorker(s)
+		link := w.awaitLink(s, true)
+		w.change(func() {
+			if link.Relay || w.handshakes > 3 {
+				t.Errorf("after %d handshakes, the session is relayed: %v", w.handshakes, link.Relay)
+			}
+		})
+	})
+}
+
+// In a very large pool, an idle worker sends its first hello without a probe. If that hello meets a
+// dead spare connection, the worker must not keep sending its hellos there.
+func TestIdleWorkerOfAVeryLargePoolLeavesDeadSpareConns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const window = 25 * time.Second
+		w := newWorld(t, 3, window)
+		s := w.newWorker("w", w.cluster.Capability(t, w.cluster.Nodes[0]), false)
+		w.runWorker(s)
+		time.Sleep(2 * window)
+		w.change(func() {
+			for _, c := range w.conns {
+				c.isDead.Store(true)
+			}
+		})
+		w.awaitLink(s, false)
+		begun := time.Now()
+		w.awaitLink(s, true)
+		if took := time.Since(begun); took > 3*window {
+			t.Errorf("the worker needed %v", took)
+		}
+	})
+}

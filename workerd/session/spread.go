@@ -14,9 +14,6 @@ const (
 	maxBusyDelay = 30 * time.Second
 	// maxExtraTimeout is roughly the nodes' handshake timeout.
 	maxExtraTimeout = 4 * time.Second
-	// dialLimitDelay is the longest time that a simulated worker waits after Config.Dials has
-	// refused it a dial.
-	dialLimitDelay = 4 * time.Second
 	// spareSpeedup divides the reconnect window for workers that use spare connections. They need
 	// no handshake, so the nodes can take them that many times faster.
 	spareSpeedup = 3
@@ -95,8 +92,13 @@ func (s *Session) claimHandshake(addr string) bool {
 	if time.Now().Before(s.spread.turn) {
 		return false
 	}
+	// A simulated worker waits in line for its place, unless it has other attempts to attend to, or
+	// the line is for a node that may be frozen.
+	if len(s.race.pending) == 0 && addr != s.spread.lost {
+		return s.cfg.Dials.acquire(s.race.ctx, addr) == nil
+	}
 	if !s.cfg.Dials.tryAcquire(addr) {
-		s.delayNextDial(dialLimitDelay)
+		s.delayNextDial(s.spread.window)
 		return false
 	}
 	return true
