@@ -22,7 +22,16 @@ type child struct {
 
 // startChild starts `weir bench ARGS...`.
 func (b *bench) startChild(ctx context.Context, args ...string) (*child, error) {
-	cmd := exec.CommandContext(ctx, b.Binary, append([]string{"bench"}, args...)...)
+	return startProcess(exec.CommandContext(ctx, b.Binary, append([]string{"bench"}, args...)...), args[0])
+}
+
+// startNiceChild is like startChild, but the process gets only the processor time that the nodes
+// leave.
+func (b *bench) startNiceChild(ctx context.Context, args ...string) (*child, error) {
+	return startProcess(exec.CommandContext(ctx, "nice", append([]string{b.Binary, "bench"}, args...)...), args[0])
+}
+
+func startProcess(cmd *exec.Cmd, name string) (*child, error) {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
@@ -30,7 +39,7 @@ func (b *bench) startChild(ctx context.Context, args ...string) (*child, error) 
 		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start %s: %w", args[0], err)
+		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	return &child{cmd: cmd, lines: bufio.NewScanner(out)}, nil
 }
@@ -41,6 +50,15 @@ func (c *child) readResult(v any) error {
 		return errors.Join(errors.New("a benchmark process ended without a result"), c.lines.Err(), c.cmd.Wait())
 	}
 	return json.Unmarshal(c.lines.Bytes(), v)
+}
+
+// collectGarbage makes a process of simulated workers with Hold collect its garbage, and waits
+// until it has.
+func (c *child) collectGarbage() error {
+	if err := c.cmd.Process.Signal(syscall.SIGUSR1); err != nil {
+		return err
+	}
+	return c.readResult(&struct{}{})
 }
 
 // stop ends the process and waits for it.

@@ -9,9 +9,13 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/signal"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -50,6 +54,11 @@ type simWorker struct {
 
 // simDials are enough to keep the processors busy with handshakes.
 var simDials = session.NewDialLimit(64)
+
+// largePoolGCPercent makes garbage collections rare in a process with thousands of simulated
+// workers. Each collection stops them all for seconds, so that they miss their heartbeats. Real
+// workers share no heap.
+const largePoolGCPercent = 400
 
 func newSimWorker(c capability.Capability, pool, name string, slots uint32, logBytes int) *simWorker {
 	w := &simWorker{
@@ -233,6 +242,13 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
+	if cfg.Hold {
+		debug.SetGCPercent(largePoolGCPercent)
+		requests := make(chan os.Signal, 1)
+		signal.Notify(requests, syscall.SIGUSR1)
+		defer signal.Stop(requests)
+		g.Go(func() error { return collectGarbageOnRequest(ctx, requests) })
+	}
 	workers := make([]*simWorker, cfg.Workers)
 	prefix := "sim"
 	if cfg.Hold { // several processes with Hold share a pool, so their workers need distinct names
@@ -248,6 +264,21 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 		g.Go(func() error { return reportProgress(ctx, workers) })
 	}
 	return g.Wait()
+}
+
+// collectGarbageOnRequest is the other end of child.collectGarbage.
+func collectGarbageOnRequest(ctx context.Context, requests <-chan os.Signal) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-requests:
+			runtime.GC()
+			if err := printResult(struct{}{}); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 func reportProgress(ctx context.Context, workers []*simWorker) error {

@@ -51,13 +51,16 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
 	name, term, began := fmt.Sprintf("%d workers", n), r.highestTerm(ctx), time.Now()
+	var processes []*child
 	for left := n; left > 0; left -= workersPerProcess {
 		count := fmt.Sprint(min(left, workersPerProcess))
-		workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", count, "--hold")
+		// Real workers have machines of their own, and cannot keep a leader from its Raft heartbeats.
+		workers, err := b.startNiceChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", count, "--hold")
 		if err != nil {
 			return err
 		}
 		defer workers.stop()
+		processes = append(processes, workers)
 	}
 	if err := b.measureConnectTime(ctx, r, n, name+" start at once", name+" start, 99 %", began); err != nil {
 		return err
@@ -83,7 +86,7 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 		return err
 	}
 	elections := r.highestTerm(ctx) - term
-	later, err := b.measureFailovers(ctx, r, n)
+	later, err := b.measureFailovers(ctx, r, n, processes)
 	if err != nil {
 		return err
 	}
@@ -93,7 +96,10 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 
 // measureFailovers kills the leader, restarts that node, and then freezes the new leader. It
 // returns the number of elections beyond those that the two failovers need.
-func (b *bench) measureFailovers(ctx context.Context, r *benchCluster, workers int) (elections int, err error) {
+func (b *bench) measureFailovers(ctx context.Context, r *benchCluster, workers int, processes []*child) (elections int, err error) {
+	if err := collectGarbage(processes); err != nil {
+		return 0, err
+	}
 	killed, term, err := b.measureReconnect(ctx, r, workers, "killed", syscall.SIGKILL)
 	if err != nil {
 		return 0, err
@@ -111,9 +117,23 @@ func (b *bench) measureFailovers(ctx context.Context, r *benchCluster, workers i
 	if err := b.awaitSpareConns(ctx, r, workers, began); err != nil {
 		return 0, err
 	}
+	if err := collectGarbage(processes); err != nil {
+		return 0, err
+	}
 	elections = r.highestTerm(ctx) - term
 	_, term, err = b.measureReconnect(ctx, r, workers, "frozen", syscall.SIGSTOP)
 	return elections + r.highestTerm(ctx) - term, err
+}
+
+// collectGarbage makes the simulated workers collect their garbage now, so that they need not do so
+// during a failover. See largePoolGCPercent.
+func collectGarbage(processes []*child) error {
+	for _, process := range processes {
+		if err := process.collectGarbage(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // measureReconnect sends the leader a signal and waits until the workers have reconnected. It
