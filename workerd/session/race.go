@@ -108,8 +108,9 @@ func (s *Session) startNextAttempt(latest *attempt) *attempt {
 		}
 		s.route.giveUpLeader(isUnreachable)
 	}
-	for range len(s.route.addrs) + 1 {
-		if started := s.startAttempt(s.route.nextAddress()); started != nil {
+	for _, addr := range s.route.candidates() {
+		if started := s.startAttempt(addr); started != nil {
+			s.route.recordTried(addr)
 			return started
 		}
 	}

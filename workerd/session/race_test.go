@@ -368,3 +368,40 @@ func TestIdleWorkerOfAVeryLargePoolLeavesDeadSpareConns(t *testing.T) {
 		}
 	})
 }
+
+// A busy node makes the worker wait before its next dial. The following address must not lose its
+// turn meanwhile, or the worker would skip the leader in every round.
+func TestBusyFollowerDoesNotHideTheLeader(t *testing.T) {
+	t.Parallel()
+	for _, third := range []condition{killed, cutOff} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 3, 0)
+			w.conditions[0], w.admissions[1], w.leads, w.named = third, rate.NewLimiter(0, 0), 2, 2
+			s := w.newWorker("w", w.cluster.Capability(t), false)
+			s.route = routeOf(w.addrs...)
+			s.spread.busyDelay = maxBusyDelay // The wait is then rarely shorter than the pause between attempts.
+			w.runWorker(s)
+			w.awaitLink(s, true)
+			w.change(func() {
+				if w.refusals != 1 {
+					t.Errorf("third node %s: the worker has dialled the busy follower %d times, want once", third, w.refusals)
+				}
+			})
+		})
+	}
+}
+
+func TestBalancerStaysFirstWhileTheWorkerMayNotDial(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 0)
+		s := w.newWorker("w", w.balancerCapability(), true)
+		s.route.addAddresses(w.addrs)
+		s.handleSessionEnd(dialTarget{addr: balancerAddr}, &endedError{errSilent}, time.Now())
+		s.spread.turn = time.Now().Add(time.Second)
+		w.runWorker(s)
+		if link := w.awaitLink(s, true); link.Addr != balancerAddr {
+			t.Errorf("the worker has tried %s before the load balancer", link.Addr)
+		}
+	})
+}

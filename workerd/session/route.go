@@ -20,9 +20,8 @@ type dialTarget struct {
 // named the leader, and otherwise each known address in turn.
 type route struct {
 	given       []string // addresses from the current capability; never removed from addrs
-	addrs       []string // all known addresses
-	at          int      // index in addrs of the next address to try
-	preferred   string   // tried once before addrs[at]; for example, the node that named the leader
+	addrs       []string // all known addresses, in the order of their next turns
+	preferred   string   // tried once before addrs; for example, the node that named the leader
 	leader      string   // the leader's address, from a redirect
 	unreachable string   // the leader's address, if the worker has given up on it since the last hello
 }
@@ -40,7 +39,7 @@ func (r *route) setGiven(given []string) {
 	r.given = given
 	for _, i := range rand.Perm(len(given)) {
 		if !slices.Contains(r.addrs, given[i]) {
-			r.addrs, r.at = slices.Insert(r.addrs, 0, given[i]), 0
+			r.addrs = slices.Insert(r.addrs, 0, given[i])
 		}
 	}
 }
@@ -66,15 +65,22 @@ func (r *route) setMembers(addrs []string) {
 	r.addAddresses(addrs)
 }
 
-// nextAddress returns the address whose turn it is.
-func (r *route) nextAddress() string {
-	addr := r.preferred
-	if addr == "" {
-		addr = r.addrs[r.at%len(r.addrs)]
-		r.at = (r.at + 1) % len(r.addrs)
+// candidates returns the addresses in the order in which the worker should try them.
+func (r *route) candidates() []string {
+	if r.preferred == "" {
+		return r.addrs
+	}
+	return slices.Concat([]string{r.preferred}, r.addrs)
+}
+
+// recordTried moves addr to the end of the order, unless it was tried out of turn as the preferred
+// address. Addresses that the worker had to skip keep their places. Otherwise a busy node, which
+// delays the next dial, could make the worker skip the leader in every round.
+func (r *route) recordTried(addr string) {
+	if i := slices.Index(r.addrs, addr); i >= 0 && addr != r.preferred {
+		r.addrs = slices.Concat(r.addrs[:i], r.addrs[i+1:], []string{addr})
 	}
 	r.preferred = ""
-	return addr
 }
 
 // giveUpLeader forgets the leader's address. The worker then goes back to the node that named this
@@ -91,7 +97,8 @@ func (r *route) giveUpLeader(isUnreachable bool) {
 // the next round.
 func (r *route) recordLost(addr string) {
 	r.leader, r.preferred = "", ""
-	r.at = slices.Index(r.addrs, addr) + 1
+	next := slices.Index(r.addrs, addr) + 1
+	r.addrs = slices.Concat(r.addrs[next:], r.addrs[:next])
 }
 
 // backoff decides how long to wait between connection attempts.

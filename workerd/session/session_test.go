@@ -244,7 +244,7 @@ func TestRefusalByLaggingNodeIsNotFatal(t *testing.T) {
 	l := sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "unknown capability"))
 	c.Nodes[1].OnSession(l.Serve)
-	startSession(t, c, func(s *Session) { s.route.at = slices.Index(s.route.addrs, c.Nodes[0].Addr) })
+	startSession(t, c, func(s *Session) { s.route.preferred = c.Nodes[0].Addr })
 	receiveWithin(t, l.Hellos, "a session with the other node")
 }
 
