@@ -1,10 +1,12 @@
 package bundle
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -68,7 +70,7 @@ type Unpacked struct {
 // atomically, so after an error every file is either the old version or the complete new version.
 // An existing link is replaced, not followed. An existing directory keeps its mode and owner. It is
 // an error if a non-empty directory has the name of a file. Without MakeBackupDir, nothing is
-// synced to disk.
+// synced to disk. The functions in options are called one at a time.
 func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOptions) (*Unpacked, error) {
 	entries, err := r.Entries(ctx)
 	if err != nil {
@@ -215,7 +217,7 @@ func (u *unpacker) finishDirectories() error {
 
 // planFiles returns the entries whose headers to read, their pieces, and the bytes to write.
 // When everything is unpacked, all headers and the trailer are checked.
-func (u *unpacker) planFiles(everything bool) (indexes, plan []int, bytes int64) {
+func (u *unpacker) planFiles(everything bool) (indexes, plan []int, total int64) {
 	for i := range u.entries {
 		if e := &u.entries[i]; u.selected[i] && e.Type == HardLink {
 			if file, _ := findEntry(u.entries, e.Link); !u.selected[file] && u.standIns[file] == "" {
@@ -227,13 +229,13 @@ func (u *unpacker) planFiles(everything bool) (indexes, plan []int, bytes int64)
 		if e := &u.entries[i]; everything || (u.selected[i] && e.Type == File) || u.standIns[i] != "" {
 			indexes = append(indexes, i)
 			plan = u.reader.planRange(plan, e.offset, u.reader.entryEnd(u.entries, i))
-			bytes += e.contentBytes()
+			total += e.contentBytes()
 		}
 	}
 	if end := u.reader.streamBytes(); everything {
 		plan = u.reader.planRange(plan, end-trailerBytes, end)
 	}
-	return indexes, plan, bytes
+	return indexes, plan, total
 }
 
 func (u *unpacker) writeFiles(ctx context.Context) error {
@@ -246,28 +248,17 @@ func (u *unpacker) writeFiles(ctx context.Context) error {
 	defer pieces.Close()
 	copier := newCopier(nil)
 	if u.options.Progress != nil {
-		copier.progress = func(bytes int64) { u.options.Progress(bytes, total) }
+		copier.progress = func(copied int64) { u.options.Progress(copied, total) }
 	}
+	batches := &batchWriter{unpacker: u}
 	for _, i := range indexes {
-		if err := cmp.Or(ctx.Err(), u.reader.readHeader(pieces, u.entries, i)); err != nil {
-			return err
+		if err = u.unpackContent(ctx, i, pieces, copier, batches); err != nil {
+			break
 		}
-		e := &u.entries[i]
-		if e.Type != File {
-			continue
-		}
-		name := cmp.Or(u.standIns[i], e.Name)
-		err := u.replaceName(ctx, name, File, func(dir *os.Root) error {
-			f, err := dir.OpenFile(u.tempName, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
-			if err != nil {
-				return err
-			}
-			err = copier.copyAndDigest(ctx, f, pieces, e, u.options.Digested)
-			return cmp.Or(err, f.Chmod(e.Mode), f.Close(), setTime(dir, u.tempName, u.limitTime(e.ModTime)), u.setOwner(dir, u.tempName))
-		})
-		if err != nil {
-			return describeError("unpack", name, err)
-		}
+	}
+	// The batches hold earlier files, so their error comes first.
+	if err := cmp.Or(batches.flush(ctx), err); err != nil {
+		return err
 	}
 	u.result.Bytes = copier.copied
 	if everything {
@@ -276,6 +267,43 @@ func (u *unpacker) writeFiles(ctx context.Context) error {
 		}
 	}
 	return u.applyWaiting(ctx)
+}
+
+// unpackContent checks the header of entry i. If the entry is a file, it writes the file or adds it to batches.
+func (u *unpacker) unpackContent(ctx context.Context, i int, pieces *pieceReader, copier *copier, batches *batchWriter) error {
+	if err := cmp.Or(ctx.Err(), u.reader.readHeader(pieces, u.entries, i)); err != nil {
+		return err
+	}
+	e := &u.entries[i]
+	if e.Type != File {
+		return nil
+	}
+	name := cmp.Or(u.standIns[i], e.Name)
+	copyContent := func(to io.Writer) error { return copier.copyAndDigest(ctx, to, pieces, e, u.options.Digested) }
+	if !batches.canWrite(name, e) {
+		if err := batches.flush(ctx); err != nil {
+			return err
+		}
+		return u.writeFile(ctx, name, e, copyContent)
+	}
+	var content bytes.Buffer
+	if err := copyContent(&content); err != nil {
+		return describeError("unpack", name, err)
+	}
+	return batches.addFile(ctx, bufferedFile{name: name, entry: e, content: content.Bytes()})
+}
+
+// writeFile puts the file of an entry at name.
+func (u *unpacker) writeFile(ctx context.Context, name string, e *Entry, copyContent func(to io.Writer) error) error {
+	err := u.replaceName(ctx, name, File, func(dir *os.Root) error {
+		f, err := dir.OpenFile(u.tempName, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
+		if err != nil {
+			return err
+		}
+		err = copyContent(f)
+		return cmp.Or(err, f.Chmod(e.Mode), f.Close(), setTime(dir, u.tempName, u.limitTime(e.ModTime)), u.setOwner(dir, u.tempName))
+	})
+	return describeError("unpack", name, err)
 }
 
 func (u *unpacker) makeHardLink(ctx context.Context, e *Entry) error {
