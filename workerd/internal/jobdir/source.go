@@ -197,7 +197,12 @@ func handOver(dir string, user *supervise.User) error {
 
 // removeGitDirs removes every entry named .git from the checkout, including those of submodules.
 func removeGitDirs(checkout string) error {
-	err := filepath.WalkDir(checkout, func(path string, d fs.DirEntry, err error) error {
+	// git checks out no file named .git, so a checkout without submodules needs no search.
+	top := checkout
+	if _, err := os.Lstat(filepath.Join(checkout, ".gitmodules")); errors.Is(err, fs.ErrNotExist) {
+		top = filepath.Join(checkout, ".git")
+	}
+	err := filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() != ".git" {
 			return err
 		}
