@@ -203,6 +203,7 @@ type command struct {
 	at      int64
 
 	followsEdits bool
+	awaitLimits  func() (bundle.Limits, error) // called at each listing of the user's tree; may be nil
 
 	sent, found, left files
 	realBefore        files // the real workspace at the start of the command
@@ -234,6 +235,7 @@ func (h *history) playCommand() {
 func (h *history) beginCommand(c *command) notes {
 	ctx := h.t.Context()
 	options := upload.Options{Dir: h.top, WithGit: true, WithReport: true, AsCommitted: true, EmptyDirs: true}
+	options.AwaitLimits = c.awaitLimits
 	if h.includes {
 		options.Include = []string{includedName}
 	}

@@ -3,6 +3,7 @@
 package treetest
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -39,6 +40,46 @@ func TestLiveHistories(t *testing.T) {
 			}
 			t.Log(h.counts)
 		})
+	}
+}
+
+// The delivery that follows a copy fails, as it does if the user saves or deletes a second file
+// just then. The first save must still replace the command's version, without a second copy.
+func TestSaveWinsAfterFailedDelivery(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 0)
+	writeFile := func(dir, name, text string) {
+		saved := filepath.Join(h.workspace.Dir, "saved")
+		h.must(os.WriteFile(saved, []byte(text), 0o644))
+		h.must(os.Rename(saved, filepath.Join(dir, name)))
+	}
+	hasFailed := false
+	c := &command{followsEdits: true, awaitLimits: func() (bundle.Limits, error) {
+		if h.counts["copies"] == 0 || hasFailed {
+			return bundle.Limits{}, nil
+		}
+		hasFailed = true
+		writeFile(h.top, "x.y", "mine")
+		return bundle.Limits{}, bundle.ErrChanged
+	}}
+	h.beginCommand(c)
+	follower, _, _ := h.followEdits(c.result, upload.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
+	writeFile(h.workspace.Checkout(), "x.c", "theirs")
+	writeFile(h.workspace.Checkout(), "x.y", "theirs")
+	writeFile(h.top, "x.c", "mine")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { follower.Run(ctx) })
+	testenv.WaitUntil(t, "both saves", func() bool {
+		first, _ := os.ReadFile(filepath.Join(h.workspace.Checkout(), "x.c")) // a failed read is tried again
+		second, _ := os.ReadFile(filepath.Join(h.workspace.Checkout(), "x.y"))
+		return string(first) == "mine" && string(second) == "mine"
+	})
+	cancel()
+	running.Wait()
+	if h.counts["copies"] != 2 {
+		t.Errorf("weir has made %d copies of two files: %q", h.counts["copies"], h.steps)
 	}
 }
 

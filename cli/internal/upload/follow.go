@@ -78,9 +78,10 @@ type Follower struct {
 	seenGit   []tree.File
 	isSkipped map[bundle.Skipped]bool // files that cannot be sent, and that the user was warned about
 	refusals  map[string]*refusal     // the edits that the worker has refused, by name
-	// copied holds the ids of the command's file versions that have been backed up locally. The
-	// next edit may overwrite those versions.
-	copied   [][]byte
+	// hasNewCopies means that the command's versions of conflicting files have been backed up, and
+	// that the user's versions are yet to be sent again.
+	hasNewCopies bool
+
 	failure  error // the error of the last delivery
 	warnedAt time.Time
 
@@ -111,6 +112,9 @@ type refusal struct {
 	// isRepeated means that the client warns about the refusal before each line. Otherwise the
 	// worker does that, or the name is in .git.
 	isRepeated bool
+	// copiedVersion is the id of the command's version that has been backed up locally, or nil. An
+	// edit may overwrite that version.
+	copiedVersion []byte
 }
 
 // Follow returns a follower that sends edits to the stream of client.Console.Edits.
@@ -310,6 +314,9 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 			return err
 		}
 		now.retried = hints.retried
+		if f.hasNewCopies {
+			now.retried = slices.Sorted(maps.Keys(f.refusals))
+		}
 		changes, err := f.sendListing(ctx, now, &f.result.files)
 		if err != nil {
 			return err
@@ -325,10 +332,8 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 		}
 		hints.retried = nil
 		// Limit the rounds, because the command may keep rewriting the file.
-		if len(f.copied) > 0 && round <= maxTries {
-			hints.retried = slices.Sorted(maps.Keys(f.refusals))
-		}
-		if !hasNewDirs && len(hints.retried) == 0 {
+		f.hasNewCopies = f.hasNewCopies && round <= maxTries
+		if !hasNewDirs && !f.hasNewCopies {
 			return nil
 		}
 		hints.needsListing = true

@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -32,8 +33,12 @@ type editStore struct {
 }
 
 func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, total int64)) error {
-	header := &pb.TreeEdit{IsGit: s.isGit, SavedNs: s.savedAt.UnixNano(), SaveWins: true, Copied: s.follower.copied}
-	s.follower.copied = nil
+	header := &pb.TreeEdit{IsGit: s.isGit, SavedNs: s.savedAt.UnixNano(), SaveWins: true}
+	for _, r := range s.follower.refusals {
+		if r.copiedVersion != nil {
+			header.Copied = append(header.Copied, r.copiedVersion)
+		}
+	}
 	if err := layers.SendEdit(s.follower.stream, header, packed); err != nil {
 		return fmt.Errorf("send them to the worker: %w", err)
 	}
@@ -104,7 +109,8 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 
 // dropRefused records the edits that the worker has refused, and returns files without them.
 func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, refused []*pb.RefusedEdit) []tree.File {
-	f.copyVersions(ctx, refused)
+	copied := f.copyVersions(ctx, refused)
+	f.hasNewCopies = len(copied) > 0
 	isRefused := map[string]bool{}
 	for _, r := range refused {
 		name := string(r.Name)
@@ -118,12 +124,13 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 		isDeletion := file == nil || file.Type == tree.Absent
 		isRetry := isUnchanged(old, file) || (old == nil && isDeletion)
 		if last := f.refusals[name]; isRetry && last != nil && last.reason == r.Reason {
+			last.copiedVersion = copied[name]
 			continue
 		}
 		// The worker itself warns about a conflict on a file that was sent. Its scan skips an
 		// output that is in the way of a new file, so the client must warn about that.
 		isNamedByWorker := r.IsConflict && sent != nil
-		f.refusals[name] = &refusal{reason: r.Reason, isRepeated: !tree.IsInGit(name) && !isNamedByWorker}
+		f.refusals[name] = &refusal{reason: r.Reason, isRepeated: !tree.IsInGit(name) && !isNamedByWorker, copiedVersion: copied[name]}
 	}
 	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
 	for i := range arrived {
@@ -133,8 +140,10 @@ func (f *Follower) dropRefused(ctx context.Context, before, files []tree.File, r
 }
 
 // copyVersions backs up the command's versions of conflicting files on the user's disk, so that the
-// next edit may overwrite them on the worker. It also updates the Reason of those refusals.
-func (f *Follower) copyVersions(ctx context.Context, refused []*pb.RefusedEdit) {
+// next edit may overwrite them on the worker. It returns the ids of those versions by name, and
+// updates the Reason of their refusals.
+func (f *Follower) copyVersions(ctx context.Context, refused []*pb.RefusedEdit) map[string][]byte {
+	copied := map[string][]byte{}
 	makeDir := sync.OnceValues(func() (string, error) { return MakeBackupDir(ctx, f.options.Job, f.result.dir) })
 	var names []string
 	for _, r := range refused {
@@ -142,19 +151,22 @@ func (f *Follower) copyVersions(ctx context.Context, refused []*pb.RefusedEdit) 
 			continue
 		}
 		r.Reason = "the command keeps changing it"
-		if tree.Type(r.Version.Type) != tree.Absent {
-			if err := copyVersion(makeDir, string(r.Name), r.Version); err != nil {
+		name := string(r.Name)
+		hasCopy := f.refusals[name] != nil && bytes.Equal(f.refusals[name].copiedVersion, r.Version.Id)
+		if tree.Type(r.Version.Type) != tree.Absent && !hasCopy {
+			if err := copyVersion(makeDir, name, r.Version); err != nil {
 				r.Reason = "the command has changed it too, and weir cannot copy that version: " + err.Error()
 				continue
 			}
-			names = append(names, string(r.Name))
+			names = append(names, name)
 		}
-		f.copied = append(f.copied, r.Version.Id)
+		copied[name] = r.Version.Id
 	}
 	if len(names) > 0 {
 		dir, _ := makeDir()
 		f.options.Replaced(names, dir)
 	}
+	return copied
 }
 
 func copyVersion(makeDir func() (string, error), name string, v *pb.FileVersion) error {
