@@ -42,9 +42,14 @@ func TestSetupUpgrade(t *testing.T) {
 func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 	c.giveCertificate("n2", "2000h")
 	pids := c.listPIDs(names...)
-	leader := regexp.MustCompile(`(?m)^(n\d) .*leader`).FindStringSubmatch(c.own.run("weir status" + asAdmin))[1]
-	checkSays(c.t, c.own.run(command+" --dry-run"), "renew the certificate of node n2", "save a snapshot",
-		"node "+leader+" (the leader) runs 0.4.0", "afterwards", "worker linux/n3 runs 0.4.0", "Nothing has been changed")
+	var plan string
+	testenv.WaitUntil(c.t, "a plan that names the leader", func() bool { // a plan made during an election names none
+		plan = c.own.run(command + " --dry-run")
+		return strings.Contains(plan, "(the leader)")
+	})
+	checkSays(c.t, plan, "renew the certificate of node n2", "save a snapshot",
+		"(the leader) runs 0.4.0", "afterwards", "worker linux/n3 runs 0.4.0", "Nothing has been changed")
+	checkLeaderIsPlannedLast(c.t, plan)
 	c.own.run("[ ! -e weir-cluster/snapshots ]")
 	if now := c.listPIDs(names...); now != pids {
 		c.t.Errorf("the dry run has changed the processes from %q to %q", pids, now)
@@ -59,13 +64,39 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 		}
 	})
 	checkSays(c.t, said, "node n2 uses a new certificate", "saved weir-cluster/snapshots/before-1.3.0_",
-		"node "+leader+" is the last one: afterwards, only the snapshot weir-cluster/snapshots/", "restarts after",
+		" is the last one: afterwards, only the snapshot weir-cluster/snapshots/", "restarts after",
 		"a build of client ci", "time limit 1h00m", "weir job cancel", "This cluster has no backups", "The cluster runs 1.3.0")
+	checkLeaderIsPlannedLast(c.t, said)
+	checkLastNodeRestartsLast(c.t, said)
 	if strings.Contains(said, "node n1 uses a new certificate") {
 		c.t.Error("a certificate was renewed long before its end")
 	}
 	c.checkRuns("1.3.0", names...)
 	c.own.run("for file in weir-cluster/snapshots/*; do " + oldProgram + " snapshot inspect $file; done")
+}
+
+// checkLeaderIsPlannedLast checks that no node follows the leader in any printed plan. The plans
+// may name different leaders, because a busy cluster can elect a new one at any time.
+func checkLeaderIsPlannedLast(t *testing.T, said string) {
+	t.Helper()
+	for plan := range strings.SplitSeq(said, "Steps to ") {
+		_, afterLeader, _ := strings.Cut(plan, " (the leader) ")
+		if regexp.MustCompile(`(?m)^ +\d+\. node `).MatchString(afterLeader) {
+			t.Errorf("a node follows the leader in this plan:\n%s", plan)
+		}
+	}
+}
+
+// checkLastNodeRestartsLast checks that after weir has called a node the last one, it restarts that
+// node and no other. After an election, that node need not be the last one of the plan.
+func checkLastNodeRestartsLast(t *testing.T, said string) {
+	t.Helper()
+	before, after, _ := strings.Cut(said, " is the last one: ")
+	last := before[strings.LastIndex(before, " ")+1:]
+	restarts := strings.Count(after, "weir: restarting node ")
+	if restarts == 0 || restarts != strings.Count(after, "weir: restarting node "+last+"\n") {
+		t.Errorf("after it has called %s the last node, it must restart that node and no other:\n%s", last, said)
+	}
 }
 
 // checkRenewal interrupts a certificate renewal at some steps, and checks which certificates the
