@@ -121,7 +121,8 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	// The command is killed while it installs. Then n3 admits only the operator's machine to its port.
 	own.run(createCluster + ` >log 2>&1 & until grep -q 'installing weir' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.05; done; kill -9 $!`)
 	named["n3"].run("ip rule add to 203.0.113.1 lookup main pref 1; ip rule add ipproto tcp sport 7000 blackhole pref 2")
-	own.expect(createCluster+" --wait 8s", 3, "cannot reach node n3 at n3.example.org:7000: open TCP port 7000")
+	// weir blames a port only if all nodes have answered it throughout the second half of the wait.
+	own.expect(createCluster+" --wait 40s", 3, "cannot reach node n3 at n3.example.org:7000: open TCP port 7000")
 	named["n3"].run("ip rule del pref 2")
 	said := own.expect(createCluster, 0, "The cluster works")
 	t.Log(said)
