@@ -44,6 +44,15 @@ func Touch(mebibytes int) string {
 	return fmt.Sprintf("dd if=/dev/zero bs=%dM count=1 >/dev/null", mebibytes)
 }
 
+// LeastPeak returns the lowest peak, in MiB, that weir may measure for Touch(mebibytes). If no
+// sample falls on the peak, weir takes the kernel's figure, and subtracts the most mapped files that
+// it has seen in any process. On a busy machine, that process can be runc or the test program while
+// it starts the command.
+func LeastPeak(mebibytes int64) int64 {
+	const mappedByStarter = 32
+	return mebibytes - mappedByStarter
+}
+
 // Hold returns a shell command that holds the given amount of memory while it runs the command
 // during.
 func Hold(mebibytes int, during string) string {

@@ -27,7 +27,7 @@ func TestMemoryOfContainers(t *testing.T) {
 		kill        pb.MemoryKill
 		least, most int64
 	}{
-		{cgrouptest.Touch(100), 0, pb.MemoryKill_MEMORY_KILL_UNSPECIFIED, 90, 130},
+		{cgrouptest.Touch(100), 0, pb.MemoryKill_MEMORY_KILL_UNSPECIFIED, cgrouptest.LeastPeak(100), 130},
 		{cgrouptest.FillPageCache(200), 128, pb.MemoryKill_MEMORY_KILL_UNSPECIFIED, 0, 30},
 		{cgrouptest.Touch(100), 32, pb.MemoryKill_MEMORY_KILL_OWN_LIMIT, 32, 40},
 		{cgrouptest.Touch(200), 0, pb.MemoryKill_MEMORY_KILL_MACHINE, 100, 170},

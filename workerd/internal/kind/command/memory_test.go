@@ -150,12 +150,12 @@ func TestMemoryScores(t *testing.T) {
 
 func TestMemoryAndTimeAreMeasured(t *testing.T) {
 	e := newSubreaperExecutor(t)
-	const samples = "sleep 2.5" // long enough to be sampled even on a busy machine
+	const samples = "sleep 6" // on a busy machine, samples are more than 2 s apart
 	for name, c := range map[string]struct {
 		spec        *pb.JobSpec
 		least, most int64
 	}{
-		"for a moment":    {script(cgrouptest.Touch(200)), 190, 260},
+		"for a moment":    {script(cgrouptest.Touch(200)), cgrouptest.LeastPeak(200), 260},
 		"too small":       {script(cgrouptest.Touch(40) + "; " + cgrouptest.Hold(5, samples)), 0, 0},
 		"two processes":   {script(cgrouptest.Hold(100, "("+cgrouptest.Hold(100, samples)+")")), 200, 260},
 		"in a cgroup":     {withMemory(512, cgrouptest.Hold(100, "("+cgrouptest.Hold(100, samples)+")")), 200, 260},

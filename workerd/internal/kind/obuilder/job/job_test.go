@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/cgrouptest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
@@ -81,7 +82,8 @@ func TestOutcomes(t *testing.T) {
 			}
 			return meter.Total()
 		}
-		if used := measure(); used.GetPeakMemoryBytes() < 90<<20 || used.GetPeakMemoryBytes() > 130<<20 || used.GetCpuMs() == 0 {
+		used := measure()
+		if peak := used.GetPeakMemoryBytes() >> 20; peak < cgrouptest.LeastPeak(100) || peak > 130 || used.GetCpuMs() == 0 {
 			t.Errorf("100 MiB: %v", used)
 		}
 		if used := measure(); used != nil {
