@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/cli/internal/web"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/capability"
@@ -79,7 +80,8 @@ func Run(ctx context.Context, o Options) (err error) {
 }
 
 func (d *demo) printStep(format string, args ...any) {
-	fmt.Fprintf(d.Err, "%6.2fs  %s\n", time.Since(d.started).Seconds(), fmt.Sprintf(format, args...))
+	step := fmt.Sprintf("%6.2fs  %s", time.Since(d.started).Seconds(), fmt.Sprintf(format, args...))
+	fmt.Fprintln(d.Err, ui.WrapMessage(step, screenColumns))
 }
 
 // startCluster brings up three nodes, a pool, two workers and a client.
