@@ -1,6 +1,7 @@
 package client
 
 import (
+	"crypto/x509"
 	"io"
 	"net"
 	"sync"
@@ -25,18 +26,50 @@ func TestBalancerIsDialledAgainWhenItsNodeCannotAnswer(t *testing.T) {
 	}}
 	good := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: 7}, nil }}
 	cluster := newCluster(t, cutOff, good)
+	c := startBalancer(t, cluster.ca.Cert, cutOff.addr, good.addr)
+	cl, err := New(c, Options{RetryFor: 20 * time.Second})
+	testenv.Must(t, err)
+	defer cl.Close()
+	if reply, err := cl.Jobs().Submit(t.Context(), &pb.SubmitRequest{}); reply.GetJob() != 7 {
+		t.Errorf("submit: %v, %v", reply, err)
+	}
+}
+
+// A frozen node's kernel still accepts the balancer's connection. The client must not wait for that
+// connection until its handshake times out.
+func TestBalancerIsDialledAgainWhenItsNodeIsFrozen(t *testing.T) {
+	t.Parallel()
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	good := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: 7}, nil }}
+	cluster := newCluster(t, good)
+	c := startBalancer(t, cluster.ca.Cert, frozen.Addr().String(), good.addr)
+	defer frozen.Close()
+	cl, err := New(c, Options{RetryFor: handshakeTimeout - time.Second})
+	testenv.Must(t, err)
+	defer cl.Close()
+	if reply, err := cl.Jobs().Submit(t.Context(), &pb.SubmitRequest{}); reply.GetJob() != 7 {
+		t.Errorf("submit: %v, %v", reply, err)
+	}
+}
+
+// startBalancer forwards the first connection to one address, and all others to another. It returns
+// a capability that names the balancer.
+func startBalancer(t *testing.T, ca *x509.Certificate, first, later string) capability.Capability {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	var forwarding sync.WaitGroup
-	defer forwarding.Wait()
-	defer l.Close()
+	t.Cleanup(func() {
+		l.Close()
+		forwarding.Wait()
+	})
 	forwarding.Go(func() {
-		for to := cutOff; ; to = good {
+		for to := first; ; to = later {
 			near, err := l.Accept()
 			if err != nil {
 				return
 			}
-			far, err := net.Dial("tcp", to.addr)
+			far, err := net.Dial("tcp", to)
 			if err != nil {
 				near.Close()
 				continue
@@ -45,15 +78,9 @@ func TestBalancerIsDialledAgainWhenItsNodeCannotAnswer(t *testing.T) {
 			forwarding.Go(func() { io.Copy(near, far); near.Close() })
 		}
 	})
-	c, err := capability.New(capability.NewToken(), []string{good.addr}, []mtls.Pin{mtls.Fingerprint(cluster.ca.Cert)})
-	if err == nil {
-		c, err = c.AtBalancer([]string{l.Addr().String()})
-	}
+	c, err := capability.New(capability.NewToken(), []string{later}, []mtls.Pin{mtls.Fingerprint(ca)})
 	testenv.Must(t, err)
-	cl, err := New(c, Options{RetryFor: 20 * time.Second})
+	c, err = c.AtBalancer([]string{l.Addr().String()})
 	testenv.Must(t, err)
-	defer cl.Close()
-	if reply, err := cl.Jobs().Submit(t.Context(), &pb.SubmitRequest{}); reply.GetJob() != 7 {
-		t.Errorf("submit: %v, %v", reply, err)
-	}
+	return c
 }

@@ -72,6 +72,9 @@ func New(c capability.Capability, o Options) (*Client, error) {
 		return nil, err
 	}
 	cl.pool.balanced = c.NamesBalancer()
+	for _, n := range cl.pool.nodes {
+		n.isBalancer = cl.pool.balanced
+	}
 	if !o.FixedAddresses {
 		cl.pool.members = newMembers(cl.pool, cl.notices, o)
 	}

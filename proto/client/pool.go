@@ -31,6 +31,9 @@ const dialTimeout = time.Second
 // failed, or an unlisted member. It is enough for a connection to another continent.
 const fallbackDelay = 600 * time.Millisecond
 
+// balancerDials is how many connections to a silent load balancer race with each other.
+const balancerDials = 3
+
 // maxMessage is the largest answer in bytes. The largest one lists the workers of all pools.
 const maxMessage = 64 << 20
 
@@ -41,6 +44,8 @@ type node struct {
 	err     *lastError
 	traffic *traffic
 	line    *slowLine
+
+	isBalancer bool // each connection may reach another node
 
 	// Durations of the last TCP connect and TLS handshake, in nanoseconds; 0 until measured.
 	dialTime, handshakeTime atomic.Int64
@@ -270,9 +275,37 @@ func (n *node) awaitAnswer(ctx context.Context) (err error) {
 	return err
 }
 
-// awaitConnection waits until the connection is up. It waits up to dialTimeout, or longer on a slow
-// link.
-func (n *node) awaitConnection(ctx context.Context) error {
+// awaitConnection waits until a connection is up. If a load balancer is silent, it may have chosen
+// a frozen node, so further connections race with the first.
+func (n *node) awaitConnection(ctx context.Context) (err error) {
+	if !n.isBalancer {
+		return n.awaitFirstConnection(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	winner := dial.Race(ctx, balancerDials, fallbackDelay+n.line.recentDelay(), func(ctx context.Context, i int) bool {
+		if i > 0 {
+			ctx, stop := n.line.withTimeout(ctx, dialTimeout, delaysPerStep)
+			defer stop()
+			return ctx.Err() == nil && n.conn.DialBeside(ctx)
+		}
+		err = n.awaitFirstConnection(ctx)
+		if !errors.Is(err, errNoConnection) {
+			cancel() // Only silence is a reason to dial again.
+		}
+		return err == nil
+	})
+	if winner >= 0 {
+		return nil
+	}
+	return err
+}
+
+var errNoConnection = fmt.Errorf("no connection within %v", dialTimeout)
+
+// awaitFirstConnection waits until the node's first connection is up. It waits up to dialTimeout,
+// or longer on a slow link.
+func (n *node) awaitFirstConnection(ctx context.Context) error {
 	ctx, cancel := n.line.withTimeout(ctx, dialTimeout, delaysPerStep)
 	defer cancel()
 	n.conn.Connect()
@@ -293,7 +326,7 @@ func (n *node) awaitConnection(ctx context.Context) error {
 			n.conn.Connect()
 		}
 		if !n.conn.WaitForStateChange(ctx, s) {
-			return fmt.Errorf("no connection within %v", dialTimeout)
+			return errNoConnection
 		}
 	}
 }

@@ -28,7 +28,7 @@ type Conn struct {
 
 	mu     sync.Mutex
 	first  *grpc.ClientConn
-	opened time.Time      // when Redial last replaced first
+	opened time.Time      // when Redial or DialBeside last opened a connection
 	conns  []*countedConn // in the order in which they were opened; Close closes them
 	closed bool
 }
@@ -106,7 +106,7 @@ func (c *Conn) releaseConn(l *countedConn) {
 	}
 }
 
-// redialInterval is the shortest time between two new connections by Redial.
+// redialInterval is the shortest time between two new connections by Redial or DialBeside.
 const redialInterval = 300 * time.Millisecond
 
 // Redial makes later calls use a new connection, which a load balancer may give to another server.
@@ -121,6 +121,56 @@ func (c *Conn) Redial() {
 	if err != nil { // Cannot happen: New has dialed with the same arguments.
 		return
 	}
+	c.replaceFirst(next)
+}
+
+// DialBeside is like Redial, but keeps the first connection until the new one is ready. It reports
+// whether the new connection has become ready before ctx ended.
+func (c *Conn) DialBeside(ctx context.Context) bool {
+	if !c.claimRedial() {
+		return false
+	}
+	next, err := c.dial()
+	if err != nil {
+		return false
+	}
+	isReady := awaitReady(ctx, next)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !isReady || c.closed {
+		_ = next.Close() // it has had no calls
+		return false
+	}
+	c.replaceFirst(next)
+	return true
+}
+
+// claimRedial reports whether the last new connection is old enough for another.
+func (c *Conn) claimRedial() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || time.Since(c.opened) < redialInterval {
+		return false
+	}
+	c.opened = time.Now()
+	return true
+}
+
+func awaitReady(ctx context.Context, conn *grpc.ClientConn) bool {
+	conn.Connect()
+	for {
+		state := conn.GetState()
+		if state == connectivity.Ready {
+			return true
+		}
+		if state == connectivity.TransientFailure || !conn.WaitForStateChange(ctx, state) {
+			return false
+		}
+	}
+}
+
+// replaceFirst gives all later calls to next. The caller holds mu.
+func (c *Conn) replaceFirst(next *grpc.ClientConn) {
 	for _, l := range c.conns {
 		l.retired = true
 	}
