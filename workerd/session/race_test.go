@@ -405,3 +405,20 @@ func TestBalancerStaysFirstWhileTheWorkerMayNotDial(t *testing.T) {
 		}
 	})
 }
+
+func TestLogsGetPastAFrozenNodeBehindABalancer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 0)
+		w.conditions = []condition{hidden, frozen, hidden}
+		s := w.newWorker("w", w.balancerCapability(), true)
+		w.runWorker(s)
+		link := w.awaitLink(s, true)
+		w.change(func() { w.nextServed = 1 })
+		begun := time.Now()
+		_, _, err := link.Dial(t.Context())
+		if took := time.Since(begun); err != nil || took > 2*time.Second {
+			t.Errorf("the dial has ended after %v with the error %v", took, err)
+		}
+	})
+}
