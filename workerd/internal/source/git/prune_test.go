@@ -164,6 +164,14 @@ func TestPruneDuringConcurrentCheckouts(t *testing.T) {
 	}
 }
 
+// Operators delete the clones to make room.
+func TestCheckoutMakesTheDeletedCacheAgain(t *testing.T) {
+	r, b := newServer(t).repo(t, "project"), newFixture(t)
+	commit := r.commitAndPush("file", "one")
+	testenv.Must(t, os.RemoveAll(b.dir))
+	b.mustCheckout(t, r.url, commit)
+}
+
 func TestStartRemovesHalfClones(t *testing.T) {
 	s, b := newServer(t), newLimitedFixture(t, 0)
 	url, commit := s.incompressibleRepo(t, "a")

@@ -184,6 +184,9 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 	if err != nil {
 		return newFailure("%s", err)
 	}
+	if err := os.MkdirAll(s.dir, 0o700); err != nil { // an operator may have deleted the clones to make room
+		return fmt.Errorf("make clone cache: %w", err)
+	}
 	closeLogin, err := s.openLogin(&r)
 	if err != nil {
 		return err
