@@ -16,7 +16,6 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/mask"
-	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // Limits on how many notes about artifacts go into a job's log and into its outcome.
@@ -54,6 +53,7 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		return BlameJob(nil, err)
 	}
 	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: t.listMaskedValues(), isRequired: t.Spec.RequireArtifacts}
+	c.mustRunOnce = t.hasConcurrencyKey()
 	storing, release, isRescue := ctx, func() {}, false
 	defer func() { release() }()
 	t.collect = func(from jobfiles.Tree) {
@@ -90,6 +90,8 @@ type collection struct {
 	err        error               // why the artifacts could not be packed or stored
 	isStored   bool
 	isRequired bool // every artifact pattern must match (--require-artifacts)
+
+	mustRunOnce bool // the job fails instead of running again if its artifacts cannot be stored
 }
 
 func (c *collection) dropArtifacts() {
@@ -135,16 +137,22 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 	if c.err == nil && c.isRequired && o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		c.err = c.checkRequired()
 	}
-	if _, isRefusal := errors.AsType[*jobfault.Failure](c.err); isRefusal {
+	_, isRefusal := errors.AsType[*jobfault.Failure](c.err)
+	switch {
+	case c.err == nil:
+	case isRefusal:
 		notes = []string{c.err.Error()}
 		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, ""
 		}
-	} else if _, isBroken := errors.AsType[*outage.Error](c.err); isBroken && o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		// Keep the failed outcome and return no error: running the job again would not make it
-		// succeed.
+	case o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED:
+		// Keep the failed outcome and return no error: another attempt could hide the failure.
 		notes = []string{"the artifacts were not stored: " + c.err.Error()}
-	} else if c.err != nil {
+	case c.mustRunOnce:
+		o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, ""
+		notes = []string{"the build succeeded and is not repeated, since it has a concurrency key, " +
+			"but its artifacts were not stored: " + c.err.Error()}
+	default:
 		return nil, &maskedError{mask.String(c.err.Error(), c.secrets...), c.err}
 	}
 	if len(notes) > 0 {

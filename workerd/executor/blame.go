@@ -42,7 +42,7 @@ func (e blameWorker) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcom
 	if fault != nil && t.IsRepeatable() {
 		return nil, fault
 	}
-	if fault != nil && t.Spec.GetConcurrency().GetKey() != "" {
+	if fault != nil && t.hasConcurrencyKey() {
 		_, _ = fmt.Fprintln(out, "\n"+notRepeatedLine) // a broken log is reported when its last line is written
 	}
 	if note != "" {
@@ -89,6 +89,9 @@ func (t Task) checkHealth(ctx context.Context) error {
 
 // isCommand reports whether the job is a command of weir exec or weir shell.
 func (t Task) isCommand() bool { return t.Spec.GetStreams() || t.Spec.GetWorkspace() != nil }
+
+// hasConcurrencyKey reports whether the job may be a deployment, which must not run twice.
+func (t Task) hasConcurrencyKey() bool { return t.Spec.GetConcurrency().GetKey() != "" }
 
 // IsRepeatable reports whether the job and its pool allow a failed build to run again.
 func (t Task) IsRepeatable() bool { return t.MayRepeat && repeat.IsAllowed(t.Spec) }

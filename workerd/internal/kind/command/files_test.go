@@ -102,6 +102,23 @@ func TestRefusedArtifactsFailTheJob(t *testing.T) {
 	}
 }
 
+// An error would make the cluster run the job again.
+func TestUnstoredArtifactsRepeatNoDeploymentAndNoFailure(t *testing.T) {
+	cluster := new(files.Cluster)
+	w, _, _ := newFilesWorker(t, cluster)
+	runWithoutStore := func(script string, key *pb.Concurrency) files.Result {
+		cluster.FailNext(files.NewRefusal(codes.NotFound, reason.NotFound, "broken"))
+		spec := withArtifacts(script, "a")
+		spec.Concurrency = key
+		return w.Run(spec)
+	}
+	if r := runWithoutStore("touch a", nil); r.Err == nil {
+		t.Errorf("a sound build is not repeated: %v", r.Outcome)
+	}
+	runWithoutStore("touch a", &pb.Concurrency{Key: "deploy"}).Want(files.Failed, "", "Job failed: the build succeeded", "broken")
+	runWithoutStore("touch a; exit 3", nil).Want(files.Failed, "", "code 3; the artifacts were not stored", "broken")
+}
+
 func TestUploadAndInputs(t *testing.T) {
 	cluster := new(files.Cluster)
 	w, _, _ := newFilesWorker(t, cluster)
