@@ -50,7 +50,7 @@ func (r *workerRecord) confirmedFailures() (confirmed []failure) {
 func (p *Pool) provesFault(latest failure, worker string) bool {
 	confirmed := p.records[worker].confirmedFailures()
 	failsAgain := !latest.isConfirmed() && slices.ContainsFunc(confirmed, func(f failure) bool { return f.work == latest.work })
-	if !failsAgain || len(confirmed) < FailingAfter {
+	if !failsAgain || len(confirmed) < FailingAfter || isFailingVariant(latest, confirmed) {
 		return false
 	}
 	chance := p.tallyElsewhere(latest.work, worker).estimateFailureRate()
@@ -65,6 +65,14 @@ func (p *Pool) provesFault(latest failure, worker string) bool {
 		}
 	}
 	return chance < maxChance
+}
+
+// isFailingVariant reports whether the latest failure's variant has failed before, and has not
+// succeeded since. Only other jobs of its matrix have then succeeded, which proves nothing. If a
+// variable differs in each run, no variant fails twice, and the work is judged as a whole.
+func isFailingVariant(latest failure, earlier []failure) bool {
+	first := slices.IndexFunc(earlier, func(f failure) bool { return f.work == latest.work && f.variant == latest.variant })
+	return first >= 0 && latest.work.lastSuccessByVariant[latest.variant] < earlier[first].job
 }
 
 // estimateFailureRate returns the failure rate of the tallied runs. It adds one failure and one

@@ -26,8 +26,8 @@ const (
 
 	// maxEvidence is how many of a client's failures on a worker are remembered.
 	maxEvidence = 64
-	// maxTallies limits the total number of tallies, one for each pair of work and worker. Much
-	// work is never submitted again.
+	// maxTallies limits the total number of tallies, one for each pair of work and worker. A variant
+	// counts as a tally too. Much work is never submitted again.
 	maxTallies = 100_000
 	// maxTalliedRuns is the number of runs at which a tally is halved, so that old results fade.
 	maxTalliedRuns = 64
@@ -53,8 +53,9 @@ type clientFailures struct {
 
 // failure is a failed attempt. A job with a higher id is assumed to build a later commit.
 type failure struct {
-	job  fsm.JobID
-	work *workResults
+	job     fsm.JobID
+	work    *workResults
+	variant fsm.Digest // see work.IdentifyVariant
 }
 
 // isConfirmed reports whether the failure counts against the worker: the same job, or a later job
@@ -67,6 +68,8 @@ type workResults struct {
 	client      string
 	lastSuccess fsm.JobID
 	tallies     map[string]tally // by worker
+
+	lastSuccessByVariant map[fsm.Digest]fsm.JobID // for each variant that has failed; 0: none
 }
 
 type tally struct{ runs, failures int }
@@ -111,7 +114,7 @@ func (p *Pool) recordFailure(j *fsm.Job, a *fsm.Attempt) {
 	r, d := p.getOrAddClientFailures(a.Worker, j.Client)
 	r.inARow++
 	d.excess = min(d.excess+1, FailingAfter)
-	failed := failure{j.ID, p.openResults(j)}
+	failed := p.newFailure(j)
 	p.tallyRun(failed.work, a.Worker, 1)
 	isSuspect := r.isSuspect(j.Client)
 	isJobsFault := isSuspect && p.failsOnMostWorkers(j.Client)
@@ -133,7 +136,8 @@ func (p *Pool) recordSuccess(j *fsm.Job, a *fsm.Attempt) {
 	if len(p.results)+len(p.records) == 0 {
 		return
 	}
-	results := p.results[work.Identify(j, decodeSpec(j))] // nil if this work has never failed
+	spec := decodeSpec(j)
+	results := p.results[work.Identify(j, spec)] // nil if this work has never failed
 	p.reviewBlame(j.Client, results, a)
 	if r, ok := p.records[a.Worker]; ok {
 		p.countSuccess(r, j, results, a)
@@ -148,6 +152,10 @@ func (p *Pool) recordSuccess(j *fsm.Job, a *fsm.Attempt) {
 	if results != nil {
 		before := results.lastSuccess
 		results.lastSuccess = max(before, j.ID)
+		variant := work.IdentifyVariant(spec)
+		if last, ok := results.lastSuccessByVariant[variant]; ok {
+			results.lastSuccessByVariant[variant] = max(last, j.ID)
+		}
 		p.tallyRun(results, a.Worker, 0)
 		p.retrySuspects(results, before, a.Ended)
 	}
@@ -190,17 +198,23 @@ func (p *Pool) getOrAddClientFailures(worker, client string) (*workerRecord, *cl
 	return r, r.failuresByClient[client]
 }
 
-// openResults returns the results of a job's work, and creates them if necessary.
-func (p *Pool) openResults(j *fsm.Job) *workResults {
+// newFailure returns a job's failure. It creates the results of the job's work and variant if necessary.
+func (p *Pool) newFailure(j *fsm.Job) failure {
 	if p.tallyCount >= maxTallies { // work that is still in use is recorded again at its next failure
 		clear(p.results)
 		p.tallyCount = 0
 	}
-	key := work.Identify(j, decodeSpec(j))
+	spec := decodeSpec(j)
+	key, variant := work.Identify(j, spec), work.IdentifyVariant(spec)
 	if p.results[key] == nil {
-		p.results[key] = &workResults{client: j.Client, tallies: map[string]tally{}}
+		p.results[key] = &workResults{client: j.Client, tallies: map[string]tally{}, lastSuccessByVariant: map[fsm.Digest]fsm.JobID{}}
 	}
-	return p.results[key]
+	results := p.results[key]
+	if _, ok := results.lastSuccessByVariant[variant]; !ok {
+		results.lastSuccessByVariant[variant] = 0
+		p.tallyCount++
+	}
+	return failure{j.ID, results, variant}
 }
 
 // tallyRun counts one run on a worker. failures is 0 or 1.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 const day = 24 * time.Hour
@@ -118,6 +119,36 @@ func TestBlameSparesWorkersOfAFailingDeveloper(t *testing.T) {
 		develop(f, seed, []string{"", "app"}[seed%2])
 		f.must(f.Advance(day))
 		f.expectEverBlamed()
+	}
+}
+
+// The jobs of a matrix share a name. A variant that always fails, and keeps going to the same worker,
+// must not get that worker blamed. A broken worker is still blamed.
+func TestBlameTellsTheVariantsOfAMatrixApart(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		variant func(push, entry int) int // variant -1 always fails
+		broken  []string
+	}{
+		"a failing variant":                       {variant: func(_, entry int) int { return entry - 1 }},
+		"a broken worker gets each variant":       {func(push, entry int) int { return (push + entry) % 3 }, []string{"w1"}},
+		"a broken worker, new values in each run": {func(push, entry int) int { return 3*push + entry }, []string{"w1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFarm(t, unlimitedQueueConfig(), 3, 1)
+			for _, worker := range c.broken {
+				f.broken[worker] = true
+			}
+			for push := range 30 {
+				for entry := range 3 {
+					variant := c.variant(push, entry)
+					job := Submission{Client: "ci", Name: "test", Env: []*pb.EnvVar{{Name: "VARIANT", Value: fmt.Sprint(variant)}}}
+					f.submit(1, job, build{takes: time.Duration(entry+1) * 10 * time.Second, fails: variant < 0})
+				}
+				f.must(f.Advance(10 * time.Minute))
+			}
+			f.expectEverBlamed(c.broken...)
+		})
 	}
 }
 

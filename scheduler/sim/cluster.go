@@ -130,14 +130,20 @@ type Submission struct {
 	Interactive bool      // the job is interactive, like those of weir exec
 	RerunOf     fsm.JobID // the job that this job is a rerun of; 0: none
 	Memory      int64     // bytes, as with --memory
+
+	Env []*pb.EnvVar // the variables of the job's command
 }
 
-// marshalSpec returns the job's spec. The planner reads the job's memory request from it.
+// marshalSpec returns the job's spec. The planner reads the job's memory request and variables from it.
 func (s *Submission) marshalSpec() ([]byte, error) {
-	if s.Memory == 0 {
+	if s.Memory == 0 && s.Env == nil {
 		return spec, nil
 	}
-	return proto.Marshal(&pb.JobSpec{Limits: s.limits()})
+	own := &pb.JobSpec{Limits: s.limits()}
+	if s.Env != nil {
+		own.Kind = &pb.JobSpec_Command{Command: &pb.CommandJob{Env: s.Env}}
+	}
+	return proto.Marshal(own)
 }
 
 func (s *Submission) limits() *pb.Limits {
@@ -147,7 +153,7 @@ func (s *Submission) limits() *pb.Limits {
 	return &pb.Limits{MemoryBytes: s.Memory}
 }
 
-// All jobs that request no memory share this spec.
+// All jobs that request no memory and have no variables share this spec.
 var (
 	spec       = []byte("sim")
 	specSHA256 = sha256.Sum256(spec)

@@ -7,6 +7,8 @@ import (
 	"crypto/sha256"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -46,6 +48,14 @@ func Identify(j *fsm.Job, spec *pb.JobSpec) Key {
 		key.labels += label.Name + "=" + label.Value + "\x00"
 	}
 	return key
+}
+
+// IdentifyVariant returns a digest of what a job runs: its command, variables, image and services.
+// The jobs of a matrix may have the same Key, but differ in this digest. spec may be nil.
+func IdentifyVariant(spec *pb.JobSpec) fsm.Digest {
+	settings := &pb.JobSpec{Kind: spec.GetKind(), Services: spec.GetServices()}
+	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(settings) // cannot fail: the spec was unmarshalled
+	return sha256.Sum256(data)
 }
 
 // UploadedProject returns the name of the project that a job has uploaded, or "" if it is unknown.
