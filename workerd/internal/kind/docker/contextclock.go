@@ -10,8 +10,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/retry"
@@ -114,12 +115,19 @@ func lockSocketDir(ctx context.Context, buildkitAddr string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	var stat unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, socket, 0, 0, &stat); err != nil {
+		return nil, &os.PathError{Op: "stat", Path: socket, Err: err}
+	}
+	if stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 { // other workers see another directory around the socket
+		return nil, fmt.Errorf("%s is mounted without its directory", socket)
+	}
 	dir, err := os.Open(filepath.Dir(socket))
 	if err != nil {
 		return nil, err
 	}
 	err = fsutil.TryLockFile(dir)
-	for errors.Is(err, syscall.EWOULDBLOCK) && retry.Sleep(ctx, 50*time.Millisecond) == nil {
+	for errors.Is(err, unix.EWOULDBLOCK) && retry.Sleep(ctx, 50*time.Millisecond) == nil {
 		err = fsutil.TryLockFile(dir)
 	}
 	if err != nil {

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -133,6 +135,23 @@ func TestWholeSecondsWaitForOtherWorkersOfBuildKit(t *testing.T) {
 	if end, err := secondClock.reserve(t.Context(), 0, "tcp://buildkit.example.org:1234", io.Discard); err == nil {
 		t.Errorf("reserved %v without a lock", end)
 	}
+}
+
+func TestWholeSecondsRefuseSocketMountedAlone(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
+	testenv.NeedRoot(t)
+	t.Parallel()
+	dir := mountPrivately(t, "-t", "tmpfs", "none")
+	_, dir, _ = strings.Cut(dir, "/root") // the path as this thread sees it
+	daemon, mounted := filepath.Join(dir, "daemon"), filepath.Join(dir, "mounted")
+	testenv.Must(t, os.WriteFile(daemon, nil, 0o600))
+	testenv.Must(t, os.WriteFile(mounted, nil, 0o600))
+	testenv.Must(t, unix.Mount(daemon, mounted, "", unix.MS_BIND, ""))
+	_, err := secondClock.reserve(t.Context(), 0, "unix://"+mounted, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "mounted without its directory") {
+		t.Errorf("reserved times with a lock that other workers do not see: error %v", err)
+	}
+	testenv.Must(t, unix.Unmount(mounted, 0))
 }
 
 func TestFileTimesOfManyTwins(t *testing.T) {
