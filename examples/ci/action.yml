@@ -254,6 +254,7 @@ runs:
         STEP_POOL: ${{ inputs.pool }}
         STEP_RUN: ${{ inputs.run }}
         STEP_STEPS: ${{ inputs.steps }}
+        STEP_SHELL: ${{ inputs.shell }}
         STEP_ENV: ${{ inputs.env }}
         STEP_RUNNER_ENV: ${{ inputs.runner-env }}
         STEP_CACHE_KEY: ${{ inputs.cache-key }}
@@ -334,11 +335,70 @@ runs:
             [ ! -e "$checkout_dir/${setting#*$'\n'}/.git" ] || return 1
           done < <(run_git config -z -f .gitmodules --get-regexp '^submodule\..*\.path$' 2>/dev/null)
         }
-        # A variable is a workflow's if its name is a key in a workflow file. toJSON(env) would tell too, but prints secrets.
+        list_workflow_keys() {
+          grep -hsoE "(^|[{,]) *[\"']?\w+[\"']? *:(\s|$)" "$checkout_dir"/.[!.]*/workflows/*.y*ml | grep -oE '\w+' || true
+        }
+        # Reads the variables of the runner's own process. A step in a container has no parent, and takes the first process.
+        declare -A of_runner=()
+        read_runner_variables() {
+          while IFS= read -rd '' setting; do
+            [[ $setting != [!=]*=* ]] || of_runner[${setting%%=*}]=${setting#*=}
+          done 2>/dev/null <"/proc/$((PPID ? PPID : 1))/environ" || true
+        }
+        list_added_variables() {
+          [ -n "${of_runner[PATH]:-}" ] || return 0
+          while IFS= read -rd '' setting; do
+            case ${setting%%=*} in
+            GITHUB_* | GITEA_* | RUNNER_* | ACTIONS_* | INPUT_* | STEP_* | WEIR_*) ;; # from the runner and this action
+            '' | ACT | ACT_* | HOME | ImageOS | JOB_CONTAINER_NAME | PATH) ;;
+            *) [ "${of_runner[${setting%%=*}]-}" = "${setting#*=}" ] || echo "${setting%%=*}" ;;
+            esac
+          done <"/proc/$$/environ"
+        }
+        is_listed() { [[ " ${2//[[:space:]]/ } " == *" $1 "* ]]; } # WORDS LIST
+        # toJSON(env) would also tell which variables are the workflow's, but runners print it, with its secrets.
         list_unnamed_variables() {
-          local named="WEIR_CAPABILITY ${weir_variables[*]%%=*} $STEP_SECRETS $STEP_FLAGS ${STEP_RUNNER_ENV:-}"
-          grep -hsoE "(^|[{,]) *[\"']?\w+[\"']? *:(\s|$)" "$checkout_dir"/.[!.]*/workflows/*.y*ml | grep -oE '\w+' | sort -u |
-            grep -Fx "$weir_exported" | grep -Fxv "$(grep -oE '\w+' <<<"$named")" || true
+          for name in $({ list_workflow_keys; list_added_variables; } | sort -u | grep -Fx "$weir_exported"); do
+            has_variable "$name" || is_listed "$name" "WEIR_CAPABILITY $STEP_SECRETS ${STEP_RUNNER_ENV:-}" ||
+              is_listed "--git-credentials-env $name" "${flags[*]/=/ }" || echo "$name"
+          done
+        }
+        refuse_added_tools() {
+          local directories weir_program
+          [ -n "${of_runner[PATH]:-}" ] && ! is_listed PATH "${STEP_RUNNER_ENV:-}" || return 0
+          weir_program=$(command -v weir) || true
+          IFS=: read -ra directories <<<"$PATH"
+          for directory in "${directories[@]}"; do
+            [[ :${of_runner[PATH]}: == *:"$directory":* || $directory/weir -ef $weir_program ]] ||
+              refuse "the build would not get the tools in $directory, which the job has added to PATH:" \
+                "use --image or install them in steps, or, if the build does not need them, list PATH in runner-env"
+          done
+        }
+        # Prints each block of YAML that starts with the pattern, from the workflow files that have this job. Skips comments.
+        print_blocks() { # PATTERN
+          for file in "$checkout_dir"/.[!.]*/workflows/*.y*ml; do
+            grep -qsE "^ +${GITHUB_JOB}:" "$file" || continue
+            awk -v start="^ *$1" '
+              { sub(/(^| )#.*/, ""); indent = match($0, /[^ \r]/) }
+              indent && indent <= block_indent { block_indent = 0 }
+              !block_indent && $0 ~ start { block_indent = indent }
+              block_indent' "$file"
+          done
+        }
+        refuse_ignored_defaults() {
+          local defaults
+          defaults=$(print_blocks defaults:)
+          [[ $defaults != *working-directory:* ]] || has_flag --dir ||
+            refuse "the build would ignore the working-directory in the workflow's defaults: add --dir to flags, or --dir . for none"
+          [[ $defaults != *shell:* || -n ${STEP_SHELL:-} ]] ||
+            refuse "the build would ignore the shell in the workflow's defaults: add the input shell"
+        }
+        refuse_early_expressions() {
+          [[ $STEP_STEPS == *GITHUB_ENV* ]] || return 0
+          for name in $(print_blocks 'steps: *[|]' | grep -oE '[{][{][^}]*' | grep -oE '\benv\.\w+' | cut -d . -f 2); do
+            ! grep -qE "(echo|printf) +[\"']?$name(=|<<)" <<<"$STEP_STEPS" ||
+              refuse "the runner fills in env.$name before a step has set it: read or test \$$name in the step's script"
+          done
         }
 
         for variable in "${weir_variables[@]}"; do
@@ -360,9 +420,13 @@ runs:
           if [[ ! -e .git && ${GITHUB_ACTION_PATH:-} == "$PWD"/*/.github/* ]]; then # actions/checkout has a path
             checkout_dir=${GITHUB_ACTION_PATH%/.github/*}
           fi
+          read_runner_variables
           unnamed=$(list_unnamed_variables)
           [ -z "$unnamed" ] || refuse "a workflow sets ${unnamed//$'\n'/ }, which the build would not get:" \
             "list each name in the input env, in secrets, or, if the build does not need it, in runner-env"
+          refuse_added_tools
+          refuse_ignored_defaults
+          refuse_early_expressions
           if ! has_flag --repo && has_only_empty_submodules; then
             add_default --no-submodules
           fi

@@ -46,14 +46,15 @@ func installOnGitHub(s step, r *repository, file string) (step, error) {
 	s = s.with("GITHUB_ACTIONS=true", "RUNNER_TEMP="+filepath.Join(s.dir, "temp"), "GITHUB_PATH="+temp+"/path", "GITHUB_SERVER_URL="+r.server.URL,
 		"GITHUB_REPOSITORY=team/app", "GITHUB_RUN_ID=1658821493", "GITHUB_JOB=build", "GITHUB_EVENT_NAME=push", "GITHUB_SHA="+r.base,
 		"WEIR_CAPABILITY="+string(capability), "STEP_FLAGS="+inputs["flags"], "STEP_SECRETS=", "STEP_DEPLOY=", "STEP_MATRIX=null",
-		"GITHUB_WORKFLOW=ci", "STEP_STEPS=", "STEP_SHELL=", "STEP_PRIVATE=", "STEP_WORKER_LOGIN=", "STEP_TOKEN=the-runs-token")
+		"GITHUB_WORKFLOW=ci", "STEP_STEPS=", "STEP_SHELL=", "STEP_PRIVATE=", "STEP_WORKER_LOGIN=", "STEP_TOKEN=the-runs-token",
+		"PATH="+os.Getenv("PATH")) // as on a runner, which this program stands for
 	s.name, s.shell, s.downloads = file, "bash", filepath.Join("temp", "artifacts")
 	s.script = `mkdir -p "$RUNNER_TEMP"; VERSION=$WEIR_VERSION URL=$WEIR_URL SHA256=$WEIR_SHA256` + "\n" + scripts[0]
 	err = errors.Join(s.with("WEIR_SHA256="+strings.Repeat("0", 64)).check(try{code: 1}), s.check(try{words: []string{"OK"}}))
 	s.script = `PATH=$(tail -n 1 "$GITHUB_PATH"):$PATH STEP_POOL=$WEIR_POOL; unset WEIR_POOL` +
 		"\nSTEP_RUN=$(cat <<'END'\nmake test\nEND\n)\n" +
-		`[ -z "$STEP_STEPS" ] || { STEP_RUN=; bash -eo pipefail -c "$WRITE_STEPS"; }` + "\n" + scripts[2]
-	s = s.with("WRITE_STEPS=" + scripts[1])
+		`[ -z "$STEP_STEPS" ] || { STEP_RUN=; bash -eo pipefail -c "$STEP_WRITE_SCRIPT"; }` + "\n" + scripts[2]
+	s = s.with("STEP_WRITE_SCRIPT=" + scripts[1])
 	return s, err
 }
 
