@@ -282,7 +282,7 @@ runs:
         weir_variables=() weir_secret_flags=() weir_env_text='' weir_secrets_text=''
         # GITHUB_RUN_ATTEMPT is left out: with a new value, a retry would not find its build.
         for weir_name in CI GITHUB_{SHA,REF,REF_NAME,REF_TYPE,HEAD_REF,BASE_REF,SERVER_URL,REPOSITORY,REPOSITORY_OWNER} \
-          GITHUB_{EVENT_NAME,WORKFLOW,JOB,RUN_ID,RUN_NUMBER}; do
+          GITHUB_{ACTIONS,EVENT_NAME,WORKFLOW,JOB,RUN_ID,RUN_NUMBER}; do
           [ -z "$STEP_STEPS" ] || [ -z "${!weir_name+set}" ] || weir_variables+=("$weir_name=${!weir_name}")
         done
         for weir_name in ${STEP_ENV:-}; do

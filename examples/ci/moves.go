@@ -146,6 +146,7 @@ func checkStepsOnWorker(s step) error {
 	const inWorkspace = `STEP_STEPS=- run: test "$LIB /runner/app" = "$WEIR_CHECKOUT/lib $WEIR_CHECKOUT"
   working-directory: /runner/app`
 	return errors.Join(
+		s.with(`STEP_STEPS=- run: test "$GITHUB_ACTIONS" = true`).check(try{}),
 		s.with(inWorkspace, "GITHUB_WORKSPACE=/runner/app", "STEP_ENV=LIB", "LIB=/runner/app/lib").check(try{}),
 		s.with(`STEP_STEPS=- run: test "$command $flags" = 'a b'`, "STEP_ENV=command flags", "command=a", "flags=b").check(try{}),
 		s.with(list, "STEP_ENV=files OTHER GITHUB_SHA", `files=a "b"`, "OTHER=input", "STEP_FLAGS=--env OTHER=flag").
