@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 )
@@ -28,5 +29,22 @@ func checkPushDuringDeployment(g *gitea) error {
 	if err := os.WriteFile(mayEnd, nil, 0o644); err != nil {
 		return err
 	}
-	return w.checkResult(g, result{"cancelled success success success", []string{"concurrency key", "deployed"}, "swordfish"})
+	return w.checkResult(g, result{"cancelled cancelled success success success success", []string{"concurrency key", "deployed"}, "swordfish"})
+}
+
+// checkRestartDuringDeployment checks that a run is red if the runner is restarted before the deployment has ended.
+func checkRestartDuringDeployment(g *gitea) error {
+	mayEnd := filepath.Join(filepath.Dir(g.dir), "cut-off-deployment-may-end")
+	commands := "make lint; until test -e " + mayEnd + "; do sleep 1; done; make fail"
+	w := workflow{repository: "restart-during-deployment", file: "github-deploy.yml", edits: []string{"make deploy", commands}}
+	if err := w.pushRepository(g); err != nil {
+		return err
+	}
+	if _, err := w.waitForLog(g, "lint passes"); err != nil {
+		return err
+	}
+	if err := errors.Join(g.restartRunner(), os.WriteFile(mayEnd, nil, 0o644)); err != nil {
+		return err
+	}
+	return w.checkResult(g, result{"failure success success", []string{"Z A build did not run to its end"}, "swordfish"})
 }

@@ -25,12 +25,15 @@ jobs:
   deploy:
     needs: test
     runs-on: ubuntu-latest
+    outputs:
+      unproven: ${{ !steps.weir.outputs.succeeded || '' }}
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/weir-check # fails unless the tests have run to their end
         with:
           needs: ${{ toJSON(needs) }}
       - uses: ./.github/actions/weir
+        id: weir
         env:
           DEPLOY_TOKEN: ${{ secrets.DEPLOY_TOKEN }}
         with:
@@ -40,3 +43,12 @@ jobs:
           flags: --concurrency "deploy/$GITHUB_REPOSITORY=1"
           steps: |
             - run: make deploy TOKEN_FILE="$WEIR_SECRETS/DEPLOY_TOKEN"
+  # If Gitea's runner is restarted, the job above is green whatever becomes of the deployment. This job then fails.
+  confirm:
+    needs: deploy
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/weir-check
+        with:
+          needs: ${{ toJSON(needs) }}

@@ -115,13 +115,13 @@ var workflows = []workflow{
 	{repository: "artifacts", file: "github-artifacts.yml", first: result{"success success", []string{"compiled app with --self-test"}, warningInLog}},
 	{
 		repository: "deploy", file: "github-deploy.yml",
-		first: result{"success success", []string{"tests default", "deployed"}, "swordfish"},
-		again: &result{"success success", []string{"deployed"}, "already submitted"}, rerunPath: "/jobs/1",
+		first: result{"success success success", []string{"tests default", "deployed"}, "swordfish"},
+		again: &result{"success success success", []string{"deployed"}, "already submitted"}, rerunPath: "/jobs/1",
 	},
 	{
 		repository: "deploy-after-failure", file: "github-deploy.yml", edits: []string{"make test", "make fail"},
-		first: result{"failure skipped", []string{"tests fail"}, "deployed"},
-		again: &result{"failure skipped", []string{"tests fail"}, "deployed"}, rerunPath: "/jobs/1",
+		first: result{"failure skipped skipped", []string{"tests fail"}, "deployed"},
+		again: &result{"failure skipped skipped", []string{"tests fail"}, "deployed"}, rerunPath: "/jobs/1",
 	},
 }
 
@@ -194,6 +194,7 @@ func checkOnGitea(dir string, env []string) error {
 	runCheck("fork-without-workflow", checkForkWithoutWorkflow)
 	runCheck("fork-with-label", checkForkWithLabel)
 	runCheck("push-during-deployment", checkPushDuringDeployment)
+	runCheck("restart-during-deployment", checkRestartDuringDeployment)
 	runCheck("full-pool", checkFullPool)
 	return errors.Join(errs...)
 }
