@@ -415,6 +415,7 @@ runs:
           done
           if needs_token; then
             flags+=(--git-credentials-env STEP_TOKEN)
+            weir_secrets_text+=$STEP_TOKEN # a retry must not follow a waiting build, whose token has ended
             ! has_flag --detach || echo "::warning::The run's token ends with this job, so a detached build may fail to fetch."
           fi
           if [[ ! -e .git && ${GITHUB_ACTION_PATH:-} == "$PWD"/*/.github/* ]]; then # actions/checkout has a path

@@ -59,6 +59,7 @@ func checkDefaults(s step) error {
 		checkWorkflowDefaults(private),
 		checkEarlyExpressions(private),
 		checkReusableWorkflow(private),
+		checkFlagDiffers("--ci-step", private, private.with("STEP_TOKEN=the-retrys-token")),
 		checkFlagDiffers("--cache-key", s, s.with(`STEP_MATRIX={"cc": "gcc"}`), s.with(`STEP_MATRIX={"cc": "clang"}`), s.with("GITHUB_WORKFLOW=nightly"),
 			s.with("STEP_CACHE_KEY=a"), s.with("STEP_CACHE_KEY=a", `STEP_MATRIX={"cc": "gcc"}`)))
 }
