@@ -26,6 +26,7 @@ steps:
       END
       )
       # Add --env and --image to this line: its flags go into the cache key, so each entry of a matrix has its own cache.
+      # In a matrix, also add a --name for each entry, or weir may blame a worker for an entry that always fails.
       set -- --cache '~/.cache'
       key=$$(printf '%s\n' "$${BUILDKITE_LABEL:-}" "$$build" "$$@" | sha256sum | cut -c 1-16)
       "./weir_$${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --ci-step "$$BUILDKITE_STEP_ID" --pool "$$WEIR_POOL" \
