@@ -351,6 +351,7 @@ runs:
             case ${setting%%=*} in
             GITHUB_* | GITEA_* | RUNNER_* | ACTIONS_* | INPUT_* | STEP_* | WEIR_*) ;; # from the runner and this action
             '' | ACT | ACT_* | HOME | ImageOS | JOB_CONTAINER_NAME | PATH) ;;
+            A_TEST_ENV_NAME_*) ;; # from the sample configuration of Gitea's runner
             *) [ "${of_runner[${setting%%=*}]-}" = "${setting#*=}" ] || echo "${setting%%=*}" ;;
             esac
           done <"/proc/$$/environ"
@@ -423,7 +424,7 @@ runs:
           fi
           read_runner_variables
           unnamed=$(list_unnamed_variables)
-          [ -z "$unnamed" ] || refuse "a workflow sets ${unnamed//$'\n'/ }, which the build would not get:" \
+          [ -z "$unnamed" ] || refuse "the runner or a workflow sets ${unnamed//$'\n'/ }, which the build would not get:" \
             "list each name in the input env, in secrets, or, if the build does not need it, in runner-env"
           refuse_added_tools
           refuse_ignored_defaults

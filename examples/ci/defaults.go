@@ -108,7 +108,7 @@ jobs:
 // GITHUB_PATH. This program is the step's runner, so its own variables must not count.
 func checkForeignVariables(s step) error {
 	s.env = slices.Concat(os.Environ(), s.env)
-	s = s.with("STRICT=a\nb=c", "ACTIONS_RUNTIME_URL=u", "INPUT_POOL=p")
+	s = s.with("STRICT=a\nb=c", "ACTIONS_RUNTIME_URL=u", "INPUT_POOL=p", "A_TEST_ENV_NAME_1=a")
 	withTools := s.with("STEP_ENV=STRICT", "PATH=/opt/node/20/bin:"+os.Getenv("PATH"))
 	return errors.Join(
 		s.with("STEP_ENV=STRICT").checkAccepted(),
