@@ -130,6 +130,9 @@ func TestFilesInABucket(t *testing.T) {
 	c.awaitDeleted(objectPath(c, cache, 0))
 	c.awaitContent(foreign, []byte("mine"))
 
+	switchBucket(n3, "s3://files/elsewhere")
+	c.awaitWarning(c.Client(c.Admin, n3), "another bucket than node n")
+
 	options.Nodes = 1
 	other := &fileCluster{Cluster: Start(t, options)}
 	other.restoreSnapshot(c.saveSnapshot())

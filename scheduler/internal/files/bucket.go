@@ -53,19 +53,29 @@ func newBucket(place *s3.Place, cluster func() string) *bucket {
 	return &bucket{Place: place, cluster: cluster, testing: semaphore.NewWeighted(1)}
 }
 
+func (k *bucket) probeKey() string { return k.Prefix + k.cluster() + "/.probe" }
+
+// putProbe stores a small object, which the leader's next writeProbe removes.
+func (k *bucket) putProbe(ctx context.Context, isConditional bool) error {
+	options := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true}
+	if isConditional {
+		options.SetMatchETagExcept("*")
+	}
+	if _, err := k.Client.PutObject(ctx, k.Bucket, k.probeKey(), strings.NewReader("weir\n"), 5, options); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
 // writeProbe stores a small object, and removes it again. It returns an error only if storing
 // fails.
 func (k *bucket) writeProbe(ctx context.Context, isConditional bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("no answer for %v", probeTimeout))
 	defer cancel()
-	key, options := k.Prefix+k.cluster()+"/.probe", minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true}
-	if isConditional {
-		options.SetMatchETagExcept("*")
+	if err := k.putProbe(ctx, isConditional); err != nil {
+		return err
 	}
-	if _, err := k.Client.PutObject(ctx, k.Bucket, key, strings.NewReader("weir\n"), 5, options); err != nil {
-		return cmp.Or(context.Cause(ctx), err)
-	}
-	_ = k.Client.RemoveObject(ctx, k.Bucket, key, minio.RemoveObjectOptions{}) // the sweep reports failing deletions
+	_ = k.Client.RemoveObject(ctx, k.Bucket, k.probeKey(), minio.RemoveObjectOptions{}) // the sweep reports failing deletions
 	return nil
 }
 

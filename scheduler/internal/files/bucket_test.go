@@ -38,12 +38,14 @@ func TestBucketThatRefusesWritesIsReported(t *testing.T) {
 }
 
 func TestBucketThatRefusesAFollowerIsReported(t *testing.T) {
-	n := startNode(t, new(s3test.Fake))
-	n.fake.SetFaults(s3test.Faults{NoAccess: true})
-	n.runInBackground(n.Run)
-	n.awaitWarning("the bucket for files does not work")
-	n.fake.SetFaults(s3test.Faults{})
-	testenv.WaitUntil(t, "the error to end", func() bool { return n.BucketError() == "" })
+	for _, faults := range []s3test.Faults{{NoAccess: true}, {WriteStatus: http.StatusForbidden}} {
+		n := startNode(t, new(s3test.Fake))
+		n.fake.SetFaults(faults)
+		n.runInBackground(n.Run)
+		n.awaitWarning("the bucket for files does not work")
+		n.fake.SetFaults(s3test.Faults{})
+		testenv.WaitUntil(t, "the error to end", func() bool { return n.BucketError() == "" })
+	}
 }
 
 func TestBucketWithoutConditionsGetsNone(t *testing.T) {

@@ -34,7 +34,7 @@ const (
 type bucketHealth struct {
 	transferErr error
 	transferAt  time.Time
-	accessErr   error // of the last listing by watchBucketAccess
+	accessErr   error // of the last check by watchBucketAccess
 
 	// The remaining fields are set only on the leader.
 	probeErr, sweepErr error
@@ -128,25 +128,55 @@ func (s *Service) probeBucket(ctx context.Context) {
 	}
 }
 
-// watchBucketAccess lists an empty part of the bucket again and again, until ctx ends. Only the leader writes probes,
-// so wrong keys on another node would otherwise show only when that node is needed.
+// watchBucketAccess checks this node's keys and bucket again and again, until ctx ends. Only the leader keeps writing
+// probes, so wrong settings on another node would otherwise show only when that node is needed.
 func (s *Service) watchBucketAccess(ctx context.Context) error {
 	if s.bucket == nil {
 		return nil
 	}
-	for {
-		timed, cancel := context.WithTimeout(ctx, probeTimeout)
-		_, listErr := s.bucket.listObjects(timed, ".access")
-		cancel()
-		s.health.changeBucket(func(h *bucketHealth) { h.accessErr = listErr })
+	for hasWorked := false; ; {
+		accessErr := s.checkBucketKeys(ctx, !hasWorked)
+		hasWorked = accessErr == nil
+		if hasWorked {
+			accessErr = s.compareBuckets(ctx)
+		}
+		s.health.changeBucket(func(h *bucketHealth) { h.accessErr = accessErr })
 		interval := s.SweepInterval
-		if listErr != nil {
+		if accessErr != nil {
 			interval /= 5 * probesPerSweep // as often as a failing probe
 		}
 		if err := retry.Sleep(ctx, max(interval, minProbeInterval)); err != nil {
 			return err
 		}
 	}
+}
+
+// checkBucketKeys lists an empty part of the bucket. With testsWriting, it also stores an object.
+func (s *Service) checkBucketKeys(ctx context.Context, testsWriting bool) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if _, err := s.bucket.listObjects(ctx, ".access"); err != nil || !testsWriting {
+		return err
+	}
+	return s.bucket.putProbe(ctx, false)
+}
+
+// compareBuckets returns an error if another node finds the newest bundle in its bucket, and this node does not.
+func (s *Service) compareBuckets(ctx context.Context) error {
+	var newest *fsm.Bundle
+	for b := range s.Store.Copy(nil).Bundles("") {
+		if b.InBucket && b.Committed && (newest == nil || b.CreatedMs > newest.CreatedMs) {
+			newest = b
+		}
+	}
+	if newest == nil {
+		return nil
+	}
+	name, err := s.findNodeWithOtherBucket(ctx, newest)
+	if name != "" {
+		return fmt.Errorf("it is another bucket than node %s uses, and lacks the newest files", name)
+	}
+	return err
 }
 
 func (s *Service) bucketWarnings() (all []string) {

@@ -44,14 +44,23 @@ func (s *Service) checkBucket(b *fsm.Bundle) error {
 
 // checkSameBucket refuses an upload whose pieces another node finds in its bucket, and this node does not.
 func (s *Service) checkSameBucket(ctx context.Context, b *fsm.Bundle) error {
+	name, err := s.findNodeWithOtherBucket(ctx, b)
+	if name != "" {
+		return refusal(reason.Refused, "store %v: nodes %s and %s use different buckets: %s", b, s.Name, name, sameBucketAdvice)
+	}
+	return err
+}
+
+// findNodeWithOtherBucket returns the name of a node whose bucket has a piece that this node's bucket lacks, or "".
+func (s *Service) findNodeWithOtherBucket(ctx context.Context, b *fsm.Bundle) (name string, err error) {
 	answers := slices.Collect(s.askMembers(ctx, s.otherMembers(), &pb.MissingPiecesRequest{Bundle: b.Id}))
 	missing, err := s.findMissingHere(ctx, b) // check here after asking the others, since pieces may still be arriving
 	for _, a := range answers {
 		if err == nil && slices.ContainsFunc(missing, func(i uint32) bool { return a.has(pieceID{b, i}) }) {
-			return refusal(reason.Refused, "store %v: nodes %s and %s use different buckets: %s", b, s.Name, a.member.Name, sameBucketAdvice)
+			return a.member.Name, nil
 		}
 	}
-	return err
+	return "", err
 }
 
 // fetchFromBucket gets a piece for a reader that cannot reach the bucket. It removes the damaged object
