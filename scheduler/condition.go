@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -23,6 +24,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.FeatureLevel, st.NowMs = s.featureLevel(), s.wallTime().UnixMilli()
 	st.BucketError = s.files.BucketError()
 	st.Storage = s.files.DescribeStorage()
+	st.Storage.FilesError = cmp.Or(st.Storage.FilesError, s.logs.Trouble())
 	st.Storage.LogBudgetBytes = s.logBudgetBytes()
 	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby
 	st.Unreachable = s.pilot.Unreachable()

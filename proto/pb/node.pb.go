@@ -1077,7 +1077,7 @@ type NodeStorage struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	FilesBudget    *NodeBudget            `protobuf:"bytes,1,opt,name=files_budget,json=filesBudget,proto3" json:"files_budget,omitempty"`
 	FilesRoomBytes *int64                 `protobuf:"varint,2,opt,name=files_room_bytes,json=filesRoomBytes,proto3,oneof" json:"files_room_bytes,omitempty"` // how much more the disk takes; missing: its size is unknown
-	FilesError     string                 `protobuf:"bytes,3,opt,name=files_error,json=filesError,proto3" json:"files_error,omitempty"`                      // why the node could not store its last file; empty: it could
+	FilesError     string                 `protobuf:"bytes,3,opt,name=files_error,json=filesError,proto3" json:"files_error,omitempty"`                      // why the node could not store its last file or log; empty: it could
 	UsesBucket     bool                   `protobuf:"varint,4,opt,name=uses_bucket,json=usesBucket,proto3" json:"uses_bucket,omitempty"`                     // new files go to a bucket while this node leads
 	LogBudgetBytes int64                  `protobuf:"varint,5,opt,name=log_budget_bytes,json=logBudgetBytes,proto3" json:"log_budget_bytes,omitempty"`
 	unknownFields  protoimpl.UnknownFields

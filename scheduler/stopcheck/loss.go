@@ -178,14 +178,14 @@ func (f StopFacts) explainNoRoom(m *pb.Member, lost memberSet) string {
 	switch {
 	case f.Statuses[m.NodeId].GetBucketError() != "":
 		return "cannot use the bucket"
+	case storage.GetFilesError() != "":
+		return "could not store its last file or build log"
 	case storage.GetUsesBucket() && !f.mayStoreOnNodes(lost):
 		return ""
 	case storage == nil && lacking > 0:
 		return fmt.Sprintf("still has %s to copy, and its release does not report its room", bytesize.Rounded(lacking))
 	case storage != nil && storage.FilesRoomBytes != nil && storage.GetFilesRoomBytes() < needed:
 		return fmt.Sprintf("has room for %s and needs %s", bytesize.Rounded(storage.GetFilesRoomBytes()), bytesize.Rounded(needed))
-	case storage.GetFilesError() != "":
-		return "could not store its last file"
 	case slices.Contains(files.Silent, m.NodeId):
 		return "does not say which files it has"
 	}

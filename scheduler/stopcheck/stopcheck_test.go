@@ -82,6 +82,7 @@ func TestCheckStops(t *testing.T) {
 		{"vvvvf", "yes yes yes yes yes", "", nil},
 		{"vvv", "no no yes", "n3 has room for 1", func(f *StopFacts) { f.Copies.Files.LackingBytes = map[string]int64{"n3": 1 << 30} }},
 		{"vvv", "no no yes", "n3 could not store", func(f *StopFacts) { f.Statuses["n3"].Storage.FilesError = "read-only" }},
+		{"vvv", "no no yes", "n3 could not store", func(f *StopFacts) { withBucket("bbb")(f); f.Statuses["n3"].Storage.FilesError = "log disk full" }},
 		{"vvv", "no yes yes", "n2 cannot reach n3", func(f *StopFacts) { f.Statuses["n2"].Unreachable = []string{"n3"} }},
 		{"vvd", "no no unknown", "n3 does not answer", func(f *StopFacts) { f.Copies = nil }},
 		{"vvv", "unknown unknown unknown", "older release", func(f *StopFacts) { f.Copies = nil }},
