@@ -40,7 +40,7 @@ func newJobShow(e *cmdenv.Env) *cobra.Command {
 				jobview.FillFirstError(c.Context(), e, cl, j)
 			}
 			return out.Print(j, func(t *ui.Table) {
-				showJob(t, j)
+				showJob(t, j, jobview.AreArtifactsLost(c.Context(), e, cl, j))
 				showWhyWaiting(c.Context(), e, cl, t, j)
 				jobview.ShowFailure(c.Context(), e, cl, t, j)
 				showShellOffer(c.Context(), e, cl, t, j)
@@ -154,7 +154,7 @@ func onJobs(e *cmdenv.Env, f func(*cobra.Command, *client.Client, ui.Printer, ui
 	}
 }
 
-func showJob(t *ui.Table, j *pb.Job) {
+func showJob(t *ui.Table, j *pb.Job, areArtifactsLost bool) {
 	t.Row("job", j.Id)
 	showAbout(t, j.About)
 	t.Row("pool", j.Pool)
@@ -176,7 +176,9 @@ func showJob(t *ui.Table, j *pb.Job) {
 	for _, out := range jobview.OutputLines(j) {
 		t.Row("output", out)
 	}
-	if j.Artifacts != nil {
+	if areArtifactsLost {
+		t.Row("artifacts", "lost (they were "+ui.Size(j.Artifacts.Bytes)+")")
+	} else if j.Artifacts != nil {
 		t.Row("artifacts", jobview.DescribeArtifacts(j))
 	} else if j.Outcome != nil && len(j.Spec.GetArtifacts()) > 0 {
 		t.Row("artifacts", "none")

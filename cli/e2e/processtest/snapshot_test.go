@@ -24,7 +24,9 @@ func TestSnapshots(t *testing.T) {
 	w.createClient("tests")
 	ci := w.createClient("ci")
 	w.worker("linux", "w", w.createPool("linux", nil), 4)
-	build := func() { w.ok(ci, "submit", "--pool", "linux", "--", "echo", "hello") }
+	build := func() {
+		w.ok(ci, "submit", "--pool", "linux", "--artifact", "out", "--", "sh", "-c", "echo hello | tee out")
+	}
 	build()
 	known := w.gatedJob("linux", "known")
 	w.WaitUntil("a build that the snapshot knows", func() bool { return w.isJobAlive("known") })
@@ -69,6 +71,7 @@ func TestSnapshots(t *testing.T) {
 	w.waitForRetryAfterRestore(known, 3)
 	build()
 	w.checkRefused(w.weir(ci, "logs", "1"), 4, "log not restored")
+	w.checkAnswer(w.weir(ci, "job", "show", "1"), 0, "lost (they were")
 	// No new job may reuse the id of the job that the restore lost.
 	w.checkRefused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // ParseID parses a job id, with or without a leading #.
@@ -83,6 +84,24 @@ func DescribeArtifacts(j *pb.Job) string {
 		return "expired (they were " + ui.Size(j.Artifacts.Bytes) + ")"
 	}
 	return fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
+}
+
+// lostArtifactsTimeout is how long a command waits to learn whether artifacts are lost.
+const lostArtifactsTimeout = 3 * time.Second
+
+// AreArtifactsLost reports whether the cluster says that it cannot read the artifacts that a job's record lists,
+// as after a restore onto new nodes.
+func AreArtifactsLost(ctx context.Context, e *cmdenv.Env, cl *client.Client, j *pb.Job) bool {
+	if e.Stale || j.GetArtifacts().GetBundle() == "" { // artifacts need a leader
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, lostArtifactsTimeout)
+	defer cancel()
+	artifacts, err := cl.OpenArtifacts(ctx, j.Id)
+	if err == nil {
+		_, err = artifacts.Entries(ctx)
+	}
+	return client.Reason(err) == reason.Expired
 }
 
 // FindJobs fills a page with several requests, because a node returns an incomplete page
