@@ -15,6 +15,9 @@ import (
 // backupAgentTimeout is how long set-up waits for an agent's first snapshot. It includes a restart by systemd.
 const backupAgentTimeout = 20 * time.Second
 
+// failedSnapshotText is what an agent logs after each failure. It logs another line once it works again.
+const failedSnapshotText = "no snapshot was stored"
+
 // readLastBackup returns the time of the newest backup that any node knows of.
 func readLastBackup(ctx context.Context, cl *client.Client) time.Time {
 	var newestMs int64
@@ -29,7 +32,7 @@ func readLastBackup(ctx context.Context, cl *client.Client) time.Time {
 //
 // A new agent stores a snapshot at once. The cluster records only its newest backup, and not which
 // agent stored it, so callers must install one agent at a time. For an agent that was already
-// installed, the check only shows that some agent works.
+// installed, the cluster only shows that some agent works, so its own last log line counts too.
 func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.BackupAgent, c capability.Capability) (string, error) {
 	stateBefore, err := agent.ReadState()
 	if err != nil {
@@ -46,10 +49,15 @@ func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.Back
 		return said, err
 	}
 	state, hasStored, err := awaitBackup(ctx, cl, agent, awaitedAfter)
+	lastLine := agent.ReadLastLogLine()
 	var problem string
 	switch {
-	case err != nil || hasStored:
+	case err != nil:
 		return "", err
+	case hasStored && strings.Contains(lastLine, failedSnapshotText):
+		problem = "warning: weir-backup could not store its last snapshot: read 'journalctl -u weir-backup' there"
+	case hasStored:
+		return "", nil
 	case state == setup.AgentOff:
 		return "its snapshot agent is turned off", nil
 	case state != setup.AgentRunning:
@@ -60,7 +68,7 @@ func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.Back
 	default:
 		problem = "warning: weir-backup stores no snapshots: read 'journalctl -u weir-backup' there"
 	}
-	return strings.TrimSpace(problem + "\n" + agent.ReadLastLogLine()), nil
+	return strings.TrimSpace(problem + "\n" + lastLine), nil
 }
 
 // awaitBackup waits until the agent runs and the cluster has recorded a backup after a time.

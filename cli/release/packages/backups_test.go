@@ -22,6 +22,8 @@ func TestSetupChecksEachBackupAgent(t *testing.T) {
 		"n3: warning: the cluster has recorded no snapshot of this weir-backup", "which the node needs", "hourly snapshots")
 
 	writeDropIn(n2, "weir-backup", "")
+	checkSays(t, c.own.run(command), "n3: warning: weir-backup could not store its last snapshot", "which the node needs")
+
 	n3.run("mount -o remount,size=1g /var/lib/weir-backups; systemctl restart weir-backup")
 	if said := c.own.run(command); strings.Contains(said, "weir-backup ") {
 		t.Errorf("it warns of agents that work:\n%s", said)
