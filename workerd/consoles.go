@@ -13,6 +13,7 @@ import (
 )
 
 // consoleDialer opens the streams of all consoles on one connection, which lasts as long as the session.
+// Through a load balancer, each stream has its own connection instead.
 type consoleDialer struct {
 	worker *Worker
 
@@ -29,6 +30,29 @@ func (d *consoleDialer) answerTicket(ctx context.Context, ticket string) (consol
 	if link == nil {
 		return nil, errors.New("the session has ended")
 	}
+	open := d.openOnSharedConn
+	if link.IsBalanced() {
+		open = openOnOwnConn
+	}
+	stream, err := open(ctx, link)
+	if err != nil {
+		return nil, err
+	}
+	cfg := &d.worker.cfg
+	return stream, stream.Send(&pb.ConsoleMessage{Hello: &pb.ConsoleHello{Pool: cfg.Pool, Name: cfg.Name, Ticket: ticket, Relay: link.Relay}})
+}
+
+// openOnOwnConn opens a stream on a new connection, which closes when ctx ends. A shared connection
+// could stay with a node that is cut off from the leader, while the session works through another node.
+func openOnOwnConn(ctx context.Context, link *session.Link) (console.Stream, error) {
+	ctx, conn, err := link.Dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return pb.NewConsoleServiceClient(conn).Answer(ctx)
+}
+
+func (d *consoleDialer) openOnSharedConn(ctx context.Context, link *session.Link) (console.Stream, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var stream console.Stream
@@ -45,8 +69,7 @@ func (d *consoleDialer) answerTicket(ctx context.Context, ticket string) (consol
 	if stream == nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
-	cfg := &d.worker.cfg
-	return stream, stream.Send(&pb.ConsoleMessage{Hello: &pb.ConsoleHello{Pool: cfg.Pool, Name: cfg.Name, Ticket: ticket, Relay: link.Relay}})
+	return stream, nil
 }
 
 func (d *consoleDialer) dialLink(link *session.Link) (err error) {

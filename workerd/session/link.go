@@ -80,7 +80,11 @@ func (s *Session) WaitLink(ctx context.Context) (*Link, error) {
 	}
 }
 
-// Dial opens a second connection to the same node, for bulk data that must not delay
+// IsBalanced reports whether the link goes through a load balancer, so that each Dial may reach
+// another node.
+func (l *Link) IsBalanced() bool { return l.session.isBalancer(l.Addr) }
+
+// Dial opens a second connection to the same address, for bulk data that must not delay
 // heartbeats. Use the returned context for calls on it. The connection closes when ctx or
 // the session ends.
 func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, error) {
@@ -107,7 +111,7 @@ const balancerDials = 4
 // dialPastFrozenNodes connects to the link's address. If that is a load balancer and stays silent,
 // it may have chosen a frozen node, so further dials race with the first.
 func (l *Link) dialPastFrozenNodes(ctx context.Context) (*conn, error) {
-	if !l.session.isBalancer(l.Addr) {
+	if !l.IsBalanced() {
 		return l.session.dial(ctx, l.Addr, dialTimeout)
 	}
 	var conns [balancerDials]*conn

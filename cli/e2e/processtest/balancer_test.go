@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -97,6 +98,7 @@ func TestLoadBalancer(t *testing.T) {
 		w.ok("", "tls", "cert", "create", "--dir", dir, "--name", n.Name, "--host", "127.0.0.1", "--host", host, "--out", n.TLSDir())
 	}
 	w.WaitUntil("the new certificate", func() bool { return w.weir("", "cap", "refresh", old, "--balancer", balancer).Code == 0 })
+	w.checkWorkerWhoseConnectionsPart(host)
 	w.worker("p", "w", workerCap, 1, only)
 	w.checkOutputHas(w.weir(ci, "submit", only, "--pool", "p", "--", "echo", "built"), "built\n")
 	for _, c := range []string{ci, workerCap, old} {
@@ -113,6 +115,39 @@ func TestLoadBalancer(t *testing.T) {
 	w.checkAddresses(byHand, append(w.Addresses(), balancer)...)
 	w.ok("", "cap", "refresh", old, "--no-balancer")
 	w.checkAddresses(old, w.Addresses()...)
+}
+
+// checkWorkerWhoseConnectionsPart starts a worker whose load balancer gives the session to the
+// leader, and the connections for logs and consoles to a follower.
+func (w *world) checkWorkerWhoseConnectionsPart(host string) {
+	workerCap, clientCap := w.createPool("parted", nil), w.createClient("parted")
+	leader, followers := w.FindLeader()
+	var dials atomic.Int32
+	balancer := w.forwardConnections(host, func(net.Conn) string {
+		if dials.Add(1) == 1 {
+			return leader.Address
+		}
+		return followers[0].Address
+	})
+	c, err := capability.Load(workerCap)
+	w.Must(err)
+	c, err = c.AtBalancer([]string{balancer})
+	w.Must(err)
+	w.Must(c.Save(w.Path("balanced.cap")))
+	w.worker("parted", "parted", w.Path("balanced.cap"), 1)
+	w.checkOutputHas(w.weir(clientCap, "submit", "--pool", "parted", "--", "echo", "logged"), "logged\n")
+
+	tree := w.t.TempDir()
+	w.Must(exec.Command("git", "init", tree).Run())
+	for range 2 {
+		before := dials.Load()
+		cmd := exec.Command(w.program, "exec", "--pool", "parted", "--", "echo", "attached")
+		cmd.Dir = tree
+		w.checkOutputHas(w.launch(cmd, clientCap).wait(), "attached\n")
+		if dials.Load() == before {
+			w.t.Error("a console has used an earlier connection, whose node may have been cut off since")
+		}
+	}
 }
 
 // usesBalancerAndSync runs the manual's commands for a load balancer, and for files that were

@@ -119,7 +119,7 @@ func (s *Server) awaitWorker(ctx context.Context, c *waitingClient) (worker cons
 	return nil, nil, fmt.Errorf("worker %s has not answered: %w", c.worker, leader.ErrInterrupted)
 }
 
-// Answer is the worker's side of a console. It is routed like the worker's session, but never redirected: the
+// Answer is the worker's side of a console. It is routed like the worker's logs, but never redirected: the
 // ticket is of no use to another leader.
 func (s *Server) Answer(stream pb.ConsoleService_AnswerServer) error {
 	ctx := stream.Context()
@@ -134,7 +134,7 @@ func (s *Server) Answer(stream pb.ConsoleService_AnswerServer) error {
 	if err := checkWorkerPool(ctx, hello.Pool, hello.Name); err != nil {
 		return err
 	}
-	switch r := s.routeWorker(ctx, hello.Relay); {
+	switch r := s.routeWorker(ctx, true); {
 	case r.relay != nil:
 		return s.relayToLeader(stream, *r.relay, pb.ConsoleService_Answer_FullMethodName, first)
 	case !r.here:

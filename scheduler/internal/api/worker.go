@@ -65,7 +65,8 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	}
 }
 
-// ShipLogs receives a worker's build logs. It is routed like the worker's session.
+// ShipLogs receives a worker's build logs. A follower relays them even if the worker has not asked for
+// that, because a load balancer may have given the session to the leader and this stream to a follower.
 func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	first, err := awaitHello(stream.Context(), stream.Recv)
 	if err != nil {
@@ -78,7 +79,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	if err := checkWorkerPool(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
 	}
-	switch r := s.routeWorker(stream.Context(), hello.Relay); {
+	switch r := s.routeWorker(stream.Context(), true); {
 	case r.here:
 		by, err := s.confirmWorker(stream.Context(), pb.WorkerService_ShipLogs_FullMethodName, hello.Pool, hello.Name)
 		if err != nil {
