@@ -235,6 +235,22 @@ func TestWorkerBehindASlowProxySettlesAtTheLeader(t *testing.T) {
 	})
 }
 
+func TestWorkerLeavesABalancerThatItsCapabilityHasLost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 0)
+		s := w.newWorker("w", w.balancerCapability(), true)
+		w.runWorker(s)
+		w.awaitLink(s, true)
+		w.change(func() { w.nextServed = 0 })
+		s.Renew(w.cluster.Capability(t), nil)
+		time.Sleep(10 * time.Second)
+		if link := w.awaitLink(s, true); link.Addr == balancerAddr {
+			t.Error("the session still goes through the load balancer")
+		}
+	})
+}
+
 func TestReloadedAddressIsKept(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -14,6 +14,8 @@ type dialTarget struct {
 	addr   string
 	relay  bool   // ask the node to relay the session
 	leader string // with relay: the leader's address
+
+	isBalancer bool // by the capability at the time of the hello
 }
 
 // route decides which address the worker tries next. That is the leader's address if a node has

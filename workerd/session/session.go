@@ -185,7 +185,7 @@ func (s *Session) Run(ctx context.Context) error {
 // askNode asks one node for a session, and returns when that has ended. If the node names a leader that the
 // worker cannot reach, askNode asks the node to relay.
 func (s *Session) askNode(ctx context.Context, addr string) (dialTarget, error) {
-	st, unreachable := dialTarget{addr: addr}, s.route.unreachable
+	st, unreachable := dialTarget{addr: addr, isBalancer: s.isBalancer(addr)}, s.route.unreachable
 	s.route.unreachable = ""
 	err := s.askAndServe(ctx, st)
 	// The type assertion matches only a redirect in answer to the hello. errors.As would also match
@@ -257,7 +257,10 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	case errors.Is(e, errRenewed):
 		s.log.Info("reconnecting with the reloaded capability")
 		s.closeConn(st.addr) // The reloaded capability may trust different CAs, so make a new handshake.
-		s.route.preferred = st.addr
+		isFormerBalancer := st.isBalancer && !s.isBalancer(st.addr)
+		if !isFormerBalancer {
+			s.route.preferred = st.addr
+		}
 		return 0
 	case errors.Is(e, errDirect):
 		s.log.Info("leader is reachable directly again: reconnecting", "leader", st.leader)
