@@ -93,7 +93,7 @@ func (p *pool) avoidBulkNode(n *node) {
 	}
 	b.current = nil
 	b.failed = append(slices.DeleteFunc(b.failed, func(addr string) bool { return addr == n.addr }), n.addr)
-	if p.balanced {
+	if n.isBalancer {
 		n.conn.Redial()
 	}
 }

@@ -71,9 +71,8 @@ func New(c capability.Capability, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cl.pool.balanced = c.NamesBalancer()
 	for _, n := range cl.pool.nodes {
-		n.isBalancer = cl.pool.balanced
+		n.isBalancer = c.NamesBalancer()
 	}
 	if !o.FixedAddresses {
 		cl.pool.members = newMembers(cl.pool, cl.notices, o)

@@ -53,18 +53,17 @@ type node struct {
 
 // pool has a connection to each address, and remembers which node answered last.
 type pool struct {
-	nodes    []*node
-	header   metadata.MD
-	creds    credentials.TransportCredentials
-	agent    string
-	dialer   dial.Dialer
-	addrs    []string      // the addresses of nodes
-	balanced bool          // the addresses belong to load balancers
-	members  *members      // nil: the addresses are fixed
-	level    atomic.Uint32 // a feature level that the cluster has reached; it never goes down
-	bulk     bulkNodes
-	bucket   *bucket
-	line     slowLine
+	nodes   []*node
+	header  metadata.MD
+	creds   credentials.TransportCredentials
+	agent   string
+	dialer  dial.Dialer
+	addrs   []string      // the addresses of nodes
+	members *members      // nil: the addresses are fixed
+	level   atomic.Uint32 // a feature level that the cluster has reached; it never goes down
+	bulk    bulkNodes
+	bucket  *bucket
+	line    slowLine
 
 	releaseLookups func()
 
@@ -160,7 +159,7 @@ func (p *pool) outgoingContext(ctx context.Context) context.Context {
 
 // deprioritizeNode makes the next call start with another node.
 func (p *pool) deprioritizeNode(n *node) {
-	if p.balanced && slices.Contains(p.nodes, n) {
+	if n.isBalancer {
 		n.conn.Redial()
 	}
 	if p.members != nil {
