@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -50,6 +51,19 @@ func TestBalancerIsDialledAgainWhenItsNodeIsFrozen(t *testing.T) {
 	defer cl.Close()
 	if reply, err := cl.Jobs().Submit(t.Context(), &pb.SubmitRequest{}); reply.GetJob() != 7 {
 		t.Errorf("submit: %v, %v", reply, err)
+	}
+}
+
+// The client has asked only one node, so it cannot know that the others are down.
+func TestElectionBehindABalancerIsNotALostMajority(t *testing.T) {
+	t.Parallel()
+	var members []*pb.Member
+	for _, name := range []string{"n1", "n2", "n3"} {
+		members = append(members, &pb.Member{NodeId: name, Name: name, Suffrage: "voter"})
+	}
+	report := NodeReport{Status: &pb.NodeStatus{NodeId: "n1", State: "candidate", Members: members}, isBalancer: true}
+	if text := (&UnavailableError{Nodes: []NodeReport{report}}).suggestRemedy(); strings.Contains(text, "missing") {
+		t.Error(text)
 	}
 }
 

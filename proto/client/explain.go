@@ -34,6 +34,8 @@ type NodeReport struct {
 	Address string
 	Status  *pb.NodeStatus
 	Err     error
+
+	isBalancer bool // the report is of whichever node the load balancer chose
 }
 
 // Unwrap returns the error of the last try.
@@ -131,6 +133,8 @@ func (e *UnavailableError) suggestRemedy() string {
 		return "Node " + e.leaderName() + " leads and has not answered in time: try again, and check its log if this persists."
 	case v.up > v.all/2:
 		return "A majority is up but there is no leader yet: wait a few seconds, then check the nodes' logs if this persists."
+	case slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.isBalancer && r.Status != nil }):
+		return "The node that the load balancer chose has no leader, but the others may: wait a few seconds, then run 'weir status'."
 	}
 	text := fmt.Sprintf("A majority of the nodes must run for anything to change, with the data that they had: %d of %d", v.all/2+1, v.all)
 	if len(v.missing) > 0 {
@@ -328,7 +332,7 @@ func (p *pool) collectReports(ctx context.Context, nodes []*node) []NodeReport {
 }
 
 func (n *node) fetchReport(ctx context.Context, p *pool) NodeReport {
-	r := NodeReport{Address: n.addr}
+	r := NodeReport{Address: n.addr, isBalancer: n.isBalancer}
 	if r.Err = n.awaitConnection(ctx); r.Err != nil {
 		return r
 	}
