@@ -122,8 +122,8 @@ func (a *debugArchive) collectAll(ctx context.Context, e *cmdenv.Env, cl *client
 		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
 	}
 	// Ignore the error: the remarks in the status already say why there is no leader.
-	_ = health.AddStopChecks(ctx, cl, all, false)
-	a.addMessage("status", all, func(t *ui.Table) { health.PrintNodes(t, all, math.MaxInt) })
+	leadersView, _ := health.AddStopChecks(ctx, cl, all, false)
+	a.addMessage("status", all, func(t *ui.Table) { health.PrintNodes(t, all, leadersView, math.MaxInt) })
 	var asking sync.WaitGroup
 	for _, n := range all.Nodes {
 		if n.Status == nil {

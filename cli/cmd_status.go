@@ -30,11 +30,11 @@ func newStatus(e *cmdenv.Env) *cobra.Command {
 				width := health.RemarkWidth(e.Stdout)
 				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
 				// Ignore the error: the remarks below the table already say why there is no leader.
-				_ = health.AddStopChecks(c.Context(), cl, all, false)
+				leadersView, _ := health.AddStopChecks(c.Context(), cl, all, false)
 				all.ZoneTolerance = health.FetchZoneTolerance(c.Context(), cl, all)
 				all.Workers = health.VisibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
-					health.PrintNodes(t, all, width)
+					health.PrintNodes(t, all, leadersView, width)
 					health.PrintRemarks(t, health.DescribeZoneTolerance(all.ZoneTolerance), width)
 					if ready && all.Quorum {
 						health.PrintRemarks(t, health.DescribeFailingWorkers(all.Workers), width)

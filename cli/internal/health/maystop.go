@@ -53,7 +53,7 @@ func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl Cluste
 	if err != nil {
 		return nil, err
 	}
-	err = AddStopChecks(ctx, cl, all, o.VotesOnly)
+	_, err = AddStopChecks(ctx, cl, all, o.VotesOnly)
 	i := slices.IndexFunc(all.StopChecks, func(c *pb.StopCheck) bool { return c.Name == node || c.NodeId == node })
 	switch {
 	case i < 0 && all.Quorum:
@@ -73,13 +73,13 @@ func (o *MayStopOptions) CheckStop(ctx context.Context, e *cmdenv.Env, cl Cluste
 	return check, cmdenv.WithExitCode(code, cmdenv.MarkReported(errors.New(strings.Join(check.Reasons, "; "))))
 }
 
-// AddStopChecks records in all whether the cluster has a quorum, and which nodes may be stopped. If
-// no leader answers, the error says why.
-func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votesOnly bool) (err error) {
+// AddStopChecks records in all whether the cluster has a quorum, and which nodes may be stopped. It
+// returns the members as the leader sees them. If no leader answers, the error says why.
+func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votesOnly bool) ([]*pb.Member, error) {
 	facts := StopFactsOf(all, votesOnly)
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetLeaderName() != "" }) && len(facts.Members) > 0 {
 		all.StopChecks = facts.CheckStops()
-		return cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do"))
+		return nil, cmdenv.WithExitCode(cmdenv.ExitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do"))
 	}
 	list, err := askForStopChecks(ctx, cl, votesOnly)
 	all.Quorum = err == nil
@@ -91,7 +91,7 @@ func AddStopChecks(ctx context.Context, cl Cluster, all *pb.StatusOfNodes, votes
 	if len(all.StopChecks) == 0 {
 		all.StopChecks = facts.CheckStops()
 	}
-	return err
+	return list.GetMembers(), err
 }
 
 func askForStopChecks(ctx context.Context, cl Cluster, votesOnly bool) (*pb.ListMembersReply, error) {

@@ -23,11 +23,11 @@ func nodesText(t *testing.T, nodes []*pb.StatusOfNode, width int) string {
 	return statusText(t, &pb.StatusOfNodes{Nodes: nodes, Quorum: true}, width)
 }
 
-func statusText(t *testing.T, all *pb.StatusOfNodes, width int) string {
+func statusText(t *testing.T, all *pb.StatusOfNodes, width int, leadersView ...*pb.Member) string {
 	t.Helper()
 	var out bytes.Buffer
 	now := time.UnixMilli(1_800_000_000_000)
-	testenv.Must(t, (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { PrintNodes(t, all, width) }))
+	testenv.Must(t, (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { PrintNodes(t, all, leadersView, width) }))
 	return out.String()
 }
 
@@ -179,13 +179,28 @@ func TestStatusWithoutAQuorumAdvisesWhatWorks(t *testing.T) {
 	}}
 	text := statusText(t, all, math.MaxInt)
 	if strings.Contains(text, "weir raft") || strings.Contains(text, "(ok)") ||
-		!strings.Contains(text, "reconnect n2, n3") || !strings.Contains(text, "weir server recover") {
+		!strings.Contains(text, "reconnect n2, n3") || !strings.Contains(text, "ask again from") || !strings.Contains(text, "weir server recover") {
 		t.Errorf("with one node of three:\n%s", text)
 	}
 	all.Nodes[1].Status.NodeId = "n2"
 	if text := statusText(t, all, math.MaxInt); strings.Contains(text, "weir raft") ||
 		strings.Contains(text, "recover") || !strings.Contains(text, "No leader answers") {
 		t.Errorf("during an election:\n%s", text)
+	}
+	all.Nodes[0].Status.State = "leader"
+	if text := statusText(t, all, math.MaxInt); strings.Contains(text, "elect") || !strings.Contains(text, "Node n1 leads") {
+		t.Errorf("with a slow leader:\n%s", text)
+	}
+}
+
+// Behind a load balancer, the client reaches only one node.
+func TestStatusDoesNotAdviseRemovingANodeThatTheLeaderReaches(t *testing.T) {
+	all := &pb.StatusOfNodes{Quorum: true, Nodes: []*pb.StatusOfNode{
+		{Status: &pb.NodeStatus{Name: "n1", Ready: true}}, {Name: "n2", Error: "no route"}, {Name: "n3", Error: "no route"},
+	}}
+	text := statusText(t, all, math.MaxInt, &pb.Member{Name: "n2", Health: "ok"}, &pb.Member{Name: "n3", Health: "silent"})
+	if strings.Contains(text, "remove n2") || strings.Count(text, "Start it") != 1 || !strings.Contains(text, "remove n3") {
+		t.Errorf("the status is\n%s", text)
 	}
 }
 

@@ -69,8 +69,8 @@ func (n nodeCells) lastContactCell() string {
 }
 
 // PrintNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
-// of at most width characters.
-func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
+// of at most width characters. leadersView is the result of AddStopChecks.
+func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, leadersView []*pb.Member, width int) {
 	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(NodeName(a), NodeName(b)) })
 	committed, newest := uint64(0), uint32(0)
 	for _, n := range nodes {
@@ -106,7 +106,8 @@ func PrintNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 	}
 	var remarks []string
 	for _, n := range nodes {
-		for _, text := range slices.Concat(nodeRemarks(n, newest, all.Quorum), keyRemarks(n, nodes), logBudgetRemarks(n, nodes)) {
+		own := nodeRemarks(n, newest, all.Quorum, leadersView)
+		for _, text := range slices.Concat(own, keyRemarks(n, nodes), logBudgetRemarks(n, nodes)) {
 			remarks = append(remarks, NodeName(n)+": "+text)
 		}
 	}
@@ -138,9 +139,13 @@ func FindMissingVoters(all *pb.StatusOfNodes) (voters int, missing []string) {
 func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	voters, missing := FindMissingVoters(all)
 	needed, up := voters/2+1, voters-len(missing)
+	leader := slices.IndexFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetState() == "leader" })
 	switch {
 	case voters == 0: // no node knows any members
 		return nil
+	case up >= needed && leader >= 0:
+		return []string{"Node " + NodeName(all.Nodes[leader]) + " leads, but has not said in time which nodes may be stopped. " +
+			"Do not stop a node now. Try again; if this persists, check the nodes' load, and read their logs with 'weir monitor'."}
 	case up >= needed:
 		return []string{"No leader answers, although enough nodes run. Do not stop a node now. " +
 			"They elect a leader once they reach each other and their disks work; if that takes long, read their logs with 'weir monitor'."}
@@ -148,6 +153,7 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	return []string{
 		fmt.Sprintf("The cluster has no quorum: it needs %d of its %d votes, and has %d. Do not stop a node now. Start or reconnect %s, each with its data: "+
 			"then nothing is lost. Until then nodes cannot be added or removed; reads with --stale may work.", needed, voters, up, strings.Join(missing, ", ")),
+		"If only this machine or its site cannot reach them, as behind a load balancer, the others may work: ask again from another site.",
 		"The last resort, only if their data is permanently lost, is 'weir server recover' on the nodes that are left. " +
 			"Read docs/operate/recover.md in the manual first.",
 	}
@@ -190,15 +196,23 @@ func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
 		"If the nodes are lost, see docs/operate/recover.md."}
 }
 
+// isHeardByLeader reports whether the named node has answered the leader recently.
+func isHeardByLeader(name string, leadersView []*pb.Member) bool {
+	return slices.ContainsFunc(leadersView, func(m *pb.Member) bool { return m.Name == name && m.Health != "" && m.Health != "silent" })
+}
+
 // nodeRemarks returns a sentence for each problem of a node. newest is the highest feature level of
 // any node.
-func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) {
+func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool, leadersView []*pb.Member) (all []string) {
 	s := n.Status
 	if s == nil {
 		text := "it does not answer: " + n.Error
 		if hasCertificateError(n) {
 			return []string{text + ". It runs: check the TLS files in its tls-dir (" + tlsdir.NodeFile + ", " +
 				tlsdir.NodeKeyFile + ", " + tlsdir.CAFile + "), and that the capability trusts their CA"}
+		}
+		if isHeardByLeader(n.Name, leadersView) {
+			return []string{text + ". The leader has just heard from it, so check the network from here; behind a load balancer this is normal"}
 		}
 		if n.Name != "" {
 			text += ". Start it, or check its network"
