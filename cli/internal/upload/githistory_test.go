@@ -236,3 +236,36 @@ func TestExportHoldsBackFileThatLastCommitWithdraws(t *testing.T) {
 		t.Errorf("the job's git shows %q", got)
 	}
 }
+
+func TestExportFollowsWithdrawnFileThroughRenamesAndMerges(t *testing.T) {
+	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
+	const side = "commit refs/heads/side\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\nfrom b9^0\n"
+	const first = commit + "from b9^0\n"
+	write := func(name, lastLine string) string {
+		return "M 644 inline " + name + "\ndata <<END\n" + strings.Repeat("setting\n", 20) + lastLine + "\nEND\n"
+	}
+	toExample := first + write(`"k\303\251y"`, "secret") + commit + `D "k\303\251y"` + "\n" + write("example", "none")
+	for name, c := range map[string]struct {
+		history, ignored string
+		isSent           bool
+	}{
+		"renamed, then deleted": {history: first + write("a", "secret") + commit + "R a b\n" + commit + "R b c\n" + commit + "D c\n"},
+		"edited in a rename":    {history: first + write("a", "none") + commit + "D a\n" + write("b", "secret") + commit + "D b\n"},
+		"added in a merge":      {history: side + first + "merge refs/heads/side\n" + write("a", "secret") + commit + "D a\n"},
+		"replaced and ignored":  {history: toExample, ignored: "k*y"},
+		"only renamed":          {history: toExample, isSent: true},
+	} {
+		store, dir := newStore(t), newRepository(t)
+		askGit(dir, c.history, "fast-import", "--quiet")
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte(c.ignored), 0o644))
+		hasSecret := func(dir string) bool {
+			return strings.Contains(askGit(dir, "", "cat-file", "--batch-all-objects", "--batch"), "secret")
+		}
+		if !hasSecret(dir) {
+			t.Fatalf("%s: the user's repository lacks the file", name)
+		}
+		if isSent := hasSecret(exportRepository(t, store, dir)); isSent != c.isSent {
+			t.Errorf("%s: the old version is sent: %v, want %v", name, isSent, c.isSent)
+		}
+	}
+}

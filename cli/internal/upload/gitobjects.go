@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
-	"github.com/weirbuild/weir/proto/layers"
 )
 
 const (
@@ -82,62 +80,6 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 	x.explainWithdrawnFiles(ids, withdrawn)
 	sent := slices.DeleteFunc(ids, func(id string) bool { return withdrawn[id] != "" })
 	return sent, isPartial || len(sent) < len(ids), err
-}
-
-// listWithdrawnFiles returns the files that unpushed commits have added and then deleted. They may
-// be secrets that were committed by mistake. The result maps their object ids to their names, as
-// git quotes them.
-func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[string]string, error) {
-	if len(commits) == 0 {
-		return nil, nil
-	}
-	unpushed, err := x.runGit(ctx, commits, "rev-list", fmt.Sprint("--max-count=", maxCommitsWithFiles), "--stdin", "--not", "--remotes")
-	if err != nil || unpushed == "" {
-		return nil, err
-	}
-	out, err := x.runGit(ctx, strings.Fields(unpushed), "diff-tree", "--stdin", "--no-commit-id", "--root", "-r", "-M", "--diff-filter=AMD")
-	if err != nil {
-		return nil, err
-	}
-	versions, isDeleted := map[string][]string{}, map[string]bool{}
-	for line := range strings.Lines(out) {
-		change, name, _ := strings.Cut(line, "\t")
-		fields := strings.Fields(change) // two modes, two ids and a letter
-		if fields[4] == "D" {
-			isDeleted[name] = true
-		} else {
-			versions[name] = append(versions[name], fields[3])
-		}
-	}
-	names := map[string]string{}
-	for _, name := range slices.Sorted(maps.Keys(isDeleted)) {
-		for _, id := range versions[name] {
-			names[id] = strings.TrimSuffix(name, "\n")
-		}
-	}
-	return names, nil
-}
-
-// explainWithdrawnFiles adds a message to the export that names the withdrawn files among ids.
-// missingScript prints the message when git asks for a missing object.
-func (x *export) explainWithdrawnFiles(ids []string, withdrawn map[string]string) {
-	const maxNames = 20
-	var names []string
-	for _, id := range ids {
-		if withdrawn[id] != "" {
-			names = append(names, withdrawn[id])
-		}
-	}
-	if len(names) == 0 {
-		return
-	}
-	slices.Sort(names)
-	names = slices.Compact(names)
-	if len(names) > maxNames {
-		names = append(names[:maxNames], fmt.Sprint("and ", len(names)-maxNames, " more"))
-	}
-	const text = "weir: held back %s: a file that was committed and deleted again may be confidential, so it is not sent until you have pushed that commit\n"
-	x.files[layers.HeldBack] = fmt.Appendf(nil, text, strings.Join(names, ", "))
 }
 
 // subtractIDs removes others from ids, in place.

@@ -1,0 +1,149 @@
+package upload
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/layers"
+)
+
+// listWithdrawnFiles returns the files that unpushed commits have added and then deleted. They may
+// be secrets that were committed by mistake. The result maps their object ids to their names, as
+// git quotes them.
+func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[string]string, error) {
+	if len(commits) == 0 {
+		return nil, nil
+	}
+	out, err := x.diffUnpushed(ctx, commits)
+	if err != nil {
+		return nil, err
+	}
+	changes := parseFileChanges(out)
+	names := map[string]string{}
+	for _, name := range slices.Sorted(maps.Keys(changes.findWithdrawn(ctx, x.from))) {
+		for _, id := range changes.versions[name] {
+			names[id] = name
+		}
+	}
+	return names, nil
+}
+
+// diffUnpushed returns git's raw list of the changes in the unpushed commits among commits.
+func (x *export) diffUnpushed(ctx context.Context, commits []string) (string, error) {
+	unpushed, err := x.runGit(ctx, commits, "rev-list", "--parents", fmt.Sprint("--max-count=", maxCommitsWithFiles),
+		"--stdin", "--not", "--remotes")
+	if err != nil || unpushed == "" {
+		return "", err
+	}
+	var all, merges []string
+	for line := range strings.Lines(unpushed) {
+		ids := strings.Fields(line) // a commit and its parents
+		all = append(all, ids[0])
+		if len(ids) > 2 {
+			merges = append(merges, ids[0])
+		}
+	}
+	changes, err := x.runGit(ctx, all, "diff-tree", "--stdin", "--no-commit-id", "--root", "-r", "-M") // skips merges
+	if err != nil || len(merges) == 0 {
+		return changes, err
+	}
+	// A merge's own changes are the files that differ from all its parents. Look for no renames
+	// here: a partial clone would fetch the other side's files for that.
+	inMerges, err := x.runGit(ctx, merges, "diff-tree", "--stdin", "--no-commit-id", "-r", "-c", "--raw")
+	return changes + inMerges, err
+}
+
+// fileChanges says what some commits have done to files. Names are as git quotes them.
+type fileChanges struct {
+	versions map[string][]string // the ids of the new contents of each name
+	oldNames map[string][]string // the names that were renamed to each name
+	deleted  []string
+}
+
+// parseFileChanges reads the raw output of git diff-tree.
+func parseFileChanges(out string) *fileChanges {
+	c := &fileChanges{versions: map[string][]string{}, oldNames: map[string][]string{}}
+	for line := range strings.Lines(out) {
+		change, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
+		if oldName, newName, ok := strings.Cut(name, "\t"); ok {
+			c.oldNames[newName] = append(c.oldNames[newName], oldName)
+			name = newName
+		}
+		fields := strings.Fields(change) // the modes, the ids and a status; the last id is the new one
+		switch status := fields[len(fields)-1]; {
+		case status[0] == 'D':
+			c.deleted = append(c.deleted, name)
+		case status != "R100": // a plain rename adds no content
+			c.versions[name] = append(c.versions[name], fields[len(fields)-2])
+		}
+	}
+	return c
+}
+
+// findWithdrawn returns the deleted names and their earlier names. A renamed file counts as deleted
+// if git now ignores its old name, because git takes the change from .env to .env.example for a rename.
+func (c *fileChanges) findWithdrawn(ctx context.Context, dir string) map[string]bool {
+	quotedNames := map[string]string{}
+	for _, quoted := range slices.Concat(slices.Collect(maps.Values(c.oldNames))...) {
+		name := quoted
+		if quoted[0] == '"' {
+			name, _ = strconv.Unquote(quoted) // Go knows all of git's escapes
+		}
+		if !isBelowLink(dir, name) { // git refuses to answer for such a name
+			quotedNames[name] = quoted
+		}
+	}
+	// Ignore the error: listing the tree's files reports ignore rules that git cannot read.
+	isIgnored, _ := tree.FindIgnoredByRules(ctx, dir, slices.Sorted(maps.Keys(quotedNames)))
+	pending := slices.Clone(c.deleted)
+	for name := range isIgnored {
+		pending = append(pending, quotedNames[name])
+	}
+	isWithdrawn := map[string]bool{}
+	for i := 0; i < len(pending); i++ {
+		if !isWithdrawn[pending[i]] {
+			isWithdrawn[pending[i]] = true
+			pending = append(pending, c.oldNames[pending[i]]...)
+		}
+	}
+	return isWithdrawn
+}
+
+func isBelowLink(top, name string) bool {
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if _, err := os.Readlink(filepath.Join(top, dir)); err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// explainWithdrawnFiles adds a message to the export that names the withdrawn files among ids.
+// missingScript prints the message when git asks for a missing object.
+func (x *export) explainWithdrawnFiles(ids []string, withdrawn map[string]string) {
+	const maxNames = 20
+	var names []string
+	for _, id := range ids {
+		if withdrawn[id] != "" {
+			names = append(names, withdrawn[id])
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	if len(names) > maxNames {
+		names = append(names[:maxNames], fmt.Sprint("and ", len(names)-maxNames, " more"))
+	}
+	const text = "weir: held back %s: a file that was committed and deleted again may be confidential, so it is not sent until you have pushed that commit\n"
+	x.files[layers.HeldBack] = fmt.Appendf(nil, text, strings.Join(names, ", "))
+}
