@@ -3,6 +3,7 @@
 package streamtest
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,6 +16,7 @@ func TestDifferences(t *testing.T) {
 	t.Parallel()
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"stash":             stashIsNamedAtEachLine,
+		"stash and git add": gitAddDuringStashUndoesNothing,
 		"checkout":          sameCommitLetsChangesComeBack,
 		"way back":          wayBackUndoesNothing,
 		"late return":       returnToOldCommitUndoesNothing,
@@ -42,6 +44,20 @@ func stashIsNamedAtEachLine(w *world) {
 	s.expectDifference(`"code": git or a stopped command`)
 	s.expectEnd(`changes to "code" do not come back; weir job download`)
 	w.expect("cat code; weir exec -- cat code", result{Out: "broken\nbroken\n", Err: "are undone"})
+}
+
+// The user's index arrives between git stash and git stash pop. The pop then finds its change in
+// the index, and leaves the old content in the file.
+func gitAddDuringStashUndoesNothing(w *world) {
+	w = w.inNewTree("echo old >code" + commitAll + "; echo mine >code")
+	s := w.startPipedShell("shell")
+	mark := w.shared + "/stashed"
+	_, err := fmt.Fprintln(s.lines, asSomebody+"stash -q; touch "+mark+
+		"; until git show :code | grep -q mine; do sleep 0.05; done; git stash pop -q; rm "+mark)
+	w.Must(err)
+	w.editTree("until [ -e " + mark + " ]; do sleep 0.05; done; git add code; while [ -e " + mark + " ]; do sleep 0.05; done")
+	s.expectEndWith()
+	w.expect("cat code", result{Out: "mine\n"})
 }
 
 func pastedLinesAreChecked(w *world) {

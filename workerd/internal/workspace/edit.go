@@ -354,7 +354,8 @@ func (u *Update) patchRecord(changed map[string]tree.File) {
 }
 
 // followHeads refuses an edit of .git that would undo a commit or checkout of the job's, unless the user has just
-// checked out the same commit.
+// checked out the same commit. If the job has a stash, it first marks what the stash has changed: with the user's
+// newer index, git stash pop may succeed without restoring those files.
 func (e *editor) followHeads() error {
 	moved := e.listMovedHeads(e.root)
 	for _, prefix := range moved {
@@ -364,7 +365,7 @@ func (e *editor) followHeads() error {
 			return errMovedHead
 		}
 	}
-	if len(moved) > 0 || e.isGitBehind {
+	if len(moved) > 0 || e.isGitBehind || e.hasStash(e.disk) {
 		if _, err := e.FindChanges(e.root, e.dir); err != nil { // this scan marks the changes that git has made so far
 			return err
 		}

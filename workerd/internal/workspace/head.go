@@ -53,6 +53,14 @@ func (u *Update) isStash(name string) bool {
 	return isRef && u.Has(strings.TrimSuffix(gitDir, "logs/")+"HEAD")
 }
 
+// hasStash reports whether the job has a stash. The user's stashes are never uploaded.
+func (u *Update) hasStash(disk *tree.Cursor) bool {
+	return slices.ContainsFunc(listRepositories(u.files), func(prefix string) bool {
+		_, err := disk.Stat(prefix + ".git/logs/refs/stash") // git gc packs the ref, but leaves its log
+		return err == nil
+	})
+}
+
 // StampHeads returns a token that changes whenever git moves HEAD or the stash in a repository,
 // even if git moves it back. git logs each move of HEAD, and locks the stash in the directory refs.
 func (u *Update) StampHeads(root *os.Root) string {
