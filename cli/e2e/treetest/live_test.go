@@ -83,6 +83,33 @@ func TestSaveWinsAfterFailedDelivery(t *testing.T) {
 	}
 }
 
+// A checkout deletes a file and writes it again. A listing in between must not take the file for
+// one that git has begun to ignore.
+func TestFileThatIsGoneForAMomentIsSent(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 0)
+	file := filepath.Join(h.top, "x.c")
+	h.must(os.WriteFile(file, []byte("old"), 0o644))
+	isGone := false
+	c := &command{followsEdits: true, awaitLimits: func() (bundle.Limits, error) {
+		if !isGone {
+			return bundle.Limits{}, nil
+		}
+		isGone = false
+		return bundle.Limits{}, os.WriteFile(file, []byte("newer"), 0o644)
+	}}
+	h.beginCommand(c)
+	follower, _, _ := h.followEdits(c.result, upload.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
+	h.must(os.Remove(file))
+	isGone = true
+	follower.Deliver(t.Context())
+	got, err := os.ReadFile(filepath.Join(h.workspace.Checkout(), "x.c"))
+	h.must(err)
+	if string(got) != "newer" || strings.Contains(fmt.Sprint(h.steps), "left x.c alone") {
+		t.Errorf("the worker has %q after %q", got, h.steps)
+	}
+}
+
 // liveCommand is a command run with --live, which receives the user's edits while it runs.
 type liveCommand struct {
 	*history

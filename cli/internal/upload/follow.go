@@ -307,6 +307,8 @@ func (f *Follower) listRefused(isWanted func(*refusal) bool) (refused []bundle.S
 // deliverFiles sends the changed files that hints point to. It scans the tree again if it found new
 // directories, because those were not watched during the first scan. It also repeats after backing
 // up the command's versions of conflicting files, so that the user's versions replace them.
+// And it repeats before it reports a file that exists but was not listed, since a checkout deletes
+// a file and writes it again.
 func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 	for round := 1; ; round++ {
 		now, err := f.listHinted(ctx, hints)
@@ -323,17 +325,20 @@ func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 		}
 		f.view.files = tree.Patch(f.view.files, changes)
 		f.reportSkipped(now.skipped)
-		hasNewDirs := false
+		hasNewDirs, hasNewUnlisted := false, false
 		if now.isComplete {
+			hasNewUnlisted = round <= maxTries && !maps.Equal(now.unlisted, f.view.unlisted)
 			f.view.unlisted = now.unlisted
 			f.result.unlisted = now.unlisted
-			f.reportUnlisted()
+			if !hasNewUnlisted {
+				f.reportUnlisted()
+			}
 			hasNewDirs = f.monitor.watchDirs()
 		}
 		hints.retried = nil
 		// Limit the rounds, because the command may keep rewriting the file.
 		f.hasNewCopies = f.hasNewCopies && round <= maxTries
-		if !hasNewDirs && !f.hasNewCopies {
+		if !hasNewDirs && !hasNewUnlisted && !f.hasNewCopies {
 			return nil
 		}
 		hints.needsListing = true
