@@ -61,7 +61,7 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 	claim, isChange := u.claims[name]
 	switch {
 	case all.hasOtherHead:
-		return "HEAD has moved there, so nothing comes back; undo that there, or check out the same commit here"
+		return "HEAD has moved there, so nothing comes back; undo that there, or check out the same branch or commit here"
 	case all.HasMovedHead:
 		return "the stash has moved there, so nothing comes back; pop or drop it there"
 	case u.conflicts[name]: // another save would be refused too
