@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -41,6 +42,10 @@ type UnpackOptions struct {
 	// receives the old versions of the files whose content is replaced. After a power cut, each of
 	// those files has either its old or its new content, and its backup is complete.
 	MakeBackupDir func() (string, error)
+	// InPlace writes each file whose name is free under that name at once, which is faster. An
+	// error or a crash may then leave a partial file, so use it only for a directory that is
+	// discarded in that case. It has no effect with KeepLocal or MakeBackupDir.
+	InPlace bool
 	// NewestTime, if set, is the latest modification time that a file gets.
 	NewestTime time.Time
 	// Digested, if set, is called with the SHA-256 of each file that is written. It is not called
@@ -66,11 +71,11 @@ type Unpacked struct {
 	Notes     []string // messages for the user, e.g. that a link was replaced
 }
 
-// Unpack writes the entries into root, and never anywhere else. Each file or link is put in place
-// atomically, so after an error every file is either the old version or the complete new version.
-// An existing link is replaced, not followed. An existing directory keeps its mode and owner. It is
-// an error if a non-empty directory has the name of a file. Without MakeBackupDir, nothing is
-// synced to disk. The functions in options are called one at a time.
+// Unpack writes the entries into root, and never anywhere else. Without InPlace, each file or link
+// is put in place atomically, so after an error every file is either the old version or the complete
+// new version. An existing link is replaced, not followed. An existing directory keeps its mode and
+// owner. It is an error if a non-empty directory has the name of a file. Without MakeBackupDir,
+// nothing is synced to disk. The functions in options are called one at a time.
 func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOptions) (*Unpacked, error) {
 	entries, err := r.Entries(ctx)
 	if err != nil {
@@ -295,16 +300,35 @@ func (u *unpacker) unpackContent(ctx context.Context, i int, pieces *pieceReader
 
 // writeFile puts the file of an entry at name.
 func (u *unpacker) writeFile(ctx context.Context, name string, e *Entry, copyContent func(to io.Writer) error) error {
-	err := u.replaceName(ctx, name, File, func(dir *os.Root) error {
-		f, err := dir.OpenFile(u.tempName, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
-		if err != nil {
-			return err
+	if u.options.InPlace && !u.protectsLocalFiles() {
+		dir, base, err := u.cursor.enterParent(name)
+		if err == nil {
+			err = u.createFile(dir, base, e, copyContent)
 		}
-		err = copyContent(f)
-		return cmp.Or(err, f.Chmod(e.Mode), f.Close(), setTime(dir, u.tempName, u.limitTime(e.ModTime)), u.setOwner(dir, u.tempName))
-	})
+		if err == nil {
+			u.result.Files++
+		}
+		if !errors.Is(err, fs.ErrExist) {
+			return describeError("unpack", name, err)
+		}
+	}
+	err := u.replaceName(ctx, name, File, func(dir *os.Root) error { return u.createFile(dir, u.tempName, e, copyContent) })
 	return describeError("unpack", name, err)
 }
+
+// createFile makes the file of an entry as base in dir. If that name is taken, even by a link, it
+// fails with fs.ErrExist before it calls copyContent.
+func (u *unpacker) createFile(dir *os.Root, base string, e *Entry, copyContent func(to io.Writer) error) error {
+	f, err := dir.OpenFile(base, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
+	if err != nil {
+		return err
+	}
+	err = copyContent(f)
+	return cmp.Or(err, f.Chmod(e.Mode), f.Close(), setTime(dir, base, u.limitTime(e.ModTime)), u.setOwner(dir, base))
+}
+
+// protectsLocalFiles reports whether the files that are replaced may be a user's own.
+func (u *unpacker) protectsLocalFiles() bool { return u.options.KeepLocal || u.writer != nil }
 
 func (u *unpacker) makeHardLink(ctx context.Context, e *Entry) error {
 	file, _ := findEntry(u.entries, e.Link)

@@ -49,8 +49,7 @@ type batchWriter struct {
 // canWrite reports whether a file may go into a batch. Files that may replace a user's own are
 // written one by one, since Skip and the backups are not safe for concurrent use.
 func (w *batchWriter) canWrite(name string, e *Entry) bool {
-	protectsLocalFiles := w.unpacker.options.KeepLocal || w.unpacker.writer != nil
-	return !protectsLocalFiles && e.Size <= maxBatchBytes && strings.Count(name, "/") <= maxBatchDepth
+	return !w.unpacker.protectsLocalFiles() && e.Size <= maxBatchBytes && strings.Count(name, "/") <= maxBatchDepth
 }
 
 // addFile queues a file. Its error is about an earlier file.

@@ -47,12 +47,12 @@ func TestUnpackInBatches(t *testing.T) {
 	source, names := makeBatchedTree(t)
 	reader := openPacked(t, packTree(t, source, PackOptions{}))
 
-	t.Run("equals unpacking one by one", func(t *testing.T) {
+	equalsOneByOne := func(t *testing.T, inPlace bool) {
 		outside := makeTree(t, "echo mine > file")
 		links := fmt.Sprintf("mkdir 0 2; for f in 0/001 0/100 2/300 2/323 2/324; do ln -s %s/file $f; done", outside.Name())
 		batched, serial := makeTree(t, links), makeTree(t, links)
 		var digested []string
-		got, err := reader.Unpack(t.Context(), batched, UnpackOptions{Digested: func(name string, _ [sha256.Size]byte) {
+		got, err := reader.Unpack(t.Context(), batched, UnpackOptions{InPlace: inPlace, Digested: func(name string, _ [sha256.Size]byte) {
 			digested = append(digested, name)
 		}})
 		check(t, err)
@@ -71,7 +71,9 @@ func TestUnpackInBatches(t *testing.T) {
 		if content := runShell(t, outside.Name(), "cat file"); content != "mine\n" {
 			t.Errorf("the target of the links holds %q", content)
 		}
-	})
+	}
+	t.Run("equals unpacking one by one", func(t *testing.T) { equalsOneByOne(t, false) })
+	t.Run("equals unpacking one by one, in place", func(t *testing.T) { equalsOneByOne(t, true) })
 
 	t.Run("reports the first error", func(t *testing.T) {
 		// The second batch fails at its first file, before the first batch fails at its last.

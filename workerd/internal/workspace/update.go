@@ -186,6 +186,7 @@ func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.T
 		}
 		_, err := upload.Readers[layer].Unpack(ctx, root, bundle.UnpackOptions{
 			KeepOutsideLinks: true,
+			InPlace:          u.isCold, // no program runs in a cold directory yet
 			Owner:            owner,
 			Only:             func(name string) bool { return wanted[name] != nil },
 			Digested:         func(name string, sum tree.Digest) { wanted[name].Digest = sum },
