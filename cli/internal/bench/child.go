@@ -26,8 +26,12 @@ func (b *bench) startChild(ctx context.Context, args ...string) (*child, error) 
 }
 
 // startNiceChild is like startChild, but the process gets only the processor time that the nodes
-// leave.
+// leave. On a machine without the program nice, it runs at the usual priority.
 func (b *bench) startNiceChild(ctx context.Context, args ...string) (*child, error) {
+	if _, err := exec.LookPath("nice"); err != nil {
+		b.printNote("nice is not installed, so the simulated workers compete with the nodes for the processors")
+		return b.startChild(ctx, args...)
+	}
 	return startProcess(exec.CommandContext(ctx, "nice", append([]string{b.Binary, "bench"}, args...)...), args[0])
 }
 
