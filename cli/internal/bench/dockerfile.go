@@ -38,9 +38,9 @@ func (b *bench) measureEngine(ctx context.Context, start func(context.Context) (
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
-	if err := b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(3_000, 30), b.fullOrQuick(3, 1)); err != nil {
+	rounds := b.fullOrQuick(3, 1) // single samples differ by more than the target allows
+	if err := b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(3_000, 30), rounds); err != nil {
 		return err
 	}
-	// Run only one round of the large build, because it takes more than a minute.
-	return b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(30_000, 300), 1)
+	return b.measureWarmBuilds(ctx, c, daemon, b.fullOrQuick(30_000, 300), rounds)
 }
