@@ -25,6 +25,7 @@ func (d directory) String() string { return strconv.Quote(d.path) }
 
 func (d directory) create(id ID) (backing, error) {
 	name := openName(id)
+	_ = os.Mkdir(d.path, 0o700) // in case an operator has deleted the spool; OpenFile reports a failure
 	f, err := fsutil.OpenFile(filepath.Join(d.path, name), os.O_RDWR|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err

@@ -384,3 +384,11 @@ func TestInMemoryLogFitsInFullSpool(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestCreateMakesTheDeletedSpoolAgain(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "spool")
+	s := open(t, dir, 1<<20)
+	testenv.Must(t, os.RemoveAll(dir))
+	write(t, create(t, s, 1), "Building\n")
+}

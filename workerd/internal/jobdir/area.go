@@ -90,6 +90,9 @@ func (a *Area) HasClone(name string) bool { return a.Source != nil && a.Source.H
 // jobs' numbers alone. A workspace's number is derived from its id, since its path must not change.
 // For the same reason, the number of a kept directory is not reused.
 func (a *Area) makeAttemptDir(t executor.Task, isBorrower bool) (string, error) {
+	if err := a.restoreWorkDir(); err != nil {
+		return "", err
+	}
 	if dir := a.reclaimKeptPath(t); dir != "" {
 		return dir, nil
 	}

@@ -3,6 +3,7 @@ package jobdir
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,6 +73,23 @@ func prepareArea(dir string) error {
 		return explainWorkDir(owndir.Refuse("%s is a symbolic link that weir did not make: remove it, or choose another directory", dir))
 	}
 	return explainWorkDir(areaLayout.Prepare(dir))
+}
+
+// restoreWorkDir makes the area's directory again if it is gone, as when an operator has deleted it
+// to make room.
+func (a *Area) restoreWorkDir() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if _, err := os.Lstat(a.WorkDir); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if a.use == Host {
+		return ClaimWorkDir(a.WorkDir)
+	}
+	if err := owndir.Make(filepath.Dir(a.WorkDir), traverseOnlyMode); err != nil {
+		return err
+	}
+	return prepareArea(a.WorkDir)
 }
 
 // RemoveAttempts removes the attempts that a worker left in a prepared directory when it

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
@@ -73,5 +74,20 @@ func TestOpenRefusesSymbolicLink(t *testing.T) {
 	must(t, os.Symlink(t.TempDir(), link))
 	if _, err := Open(Settings{WorkDir: link}, BuildContext); !misconfig.Is(err) {
 		t.Errorf("have %v, want a refusal", err)
+	}
+}
+
+// Operators delete the work directory to make room.
+func TestAttemptMakesTheDeletedWorkDirAgain(t *testing.T) {
+	t.Parallel()
+	for use, name := range map[Use]string{Host: "", Container: "sandbox"} {
+		dir := filepath.Join(t.TempDir(), "work")
+		area, err := Open(Settings{WorkDir: filepath.Join(dir, name)}, use)
+		must(t, err)
+		must(t, os.RemoveAll(dir))
+		must(t, area.newAttempt(executor.Task{Lease: 1}, nil).makeDirs())
+		if !hasTraverseOnlyMode(dir) || !hasTraverseOnlyMode(area.WorkDir) {
+			t.Errorf("%s has not got its mode back", area.WorkDir)
+		}
 	}
 }
