@@ -146,7 +146,16 @@ type Exit struct {
 	// DiskFull is a message if the disk was full when the command failed; otherwise "". The engine sets it,
 	// sandboxes do not.
 	DiskFull string
+	// CleanupErr says why the container could not be removed after the command had ended. The engine
+	// sets it from a sandbox's CleanupError. No further command may run in the same tree.
+	CleanupErr error
 }
+
+// CleanupError means that a command has ended with a known Exit, but its container could not be removed.
+type CleanupError struct{ Err error }
+
+func (e *CleanupError) Error() string { return "remove container: " + e.Err.Error() }
+func (e *CleanupError) Unwrap() error { return e.Err }
 
 // MemoryKill says why the kernel has killed one of the command's processes, if it has.
 func (e Exit) MemoryKill() pb.MemoryKill {

@@ -82,7 +82,9 @@ func (c *Container) Run(ctx context.Context, command container.Command, out io.W
 	log := NewLog(out)
 	log.showHint, command.Streams = c.ShowHint, log.watchStreams(command.Streams)
 	exit, err := c.session.sandbox.Run(ctx, c.Root(), command, log)
-	if err != nil {
+	if _, hasEnded := errors.AsType[*container.CleanupError](err); hasEnded {
+		exit.CleanupErr = err
+	} else if err != nil {
 		return exit, c.ExplainMismatch(err)
 	}
 	if log.writeErr != nil { // The failed write to the log is what killed the command.

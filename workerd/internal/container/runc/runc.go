@@ -176,7 +176,13 @@ func (k *instance) runAndRemove(ctx context.Context, out io.Writer) (_ container
 	if ctx.Err() != nil {
 		return container.Exit{}, context.Cause(ctx)
 	}
-	defer func() { err = errors.Join(err, k.removeContainer()) }()
+	defer func() {
+		if removeErr := k.removeContainer(); removeErr != nil && err == nil {
+			err = &container.CleanupError{Err: removeErr}
+		} else {
+			err = errors.Join(err, removeErr)
+		}
+	}()
 	if err := k.writeBundle(); err != nil {
 		return container.Exit{}, fmt.Errorf("prepare container: %w", err)
 	}
@@ -273,6 +279,9 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 		exit.OutOfMemory = k.Limits.Memory
 		// Record the limit as the peak memory use, since sampling may have missed the peak.
 		usage.MeterOf(ctx).AddCommand(k.Limits.Memory, 0)
+	}
+	if exit.Code == 0 { // The command has certainly run, so nothing below may turn its success into an error.
+		return exit, nil
 	}
 	if err := startError(k.logFile()); err != nil {
 		if k.gvisor && exit.HadMemoryKill() { // The out-of-memory kill hit gVisor's own kernel.

@@ -125,7 +125,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
+	defer func() { e.warnOfFailedCleanup(t, c.Close()) }()
 	user, err := prepareUser(c.Root(), job.GetUser())
 	if err != nil {
 		return nil, err
@@ -180,6 +180,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
+	e.warnOfFailedCleanup(t, exit.CleanupErr)
 	t.Disks.NoteUse(c.Root())
 	outcome = executor.OnDisk(outcomeOf(exit, append(serviceNet.listImages(), c.Name)), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
 	if exit.Code != 0 {
@@ -190,13 +191,21 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	return outcome, nil
 }
 
+// warnOfFailedCleanup logs err, which may be nil. The job keeps its result, since a worker error
+// would run a deployment again, or hide a failure behind another attempt.
+func (e *Executor) warnOfFailedCleanup(t executor.Task, err error) {
+	if err != nil {
+		e.area.Log.Warn("could not remove a job's container", "job", t.Job, "error", err)
+	}
+}
+
 // runPrepareScript is Attempt.RunPrepareScript in a container of its own, which has the same files as the command's.
 func runPrepareScript(ctx context.Context, a *jobdir.Attempt, c *engine.Container, script container.Command, out io.Writer) (*pb.Outcome, error) {
 	return a.RunPrepareScript(ctx, out, func(argv []string, streams *supervise.Streams) (*pb.Outcome, error) {
 		script.Argv, script.Streams = argv, streams
 		script.Env = slices.DeleteFunc(slices.Clone(script.Env), func(v string) bool { return strings.HasPrefix(v, "WEIR_SECRETS=") })
 		exit, err := c.Run(ctx, script, out)
-		if err != nil {
+		if err := cmp.Or(err, exit.CleanupErr); err != nil {
 			return nil, err
 		}
 		a.Task.Disks.NoteUse(c.Root())
