@@ -43,6 +43,9 @@ func TestPrivateAuthority(t *testing.T) {
 			wantFile(t, dir, "a.bin", want)
 		})
 	}
+	emptied := newConfiguredFixture(t, Config{Env: []string{"SSL_CERT_FILE=" + file}})
+	testenv.Must(t, os.RemoveAll(emptied.dir)) // as an operator does to make room
+	emptied.mustCheckout(t, r.url, commit)
 	_, _, err := newConfiguredFixture(t, Config{Env: []string{"GIT_SSL_NO_VERIFY=1"}}).checkout(t.Context(), r.url, commit)
 	wantFailure(t, err, "certificate", "SSL_CERT_FILE")
 }

@@ -51,9 +51,15 @@ func (s *Source) bundleAuthorities(places []string) (string, error) {
 	for _, file := range systemBundles {
 		add(file)
 	}
-	path := filepath.Join(s.dir, "weir-authorities.pem")
-	if err := os.WriteFile(path, bundle.Bytes(), 0o600); err != nil {
-		return "", fmt.Errorf("collect certificate authorities for git: %w", err)
+	s.authorities = bundle.Bytes()
+	return s.authoritiesFile(), s.writeAuthorities()
+}
+
+func (s *Source) authoritiesFile() string { return filepath.Join(s.dir, "weir-authorities.pem") }
+
+func (s *Source) writeAuthorities() error {
+	if err := os.WriteFile(s.authoritiesFile(), s.authorities, 0o600); err != nil {
+		return fmt.Errorf("collect certificate authorities for git: %w", err)
 	}
-	return path, nil
+	return nil
 }

@@ -40,6 +40,7 @@ var faultPatterns = []struct {
 	{faultMachine, []string{
 		"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system",
 		"unable to write file", // git checkout's message for a full disk, which gives no reason
+		"error while loading shared libraries",
 	}},
 	{faultUnavailable, []string{
 		"returned error: 5", "returned error: 408", "returned error: 429", "failed to connect to", "empty reply from server",

@@ -84,6 +84,8 @@ func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, e
 			"check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
 	case exit.Signal != 0:
 		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)
+	case c.program == "" && (exit.Code == 126 || exit.Code == 127): // the codes of a shell or a loader, not of git
+		return "", false, fmt.Errorf("this worker's git cannot run: %s", errorLine(string(kept)))
 	}
 	return string(kept), exit.Ok(), nil
 }

@@ -4,6 +4,7 @@ package git
 
 import (
 	"crypto/rand"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -186,5 +188,24 @@ func TestStartRemovesHalfClones(t *testing.T) {
 	}
 	if left, _ := filepath.Glob(filepath.Join(b.dir, "*.git*")); !slices.Equal(left, append([]string{bare}, foreign...)) {
 		t.Errorf("after a start the cache has %q, want %s and what is not the worker's", left, bare)
+	}
+}
+
+// A worker error lets the job move to a sound worker.
+func TestBrokenGitIsTheWorkersFault(t *testing.T) {
+	r := newServer(t).repo(t, "project")
+	commit := r.commitAndPush("file", "one")
+	for _, failure := range []string{
+		"exit 127",
+		"echo 'git-remote-https: error while loading shared libraries: libcurl.so.4' >&2; exit 128",
+	} {
+		b, bin := newFixture(t), t.TempDir()
+		script := "#!/bin/sh\ncase \"$*\" in *fetch*|*ls-remote*) " + failure + ";; esac\nPATH='" + b.path + "' exec git \"$@\"\n"
+		testenv.Must(t, os.WriteFile(filepath.Join(bin, "git"), []byte(script), 0o755))
+		b.path = bin + ":" + b.path
+		_, _, err := b.checkout(t.Context(), r.url, commit)
+		if _, isJobsFault := errors.AsType[*jobfault.Failure](err); err == nil || isJobsFault {
+			t.Errorf("%s: %T %v", failure, err, err)
+		}
 	}
 }

@@ -76,6 +76,7 @@ type Source struct {
 	access  access
 	limit   int64
 
+	authorities  []byte // see bundleAuthorities
 	credentials  string
 	clients      []string
 	logins       atomic.Uint64 // number of job logins opened so far
@@ -86,6 +87,7 @@ type Source struct {
 	log     hclog.Logger
 	metrics *metrics
 
+	restoring    sync.Mutex // held by restoreCache
 	pruning      sync.Mutex // held to measure and remove clones
 	knownServers sync.Map   // names of the servers from which some job has fetched its commits successfully
 
@@ -184,8 +186,8 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 	if err != nil {
 		return newFailure("%s", err)
 	}
-	if err := os.MkdirAll(s.dir, 0o700); err != nil { // an operator may have deleted the clones to make room
-		return fmt.Errorf("make clone cache: %w", err)
+	if err := s.restoreCache(); err != nil {
+		return err
 	}
 	closeLogin, err := s.openLogin(&r)
 	if err != nil {
@@ -202,4 +204,21 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 		s.log.Warn("could not prune git clones", "error", e)
 	}
 	return err
+}
+
+// restoreCache makes the cache's directory and its file of certificate authorities again, in case
+// an operator has deleted the clones to make room.
+func (s *Source) restoreCache() error {
+	s.restoring.Lock()
+	defer s.restoring.Unlock()
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return fmt.Errorf("make clone cache: %w", err)
+	}
+	if s.authorities == nil {
+		return nil
+	}
+	if info, err := os.Stat(s.authoritiesFile()); err == nil && info.Size() == int64(len(s.authorities)) {
+		return nil
+	}
+	return s.writeAuthorities()
 }
