@@ -14,6 +14,9 @@ type Program struct {
 	Dir    string       // relative to the checkout
 	Stdin  *os.File     // see supervise.Command; the caller closes both files
 	Result *os.File
+	// IsOperators is true if the operator has chosen the program, and not the job. If such a program
+	// cannot be started, the result is an error instead of a failed build.
+	IsOperators bool
 }
 
 // TrivialProgram returns a program that does nothing and succeeds.

@@ -227,7 +227,7 @@ func (a *attempt) runToOutcome(ctx context.Context, command supervise.Command, o
 	exit, kill, err := a.runProgram(ctx, command, out)
 	var fault *supervise.StartError
 	switch {
-	case errors.As(err, &fault):
+	case errors.As(err, &fault) && !a.program.IsOperators:
 		return outcomeOfFault(fault), nil
 	case err != nil:
 		return nil, err

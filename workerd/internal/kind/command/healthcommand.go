@@ -15,13 +15,13 @@ import (
 const killedExitCode = 128 + 9
 
 // RunHealthCommand runs the operator's health command like a job without a source. If the command
-// fails, the error is a *health.CommandError with its last line of output. If it was killed, it has
-// given no verdict, and the error is of another type.
+// fails, the error is a *health.CommandError with its last line of output. If it was killed or could
+// not be started, it has given no verdict, and the error is of another type.
 func (e *Executor) RunHealthCommand(ctx context.Context, program, pool string) error {
 	t := executor.Task{Lease: executor.HealthcheckLease, Job: "healthcheck", Attempt: 1, Pool: pool, Spec: &pb.JobSpec{}}
 	t.MemoryReserved = true // so that the kernel kills a memory-hungry build rather than the check
 	output := sidelog.NewTail(1)
-	o, err := e.RunProgram(ctx, t, executor.Program{Argv: []string{program}}, output)
+	o, err := e.RunProgram(ctx, t, executor.Program{Argv: []string{program}, IsOperators: true}, output)
 	if err != nil || o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return err
 	}
