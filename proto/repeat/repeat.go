@@ -18,6 +18,7 @@ type Cause string
 // The causes, as reports name them.
 const (
 	FullDisk     Cause = "full disk"
+	BrokenDisk   Cause = "broken disk"
 	LackOfMemory Cause = "lack of memory"
 	HealthCheck  Cause = "failed health check"
 )
@@ -25,6 +26,7 @@ const (
 // These prefixes begin the messages of worker errors that have a Cause.
 const (
 	FullDiskPrefix    = "the worker's disk was full: "
+	BrokenDiskPrefix  = "the worker's disk broke: "
 	HealthCheckPrefix = "the build failed ("
 )
 
@@ -35,6 +37,8 @@ func CauseOf(o *pb.Outcome) Cause {
 		return ""
 	case strings.HasPrefix(o.Message, FullDiskPrefix):
 		return FullDisk
+	case strings.HasPrefix(o.Message, BrokenDiskPrefix):
+		return BrokenDisk
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE:
 		return LackOfMemory
 	case strings.HasPrefix(o.Message, HealthCheckPrefix):

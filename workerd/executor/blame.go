@@ -18,6 +18,7 @@ import (
 // The worker is at fault if
 //
 //   - the build's output reports a full disk, and the disk has room now,
+//   - the build's output reports a read-only or failing disk, and the worker cannot write there either,
 //   - the job did not get the memory that was reserved for it, or
 //   - the worker's health command fails.
 func BlameWorker(next Executor) Executor { return blameWorker{next} }
@@ -59,6 +60,8 @@ func (t Task) findWorkersFault(ctx context.Context, o *pb.Outcome) (note string,
 	switch {
 	case t.Disks.HasCausedFailure():
 		return "", errors.New(repeat.FullDiskPrefix + o.Message)
+	case t.Disks.HasFoundBrokenDisk():
+		return "the worker cannot write to its disk", errors.New(repeat.BrokenDiskPrefix + o.Message)
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
 		return "", nil
 	case o.MemoryKill == pb.MemoryKill_MEMORY_KILL_MACHINE && t.MemoryReserved:

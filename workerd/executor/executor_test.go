@@ -172,35 +172,6 @@ func TestEndedAndGrace(t *testing.T) {
 	}
 }
 
-// breakingLog takes one write, and fails all later writes.
-type breakingLog struct{ isBroken bool }
-
-func (l *breakingLog) Write(p []byte) (int, error) {
-	if l.isBroken {
-		return 0, errors.New("read-only file system")
-	}
-	l.isBroken = true
-	return len(p), nil
-}
-
-func TestLoggedKeepsTheResultOfADeploymentWhoseLogBreaks(t *testing.T) {
-	t.Parallel()
-	deployment := Task{Spec: &pb.JobSpec{Concurrency: &pb.Concurrency{Key: "deploy"}}}
-	for _, outcome := range []*pb.Outcome{succeeded, Failed("exited with code 3")} {
-		logged := Logged(says("deployed\n", outcome, nil), "w1")
-		o, err := logged.Run(t.Context(), deployment, new(breakingLog))
-		if err != nil || o.Kind != outcome.Kind || !strings.Contains(o.Message, "the log is incomplete: read-only file system") {
-			t.Errorf("a deployment that ended as %v: %v, %v", outcome.Kind, o, err)
-		}
-		if _, err := logged.Run(t.Context(), deployment, &breakingLog{isBroken: true}); err == nil {
-			t.Error("a deployment has started without a log")
-		}
-		if _, err := logged.Run(t.Context(), Task{}, new(breakingLog)); err == nil {
-			t.Error("an ordinary build is not repeated")
-		}
-	}
-}
-
 func TestLoggedSaysWhereTheTimeWent(t *testing.T) {
 	for name, want := range map[phase.Name]string{
 		phase.Fetching: "Building on w1\nx\nTime: waiting 3s, fetching 1.5s, running 0s\nJob succeeded\n",

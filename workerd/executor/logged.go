@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/phasetext"
 	"github.com/weirbuild/weir/workerd/internal/outage"
@@ -33,10 +31,6 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if err := log.writeLine(FirstLine(e.worker)); err != nil {
 		return nil, fmt.Errorf("write log: %w", err)
 	}
-	tolerant := &tolerantWriter{to: out}
-	if t.hasConcurrencyKey() { // An error would kill a deployment halfway, and make the cluster run it again.
-		log.to = tolerant
-	}
 	for _, warning := range t.Warnings {
 		_ = log.writeLine("Warning: " + warning) // a broken log is reported when its last line is written
 		t.Console.ShowNotice("warning: " + warning)
@@ -50,24 +44,7 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if logErr := log.writeLine(lastLine(outcome, err, t.EarlierFailure)); logErr != nil {
 		return nil, errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
-	if tolerant.err != nil && outcome != nil {
-		outcome = proto.CloneOf(outcome)
-		outcome.Message = oneLine(strings.TrimPrefix(outcome.Message+"; the log is incomplete: "+tolerant.err.Error(), "; "))
-	}
 	return outcome, err
-}
-
-// tolerantWriter never fails. It keeps the first error, and drops all output from then on.
-type tolerantWriter struct {
-	to  io.Writer
-	err error
-}
-
-func (w *tolerantWriter) Write(p []byte) (int, error) {
-	if w.err == nil {
-		_, w.err = w.to.Write(p)
-	}
-	return len(p), nil
 }
 
 // notableMemory is the peak memory use from which a job's log always shows its resource usage.

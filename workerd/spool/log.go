@@ -42,8 +42,8 @@ func (l *Log) attachFile(file backing) {
 	l.dirty = true
 }
 
-// Write appends p, which then survives a crash of the process. A full spool or disk does not fail a
-// build: the log is truncated (see [Log.Cut]), and Write still succeeds.
+// Write appends p, which then survives a crash of the process. A full spool, or a full or broken
+// disk, does not fail a build: the log is truncated (see [Log.Cut]), and Write still succeeds.
 func (l *Log) Write(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -67,16 +67,10 @@ func (l *Log) write(p []byte) (int, error) {
 	if err := l.restoreHash(); err != nil {
 		return 0, err
 	}
-	n, err := 0, error(nil)
-	if l.truncation == nil {
-		if n, err = l.appendWithinBudget(p); isFull(err) {
-			err = l.truncate(err)
-		}
-	}
-	if err != nil {
-		return n, fmt.Errorf("write log of lease %d: %w", l.id.Lease, err)
-	}
 	if l.truncation != nil {
+		l.truncation.saveLastWrite(p)
+	} else if n, err := l.appendWithinBudget(p); err != nil {
+		l.truncate(err)
 		l.truncation.saveLastWrite(p[n:])
 	}
 	return len(p), nil

@@ -53,7 +53,7 @@ func (l *Log) recordTime(p []byte) {
 // saveTimes writes the marks over the earlier ones; mu is held. It neither truncates nor renames the
 // file, which would make some file systems write it out at once.
 func (l *Log) saveTimes() {
-	onDisk, ok := l.file.(*file)
+	onDisk, ok := l.findFile()
 	if !ok || !l.times.unsaved || l.dropped {
 		return
 	}
@@ -70,7 +70,7 @@ func (l *Log) saveTimes() {
 
 // removeTimes removes the file of the marks; mu is held.
 func (l *Log) removeTimes() error {
-	onDisk, ok := l.file.(*file)
+	onDisk, ok := l.findFile()
 	if !ok || !l.times.hasFile {
 		return nil
 	}

@@ -24,20 +24,17 @@ type truncation struct {
 	last      []byte // the latest write after the truncation
 }
 
-// isFull reports whether err means a lack of space rather than a broken disk.
-func isFull(err error) bool { return errors.Is(err, ErrFull) || diskspace.IsFull(err) }
-
 // truncate writes the truncation notice; mu is held.
-func (l *Log) truncate(why error) error {
-	said := "the worker's disk is full"
-	if errors.Is(why, ErrFull) {
+func (l *Log) truncate(why error) {
+	said := "the worker cannot write to its disk"
+	switch {
+	case errors.Is(why, ErrFull):
 		said = "the worker's log spool is full"
+	case diskspace.IsFull(why):
+		said = "the worker's disk is full"
 	}
 	l.truncation = &truncation{why: why, unwritten: fmt.Appendf(nil, "\n[weir: the rest of this job's output was dropped: %s]\n", said)}
-	if err := l.writeTail(); !isFull(err) {
-		return err
-	}
-	return nil // finish tries again
+	_ = l.writeTail() // finish tries again
 }
 
 // saveLastWrite remembers the latest write to a log that was cut off; mu is held.
@@ -57,12 +54,17 @@ func (l *Log) writeLastLine() error {
 	return l.writeTail()
 }
 
-// writeTail writes the unwritten tail into the reserved space; mu is held.
+// writeTail writes the unwritten tail into the reserved space, or into memory if the disk is
+// broken; mu is held.
 func (l *Log) writeTail() error {
 	n, err := l.appendBytes(l.truncation.unwritten, true)
 	l.spool.reserveTail(int64(n))
 	l.truncation.unwritten = l.truncation.unwritten[n:]
-	return err
+	if err == nil || diskspace.IsFull(err) {
+		return err
+	}
+	l.file = &memoryTail{backing: l.file, start: l.size}
+	return l.writeTail()
 }
 
 // Cut returns why the log was cut off, or nil if it is complete.

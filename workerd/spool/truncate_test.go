@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,8 +18,9 @@ import (
 )
 
 const (
-	spoolCut = "\n[weir: the rest of this job's output was dropped: the worker's log spool is full]\n"
-	diskCut  = "\n[weir: the rest of this job's output was dropped: the worker's disk is full]\n"
+	spoolCut  = "\n[weir: the rest of this job's output was dropped: the worker's log spool is full]\n"
+	brokenCut = "\n[weir: the rest of this job's output was dropped: the worker cannot write to its disk]\n"
+	diskCut   = "\n[weir: the rest of this job's output was dropped: the worker's disk is full]\n"
 )
 
 // finishAndRead finishes a log, checks its size and digest, and returns its content.
@@ -159,11 +161,9 @@ func TestFullDiskWithoutReservations(t *testing.T) {
 func TestBrokenDiskIsNotAFullOne(t *testing.T) {
 	m := &smallMedium{left: 4, err: syscall.EIO}
 	l := create(t, newSpool(m, largeBudget), 1)
-	if n, err := l.Write([]byte("Building\n")); n != 4 || !errors.Is(err, syscall.EIO) {
-		t.Errorf("wrote %d, %v", n, err)
-	}
-	if l.Cut() != nil {
-		t.Errorf("cut off because of %v", l.Cut())
+	write(t, l, "Building\n")
+	if got := finishAndRead(t, l); !errors.Is(l.Cut(), syscall.EIO) || got != "Buil"+brokenCut+"ding\n" {
+		t.Errorf("%q, cut off because of %v", got, l.Cut())
 	}
 }
 
@@ -176,5 +176,36 @@ func TestTruncationLimitsLastLine(t *testing.T) {
 	}
 	if got := finishAndRead(t, l); len(got) > tailReserve {
 		t.Errorf("a log that was cut off has %d bytes beyond the budget", len(got))
+	}
+}
+
+// An error would kill the build or discard its result, and the cluster would run the job again.
+func TestBrokenDiskCutsTheLogAndKeepsItsLastLine(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := open(t, dir, 1<<20)
+	l := create(t, s, 1)
+	write(t, l, "Building\n")
+	onDisk := l.file.(*file)
+	readOnly, err := os.Open(onDisk.path())
+	testenv.Must(t, err)
+	testenv.Must(t, onDisk.f.Close())
+	onDisk.f = readOnly
+	write(t, l, "deployed\n")
+	write(t, l, "Job succeeded\n")
+	const want = "Building\n" + brokenCut + "Job succeeded\n"
+	if got := finishAndRead(t, l); got != want || l.Cut() == nil {
+		t.Errorf("%q, cut off because of %v", got, l.Cut())
+	}
+	for off := range len(want) {
+		part := make([]byte, min(4, len(want)-off))
+		if n, err := l.ReadAt(part, int64(off)); err != nil || string(part[:n]) != want[off:off+len(part)] {
+			t.Errorf("at %d: %q, %v", off, part[:n], err)
+		}
+	}
+	testenv.Must(t, s.Sync())
+	testenv.Must(t, s.Drop(1))
+	if left, _ := filepath.Glob(filepath.Join(dir, "1-*")); len(left) > 0 {
+		t.Errorf("left in the spool: %v", left)
 	}
 }

@@ -9,12 +9,17 @@ import (
 // lacks its first letter, whose case varies.
 var complaints = [][]byte{[]byte("o space left on device"), []byte("ot enough space on the disk"), []byte("nable to write file")}
 
-// longestComplaint is at least the length of each of the complaints.
+// brokenDiskComplaints are like complaints, for a disk that has turned read-only or fails.
+var brokenDiskComplaints = [][]byte{[]byte("ead-only file system"), []byte("nput/output error")}
+
+// longestComplaint is at least the length of each complaint.
 const longestComplaint = 32
 
-func isComplaint(text []byte) bool {
-	for _, complaint := range complaints {
-		if bytes.Contains(text, complaint) {
+func isComplaint(text []byte) bool { return containsAny(text, complaints) }
+
+func containsAny(text []byte, messages [][]byte) bool {
+	for _, message := range messages {
+		if bytes.Contains(text, message) {
 			return true
 		}
 	}
@@ -22,7 +27,7 @@ func isComplaint(text []byte) bool {
 }
 
 // ScanOutput returns a writer that passes a build's output on to out, and records in w whether the
-// output reports a full disk.
+// output reports a full or broken disk.
 func (w *Watch) ScanOutput(out io.Writer) io.Writer {
 	if w == nil {
 		return out
@@ -40,6 +45,9 @@ func (s *complaintScanner) Write(p []byte) (int, error) {
 	s.tail = append(s.tail, p[:min(len(p), longestComplaint)]...)
 	if isComplaint(s.tail) || isComplaint(p) {
 		s.watch.noteComplaint()
+	}
+	if containsAny(s.tail, brokenDiskComplaints) || containsAny(p, brokenDiskComplaints) {
+		s.watch.noteBrokenDiskComplaint()
 	}
 	last := s.tail
 	if len(p) > longestComplaint {

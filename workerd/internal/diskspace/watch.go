@@ -35,13 +35,15 @@ type Watch struct {
 	pruner            *Pruner // nil: it cannot make room
 	hasFailedForSpace bool    // see FindFullDisk
 	hasMadeRoom       bool
+	isBroken          bool        // see CheckForBrokenDisk
 	countedIn         []*emptying // those whose buildsWithRoom include this build
 
 	mu    sync.Mutex
 	disks []*watchedDisk
 	// hasComplaint is true if the build's output has reported a full disk. That alone does not
 	// prove that a disk was full.
-	hasComplaint bool
+	hasComplaint           bool
+	hasBrokenDiskComplaint bool // likewise, for a read-only or failing disk
 }
 
 type watchedDisk struct {

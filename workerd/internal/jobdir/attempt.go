@@ -81,6 +81,9 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	} else {
 		outcome, err = executor.BlameJob(outcome, runErr)
 	}
+	if outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED {
+		t.Disks.CheckForBrokenDisk(a.WorkDir)
+	}
 	hasMadeRoom := attempt.makeRoomAfterFailure(ctx, outcome, runErr)
 	if t.Disks.HasCausedFailure() && t.IsRepeatable() { // Keep nothing, since the next attempt needs the room.
 		executor.CloseCaches(attempt.caches, outcome, out)
