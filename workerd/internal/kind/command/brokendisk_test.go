@@ -69,3 +69,17 @@ func TestReadOnlyDiskRepeatsOnlyABuildThatComplainsOfIt(t *testing.T) {
 		}
 	})
 }
+
+func TestNoexecWorkDirIsNamedAfterAFailure(t *testing.T) {
+	testenv.NeedRoot(t)
+	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
+		e := newExecutorOnDisk(t, dir)
+		if _, log := run(t, e, script("exit 126")); log != "" {
+			t.Errorf("on an ordinary disk: %q", log)
+		}
+		testenv.Must(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_NOEXEC, ""))
+		if o, log := run(t, e, script("cp /bin/true . && ./true")); !strings.Contains(log, "mounted with noexec") {
+			t.Errorf("%v, log %q", o, log)
+		}
+	})
+}

@@ -200,8 +200,15 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		a.warnOfSharedPorts(a.Task.Console)
 	}
 	a.ReportStart(a.jobPath(a.Checkout()))
-	return a.runToOutcome(ctx, command, out)
+	outcome, err := a.runToOutcome(ctx, command, out)
+	isJob := a.Task.Lease != executor.HealthcheckLease // The health command's last line is its reason.
+	if isJob && outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && isMountedNoexec(a.Dir) {
+		_, _ = fmt.Fprintf(out, "\n[%s]\n", noexecHint) // a broken log is reported when its last line is written
+	}
+	return outcome, err
 }
+
+const noexecHint = "this worker's --work-dir is mounted with noexec, so no program in the job's directory can run"
 
 // newCommand returns a command with the job's user, variables and view, but without a program. console may be nil.
 func (a *attempt) newCommand(ctx context.Context, dir string, console *executor.Console) supervise.Command {
