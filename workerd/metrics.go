@@ -41,7 +41,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "weir_worker_results_refused_total", Help: "Results that the cluster did not record because their lease was over."}),
 		cut: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "weir_worker_logs_cut_total", Help: "Job logs cut off because the spool or its disk was full."}),
+			Name: "weir_worker_logs_cut_total", Help: "Job logs cut off because the spool was full, or its disk full or broken."}),
 		pruning: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "weir_worker_prune_seconds", Help: "Time during which no new job started because caches were being pruned.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 4, 8)}),
