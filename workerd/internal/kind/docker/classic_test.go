@@ -11,6 +11,7 @@ import (
 
 func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 	const from = "FROM busybox\n"
+	const base = "FROM x AS a\nARG DIR=/app\n"
 	for text, want := range map[string]string{
 		from + "RUN <<EOF\nexit 1\nEOF\n":                              "line 2 of the Dockerfile has a heredoc",
 		from + "run cat 3<<-'A B' >> file\r\nA B\r\n":                  "a heredoc",
@@ -34,6 +35,10 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 		"FROM --platform=${BUILDPLATFORM} busybox":                     "automatic argument BUILDPLATFORM",
 		"ARG BASE=base-$TARGETOS\nFROM $BASE":                          "automatic argument TARGETOS",
 		"FROM x AS a\nVOLUME [\"/data\"]\nFROM a\nRUN touch /data/x":   "RUN after VOLUME",
+		base + "FROM a\nCOPY f ${DIR}/f":                               "line 4 of the Dockerfile has the argument DIR of a base stage",
+		base + "FROM a AS b\nFROM B\nENV DIR=$DIR":                     "argument DIR of a base stage",
+		base + "FROM a\nARG DIR\nRUN ls $DIR":                          "line 5 of the Dockerfile has the argument DIR",
+		"ARG V=1\nFROM x AS a\nARG V\nFROM a\nLABEL v=$V":              "argument V of a base stage",
 
 		"": "",
 		from + `RUN echo "a <<b" 'c <<d' \<<e $((1<<3)) $((1 << 3)) <<<f`: "",
@@ -44,6 +49,13 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 		from + "ADD https://host/a.git/x.tar /a":                          "",
 		from + "ARG TARGETARCH=amd64 TARGETVARIANT MY_TARGETOS":           "",
 		from + "VOLUME /data\nRUN true\n" + from + "RUN touch /data":      "",
+		base + "RUN ls $DIR\nFROM x\nRUN ls $DIR":                         "",
+		base + "FROM a\nRUN ls $DIRS\nCMD ls $DIR":                        "",
+		base + "FROM a\nARG DIR=/b\nRUN ls $DIR":                          "",
+		base + "ENV A=1 DIR=$DIR\nFROM a\nRUN ls $DIR":                    "",
+		base + "FROM a\nENV DIR /b\nRUN ls $DIR":                          "",
+		"FROM x AS a\nARG V\nFROM a\nRUN ls $V":                           "",
+		"ARG V=1\nFROM x AS a\nARG V\nFROM a\nARG V\nRUN ls $V":           "",
 	} {
 		got := findDockerfileNeed(text, []*pb.EnvVar{{Name: "TARGETVARIANT", Value: "v7"}}, false)
 		if !strings.Contains(got, want) || (want == "" && got != "") {
@@ -52,5 +64,8 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 	}
 	if got := findDockerfileNeed(from+"VOLUME /data\nRUN install-database\n", nil, true); got == "" {
 		t.Error("a step that may write to a volume goes to the classic builder, although BuildKit is there")
+	}
+	if got := findDockerfileNeed(base+"FROM a\nRUN make\n", nil, true); got == "" {
+		t.Error("a step that may read a base stage's argument goes to the classic builder, although BuildKit is there")
 	}
 }
