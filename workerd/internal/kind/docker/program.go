@@ -16,6 +16,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/mask"
@@ -45,6 +47,8 @@ type Program struct {
 	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
 	// each name.
 	pushLocks [64]chan struct{}
+	// classicBuilds has one unit taken by each build of the classic builder, or all by Prune.
+	classicBuilds *semaphore.Weighted
 }
 
 var _ Engine = (*Program)(nil)
@@ -59,6 +63,7 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 		return nil, fmt.Errorf("find docker: %w", err)
 	}
 	p := &Program{program: program, runner: c.Runner, classic: classicScope{file: scopeFile(c.Dir)}, answerTimeout: c.answerTimeout}
+	p.classicBuilds = semaphore.NewWeighted(allClassicBuilds)
 	for i := range p.pushLocks {
 		p.pushLocks[i] = make(chan struct{}, 1)
 	}

@@ -65,6 +65,7 @@ func TestDocker(t *testing.T) {
 	})
 	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
 	t.Run("classic scopes", func(t *testing.T) { testClassicScopes(b.forSubtest(t)) })
+	t.Run("pruned meanwhile", func(t *testing.T) { testPruneDuringClassicBuild(b.forSubtest(t)) })
 	t.Run("old buildx", func(t *testing.T) { testOldBuildx(b.forSubtest(t)) })
 	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false, true) })
 	_, _, err := docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseDocker, Dir: b.dir + "/steps", Runner: b.runner, Limits: smallLimits})

@@ -153,6 +153,10 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 // builder reports only that a pull has failed, not why. It sees only whole seconds and has no cache
 // mounts, so the files keep the times of their checkout.
 func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
+	if p.classicBuilds.Acquire(ctx, 1) != nil {
+		return context.Cause(ctx)
+	}
+	defer p.classicBuilds.Release(1)
 	args := p.buildArguments(r)
 	if alone, err := p.classic.claimCache(r.CacheScope); err != nil {
 		return err

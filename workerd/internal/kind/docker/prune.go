@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"strings"
 	"time"
@@ -52,19 +53,32 @@ func (p *Program) Dir() string {
 	return localDaemonDir(addr, p.root)
 }
 
-// Prune implements Engine.
+// allClassicBuilds is the size of Program.classicBuilds.
+const allClassicBuilds = math.MaxInt64
+
+// Prune implements Engine. It leaves images alone while the classic builder runs, because that builder
+// keeps its stages as images without names, and Docker would remove those too.
 func (p *Program) Prune(ctx context.Context, unused time.Duration) error {
-	for _, args := range [][]string{{"builder", "prune", "--force", "--all"}, {"image", "prune", "--force"}} {
-		if unused > 0 {
-			args = append(args, "--filter", "until="+unused.String())
-		}
-		said, ok, err := p.queryDockerWithin(ctx, cacheTimeout, args...)
-		if err == nil && !ok {
-			err = fmt.Errorf("docker %s prune: %s", args[0], said)
-		}
-		if err != nil {
-			return fmt.Errorf("prune Docker's cache: %w", err)
-		}
+	if err := p.runPrune(ctx, unused, "builder", "prune", "--force", "--all"); err != nil {
+		return err
+	}
+	if !p.classicBuilds.TryAcquire(allClassicBuilds) {
+		return nil
+	}
+	defer p.classicBuilds.Release(allClassicBuilds)
+	return p.runPrune(ctx, unused, "image", "prune", "--force")
+}
+
+func (p *Program) runPrune(ctx context.Context, unused time.Duration, args ...string) error {
+	if unused > 0 {
+		args = append(args, "--filter", "until="+unused.String())
+	}
+	said, ok, err := p.queryDockerWithin(ctx, cacheTimeout, args...)
+	if err == nil && !ok {
+		err = fmt.Errorf("docker %s prune: %s", args[0], said)
+	}
+	if err != nil {
+		return fmt.Errorf("prune Docker's cache: %w", err)
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
@@ -150,4 +151,27 @@ func testDockerImages(b *fixture) {
 		b.Error(err)
 	}
 	b.mustBuild(nil, job, " kept | tee /what\nkept\n")
+}
+
+// The classic builder keeps a finished stage as an image without a name, which Docker would prune.
+func testPruneDuringClassicBuild(b *fixture) {
+	job := inlineJob("FROM busybox AS first\nRUN echo for the last stage >/made\n" +
+		"FROM busybox\nRUN trap 'exit 0' USR1; echo waiting; while :; do sleep 0.1; done\nCOPY --from=first /made /\n")
+	job.Squash = true
+	out := &watchedLog{want: "\nwaiting\n", then: func() {
+		if err := b.executor.Prune(b.Context(), 0, nil); err != nil {
+			b.Error(err)
+		}
+		if said, err := exec.Command("sh", "-c", "docker kill --signal USR1 $(docker ps --quiet)").CombinedOutput(); err != nil {
+			b.Errorf("end the step: %v: %s", err, said)
+		}
+	}}
+	o, err := b.executor.Run(b.Context(), b.task(nil, job), out)
+	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		b.Errorf("%v, %v\n%s", o, err, out.text.String())
+	}
+	testenv.Must(b, b.executor.Prune(b.Context(), 0, nil))
+	if left := b.commandOutput("docker", "images", "--quiet", "--filter", "dangling=true"); strings.TrimSpace(left) != "" {
+		b.Errorf("images that were not pruned after the build: %s", left)
+	}
 }
