@@ -28,7 +28,8 @@ var keyAspects = []struct {
 	{
 		describeGossipKeys, describeGossipKeys,
 		"it has different gossip keys from %s (%s instead of %s): if a change of keys is under way, finish it; otherwise copy the current " +
-			"tls/gossip.key to the node that lacks it, delete gossip-keys.json in its data directory, and restart it",
+			"tls/gossip.key to the node that lacks it, delete gossip-keys.json in its data directory, and restart it. " +
+			"A node with none may instead have failed to open its gossip port: see its log",
 	},
 }
 
