@@ -27,8 +27,8 @@ inputs:
     description: In place of steps, one script for bash. It gets neither the run's variables nor its token.
   env:
     description: Names of the workflow's variables that the build gets. Everyone who sees weir's job can read them.
-  runner-env:
-    description: Names of the workflow's variables that the build does not need. Steps refuse to run if a variable is named nowhere.
+  runner-only:
+    description: What the job sets up and the build does not need, such as names of variables and ids of earlier steps.
   flags:
     description: Flags of weir submit, quoted as in bash. They replace the defaults below.
   secrets:
@@ -86,7 +86,7 @@ runs:
         files=$(mktemp -d)
         mkdir "$files/temp"
         weir_variables+=("GITHUB_WORKSPACE=$WEIR_CHECKOUT" "RUNNER_TEMP=$files/temp" "RUNNER_OS=$(uname -s)")
-        path=$PATH added_path='' number=0 failure='' failure_code=0
+        path=$PATH added_path='' number=0 failure='' failure_code=0 filled_in=" $* "
 
         add_secret() {
           IFS= read -rd '' value <"$WEIR_SECRETS/$1" || true
@@ -103,6 +103,9 @@ runs:
               [ "$line" = "$delimiter" ] || { echo "GITHUB_ENV lacks the line $delimiter that ends $name"; return 1; }
               line=$name=${value%$'\n'}
             fi
+            name=${line%%=*}
+            [[ -z $name || ${filled_in,,} != *" ${name,,} "* ]] ||
+              { echo "error: this step sets $name, but the runner has already filled in env.$name: write \$$name instead"; exit 1; }
             case $line in
             '') ;;
             PATH=*) path=${line#PATH=} ;;
@@ -256,7 +259,7 @@ runs:
         STEP_STEPS: ${{ inputs.steps }}
         STEP_SHELL: ${{ inputs.shell }}
         STEP_ENV: ${{ inputs.env }}
-        STEP_RUNNER_ENV: ${{ inputs.runner-env }}
+        STEP_RUNNER_ONLY: ${{ inputs.runner-only }}
         STEP_CACHE_KEY: ${{ inputs.cache-key }}
         STEP_WORKER_LOGIN: ${{ inputs.worker-login }}
         STEP_PRIVATE: ${{ github.event.repository.private || github.event.repository.internal }}
@@ -269,7 +272,6 @@ runs:
         STEP_HEAD: ${{ github.event.pull_request.head.sha }}
       run: |
         set -u
-        : "${STEP_STEPS:=}"
         : "${STEP_STEPS:-${STEP_RUN:?nothing was built: the step needs its commands as the input steps}}"
         : "${WEIR_CAPABILITY:?nothing was built: the input capability is empty, as in every pull request from a fork}"
         refuse() {
@@ -278,7 +280,7 @@ runs:
         }
 
         # The workflow's variables are read first, because this script's own may have the same names.
-        weir_exported=$(compgen -e)
+        weir_environment=$'\n'$(env)
         weir_variables=() weir_secret_flags=() weir_env_text='' weir_secrets_text=''
         # GITHUB_RUN_ATTEMPT is left out: with a new value, a retry would not find its build.
         for weir_name in CI GITHUB_{SHA,REF,REF_NAME,REF_TYPE,HEAD_REF,BASE_REF,SERVER_URL,REPOSITORY,REPOSITORY_OWNER} \
@@ -286,8 +288,8 @@ runs:
           [ -z "$STEP_STEPS" ] || [ -z "${!weir_name+set}" ] || weir_variables+=("$weir_name=${!weir_name}")
         done
         for weir_name in ${STEP_ENV:-}; do
-          [ -n "${!weir_name+set}" ] || refuse "the input env names $weir_name, but the step has no such variable"
-          weir_value=${!weir_name}
+          weir_value=$(printenv "$weir_name" && echo .) || refuse "the input env names $weir_name, but the step has no such variable"
+          weir_value=${weir_value%$'\n.'}
           [ -z "$STEP_STEPS" ] || weir_value=${weir_value//"${GITHUB_WORKSPACE:-}"/@WEIR_CHECKOUT@}
           weir_variables+=("$weir_name=$weir_value")
           weir_env_text+="$weir_name=$weir_value"$'\n'
@@ -301,19 +303,8 @@ runs:
         flags=()
         eval "flags=($STEP_FLAGS
         )"
-        has_flag() {
-          for word in "${flags[@]}"; do
-            [[ $word != "$1" && $word != "$1"=* ]] || return 0
-          done
-          return 1
-        }
-        has_variable() {
-          local previous=''
-          for word in "${flags[@]}"; do
-            [[ "$previous $word" != "--env $1="* && $word != "--env=$1="* ]] || return 0
-            previous=$word
-          done
-          return 1
+        has_flag() { # FLAG [START-OF-ITS-VALUE]; a form feed separates the words
+          [[ $(printf '\f%s' "${flags[@]}" '') == *$'\f'"$1"[$'\f'=]"${2:-}"* ]]
         }
         add_default() { has_flag "$1" || flags+=("$@"); }
         checksum() { printf '%s\n' "$@" | sha256sum | cut -c 1-16; }
@@ -335,75 +326,84 @@ runs:
             [ ! -e "$checkout_dir/${setting#*$'\n'}/.git" ] || return 1
           done < <(run_git config -z -f .gitmodules --get-regexp '^submodule\..*\.path$' 2>/dev/null)
         }
-        list_workflow_keys() {
-          grep -hsoE "(^|[{,]) *[\"']?\w+[\"']? *:(\s|$)" "$checkout_dir"/.[!.]*/workflows/*.y*ml | grep -oE '\w+' || true
-        }
-        # Reads the variables of the runner's own process. A step in a container has no parent, and takes the first process.
-        declare -A of_runner=()
-        read_runner_variables() {
-          while IFS= read -rd '' setting; do
-            [[ $setting != [!=]*=* ]] || of_runner[${setting%%=*}]=${setting#*=}
-          done 2>/dev/null <"/proc/$((PPID ? PPID : 1))/environ" || true
-        }
-        list_added_variables() {
-          [ -n "${of_runner[PATH]:-}" ] || return 0
-          while IFS= read -rd '' setting; do
-            case ${setting%%=*} in
-            GITHUB_* | GITEA_* | RUNNER_* | ACTIONS_* | INPUT_* | STEP_* | WEIR_*) ;; # from the runner and this action
-            '' | ACT | ACT_* | HOME | ImageOS | JOB_CONTAINER_NAME | PATH) ;;
-            A_TEST_ENV_NAME_*) ;; # from the sample configuration of Gitea's runner
-            *) [ "${of_runner[${setting%%=*}]-}" = "${setting#*=}" ] || echo "${setting%%=*}" ;;
-            esac
-          done <"/proc/$$/environ"
-        }
         is_listed() { [[ " ${2//[[:space:]]/ } " == *" $1 "* ]]; } # WORDS LIST
-        # toJSON(env) would also tell which variables are the workflow's, but runners print it, with its secrets.
-        list_unnamed_variables() {
-          for name in $({ list_workflow_keys; list_added_variables; } | sort -u | grep -Fx "$weir_exported"); do
-            has_variable "$name" || is_listed "$name" "WEIR_CAPABILITY $STEP_SECRETS ${STEP_RUNNER_ENV:-}" ||
-              is_listed "--git-credentials-env $name" "${flags[*]/=/ }" || echo "$name"
+
+        # The build gets nothing from the runner. So these functions read the job in its workflow file, and object
+        # to whatever it sets up, unless the step passes that on or lists it in runner-only.
+        objections='' is_read='' expression='[$][{][{]([^}]|[}][^}])*[}][}]'
+        object() { is_listed "$1" "$STEP_RUNNER_ONLY" || objections+=$'\n'"  $2, or list $1 in runner-only"; } # NAME ADVICE
+        print_value() { # KEY YAML
+          awk -v key="^[^a-zA-Z0-9_]*$1[\"']? *:( +&[^ ]+)?( +|$)" '
+            { sub(/\r$/, ""); indent = match($0, /[^ ]/) }
+            !indent || /^ *#/ { if (found && indent > top) print; next }
+            !top { top = indent }
+            indent > top || /^ *-( |$)/ { if (found) print; next }
+            { found = sub(key, ""); if (found && /^[^#]/) print }' <<<"$2"
+        }
+        print_word() { print_value "$@" | tr -d "\"'" | awk 'NR == 1 { print $1 }'; }
+        split_list() { # ends each item with a form feed
+          awk '/^ *-/ && !top { top = index($0, "-") }
+            top && match($0, /[^ ]/) == top && sub(/-/, " ") && count++ { printf "\f" }
+            { print } END { printf "\f" }'
+        }
+        check_settings() { # YAML of a workflow, a job, a container or a step
+          local variables defaults unreadable='^[[:space:]]*[*$[]|<<:|run: +[*]' # an alias or an expression
+          variables=$(print_value env "$1") defaults=$(print_value defaults "$1" | sed -E 's/(^| )#.*//')
+          [[ ! $variables =~ $unreadable && ! $defaults =~ $unreadable && -z $(print_value '<<' "$1") ]] || is_read=false
+          for name in $(tr -d "\"'" <<<"$variables" | grep -oE '[[:alnum:]_.-]+ *:' | tr -d :); do
+            [[ $weir_environment != *$'\n'"$name="* ]] || is_listed "$name" "WEIR_CAPABILITY $STEP_SECRETS" ||
+              has_flag --env "$name=" || has_flag --git-credentials-env "$name"$'\f' ||
+              object "$name" "name the variable $name in the input env or secrets"
+          done
+          [[ $defaults != *working-directory* ]] || has_flag --dir || object working-directory "add --dir to flags, as in the defaults"
+          [[ $defaults != *shell[\"\':]* || -n $STEP_SHELL ]] || object shell "add the input shell, as in the defaults"
+          [ -z "$(print_value container "$1")" ] || object container "replace the job's container with --image in flags"
+          [ -z "$(print_value services "$1")" ] || object services "replace the job's services with --service in flags"
+        }
+        check_expressions() { # the input steps, as it is written
+          for name in $(tr '\n' ' ' <<<"$1" | grep -oE "$expression" | sed "s/'[^']*'//g" | grep -oE '[[:alnum:]_.-]+'); do
+            IFS=. read -r context key _ <<<"$name"
+            context=${context,,}
+            if [[ $context == env && -n $key ]]; then
+              command+=("$key") # the build fails if one of its steps sets this variable
+              ! is_listed "$key" "$STEP_SECRETS" || [[ $STEP_STEPS != *"$(printenv "$key")"* ]] || context=secrets
+            elif is_listed "$context" 'env job steps hashfiles' && ! is_listed "$context.$key" "${earlier_ids[*]/#/steps.}"; then
+              refuse "the runner fills in $name before the first step has run: use a command or a variable in the step's script"
+            fi
+            [ "$context" != secrets ] || refuse "everyone could read $name in steps: pass it in the input secrets"
           done
         }
-        refuse_added_tools() {
-          local directories weir_program
-          [ -n "${of_runner[PATH]:-}" ] && ! is_listed PATH "${STEP_RUNNER_ENV:-}" || return 0
-          weir_program=$(command -v weir) || true
-          IFS=: read -ra directories <<<"$PATH"
-          for directory in "${directories[@]}"; do
-            [[ :${of_runner[PATH]}: == *:"$directory":* || $directory/weir -ef $weir_program ]] ||
-              refuse "the build would not get the tools in $directory, which the job has added to PATH:" \
-                "use --image or install them in steps, or, if the build does not need them, list PATH in runner-env"
-          done
+        check_job() { # WORKFLOW
+          local job step written pattern id first_line earlier_ids=() has_checkout=false
+          job=$(print_value "$GITHUB_JOB" "$(print_value jobs "$1")")
+          while IFS= read -rd $'\f' step; do
+            written=$(print_value steps "$(print_value with "$step")" | sed '1s/^[|>].*//')
+            pattern=$(tr -d '*\n' <<<"$written" | sed -E "s/$expression/*/g" | tr -cd 'a-zA-Z0-9*')
+            if [[ -n $pattern && $(tr -cd a-zA-Z0-9 <<<"$STEP_STEPS") == $pattern ]]; then # this step, or one like it
+              is_read=${is_read:-true}
+              for part in "$1" "$job" "$(print_value container "$job")" "$step"; do check_settings "$part"; done
+              for id in "${earlier_ids[@]}"; do object "$id" "move the earlier step into steps, or its tools into --image"; done
+              check_expressions "$written"
+            fi
+            if ! $has_checkout && [[ $(print_word uses "$step") == */checkout@* ]]; then
+              has_checkout=true
+            else
+              id=$(print_word id "$step") first_line=$(sed -n 's/^ *\([^ #]\)/\1/p' <<<"$step" | sed -n 1p)
+              earlier_ids+=("${id:-"an id for '${first_line:0:50}'"}")
+            fi
+          done < <(print_value steps "$job" | split_list)
         }
-        # Prints each block of YAML that starts with the pattern, from the workflow files that have this job. Skips comments.
-        print_blocks() { # PATTERN
+        check_workflows() {
           for file in "$checkout_dir"/.[!.]*/workflows/*.y*ml; do
-            grep -qsE "^ +${GITHUB_JOB}:" "$file" || continue
-            awk -v start="^ *$1" '
-              { sub(/(^| )#.*/, ""); indent = match($0, /[^ \r]/) }
-              indent && indent <= block_indent { block_indent = 0 }
-              !block_indent && $0 ~ start { block_indent = indent }
-              block_indent' "$file"
+            [ ! -f "$file" ] || check_job "$(cat "$file")"
           done
-        }
-        refuse_ignored_defaults() {
-          local defaults
-          defaults=$(print_blocks defaults:)
-          [[ $defaults != *working-directory:* ]] || has_flag --dir ||
-            refuse "the build would ignore the working-directory in the workflow's defaults: add --dir to flags, or --dir . for none"
-          [[ $defaults != *shell:* || -n ${STEP_SHELL:-} ]] ||
-            refuse "the build would ignore the shell in the workflow's defaults: add the input shell"
-        }
-        refuse_early_expressions() {
-          [[ $STEP_STEPS == *GITHUB_ENV* ]] || return 0
-          for name in $(print_blocks 'steps: *[|]' | grep -oE '[{][{][^}]*' | grep -oE '\benv\.\w+' | cut -d . -f 2); do
-            ! grep -qE "(echo|printf) +[\"']?$name(=|<<)" <<<"$STEP_STEPS" ||
-              refuse "the runner fills in env.$name before a step has set it: read or test \$$name in the step's script"
-          done
+          [[ $is_read == true && $checkout == "$GITHUB_SHA" ]] ||
+            object unread-workflow "cannot read this job: check out its workflow at the run's commit, in plain YAML"
+          [ -z "$objections" ] || refuse "the build could lack what the job $GITHUB_JOB sets up on the runner:$objections"
         }
 
         for variable in "${weir_variables[@]}"; do
-          has_variable "${variable%%=*}" || flags+=(--env "$variable")
+          has_flag --env "${variable%%=*}=" || flags+=(--env "$variable")
         done
         step_id=$GITHUB_RUN_ID/$GITHUB_JOB
         cache_parts=("$GITHUB_WORKFLOW" "$STEP_MATRIX" "${STEP_CACHE_KEY:-}")
@@ -422,13 +422,6 @@ runs:
           if [[ ! -e .git && ${GITHUB_ACTION_PATH:-} == "$PWD"/*/.github/* ]]; then # actions/checkout has a path
             checkout_dir=${GITHUB_ACTION_PATH%/.github/*}
           fi
-          read_runner_variables
-          unnamed=$(list_unnamed_variables)
-          [ -z "$unnamed" ] || refuse "the runner or a workflow sets ${unnamed//$'\n'/ }, which the build would not get:" \
-            "list each name in the input env, in secrets, or, if the build does not need it, in runner-env"
-          refuse_added_tools
-          refuse_ignored_defaults
-          refuse_early_expressions
           if ! has_flag --repo && has_only_empty_submodules; then
             add_default --no-submodules
           fi
@@ -441,27 +434,23 @@ runs:
           command=(bash -euo pipefail -c "$STEP_RUN")
         fi
 
+        checkout=$GITHUB_SHA
+        [ ! -e "$checkout_dir/.git" ] || checkout=$(run_git rev-parse HEAD) || checkout='no commit'
         if has_flag --commit; then
           : # the workflow has chosen
         elif [ "$GITHUB_EVENT_NAME" = pull_request_target ]; then # GITHUB_SHA does not contain the pull request
           has_flag --pool || refuse "a pull request may have a stranger's code: add --pool to flags, with a pool for forks"
           flags+=(--commit "$STEP_BASE" --commit "$STEP_HEAD")
         else
-          checkout=$GITHUB_SHA
-          [ ! -e "$checkout_dir/.git" ] || checkout=$(run_git rev-parse HEAD)
           [ "$checkout" = "$GITHUB_SHA" ] ||
             refuse "the runner has checked out $checkout, but the run is for $GITHUB_SHA: add --commit to flags, with the one to build"
-          if [ -n "$STEP_STEPS" ] && [ -e "$checkout_dir/.git" ]; then
-            changed=$(run_git diff --name-only --ignore-submodules HEAD -- 2>/dev/null | sed -n 1p) || true
-            [ -z "$changed" ] || refuse "$changed was changed on the runner, and the build would not see that:" \
-              'move the change into steps, or add --commit "$GITHUB_SHA" to flags'
-          fi
           if [ "${GITEA_ACTIONS:-}" = true ] && [ "$GITHUB_EVENT_NAME" = pull_request ]; then
             flags+=(--commit "$STEP_HEAD") # it gets the check, and Gitea's GITHUB_SHA may be an older commit
           else
             flags+=(--commit "$GITHUB_SHA")
           fi
         fi
+        [ -z "$STEP_STEPS" ] || check_workflows
         add_default --pool "$STEP_POOL"
         add_default --ci auto
         add_default --repo "$repository"
@@ -477,9 +466,7 @@ runs:
           name="$GITHUB_WORKFLOW / $GITHUB_JOB (${entry[*]})"
           add_default --name "${name:0:150}"
         fi
-        if [ "$GITHUB_EVENT_NAME" != schedule ]; then
-          add_default --priority 10
-        fi
+        [ "$GITHUB_EVENT_NAME" = schedule ] || add_default --priority 10
         if [ "$STEP_DEPLOY" != true ]; then
           add_default --ci-step "$step_id"
           add_default --cancel-on-disconnect
@@ -491,9 +478,7 @@ runs:
         if sed '$d' <<<"${STEP_RUN%$'\n'}" | grep -vE '^\s*([#([]|(if|elif|while|until|test) )' | grep '&&' >/dev/null; then
           echo '::warning::The build goes on if a command before && fails. To end it there, put that line in parentheses.'
         fi
-        if has_flag --detach; then
-          echo detached=true >>"$GITHUB_OUTPUT"
-        fi
+        ! has_flag --detach || echo detached=true >>"$GITHUB_OUTPUT"
         # With exec, a cancellation reaches weir.
         exec weir submit "${flags[@]}" -- "${command[@]}"
     # A runner that is stopped does not get here, although Gitea's then reports the job as a success.

@@ -30,6 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/weir-check # fails unless the tests have run to their end
+        id: check
         with:
           needs: ${{ toJSON(needs) }}
       - uses: ./.github/actions/weir
@@ -38,6 +39,7 @@ jobs:
           DEPLOY_TOKEN: ${{ secrets.DEPLOY_TOKEN }}
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
+          runner-only: check # the build needs nothing from that step
           deploy: true
           secrets: DEPLOY_TOKEN
           flags: --concurrency "deploy/$GITHUB_REPOSITORY=1"

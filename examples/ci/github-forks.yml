@@ -28,7 +28,7 @@ jobs:
         with:
           capability: ${{ secrets.WEIR_CAPABILITY }}
           flags: --pool "${FORK_POOL:?set the variable WEIR_FORK_POOL}"
-          runner-env: FORK_POOL
+          runner-only: FORK_POOL
           steps: |
             - run: make test
 

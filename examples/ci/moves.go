@@ -150,7 +150,7 @@ func checkStepsOnWorker(s step) error {
 		s.with(inWorkspace, "GITHUB_WORKSPACE=/runner/app", "STEP_ENV=LIB", "LIB=/runner/app/lib").check(try{}),
 		s.with(`STEP_STEPS=- run: test "$command $flags" = 'a b'`, "STEP_ENV=command flags", "command=a", "flags=b").check(try{}),
 		s.with(list, "STEP_ENV=files OTHER GITHUB_SHA", `files=a "b"`, "OTHER=input", "STEP_FLAGS=--env OTHER=flag").
-			with("UNNAMED=1", "STEP_RUNNER_ENV=UNNAMED").check(try{code: 1, words: []string{"error: Step 3 (last) failed with exit code 3"}}),
+			with("UNNAMED=1").check(try{code: 1, words: []string{"error: Step 3 (last) failed with exit code 3"}}),
 		s.with(cancelled).check(try{after: "\nlasts long", signal: syscall.SIGTERM, code: 5, words: []string{"cleans 2"}}),
 	)
 }

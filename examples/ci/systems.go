@@ -47,7 +47,7 @@ func installOnGitHub(s step, r *repository, file string) (step, error) {
 		"GITHUB_REPOSITORY=team/app", "GITHUB_RUN_ID=1658821493", "GITHUB_JOB=build", "GITHUB_EVENT_NAME=push", "GITHUB_SHA="+r.base,
 		"WEIR_CAPABILITY="+string(capability), "STEP_FLAGS="+inputs["flags"], "STEP_SECRETS=", "STEP_DEPLOY=", "STEP_MATRIX=null",
 		"GITHUB_WORKFLOW=ci", "STEP_STEPS=", "STEP_SHELL=", "STEP_PRIVATE=", "STEP_WORKER_LOGIN=", "STEP_TOKEN=the-runs-token",
-		"PATH="+os.Getenv("PATH")) // as on a runner, which this program stands for
+		"STEP_RUNNER_ONLY=unread-workflow")
 	s.name, s.shell, s.downloads = file, "bash", filepath.Join("temp", "artifacts")
 	s.script = `mkdir -p "$RUNNER_TEMP"; VERSION=$WEIR_VERSION URL=$WEIR_URL SHA256=$WEIR_SHA256` + "\n" + scripts[0]
 	err = errors.Join(s.with("WEIR_SHA256="+strings.Repeat("0", 64)).check(try{code: 1}), s.check(try{words: []string{"OK"}}))

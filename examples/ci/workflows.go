@@ -84,10 +84,10 @@ var workflows = []workflow{
 	},
 	{
 		repository: "forgotten-env", file: "github-matrix.yml", edits: []string{"env: DB", ""},
-		first: result{"failure failure", []string{"Z nothing was built: a workflow sets DB,"}, "tests default"},
+		first: result{"failure failure", []string{"Z   name the variable DB in"}, "tests default"},
 	},
 	{
-		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", "runner-env: DB"},
+		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{"env: DB", "runner-only: DB"},
 		first: result{"success success", []string{"reach the job only with --env", `with the name "matrix / test (db: `}, "Nothing runs again"},
 	},
 	{repository: "private", file: "github-private.yml", isPrivate: true, first: result{"success", []string{"tests default"}, warningInLog}},
@@ -105,7 +105,7 @@ var workflows = []workflow{
 	},
 	{
 		repository: "changed-on-runner", file: "github-private.yml", edits: []string{"checkout@v4", "checkout@v4\n      - run: echo >>Makefile"},
-		first: result{"failure", []string{"Makefile was changed on the runner"}, "tests default"},
+		first: result{"failure", []string{"an id for 'run: echo >>Makefile'"}, "tests default"},
 	},
 	{
 		repository: "other-commit-in-subdirectory", file: "github-private.yml",
