@@ -88,6 +88,22 @@ runs:
         weir_variables+=("GITHUB_WORKSPACE=$WEIR_CHECKOUT" "RUNNER_TEMP=$files/temp" "RUNNER_OS=$(uname -s)")
         path=$PATH added_path='' number=0 failure='' failure_code=0 filled_in=" $* "
 
+        mask_output() { # hides each value that a line has named with add-mask, as a runner does
+          trap '' TERM INT
+          local LC_ALL=C masks=() mask line
+          while IFS= read -r line && [ "$line" != "$files/end" ]; do
+            if [[ $line == *::add-mask::* ]]; then
+              mask=${line#*::add-mask::} line=${line%%::add-mask::*}'::add-mask::***'
+              while IFS=$' \t\r' read -r mask; do masks+=("${mask//%25/%}"); done <<<"${mask//%0[AD]/$'\n'}"
+            fi
+            for mask in ${masks[@]+"${masks[@]}"}; do line=${line//"$mask"/***}; done
+            printf '%s\n' "$line"
+          done
+        }
+        mkfifo "$files/log"
+        mask_output <"$files/log" &
+        exec >"$files/log" 2>&1
+        trap 'printf "\n%s\n" "$files/end"; wait' EXIT # a step's background process may keep the pipe open
         add_secret() {
           IFS= read -rd '' value <"$WEIR_SECRETS/$1" || true
           weir_variables+=("$1=$value")
@@ -169,8 +185,7 @@ runs:
         add_step() {
           local run=${step[run]:-} shell=${step[shell]:-$STEP_SHELL}
           [[ $run == *[![:space:]]* ]] || refuse "the step that ends here has no commands: give it run"
-          [[ $run != *::add-mask::* ]] ||
-            refuse "add-mask in the step that ends here would print its value: pass the value in the input secrets"
+          [[ $run != *::add-mask::[!$]* ]] || refuse "everyone could read the value after add-mask: pass it in the input secrets"
           case $shell in
           '') if [ "${GITEA_ACTIONS:-}" = true ]; then shell='bash -e -o pipefail {0}'; else shell='bash -e {0}'; fi ;;
           bash) shell='bash -e -o pipefail {0}' ;;

@@ -43,7 +43,7 @@ func check(dir string) error {
 	if *giteaProgram != "" {
 		return checkOnGitea(dir, env)
 	}
-	if err := errors.Join(checkMoves(dir, env), checkRefusedSteps(dir, env), checkProof(dir, env)); err != nil {
+	if err := errors.Join(checkMoves(dir, env), checkRefusedSteps(dir, env), checkMasks(dir, env), checkProof(dir, env)); err != nil {
 		return err
 	}
 	repo, err := serveRepository(dir)

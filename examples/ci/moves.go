@@ -128,12 +128,20 @@ func checkRefusedSteps(dir string, env []string) error {
 		"- uses: actions/setup-go@v5":        "cannot have uses",
 		"- run: a\n  env:\n    A: b":         "move env",
 		"- run: a\n  if: matrix.db == 'sql'": "if must be true or false",
-		`- run: echo "::add-mask::$A"`:       "would print its value",
+		`- run: echo "::add-mask::value"`:    "everyone could read",
 		"- run: a\n  shell: pwsh":            "must be bash, sh, python",
 	} {
 		errs = append(errs, s.with("STEP_STEPS="+list).check(try{code: 1, words: []string{"nothing was built", reason}}))
 	}
 	return errors.Join(errs...)
+}
+
+// checkMasks checks that the log hides a value after a tool has named it with add-mask.
+func checkMasks(dir string, env []string) error {
+	const list = `STEP_STEPS=- run: printf '::add-%s::%s\r\n' mask 'sword*%25fish%0Asecond' >&2
+- run: echo 'one sword*%fish, a second, a sword'; printf 'no newline'`
+	s, err := stepsWithoutCluster(dir, env)
+	return errors.Join(err, s.with(list).check(try{words: []string{"\n::add-mask::***\n", "\none ***, a ***, a sword\nno newline"}}))
 }
 
 // checkStepsOnWorker checks that steps get their variables on a worker, but not the token, and can be cancelled.
