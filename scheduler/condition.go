@@ -24,7 +24,8 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.FeatureLevel, st.NowMs = s.featureLevel(), s.wallTime().UnixMilli()
 	st.BucketError = s.files.BucketError()
 	st.Storage = s.files.DescribeStorage()
-	st.Storage.FilesError = cmp.Or(st.Storage.FilesError, s.logs.Trouble())
+	logTrouble := cmp.Or(s.logs.Trouble(), s.space.fullLogDiskWarning())
+	st.Storage.FilesError = cmp.Or(st.Storage.FilesError, logTrouble)
 	st.Storage.LogBudgetBytes = s.logBudgetBytes()
 	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby
 	st.Unreachable = s.pilot.Unreachable()
@@ -37,7 +38,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.ClockSkewMs = s.clocks.currentSkew().Milliseconds()
 	st.StateHashes = stateHashes(s.store)
 	ends, _ := s.expiry.warningAt(time.Now())
-	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), s.logs.Trouble(), s.clocks.skewWarning(),
+	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), logTrouble, s.clocks.skewWarning(),
 		s.clocks.clusterTimeWarning(), s.same.currentWarning(), s.logs.Away(), s.logs.Unmoved()}
 	all = append(all, s.mux.DescriptorWarning())
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 const (
 	spaceCheckInterval = 10 * time.Second
 	minFreeSpace       = 5 << 30 // warn below this, or below a twentieth of the disk if that is less
+	minFreeLogSpace    = 1 << 20 // below this, the disk of the build logs counts as full
 )
 
 // diskMonitor watches the free space on the data directory's disk. When the disk is full, the node
@@ -25,7 +27,10 @@ type diskMonitor struct {
 	now atomic.Pointer[usage]
 }
 
-type usage struct{ free, size int64 }
+type usage struct {
+	free, size    int64
+	isLogDiskFull bool // the build logs may have a disk of their own
+}
 
 // lastUsage returns zeros if the disk has not been read yet.
 func (s *diskMonitor) lastUsage() usage {
@@ -45,6 +50,14 @@ func (s *diskMonitor) lowSpaceWarning() string {
 		s.dir, bytesize.Size(u.free&^(1<<20-1)))
 }
 
+// fullLogDiskWarning returns a text if the disk of the build logs is full, otherwise "".
+func (s *diskMonitor) fullLogDiskWarning() string {
+	if !s.lastUsage().isLogDiskFull {
+		return ""
+	}
+	return fmt.Sprintf("the disk of %s is full, so the node cannot store build logs: make room", filepath.Join(s.dir, logsDir))
+}
+
 // measureUsage reads the disk's usage, and logs the warning when it is new.
 func (s *diskMonitor) measureUsage() {
 	disk, err := fsutil.StatDisk(s.dir)
@@ -52,7 +65,8 @@ func (s *diskMonitor) measureUsage() {
 		return // the node's own writes report what is wrong with the disk
 	}
 	was := s.lowSpaceWarning()
-	s.now.Store(&usage{free: disk.Free, size: disk.Size})
+	logDisk, err := fsutil.StatDisk(filepath.Join(s.dir, logsDir))
+	s.now.Store(&usage{free: disk.Free, size: disk.Size, isLogDiskFull: err == nil && logDisk.Size > 0 && logDisk.Free < minFreeLogSpace})
 	if now := s.lowSpaceWarning(); was == "" && now != "" {
 		s.log.Warn(now)
 	}
