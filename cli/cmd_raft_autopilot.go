@@ -24,28 +24,28 @@ func newAutopilot(e *cmdenv.Env) *cobra.Command {
 			"and removes dead nodes.",
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	get := autopilotCommand(e, "get", "Show the settings", listAutopilot,
-		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotSettings, error) {
-			report, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+		func(ctx context.Context, cl *client.Client) (*pb.AutopilotSettings, error) {
+			report, err := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 			return report.GetSettings(), err
 		})
 	health := autopilotCommand(e, "health", "Show the nodes' health, and how many more may fail",
 		func(t *ui.Table, s *pb.AutopilotStatus) { listHealth(t, s, health.RemarkWidth(e.Stdout)) },
-		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotStatus, error) {
-			return m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+		func(ctx context.Context, cl *client.Client) (*pb.AutopilotStatus, error) {
+			return health.FetchAutopilotStatus(ctx, e, cl)
 		})
 	c.AddCommand(get, newAutopilotSet(e), health)
 	return c
 }
 
-// autopilotCommand returns a subcommand that makes one API call and prints the reply.
+// autopilotCommand returns a subcommand that calls the cluster and prints the reply.
 func autopilotCommand[M proto.Message](
-	e *cmdenv.Env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error),
+	e *cmdenv.Env, name, short string, text func(*ui.Table, M), call func(context.Context, *client.Client) (M, error),
 ) *cobra.Command {
 	c := &cobra.Command{
 		Use: name, Short: short, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return e.WithClientAndPrinter(func(cl *client.Client, out ui.Printer) error {
-				answer, err := call(c.Context(), cl.Members())
+				answer, err := call(c.Context(), cl)
 				return cmdenv.PrintReply(out, answer, err, func(t *ui.Table) { text(t, answer) })
 			})
 		},
@@ -58,18 +58,18 @@ func autopilotCommand[M proto.Message](
 func newAutopilotSet(e *cmdenv.Env) *cobra.Command {
 	var req pb.AutopilotSettings
 	c := autopilotCommand(e, "set", "Change settings", listAutopilot,
-		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotSettings, error) {
+		func(ctx context.Context, cl *client.Client) (*pb.AutopilotSettings, error) {
 			if proto.Size(&req) == 0 {
 				return nil, cmdenv.UsageError("nothing to change: `weir raft autopilot set --help` lists the settings")
 			}
-			settings, err := m.SetAutopilot(ctx, &req)
+			settings, err := cl.Members().SetAutopilot(ctx, &req)
 			switch {
 			case err != nil:
 			case len(settings.LeaderZones) < len(req.LeaderZones):
 				err = status.Error(codes.FailedPrecondition,
 					"leader-zone was not changed, because the leader's release takes only one zone: upgrade all nodes, or name one")
 			case req.GetLeaderZone() != "" || len(req.LeaderZones) > 0:
-				warnOfEmptyZones(ctx, e, m, leaderZonesOf(&req))
+				warnOfEmptyZones(ctx, e, cl.Members(), leaderZonesOf(&req))
 			}
 			return settings, err
 		})
