@@ -150,8 +150,8 @@ func (r *reader) suggestRemedy(pool string, a *fsm.Attempt, live Liveness) strin
 	switch {
 	case live.Connected && trouble != "":
 		return fmt.Sprintf("; node %s cannot store it: %s", r.nodeName(r.Self), trouble)
-	case live.Connected:
-		return " but does not send it: see the worker's own log"
+	case live.Connected: // the fault may be the worker's, or that of the nodes that must take a copy
+		return ", but the nodes have not stored it: see 'weir status' for full disks, and then the worker's own log"
 	case a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_REVOKED:
 		return ""
 	}

@@ -140,7 +140,7 @@ func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 	n := c.node("n1")
 	n.intervals.offer = 50 * time.Millisecond
 	x := followLog(t.Context(), id, func() []*node { return []*node{n} })
-	if err := <-x.done; err != nil || !strings.Contains(x.message().IncompleteWhy, "it is connected but does not send it") {
+	if err := <-x.done; err != nil || !strings.Contains(x.message().IncompleteWhy, "the nodes have not stored it: see 'weir status'") {
 		t.Errorf("%v, %v", x.message(), err)
 	}
 }
