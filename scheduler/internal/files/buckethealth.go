@@ -218,7 +218,7 @@ func (s *Service) describeAdoption() string {
 func (s *Service) ExplainJob(ctx context.Context, job *pb.Job) []string {
 	spec := job.GetSpec()
 	if s.IsLost(job.GetArtifacts().GetBundle()) {
-		return []string{"its artifacts are lost: run the job again"}
+		return []string{"its artifacts are lost: " + lostArtifactsAdvice}
 	}
 	if s.bucket == nil || job.State == pb.JobState_JOB_STATE_SETTLED || (len(spec.GetArtifacts())+len(spec.GetInputs()) == 0 && spec.GetUpload() == "") {
 		return nil

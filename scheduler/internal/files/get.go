@@ -171,10 +171,12 @@ func lostPiece(p pieceID, why string) error {
 		"read %v: %s: it was lost, or the cluster was restored from a snapshot, which has no files; %s", p, why, adviseOnLoss(p.bundle))
 }
 
+const lostArtifactsAdvice = "run the job again, or ask an operator to bring back a copy of the files (docs/operate/files.md)"
+
 func adviseOnLoss(b *fsm.Bundle) string {
 	switch b.Kind {
 	case artifactsKind:
-		return "run the job again"
+		return lostArtifactsAdvice
 	case sourceKind:
 		return "upload the directory again"
 	}

@@ -158,3 +158,10 @@ func TestAwaitIndexWaitsForTheState(t *testing.T) {
 	testenv.Must(t, <-applied)
 	testenv.Must(t, n.awaitIndex(t.Context(), n.node.Status().Applied))
 }
+
+func TestErrorForLostArtifactsSaysThatACopyHelps(t *testing.T) {
+	err := lostPiece(pieceID{bundle: &fsm.Bundle{Bundle: &pb.Bundle{Kind: artifactsKind}}}, "no node has it")
+	if !strings.Contains(err.Error(), "bring back a copy") {
+		t.Errorf("got %v", err)
+	}
+}
