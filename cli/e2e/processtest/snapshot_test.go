@@ -67,7 +67,11 @@ func TestSnapshots(t *testing.T) {
 	asNode := []string{"snapshot", "restore", file, "--yes", "--tls-dir", node.TLSDir(), "--node", node.Address}
 	starting := func(a answer) bool { return a.Code == 3 }
 	w.checkRefused(w.repeatWhile("", asNode, starting), 4, "the snapshot is of cluster", "--other-cluster")
-	w.ok("", append(asNode, "--other-cluster")...)
+	undoDir := t.TempDir()
+	w.ok("", append(asNode, "--other-cluster", "--undo-dir", undoDir)...)
+	if saved, _ := os.ReadDir(undoDir); len(saved) > 0 {
+		t.Errorf("weir keeps %v to undo a restore into empty nodes", saved)
+	}
 	w.waitForRetryAfterRestore(known, 3)
 	build()
 	w.checkRefused(w.weir(ci, "logs", "1"), 4, "log not restored")

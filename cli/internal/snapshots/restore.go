@@ -72,22 +72,32 @@ func (o *RestoreOptions) replaceState(ctx context.Context, e *cmdenv.Env, cl *cl
 	if err != nil {
 		return err
 	}
-	e.PrintStatus("saved the present state to %s", undoFile)
+	hasUndo := !isEmpty(now)
+	if hasUndo {
+		e.PrintStatus("saved the present state to %s", undoFile)
+	} else {
+		_ = os.Remove(undoFile) // nobody wants an empty cluster back, and a leftover file does no harm
+	}
 	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &cmdenv.ProgressCounter{Env: e, Phase: "restoring the snapshot"}), o.OtherCluster)
-	if err != nil {
+	if err != nil && hasUndo {
 		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
 			e.PrintStatus("if the state was replaced in spite of the error below, this undoes it:")
 			o.printUndoCommand(e, undoFile)
 		} else if os.Remove(undoFile) == nil {
 			e.PrintStatus("nothing was restored, so that file was removed")
 		}
+	}
+	if err != nil {
 		return err
 	}
 	c := reply.Snapshot.Content
-	e.PrintStatus("restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:",
+	e.PrintStatus("restored the state of %s: %d pools, %d clients, %d jobs to run\n%s",
 		time.UnixMilli(reply.Snapshot.SavedMs).UTC().Format(time.RFC3339), c.Pools, c.Clients, c.JobsQueued+c.JobsInBackOff+c.JobsRunning,
 		describeLoss(now, next)+describeWorkerRestarts(now, next))
-	o.printUndoCommand(e, undoFile)
+	if hasUndo {
+		e.PrintStatus("to undo the restore:")
+		o.printUndoCommand(e, undoFile)
+	}
 	return nil
 }
 

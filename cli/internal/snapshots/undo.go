@@ -158,6 +158,9 @@ func countBundlesOnlyIn(one, other *fsm.State) (n int) {
 // describeWorkerRestarts says which workers need a restart after the restore, as a line of its own, or
 // returns "". A worker exits when its capability is refused, and systemd does not start it again.
 func describeWorkerRestarts(now, snapshot *fsm.State) (text string) {
+	if isEmpty(now) { // workers wait while their nodes are empty
+		return ""
+	}
 	var dropped, returned int
 	for c := range now.Capabilities() {
 		if kept, known := snapshot.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || kept.Revoked != 0) {

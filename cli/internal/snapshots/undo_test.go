@@ -45,3 +45,12 @@ func TestRestoreSaysThatItUndoesARotation(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestRestoreIntoEmptyNodesAsksForNoRestartOfWorkers(t *testing.T) {
+	snapshot := fsmtest.State(t, fsmtest.CreatePool("p", nil), &pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
+		Capability: &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}}, TokenSha256: fsmtest.Sum("worker"),
+	}}})
+	if got := describeWorkerRestarts(fsm.New(), snapshot); got != "" {
+		t.Errorf("got %s", got)
+	}
+}
