@@ -21,7 +21,8 @@ import (
 
 // DefaultRetryFor is how long a call retries while no node can answer it. The client then asks the
 // nodes what is wrong. The retries and that survey take less than 5 s in total. On a congested
-// connection, a call gets up to 20 s more.
+// connection, a call gets up to 20 s more. If Options.RetryFor is 0 and the survey finds a leader or
+// an election, a unary call retries for a second period.
 const DefaultRetryFor = 3500 * time.Millisecond
 
 // DefaultPatience is DefaultRetryFor.
@@ -58,6 +59,8 @@ type Client struct {
 	retryFor time.Duration
 	notices  *notices
 	begun    time.Time
+
+	outlastsElection bool // the caller has not chosen retryFor; see DefaultRetryFor
 }
 
 // New returns a client for the cluster that the capability names. It connects when the first call
@@ -103,6 +106,8 @@ func newClient(addrs []string, creds credentials.TransportCredentials, md metada
 		retryFor: cmp.Or(o.RetryFor, o.Patience, DefaultRetryFor),
 		notices:  &notices{tell: o.Notice, behind: o.Behind},
 		begun:    time.Now(),
+
+		outlastsElection: cmp.Or(o.RetryFor, o.Patience) == 0,
 	}, nil
 }
 
@@ -150,6 +155,7 @@ func (c *Client) invokeWithRetries(ctx context.Context, method string, args, rep
 	defer c.warnIfSlow(t)()
 	repeat := mayRepeat(method, args)
 	before, timeout := triesOf(opts)
+	hasSecondPeriod := c.outlastsElection
 	for {
 		err := c.invokeOnce(t, method, args, reply, opts, repeat, timeout)
 		late := status.Code(err) == codes.DeadlineExceeded
@@ -159,11 +165,17 @@ func (c *Client) invokeWithRetries(ctx context.Context, method string, args, rep
 		if err == nil || (!over && !isRetryable(repeat, err)) {
 			return err
 		}
+		cause := err
 		if repeat && t.last != nil && (over || (t.isNearDeadline() && Reason(t.last) == reason.StoreBroken)) {
-			err = t.last // the previous error says more than a timeout does
+			cause = t.last // the previous error says more than a timeout does
 		}
-		if over || !t.pauseForRetry(err) {
-			return before.annotateError(c.explainUnavailable(ctx, err))
+		if over || !t.pauseForRetry(cause) {
+			failure := c.explainUnavailable(ctx, cause)
+			if !hasSecondPeriod || !isRetryable(repeat, err) || !showsWorkingMajority(failure) {
+				return before.annotateError(failure)
+			}
+			hasSecondPeriod = false
+			t.restartPeriod(c.retryFor)
 		}
 		before.recordFailure(err)
 		if late {

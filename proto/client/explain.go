@@ -152,6 +152,17 @@ func (e *UnavailableError) suggestRemedy() string {
 	return text
 }
 
+// showsWorkingMajority reports whether err is an UnavailableError whose nodes have a leader, or are
+// able to elect one.
+func showsWorkingMajority(err error) bool {
+	e, ok := errors.AsType[*UnavailableError](err)
+	if !ok || e.nodesWithFailingDisks() != "" {
+		return false
+	}
+	v := e.countVoters()
+	return e.leaderName() != "" || v.up > v.all/2
+}
+
 // nodesWithFailingDisks returns the names of nodes whose disks fail.
 func (e *UnavailableError) nodesWithFailingDisks() string {
 	var names []string

@@ -89,6 +89,13 @@ func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *retryState
 	return t
 }
 
+// restartPeriod allows retries for retryFor from now.
+func (t *retryState) restartPeriod(retryFor time.Duration) {
+	t.release()
+	t.deadline = time.Now().Add(retryFor)
+	t.ctx, t.release = context.WithDeadline(t.whole, t.deadline)
+}
+
 // allowForSlowLine extends the retry deadline if the network link has turned out to be slow.
 func (t *retryState) allowForSlowLine() {
 	delay := t.line.recentDelay()
