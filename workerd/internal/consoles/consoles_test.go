@@ -77,6 +77,24 @@ func (f *fixture) attach(client *console.Endpoint, r *pb.AttachRequest) (drop fu
 	return drop, refusal
 }
 
+// A load balancer may give the worker's answer to a node that is cut off from the leader.
+func TestTicketIsAnsweredAgainIfTheStreamBreaks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := openJob(t, &pb.JobSpec{Streams: true})
+		broken, breakStream := context.WithCancel(t.Context())
+		breakStream()
+		f.streams <- pipeStream{ctx: broken}
+		f.hub.QueueTicket("ticket")
+		up, down := make(chan *pb.ConsoleMessage, 1), make(chan *pb.ConsoleMessage, 99)
+		up <- &pb.ConsoleMessage{Attach: &pb.AttachRequest{Id: "a", Lease: f.task.Lease}}
+		f.streams <- pipeStream{t.Context(), up, down}
+		synctest.Wait()
+		if len(down) == 0 {
+			t.Error("the client has got no answer")
+		}
+	})
+}
+
 func TestProcessOutlastsTwoMinutesWithoutItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, client := openJob(t, &pb.JobSpec{Streams: true}), console.New()

@@ -21,6 +21,8 @@ const (
 	maxTickets = 1024
 	// answerTimeout is how long a stream may take to find its process.
 	answerTimeout = 5 * time.Second
+	// maxAnswers is how many streams may try to redeem one ticket.
+	maxAnswers = 3
 )
 
 // Dial opens the stream that answers a ticket. The stream ends with ctx.
@@ -77,11 +79,7 @@ func (h *Hub) answerTicket(ctx context.Context, ticket string) error {
 	defer end()
 	late := time.AfterFunc(answerTimeout, end)
 	defer late.Stop()
-	stream, err := h.dial(ctx, ticket)
-	if err != nil {
-		return err
-	}
-	first, err := stream.Recv()
+	stream, first, err := h.redeemTicket(ctx, ticket)
 	if err != nil {
 		return err
 	}
@@ -99,6 +97,22 @@ func (h *Hub) answerTicket(ctx context.Context, ticket string) error {
 	}
 	late.Stop()
 	return p.serveClient(stream, end)
+}
+
+// redeemTicket opens a stream for a ticket, and returns the stream with its first message. If the
+// stream breaks before that message, redeemTicket opens another: a load balancer may have chosen a
+// node that is cut off from the leader.
+func (h *Hub) redeemTicket(ctx context.Context, ticket string) (console.Stream, *pb.ConsoleMessage, error) {
+	for answers := 1; ; answers++ {
+		var first *pb.ConsoleMessage
+		stream, err := h.dial(ctx, ticket)
+		if err == nil {
+			first, err = stream.Recv()
+		}
+		if err == nil || ctx.Err() != nil || answers == maxAnswers {
+			return stream, first, err
+		}
+	}
 }
 
 // sendRefusal tells a client why it cannot attach, and waits for it to leave: ending the stream at once could
