@@ -81,8 +81,17 @@ func TestLostQuorum(t *testing.T) {
 	w.touch("job-1")
 	w.waitForJob(running)
 	w.touch("go-on")
-	if a := build.wait(); a.Code != 0 || strings.Count(a.Err, "The nodes say") != 1 || !strings.Contains(a.Err, "answers again") {
-		t.Errorf("a followed build that rode it out: exit code %d: %s", a.Code, a.Err)
+	w.checkRodeOutEachOutage(build.wait())
+}
+
+// checkRodeOutEachOutage checks that a followed build has succeeded, and has reported each outage
+// once. A busy machine may add outages, and a notice of a slow submit, to the outage of the test.
+func (w *world) checkRodeOutEachOutage(a answer) {
+	w.t.Helper()
+	betweenRecoveries := strings.Split(a.Err, "the cluster answers again")
+	repeatsOutage := func(text string) bool { return strings.Count(text, "the cluster does not answer; waiting for it") > 1 }
+	if a.Code != 0 || len(betweenRecoveries) < 2 || slices.ContainsFunc(betweenRecoveries, repeatsOutage) {
+		w.t.Errorf("a followed build that rode it out: exit code %d: %s", a.Code, a.Err)
 	}
 }
 
