@@ -283,8 +283,11 @@ func TestListOfAllWorkersArrives(t *testing.T) {
 			{Name: "rack", Value: "left-of-the-window"},
 		}, Version: "v1.2.3", State: "not ready", Why: strings.Repeat("its disk is full ", 6)})
 	}
-	got, err := newCluster(t, n).client(t, Options{RetryFor: time.Minute}).Admin().ListWorkers(t.Context(), &pb.ListWorkersRequest{})
-	if err != nil || len(got.Workers) != len(n.workers) {
-		t.Errorf("%d workers: %v", len(got.GetWorkers()), err)
-	}
+	// On a fake clock, the time that a busy machine takes to encode the list does not count.
+	synctest.Test(t, func(t *testing.T) {
+		got, err := newMemoryCluster(t, n).client(t, Options{}).Admin().ListWorkers(t.Context(), &pb.ListWorkersRequest{})
+		if err != nil || len(got.Workers) != len(n.workers) {
+			t.Errorf("%d workers: %v", len(got.GetWorkers()), err)
+		}
+	})
 }
