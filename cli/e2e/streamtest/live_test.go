@@ -255,6 +255,8 @@ func bothVersionsStayWithoutCopy(w *world) {
 	finish := s.beginLine("truncate -s 65M a; rm b; mkdir b; touch b/in")
 	w.editTree("for name in a b; do echo mine >../saved; mv ../saved $name; done")
 	finish()
+	// Wait at the prompt. On a busy machine, quick lines would each come before the worker has read the large file.
+	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("skipped b/in") })
 	s.expectDifference(`"a", "b", "b/in": your version has not replaced`)
 	// Restoring the old content must not let the command's earlier change come back.
 	w.saveFile("a", "1\n")
