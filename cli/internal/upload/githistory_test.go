@@ -240,18 +240,22 @@ func TestExportHoldsBackFileThatLastCommitWithdraws(t *testing.T) {
 func TestExportFollowsWithdrawnFileThroughRenamesAndMerges(t *testing.T) {
 	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
 	const side = "commit refs/heads/side\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\nfrom b9^0\n"
-	const first = commit + "from b9^0\n"
+	const first, merge = commit + "from b9^0\n", "merge refs/heads/side\n"
 	write := func(name, lastLine string) string {
 		return "M 644 inline " + name + "\ndata <<END\n" + strings.Repeat("setting\n", 20) + lastLine + "\nEND\n"
 	}
 	toExample := first + write(`"k\303\251y"`, "secret") + commit + `D "k\303\251y"` + "\n" + write("example", "none")
+	sideRenames := first + write("a", "secret") + strings.Replace(side, "b9^0", "refs/heads/b9", 1) + "D a\n" + write("b", "none")
 	for name, c := range map[string]struct {
 		history, ignored string
 		isSent           bool
 	}{
 		"renamed, then deleted": {history: first + write("a", "secret") + commit + "R a b\n" + commit + "R b c\n" + commit + "D c\n"},
 		"edited in a rename":    {history: first + write("a", "none") + commit + "D a\n" + write("b", "secret") + commit + "D b\n"},
-		"added in a merge":      {history: side + first + "merge refs/heads/side\n" + write("a", "secret") + commit + "D a\n"},
+		"added in a merge":      {history: side + first + merge + write("a", "secret") + commit + "D a\n"},
+		"dropped in a merge":    {history: side + first + write("a", "secret") + commit + merge + "D a\n"},
+		"left out of a merge":   {history: side + write("a", "secret") + first + merge},
+		"renamed by the side":   {history: sideRenames + commit + merge + "D a\n" + write("b", "none"), isSent: true},
 		"replaced and ignored":  {history: toExample, ignored: "k*y"},
 		"only renamed":          {history: toExample, isSent: true},
 	} {

@@ -22,11 +22,10 @@ func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[
 	if len(commits) == 0 {
 		return nil, nil
 	}
-	out, err := x.diffUnpushed(ctx, commits)
+	changes, err := x.diffUnpushed(ctx, commits)
 	if err != nil {
 		return nil, err
 	}
-	changes := parseFileChanges(out)
 	names := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(changes.findWithdrawn(ctx, x.from))) {
 		for _, id := range changes.versions[name] {
@@ -36,12 +35,12 @@ func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[
 	return names, nil
 }
 
-// diffUnpushed returns git's raw list of the changes in the unpushed commits among commits.
-func (x *export) diffUnpushed(ctx context.Context, commits []string) (string, error) {
+// diffUnpushed returns the changes in the unpushed commits among commits.
+func (x *export) diffUnpushed(ctx context.Context, commits []string) (*fileChanges, error) {
 	unpushed, err := x.runGit(ctx, commits, "rev-list", "--parents", fmt.Sprint("--max-count=", maxCommitsWithFiles),
 		"--stdin", "--not", "--remotes")
 	if err != nil || unpushed == "" {
-		return "", err
+		return &fileChanges{}, err
 	}
 	var all, merges []string
 	for line := range strings.Lines(unpushed) {
@@ -53,24 +52,31 @@ func (x *export) diffUnpushed(ctx context.Context, commits []string) (string, er
 	}
 	changes, err := x.runGit(ctx, all, "diff-tree", "--stdin", "--no-commit-id", "--root", "-r", "-M") // skips merges
 	if err != nil || len(merges) == 0 {
-		return changes, err
+		return parseFileChanges(changes), err
 	}
 	// A merge's own changes are the files that differ from all its parents. Look for no renames
 	// here: a partial clone would fetch the other side's files for that.
 	inMerges, err := x.runGit(ctx, merges, "diff-tree", "--stdin", "--no-commit-id", "-r", "-c", "--raw")
-	return changes + inMerges, err
+	if err != nil {
+		return nil, err
+	}
+	c := parseFileChanges(changes + inMerges)
+	dropped, err := x.runGit(ctx, merges, "diff-tree", "--stdin", "--no-commit-id", "-r", "-m", "--diff-filter=D", "--name-only")
+	c.addDroppedByMerges(dropped)
+	return c, err
 }
 
 // fileChanges says what some commits have done to files. Names are as git quotes them.
 type fileChanges struct {
 	versions map[string][]string // the ids of the new contents of each name
 	oldNames map[string][]string // the names that were renamed to each name
+	isAdded  map[string]bool
 	deleted  []string
 }
 
 // parseFileChanges reads the raw output of git diff-tree.
 func parseFileChanges(out string) *fileChanges {
-	c := &fileChanges{versions: map[string][]string{}, oldNames: map[string][]string{}}
+	c := &fileChanges{versions: map[string][]string{}, oldNames: map[string][]string{}, isAdded: map[string]bool{}}
 	for line := range strings.Lines(out) {
 		change, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
 		if oldName, newName, ok := strings.Cut(name, "\t"); ok {
@@ -83,16 +89,35 @@ func parseFileChanges(out string) *fileChanges {
 			c.deleted = append(c.deleted, name)
 		case status != "R100": // a plain rename adds no content
 			c.versions[name] = append(c.versions[name], fields[len(fields)-2])
+			c.isAdded[name] = c.isAdded[name] || status[0] == 'A'
 		}
 	}
 	return c
+}
+
+// addDroppedByMerges takes lines with the names that a merge lacks, although one of its parents has them.
+// Such a name counts as deleted if these commits have added it, unless the other side has only renamed it.
+func (c *fileChanges) addDroppedByMerges(lines string) {
+	isRenamed := map[string]bool{}
+	for _, name := range c.listOldNames() {
+		isRenamed[name] = true
+	}
+	for line := range strings.Lines(lines) {
+		if name := strings.TrimSuffix(line, "\n"); c.isAdded[name] && !isRenamed[name] {
+			c.deleted = append(c.deleted, name)
+		}
+	}
+}
+
+func (c *fileChanges) listOldNames() []string {
+	return slices.Concat(slices.Collect(maps.Values(c.oldNames))...)
 }
 
 // findWithdrawn returns the deleted names and their earlier names. A renamed file counts as deleted
 // if git now ignores its old name, because git takes the change from .env to .env.example for a rename.
 func (c *fileChanges) findWithdrawn(ctx context.Context, dir string) map[string]bool {
 	quotedNames := map[string]string{}
-	for _, quoted := range slices.Concat(slices.Collect(maps.Values(c.oldNames))...) {
+	for _, quoted := range c.listOldNames() {
 		name := quoted
 		if quoted[0] == '"' {
 			name, _ = strconv.Unquote(quoted) // Go knows all of git's escapes
