@@ -201,7 +201,9 @@ func (h *history) followEdits(
 		_ = h.workspace.ServeEdits(h.t.Context(), worker)
 		worker.Close()
 	})
-	o.Failed = func(err error) { h.t.Errorf("the edits have failed: %v", err) }
+	if o.Failed == nil {
+		o.Failed = func(err error) { h.t.Errorf("the edits have failed: %v", err) }
+	}
 	o.Note = func(line string) { h.t.Errorf("weir: %s", line) }
 	o.Refused = func(refused []bundle.Skipped) {
 		for _, s := range refused {

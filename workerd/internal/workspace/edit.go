@@ -63,6 +63,9 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	}
 	defer e.disk.Close()
 	u.hasOlderClient = !edit.SaveWins
+	if err := e.checkNewNames(); err != nil {
+		return nil, err
+	}
 	if err := e.stageFiles(ctx, edit); err != nil {
 		return nil, err
 	}
@@ -100,6 +103,24 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 		_, _ = u.FindChanges(root, scratchDir) // Without this scan, the next one would treat the job's outputs as held.
 	}
 	return e.refused, nil
+}
+
+// checkNewNames refuses an edit whose new file would replace another, as README replaces readme on a
+// disk that ignores case. It probes the disk in the scratch directory, where no watcher sees that.
+func (e *editor) checkNewNames() error {
+	if !slices.ContainsFunc(e.edit.Written, func(f tree.File) bool { return !e.Has(f.Name) }) {
+		return nil
+	}
+	scratch, err := os.OpenRoot(e.dir)
+	if err != nil {
+		return err
+	}
+	defer scratch.Close()
+	var removed []tree.File
+	for _, name := range e.edit.Removed {
+		removed = append(removed, tree.File{Name: name})
+	}
+	return checkNames(scratch, tree.Patch(tree.Patch(e.files, removed), e.edit.Written))
 }
 
 // CountWith returns how many names and bytes the directory would have at most after an edit.

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"path"
-	"runtime"
 	"slices"
 	"strconv"
 
@@ -72,6 +71,11 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 	p, err := makePlan(ctx, root, last, upload, request)
 	if err != nil {
 		return nil, err
+	}
+	if slices.ContainsFunc(p.written, func(f *tree.File) bool { return !last.Has(f.Name) }) {
+		if err := checkNames(root, upload.Files); err != nil {
+			return nil, err
+		}
 	}
 	u := &Update{Record: &Record{State: last.State, files: upload.Files}, request: request, isCold: last.Ended == 0, hasLostChanges: p.hasLostChanges}
 	u.isHeld = map[string]bool{}
@@ -177,9 +181,6 @@ func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.T
 	if len(files) == 0 {
 		return nil
 	}
-	if err := u.checkNames(root); err != nil {
-		return err
-	}
 	for layer, wanted := range groupByLayer(upload, files) {
 		if len(wanted) == 0 {
 			continue
@@ -204,14 +205,11 @@ func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.T
 	return nil
 }
 
-// checkNames refuses names from different layers that this file system treats as the same name. On
-// Linux, all names are distinct.
-func (u *Update) checkNames(root *os.Root) error {
-	if runtime.GOOS == "linux" {
-		return nil
-	}
-	entries := make([]bundle.Entry, len(u.files))
-	for i, f := range u.files {
+// checkNames refuses names that root's file system treats as the same name, also if they come in
+// different layers or edits. It is slow for a large tree, and needed only when a name is new.
+func checkNames(root *os.Root, files []tree.File) error {
+	entries := make([]bundle.Entry, len(files))
+	for i, f := range files {
 		entries[i] = bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type)}
 	}
 	return bundle.CheckNames(root, entries)
