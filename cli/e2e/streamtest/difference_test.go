@@ -27,6 +27,7 @@ func TestDifferences(t *testing.T) {
 		"script":            scriptsLinesAreChecked,
 		"script with git":   scriptsMovesOfHeadAreNamed,
 		"output":            outputInTheWayIsNamedAtEachLine,
+		"not taken":         changeThatWasNotTakenIsNamed,
 		"read-only":         sessionNeedsNoWritableGit,
 		"deleted directory": deletedDirectoryIsNamedAtEachLine,
 		"origin":            fetchAsksForNoLogin,
@@ -111,6 +112,14 @@ func outputInTheWayIsNamedAtEachLine(w *world) {
 	s.expectRepeated("left build alone on the worker")
 	s.expectLine("rm -r build", "")
 	s.expectLine("cat build", "script\n")
+}
+
+func changeThatWasNotTakenIsNamed(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	s := w.startPipedShell("shell")
+	s.expectLine("ln -s /outside link", "")
+	w.WaitUntil("the write-back", func() bool { return s.errs.Contains("skipped link") })
+	s.expectDifference(`"link": your tree has not taken that change, and weir will offer it again`)
 }
 
 func deletedDirectoryIsNamedAtEachLine(w *world) {

@@ -72,7 +72,9 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 		return "nothing comes back with --no-write-back; " + replace
 	case len(all.shortened) > 0 && slices.ContainsFunc(claim.commands, func(c *Command) bool { return c.hasLackedObject }):
 		return "git has lacked history or a filter there, so nothing comes back; " + replace
-	case isDeclined || !isChange:
+	case isDeclined: // the client has said why, and the reason may pass, as with a full disk
+		return "your tree has not taken that change, and weir will offer it again; " + replace
+	case !isChange:
 		return "your tree has refused that change; " + replace
 	}
 	return "a command's changes have not come back yet; they do when that command ends, or returns to its own prompt"
