@@ -17,6 +17,7 @@ func TestDifferences(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"stash":             stashIsNamedAtEachLine,
 		"stash and git add": gitAddDuringStashUndoesNothing,
+		"stash and switch":  popStaysOffUsersNewBranch,
 		"checkout":          sameCommitLetsChangesComeBack,
 		"way back":          wayBackUndoesNothing,
 		"late return":       returnToOldCommitUndoesNothing,
@@ -59,6 +60,21 @@ func gitAddDuringStashUndoesNothing(w *world) {
 	w.editTree("until [ -e " + mark + " ]; do sleep 0.05; done; git add code; while [ -e " + mark + " ]; do sleep 0.05; done")
 	s.expectEndWith()
 	w.expect("cat code", result{Out: "mine\n"})
+}
+
+// The user stashes the same edit and switches branches before the shell's git stash pop.
+func popStaysOffUsersNewBranch(w *world) {
+	w = w.inNewTree("echo old >code" + commitAll + "; echo mine >code")
+	s := w.startPipedShell("shell")
+	mark := w.shared + "/stashed-before-switch"
+	_, err := fmt.Fprintln(s.lines, asSomebody+"stash -q; touch "+mark+
+		"; until grep -q other .git/HEAD && git rev-parse -q --verify HEAD >/dev/null; do sleep 0.05; done"+
+		"; until git stash pop -q 2>&-; do sleep 0.05; done; rm "+mark)
+	w.Must(err)
+	w.editTree("until [ -e " + mark + " ]; do sleep 0.05; done; " + asSomebody + "stash -q; git switch -qc other; " +
+		"while [ -e " + mark + " ]; do sleep 0.05; done")
+	s.expectEndWith(`changes to "code" do not come back`)
+	w.expect("cat code", result{Out: "old\n"})
 }
 
 func pastedLinesAreChecked(w *world) {

@@ -386,11 +386,13 @@ func (e *editor) followHeads() error {
 			return errMovedHead
 		}
 	}
-	if len(moved) > 0 || e.isGitBehind || e.hasStash(e.disk) {
+	hasStash := e.hasStash(e.disk)
+	if len(moved) > 0 || e.isGitBehind || hasStash {
 		if _, err := e.FindChanges(e.root, e.dir); err != nil { // this scan marks the changes that git has made so far
 			return err
 		}
 		e.hadOtherHead = false
+		e.hasOutdatedStash = hasStash && (e.hasOutdatedStash || e.movesUsersHead())
 		for _, prefix := range moved { // the user's HEAD may be unchanged, and only its branch have moved
 			text, _ := preferTexts(e.settings, e.readAsSent)(prefix + ".git/HEAD")
 			e.noteRefusal(prefix+".git/HEAD", e.replaceInGit(prefix, "HEAD", text))
@@ -398,6 +400,13 @@ func (e *editor) followHeads() error {
 	}
 	e.isGitBehind = false
 	return nil
+}
+
+// movesUsersHead reports whether an edit of .git brings a commit or checkout of the user's.
+func (e *editor) movesUsersHead() bool {
+	return slices.ContainsFunc(listRepositories(e.files), func(prefix string) bool {
+		return readHead(preferTexts(e.settings, e.readAsSent), prefix) != readHead(e.readAsSent, prefix)
+	})
 }
 
 // refreshRepositories writes git's indexes again, and notes the user's new settings for EndJob.

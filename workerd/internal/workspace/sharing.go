@@ -73,6 +73,7 @@ func (u *Update) claimChanges(root *os.Root, all *Changes) {
 		return
 	}
 	authors := u.listPossibleAuthors()
+	mayBeByGit := all.HasMovedHead || u.hadOtherHead || u.hasOutdatedStash // the way back also rewrites files
 	claims := map[string]claim{}
 	for name, now := range all.listVersions() {
 		if now.fileType == tree.Regular || now.fileType == tree.Symlink { // the same content with a new time is a new change
@@ -82,10 +83,11 @@ func (u *Update) claimChanges(root *os.Root, all *Changes) {
 		if !isKnown || next.version != now {
 			next = claim{version: now, commands: authors}
 		}
-		next.mayBeByGit = next.mayBeByGit || all.HasMovedHead || u.hadOtherHead // the checkout that restores HEAD also rewrites files
+		next.mayBeByGit = next.mayBeByGit || mayBeByGit
 		claims[name] = next
 	}
 	u.claims, u.hadOtherHead = claims, all.hasOtherHead
+	u.hasOutdatedStash = u.hasOutdatedStash && all.HasMovedHead
 	for _, mark := range all.lackedObjectMarks {
 		_ = root.Remove(mark) // if the mark stays, later commands are warned too
 		for _, c := range authors {

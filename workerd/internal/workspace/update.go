@@ -54,6 +54,10 @@ type Update struct {
 	offered        *Changes            // changes that the client has fetched at a prompt, and not yet answered
 	declined       map[string]version  // the changes that the user's tree has not taken at the last prompt
 
+	// hasOutdatedStash means that the user's HEAD has moved since the job made its stash. A pop would
+	// then put the user's old edits on another branch or commit.
+	hasOutdatedStash bool
+
 	commands  []*Command       // the running commands that follow edits
 	busyCount int              // the highest Command.busyOrder so far
 	claims    map[string]claim // the claim on each changed name; nil: the job follows no edits
