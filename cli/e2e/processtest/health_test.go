@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -21,9 +23,14 @@ func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
 	workerCap, _ := w.createPool("p", nil), w.createClient("tests")
 	w.worker("p", "sick", workerCap, 4, "--health-check", "1s")
 
-	// Break the worker by moving its directory for checkouts away.
+	// Break the worker by putting a dead link in place of its directory for checkouts. That must be one
+	// step, because the worker makes a missing directory again.
 	work := filepath.Join(w.WorkerDir("sick"), "state-work")
-	w.Must(os.Rename(work, work+".moved"))
+	w.Must(os.Symlink("nowhere", work+".other"))
+	swapWorkDir := func() error {
+		return unix.Renameat2(unix.AT_FDCWD, work, unix.AT_FDCWD, work+".other", unix.RENAME_EXCHANGE)
+	}
+	w.Must(swapWorkDir())
 	w.WaitUntil("the worker to be found sick", func() bool { return w.workerState("p", "sick") == "not ready" })
 	next := w.gatedJob("p", "next")
 	why := "the health check for command jobs fails: "
@@ -39,7 +46,7 @@ func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
 		t.Errorf("a job was given to a worker that cannot build: %v", j)
 	}
 
-	w.Must(os.Rename(work+".moved", work))
+	w.Must(swapWorkDir())
 	w.touch("next-1")
 	if j := w.waitForJob(next); len(j.Attempts) != 1 {
 		t.Errorf("the job that waited: %v", j)
