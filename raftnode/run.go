@@ -109,8 +109,10 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 		}
 		return nil, cmp.Or(n.replica.refused, err)
 	}
+	// The node may catch up before the leader answers its first request for a vote, and must not be
+	// ready meanwhile. announceUntilVoter clears this report.
+	n.setBoot("joining cluster " + string(n.currentClusterID()))
 	n.raft.Store(r)
-	n.setBoot("")
 	return r, nil
 }
 
