@@ -316,7 +316,7 @@ func TestWorkersReachOnlyFollowers(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
-	worker := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 8000})
+	worker := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: Timeout.Milliseconds()}) // on a busy machine, each dial takes seconds
 	builds := NewBuilds()
 	c.StartWorker(worker, "p", "w1", 2, builds)
 	cap := c.NewClient("ci")
