@@ -52,8 +52,8 @@ func followManual(r *runbook) {
 	r.run("weir worker pause linux w1", "paused 1 worker")
 	r.Must(r.linuxWorker.Stop())
 	r.run("weir worker forget linux w1", "removed worker w1")
-	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir pool create --worker-cap", "weir raft may-stop", "weir server reset",
-		"weir snapshot agent", "weir tls cert create")
+	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir pool create --worker-cap", "weir pool pause",
+		"weir raft may-stop", "weir server reset", "weir snapshot agent", "weir tls cert create")
 }
 
 func (r *runbook) startLinuxWorker() {

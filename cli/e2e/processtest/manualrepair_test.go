@@ -74,6 +74,7 @@ func (r *runbook) recoverLostMajority() {
 // restoreAndUndo restores the snapshot, and then undoes the restore.
 func (r *runbook) restoreAndUndo() {
 	r.run("weir submit --connect ci.cap --pool linux --name younger -- true", "")
+	r.run("weir pool pause linux", "")
 	said := r.run("weir snapshot restore weir.snap", "restored the state")
 	r.checkNothingLost()
 	if list := r.run("weir jobs", ""); strings.Contains(list, "younger") {
@@ -86,6 +87,7 @@ func (r *runbook) restoreAndUndo() {
 	r.here["UNDO"] = undo[1]
 	r.run("weir snapshot restore UNDO"+undo[2], "restored the state")
 	r.run("weir jobs", "younger")
+	r.run("weir pool unpause linux", "") // the undo has brought the pause back
 }
 
 // restoreWithTemporaryCapability runs the restore of the procedure for nothing but a snapshot. The
