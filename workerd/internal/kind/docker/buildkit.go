@@ -89,7 +89,12 @@ func (b *BuildKit) Ping(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
-	if err := r.renewFileTimes(ctx, b.addr, out); err != nil {
+	clock, err := r.renewFileTimes(ctx, out)
+	if err != nil {
+		return err
+	}
+	transferFlags, err := clock.prepareTransfer(r.Scratch)
+	if err != nil {
 		return err
 	}
 	n := &outputParser{out: out, request: r, stepLogs: b.stepLogs, pushes: r.Job.GetPush() != "", onStep: func(step string) {
@@ -102,7 +107,7 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 			return err
 		}
 	}
-	args := b.buildCommandLine(r)
+	args := append(b.buildCommandLine(r), transferFlags...)
 	if r.Job.GetCacheTo() != "" {
 		args = append(args, "--export-cache", "type=registry,mode=max,ref="+r.Job.CacheTo)
 	}

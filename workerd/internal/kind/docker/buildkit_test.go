@@ -67,6 +67,7 @@ func TestBuildKit(t *testing.T) {
 		"same size and time": testSameSizeAndTime, "random histories": testShortHistory, "directory modes": testDirectoryModes,
 	})
 	t.Run("history", func(t *testing.T) { testBuildKitHistory(b.forSubtest(t), daemon) })
+	t.Run("same second", func(t *testing.T) { testOtherWorkerInSameSecond(b.forSubtest(t), daemon) })
 	t.Run("restarted", func(t *testing.T) { testBuildKitRestart(b.forSubtest(t), daemon) })
 	t.Run("daemon gone", func(t *testing.T) { testDaemonDown(b.forSubtest(t), daemon) })
 }

@@ -4,17 +4,12 @@ package docker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/retry"
 )
 
@@ -57,38 +52,27 @@ func probeClock(root *os.Root) (fileClock, error) {
 	return fileClock{}, fmt.Errorf("%s to more than a second, so the image could get wrong files: %s", roundsTimes, moveAdvice)
 }
 
-// reserve reserves a span of time that no other build on the engine gets, and returns its end. The
-// span begins after the call starts, and is over when the call returns. So a file time within the
-// span is newer than all earlier outputs, and is not in the future.
-func (c fileClock) reserve(ctx context.Context, span time.Duration, buildkitAddr string, log io.Writer) (end time.Time, err error) {
+// explainWait warns of the time that a build waits for a span, or refuses a span that is too long.
+func (c fileClock) explainWait(span time.Duration, log io.Writer) error {
 	if c == nanosecondClock {
-		// No lock is needed: another worker gets the same nanosecond only by a coincidence that no
-		// job controls.
-		return c.reserveInProcess(ctx, span)
+		return nil
 	}
 	if span > maxSecondsSpan {
-		return end, fmt.Errorf("%s, so this build would wait %v until its files have distinct times: %s", roundsTimes, span, moveAdvice)
+		return fmt.Errorf("%s, so this build would wait %v until its files have distinct times: %s", roundsTimes, span, moveAdvice)
 	}
 	const warning = "Warning: this build waits about %v until its files have distinct times, since %s: %s\n"
-	if _, err := fmt.Fprintf(log, warning, span+time.Second, roundsTimes, moveAdvice); err != nil {
-		return end, err
-	}
-	if buildkitAddr != "" {
-		lock, err := lockSocketDir(ctx, buildkitAddr)
-		if err != nil {
-			return end, fmt.Errorf("%s, and other workers could give buildkitd the same times (%w): %s", roundsTimes, err, moveAdvice)
-		}
-		defer lock.Close()
-	}
-	return c.reserveInProcess(ctx, span)
+	_, err := fmt.Fprintf(log, warning, span+time.Second, roundsTimes, moveAdvice)
+	return err
 }
 
 // reserving is a lock that a build of this process holds while it reserves times. It is a channel,
 // so that a waiting job can be cancelled.
 var reserving = make(chan struct{}, 1)
 
-// reserveInProcess is like reserve, but excludes only the other builds of this process.
-func (c fileClock) reserveInProcess(ctx context.Context, span time.Duration) (end time.Time, err error) {
+// reserve reserves a span of time that no other build of this worker gets, and returns its end. The
+// span begins after the call starts, and is over when the call returns. So a file time within the
+// span is newer than all earlier outputs, and is not in the future.
+func (c fileClock) reserve(ctx context.Context, span time.Duration) (end time.Time, err error) {
 	select {
 	case reserving <- struct{}{}:
 		defer func() { <-reserving }()
@@ -104,34 +88,18 @@ func (c fileClock) reserveInProcess(ctx context.Context, span time.Duration) (en
 	return end, nil
 }
 
-// lockSocketDir locks the directory of buildkitd's socket until the result is closed. The workers that share a
-// buildkitd take turns with this lock. buildkitd itself does not use it.
-func lockSocketDir(ctx context.Context, buildkitAddr string) (*os.File, error) {
-	socket, ok := strings.CutPrefix(buildkitAddr, "unix://")
-	if !ok {
-		return nil, errors.New("it is not at a Unix socket")
+// transferAllPolicy is a source policy that makes buildkitd receive all files of a context, instead
+// of keeping those of an earlier build that have the same size and time.
+const transferAllPolicy = `{"rules": [{"action": "CONVERT", "selector": {"identifier": "local://*"},
+	"updates": {"identifier": "local://${1}", "attrs": {"local.differ": "none"}}}]}`
+
+// prepareTransfer returns the flags of buildctl that keep other workers' files out of a build.
+// buildkitd holds one context for all workers, and two workers may well reserve the same second.
+// They get the same nanosecond only by a coincidence that no job controls.
+func (c fileClock) prepareTransfer(scratchDir string) ([]string, error) {
+	if c == nanosecondClock {
+		return nil, nil
 	}
-	socket, err := filepath.EvalSymlinks(socket)
-	if err != nil {
-		return nil, err
-	}
-	var stat unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, socket, 0, 0, &stat); err != nil {
-		return nil, &os.PathError{Op: "stat", Path: socket, Err: err}
-	}
-	if stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 { // other workers see another directory around the socket
-		return nil, fmt.Errorf("%s is mounted without its directory", socket)
-	}
-	dir, err := os.Open(filepath.Dir(socket))
-	if err != nil {
-		return nil, err
-	}
-	err = fsutil.TryLockFile(dir)
-	for errors.Is(err, unix.EWOULDBLOCK) && retry.Sleep(ctx, 50*time.Millisecond) == nil {
-		err = fsutil.TryLockFile(dir)
-	}
-	if err != nil {
-		return nil, errors.Join(err, dir.Close())
-	}
-	return dir, nil
+	file := filepath.Join(scratchDir, "source-policy.json")
+	return []string{"--source-policy-file", file}, os.WriteFile(file, []byte(transferAllPolicy), 0o600)
 }

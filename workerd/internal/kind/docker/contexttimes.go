@@ -20,7 +20,7 @@ import (
 // BuildKit assumes that two files with the same size and modification time have the same content. If they do not,
 // the image gets the wrong file. So before each build, the worker sets the times of the context's files by four rules:
 //
-//  1. All times lie in a span that no other build gets, and that is later than all earlier outputs (contextclock.go).
+//  1. All times lie in a span that no other build of the worker gets, and that is later than all earlier outputs (contextclock.go).
 //  2. The files of a commit get one time, so that make does not regenerate a committed file.
 //  3. The files of an upload keep the order of their times, so that make does what it does on the user's machine.
 //  4. Twins get different times. Twins are files that differ in content, but have the same size, and would get the
@@ -28,9 +28,8 @@ import (
 //
 // Rules 2 to 4 give each file an age: how long before the end of the span its time is. docs/design/docker.md has the reasons.
 
-// renewFileTimes sets the times of the context's files and of the Dockerfile. buildkitAddr is the address of a
-// buildkitd, which holds one context for all builds. It is "" for Docker, which gets a new context for each build.
-func (r Request) renewFileTimes(ctx context.Context, buildkitAddr string, log io.Writer) (err error) {
+// renewFileTimes sets the times of the context's files and of the Dockerfile, and returns the clock that it has used.
+func (r Request) renewFileTimes(ctx context.Context, log io.Writer) (clock fileClock, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("set the times of the build context: %w", err)
@@ -38,16 +37,16 @@ func (r Request) renewFileTimes(ctx context.Context, buildkitAddr string, log io
 	}()
 	root, err := os.OpenRoot(r.Context)
 	if err != nil {
-		return err
+		return clock, err
 	}
 	defer root.Close()
-	clock, err := probeClock(root)
+	clock, err = probeClock(root)
 	if err != nil {
-		return err
+		return clock, err
 	}
 	files, err := r.listContext(root)
 	if err != nil {
-		return err
+		return clock, err
 	}
 	if !r.KeepsOrder { // the directories of a new checkout need no new time
 		files = slices.DeleteFunc(slices.Clone(files), func(f *contextFile) bool { return f.mode.IsDir() })
@@ -57,20 +56,23 @@ func (r Request) renewFileTimes(ctx context.Context, buildkitAddr string, log io
 		f.age = 0                                  // reset the age from an earlier try of the build
 	}
 	if err := separateTwins(root, files, clock.twinStep); err != nil {
-		return err
+		return clock, err
 	}
 	span := separateByOrder(files, clock.orderStep)
-	newest, err := clock.reserve(ctx, span, buildkitAddr, log)
+	if err := clock.explainWait(span, log); err != nil {
+		return clock, err
+	}
+	newest, err := clock.reserve(ctx, span)
 	if err != nil {
-		return err
+		return clock, err
 	}
 	err = forEachFile(root, files, func(disk *tree.Cursor, f *contextFile) error {
 		return disk.SetTime(f.name, newest.Add(-f.age).UnixNano())
 	})
 	if err != nil || strings.HasPrefix(r.Dockerfile, r.Context+"/") {
-		return err
+		return clock, err
 	}
-	return os.Chtimes(r.Dockerfile, time.Time{}, newest)
+	return clock, os.Chtimes(r.Dockerfile, time.Time{}, newest)
 }
 
 // appearance is the key by which twins are found: files with different content but the same type,

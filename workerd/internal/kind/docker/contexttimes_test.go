@@ -4,7 +4,6 @@ package docker
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -15,8 +14,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -39,7 +36,8 @@ func renewRandomContext(t *testing.T, seed uint64, keepsOrder bool) []datedFile 
 		testenv.Must(t, os.Chtimes(path, time.Time{}, files[i].before))
 	}
 	began := time.Now()
-	testenv.Must(t, Request{Context: dir, Dockerfile: filepath.Join(dir, "0"), KeepsOrder: keepsOrder}.renewFileTimes(t.Context(), "", io.Discard))
+	_, err := Request{Context: dir, Dockerfile: filepath.Join(dir, "0"), KeepsOrder: keepsOrder}.renewFileTimes(t.Context(), io.Discard)
+	testenv.Must(t, err)
 	ended := time.Now()
 	for i, f := range files {
 		info, err := os.Stat(filepath.Join(dir, f.name))
@@ -102,7 +100,8 @@ func TestFileTimesOnDiskWithWholeSeconds(t *testing.T) {
 	for range 2 {
 		var log strings.Builder
 		began := time.Now()
-		testenv.Must(t, r.renewFileTimes(t.Context(), "", &log))
+		_, err := r.renewFileTimes(t.Context(), &log)
+		testenv.Must(t, err)
 		for _, name := range names {
 			info, err := os.Stat(filepath.Join(dir, name))
 			testenv.Must(t, err)
@@ -118,42 +117,6 @@ func TestFileTimesOnDiskWithWholeSeconds(t *testing.T) {
 	}
 }
 
-func TestWholeSecondsWaitForOtherWorkersOfBuildKit(t *testing.T) {
-	t.Parallel()
-	socket := filepath.Join(t.TempDir(), "socket")
-	testenv.Must(t, os.WriteFile(socket, nil, 0o600))
-	otherWorker, err := lockSocketDir(t.Context(), "unix://"+socket)
-	testenv.Must(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond) // longer than the reservation itself
-	defer cancel()
-	if end, err := secondClock.reserve(ctx, 0, "unix://"+socket, io.Discard); err == nil {
-		t.Errorf("reserved %v during another worker's turn", end)
-	}
-	testenv.Must(t, otherWorker.Close())
-	_, err = secondClock.reserve(t.Context(), 0, "unix://"+socket, io.Discard)
-	testenv.Must(t, err)
-	if end, err := secondClock.reserve(t.Context(), 0, "tcp://buildkit.example.org:1234", io.Discard); err == nil {
-		t.Errorf("reserved %v without a lock", end)
-	}
-}
-
-func TestWholeSecondsRefuseSocketMountedAlone(t *testing.T) {
-	testenv.Slow(t, "makes namespaces or mounts")
-	testenv.NeedRoot(t)
-	t.Parallel()
-	dir := mountPrivately(t, "-t", "tmpfs", "none")
-	_, dir, _ = strings.Cut(dir, "/root") // the path as this thread sees it
-	daemon, mounted := filepath.Join(dir, "daemon"), filepath.Join(dir, "mounted")
-	testenv.Must(t, os.WriteFile(daemon, nil, 0o600))
-	testenv.Must(t, os.WriteFile(mounted, nil, 0o600))
-	testenv.Must(t, unix.Mount(daemon, mounted, "", unix.MS_BIND, ""))
-	_, err := secondClock.reserve(t.Context(), 0, "unix://"+mounted, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "mounted without its directory") {
-		t.Errorf("reserved times with a lock that other workers do not see: error %v", err)
-	}
-	testenv.Must(t, unix.Unmount(mounted, 0))
-}
-
 func TestFileTimesOfManyTwins(t *testing.T) {
 	t.Parallel()
 	const count = 600 // enough files for forEachFile to use several goroutines
@@ -161,7 +124,8 @@ func TestFileTimesOfManyTwins(t *testing.T) {
 	for i := range count {
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), fmt.Appendf(nil, "%03d", i), 0o644))
 	}
-	testenv.Must(t, Request{Context: dir, Dockerfile: filepath.Join(dir, "0")}.renewFileTimes(t.Context(), "", io.Discard))
+	_, err := Request{Context: dir, Dockerfile: filepath.Join(dir, "0")}.renewFileTimes(t.Context(), io.Discard)
+	testenv.Must(t, err)
 	times := map[int64]bool{}
 	for i := range count {
 		info, err := os.Stat(filepath.Join(dir, fmt.Sprint(i)))
@@ -181,7 +145,7 @@ func TestReservedTimesDoNotOverlap(t *testing.T) {
 	for i := range ends {
 		builds.Go(func() {
 			var err error
-			if ends[i], err = nanosecondClock.reserve(t.Context(), span, "", io.Discard); err != nil {
+			if ends[i], err = nanosecondClock.reserve(t.Context(), span); err != nil {
 				t.Error(err)
 			}
 		})
