@@ -40,7 +40,7 @@ func findBuildKitNeed(r Request, cautious bool) (string, error) {
 	if len(text) > maxDockerfile {
 		return "", jobfault.Failed("the Dockerfile is larger than %d bytes: move its scripts to files of their own", maxDockerfile)
 	}
-	return findDockerfileNeed(string(text), r.Job.GetBuildArgs(), cautious), nil
+	return findDockerfileNeed(string(text), r.Job, cautious), nil
 }
 
 // findOptionNeed is the part of findBuildKitNeed that checks everything but the Dockerfile's text.
@@ -88,7 +88,6 @@ var (
 	gitAddress  = lazyregexp.New(`(?:^|[\s="'])(?:git://|ssh://|[\w-]+@[\w.-]+:|(?:https?://|\$)[^\s"']*\.git(?:$|[\s"'#?]))`)
 	// automaticArg matches the use of an argument that BuildKit predefines.
 	automaticArg = lazyregexp.New(`\$\{?((?:BUILD|TARGET)(?:PLATFORM|OS|OSVERSION|ARCH|VARIANT)|TARGETSTAGE)\b`)
-	variableUse  = lazyregexp.New(`\$\{?(\w+)`)
 )
 
 // classicFlags are the flags that the classic builder honours. It accepts some others, such as
@@ -104,37 +103,31 @@ type dockerfileScan struct {
 	gitVariable  bool                // some variable holds the address of a git repository
 	stage        string              // the name of the current stage
 	volumes      map[string][]string // the declared volumes, by stage name
-	// stageArgs are the arguments that BuildKit passes on to a stage's descendants, by stage name.
-	stageArgs map[string]map[string]bool
-	// inherited are the arguments that only BuildKit gives to the current stage.
-	inherited map[string]bool
 }
 
 // findDockerfileNeed returns the first thing in a Dockerfile's text that needs BuildKit, or "".
-func findDockerfileNeed(text string, args []*pb.EnvVar, cautious bool) string {
+func findDockerfileNeed(text string, job *pb.DockerJob, cautious bool) string {
 	text = strings.TrimPrefix(text, "\ufeff")
 	lines := strings.Split(text, "\n")
 	escape, need := readDirectives(lines)
 	if need != "" {
 		return need
 	}
-	s := dockerfileScan{
-		cautious: cautious, lines: map[string]bool{}, values: map[string]bool{},
-		volumes: map[string][]string{}, stageArgs: map[string]map[string]bool{"": {}},
-	}
+	s := dockerfileScan{cautious: cautious, lines: map[string]bool{}, values: map[string]bool{}, volumes: map[string][]string{}}
 	for _, line := range lines {
 		s.lines[strings.TrimSpace(line)] = true
 	}
-	for _, a := range args {
+	for _, a := range job.GetBuildArgs() {
 		s.values[a.GetName()] = true
 		s.gitVariable = s.gitVariable || gitAddress.MatchString(a.GetValue())
 	}
-	for _, in := range joinInstructions(lines, escape) {
+	instructions := joinInstructions(lines, escape)
+	for _, in := range instructions {
 		if need := s.checkInstruction(shellWord.FindAllString(in.text, -1)); need != "" {
 			return fmt.Sprintf("line %d of the Dockerfile has %s", in.line, need)
 		}
 	}
-	return ""
+	return findLostArg(instructions, job, cautious)
 }
 
 // readDirectives returns the character that continues a line, or the directive that needs BuildKit.
@@ -191,9 +184,6 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 	}
 	name, args := strings.ToUpper(words[0]), words[1:]
 	rest := strings.Join(args, " ")
-	if need := s.findInheritedArg(name, rest); need != "" {
-		return need
-	}
 	switch name {
 	case "ONBUILD":
 		if !strings.EqualFold(args[0], name) {
@@ -207,7 +197,6 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 		return s.declareArgs(args)
 	case "ENV":
 		s.gitVariable = s.gitVariable || gitAddress.MatchString(rest)
-		s.declareVariables(args)
 	case "VOLUME":
 		s.volumes[s.stage] = append(s.volumes[s.stage], strings.FieldsFunc(rest, func(r rune) bool { return strings.ContainsRune(`[]", `, r) })...)
 	case "RUN", "COPY", "ADD":
@@ -226,12 +215,8 @@ func (s *dockerfileScan) beginStage(args []string) {
 		s.stage = strings.ToLower(args[2])
 	}
 	if len(args) > 0 {
-		base := strings.ToLower(args[0])
-		s.volumes[s.stage] = slices.Clip(s.volumes[base])
-		s.inherited = maps.Clone(s.stageArgs[base])
+		s.volumes[s.stage] = slices.Clip(s.volumes[strings.ToLower(args[0])])
 	}
-	s.stageArgs[s.stage] = map[string]bool{}
-	maps.Copy(s.stageArgs[s.stage], s.inherited)
 }
 
 func (s *dockerfileScan) declareArgs(args []string) string {
@@ -244,40 +229,6 @@ func (s *dockerfileScan) declareArgs(args []string) string {
 			return need
 		}
 		s.values[name] = s.values[name] || hasValue
-		if s.values[name] {
-			s.stageArgs[s.stage][name] = true
-			delete(s.inherited, name)
-		}
-	}
-	return ""
-}
-
-// declareVariables notes the names that an ENV instruction sets. Both builders pass these on to later stages.
-func (s *dockerfileScan) declareVariables(args []string) {
-	for _, arg := range args {
-		name, _, hasEquals := strings.Cut(arg, "=")
-		delete(s.inherited, name)
-		delete(s.stageArgs[s.stage], name)
-		if !hasEquals { // the form ENV NAME VALUE
-			return
-		}
-	}
-}
-
-// findInheritedArg returns the first argument of a base stage that an instruction may use. The
-// classic builder forgets all arguments at FROM, and expands them to nothing.
-func (s *dockerfileScan) findInheritedArg(instruction, rest string) string {
-	switch instruction {
-	case "FROM", "CMD", "ENTRYPOINT", "HEALTHCHECK", "ONBUILD": // these do not see the stage's arguments
-		return ""
-	}
-	if s.cautious && instruction == "RUN" && len(s.inherited) > 0 {
-		return "RUN with the arguments of a base stage"
-	}
-	for _, m := range variableUse.FindAllStringSubmatch(rest, -1) {
-		if s.inherited[m[1]] {
-			return fmt.Sprintf("the argument %.40s of a base stage", m[1])
-		}
 	}
 	return ""
 }

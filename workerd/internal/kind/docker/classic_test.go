@@ -57,7 +57,7 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 		"FROM x AS a\nARG V\nFROM a\nRUN ls $V":                           "",
 		"ARG V=1\nFROM x AS a\nARG V\nFROM a\nARG V\nRUN ls $V":           "",
 	} {
-		got := findDockerfileNeed(text, []*pb.EnvVar{{Name: "TARGETVARIANT", Value: "v7"}}, false)
+		got := findDockerfileNeed(text, &pb.DockerJob{BuildArgs: []*pb.EnvVar{{Name: "TARGETVARIANT", Value: "v7"}}}, false)
 		if !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
@@ -67,5 +67,48 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 	}
 	if got := findDockerfileNeed(base+"FROM a\nRUN make\n", nil, true); got == "" {
 		t.Error("a step that may read a base stage's argument goes to the classic builder, although BuildKit is there")
+	}
+}
+
+func TestClassicBuilderGetsArgumentsThatItDoesNotMiss(t *testing.T) {
+	const base = "FROM x AS a\nARG DIR=/app\n"
+	const dev = base + "FROM a AS dev\nRUN ls $DIR\n"
+	job := &pb.DockerJob{BuildArgs: []*pb.EnvVar{{Name: "EMPTY"}, {Name: "http_proxy", Value: "p"}}}
+	for _, text := range []string{
+		dev + "FROM a\nCOPY f /",
+		base + "FROM a\nCOPY f ${DIR:-/app}/",
+		base + "FROM a\nRUN DIR=/b; ls $DIR",
+		base + "FROM a\nRUN for DIR in a b; do ls $DIR; done",
+		base + "FROM a\nRUN echo '$DIR' \\$DIR \"\\$DIR\"",
+		base + "FROM a\nRUN [\"touch\", \"$DIR\"]",
+		"FROM x AS a\nENV DIR=/app\nARG DIR=/app\nFROM a\nRUN ls $DIR",
+		"FROM x AS a\nARG A= B=\"\" EMPTY=1 http_proxy\nFROM a\nRUN ls $A $B $EMPTY $http_proxy",
+	} {
+		if need := findDockerfileNeed(text, job, false); need != "" {
+			t.Errorf("%q: %s", text, need)
+		}
+	}
+	for _, text := range []string{
+		dev + "FROM dev",
+		dev + "FROM x\nCOPY --from=Dev f /",
+		dev + "FROM x\nCOPY --from=1 f /",
+		dev + "FROM $STAGE",
+		base + "FROM a\nCOPY f ${DIR:-/b}/",
+		base + "FROM a\nCOPY [\"f\", \"$DIR\"]",
+		base + "FROM a\nRUN DIR=$(dirname $DIR); ls $DIR",
+		base + "FROM a\nRUN make DIR=/b && ls $DIR",
+		base + "FROM a\nRUN echo \"it's $DIR's\"",
+		base + "FROM a\nRUN bash -ec 'ls $DIR'",
+		base + "FROM a\nRUN [\"sh\", \"-c\", \"ls $DIR\"]",
+		base + "FROM a\nRUN [ -d $DIR ]",
+	} {
+		if findDockerfileNeed(text, job, false) == "" {
+			t.Errorf("%q goes to the classic builder", text)
+		}
+	}
+	for target, isRefused := range map[string]bool{"a": false, "DEV": true} {
+		if need := findDockerfileNeed(dev, &pb.DockerJob{Target: target}, false); (need != "") != isRefused {
+			t.Errorf("the target %s needs %q", target, need)
+		}
 	}
 }

@@ -42,6 +42,11 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 	}
 	switch {
 	case need == "":
+		if !p.buildkit {
+			if err := warnOfClassicBuilder(r, out); err != nil {
+				return err
+			}
+		}
 		err = p.buildOnce(ctx, r, out)
 		if errors.Is(err, errBaseNeedsBuildKit) {
 			need = err.Error()
@@ -63,6 +68,15 @@ func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err
 	r.Job = proto.CloneOf(r.Job)
 	r.Job.Squash = false
 	return p.buildOnce(ctx, r, out)
+}
+
+// warnOfClassicBuilder logs what the classic builder might get wrong in a request.
+func warnOfClassicBuilder(r Request, log io.Writer) error {
+	doubt, err := findBuildKitNeed(r, true)
+	if doubt != "" {
+		_, err = fmt.Fprintf(log, "Warning: Docker's classic builder may give another result than BuildKit, because %s\n", doubt)
+	}
+	return err
 }
 
 // checkOptions refuses options that this Docker would ignore, or cannot handle safely.
