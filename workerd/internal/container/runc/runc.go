@@ -264,7 +264,7 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 	}
 	stopWatchingKills := cgroup.WatchKills(k.groups, k.group, k.Limits.Memory)
 	status, err := k.startAndWait(ctx, out)
-	kill, unknownKill := stopWatchingKills()
+	kill, _ := stopWatchingKills() // the command keeps its result even if the kills cannot be counted
 	stopWatching()
 	close(k.ended)
 	guests.Wait()
@@ -280,7 +280,7 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 		// Record the limit as the peak memory use, since sampling may have missed the peak.
 		usage.MeterOf(ctx).AddCommand(k.Limits.Memory, 0)
 	}
-	if exit.Code == 0 { // The command has certainly run, so nothing below may turn its success into an error.
+	if exit.Code == 0 || k.hasPIDFile() { // The command has run, so an error would make it run again.
 		return exit, nil
 	}
 	if err := startError(k.logFile()); err != nil {
@@ -290,10 +290,7 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 		}
 		return container.Exit{}, err
 	}
-	if k.Limits.Memory == 0 {
-		return exit, nil // without a memory limit, the cgroup may have no kill counter to read
-	}
-	return exit, unknownKill
+	return exit, nil
 }
 
 // exitCode returns the code that a shell would report.
@@ -344,6 +341,13 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 }
 
 func (k *instance) pidFile() string { return filepath.Join(k.bundle, "pid") }
+
+// hasPIDFile reports whether runc has written the pid file, which it does once the container has
+// started. gVisor writes none.
+func (k *instance) hasPIDFile() bool {
+	_, err := os.Stat(k.pidFile())
+	return err == nil
+}
 
 // removeContainer removes the container and its files.
 func (k *instance) removeContainer() error {

@@ -4,16 +4,19 @@ package runc
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/container/sandboxtest"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -98,6 +101,22 @@ func TestNoSwap(t *testing.T) {
 		Options: container.Options{Limits: container.Limits{Memory: 32 << 20}}}, &out)
 	if err != nil || exit.Code != 0 || (out.String() != "" && out.String() != "33554432\n" && out.String() != "0\n") {
 		t.Errorf("%+v, %v, %q", exit, err, out.String())
+	}
+}
+
+// uncountedGroups are cgroups whose count of kills cannot be read.
+type uncountedGroups struct{ cgroup.Groups }
+
+func (uncountedGroups) Kills(string) (int64, error) { return 0, syscall.EMFILE }
+
+// An error would hide the failure behind another attempt.
+func TestFailureStandsIfKillsCannotBeCounted(t *testing.T) {
+	s := open(t, Config{Dir: t.TempDir()})
+	s.groups = uncountedGroups{s.groups}
+	command := container.Command{Argv: []string{"/bin/sh", "-c", "exit 3"}, Dir: "/"}
+	command.Limits.Memory = 64 << 20
+	if exit, err := s.Run(t.Context(), enginetest.BusyboxTree(t), command, io.Discard); err != nil || exit.Code != 3 {
+		t.Errorf("%+v, %v", exit, err)
 	}
 }
 

@@ -98,13 +98,13 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 		return exit, kill, err
 	case unknown != nil && limits.Memory == 0: // The group has no memory controller, so use the worker's own group.
 		return exit, f.findSharedKill(exit, sharedKills), nil
-	case unknown != nil && exit.Ok(): // A success stands even if the kills could not be counted.
+	case unknown != nil: // The result stands even if the kills could not be counted.
 		return exit, kill, nil
 	case cause == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
 		// Record the limit as the peak memory use, since sampling may have missed the peak.
 		c.Meter.AddCommand(limits.Memory, 0)
 	}
-	return exit, memoryKill{cause: cause}, unknown
+	return exit, memoryKill{cause: cause}, nil
 }
 
 // countSharedKills returns how many processes the kernel has killed in the worker's own cgroup. A

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -20,6 +21,22 @@ const (
 	forkBomb  = "i=0; while [ $i -lt 100 ]; do sleep 100 & i=$((i+1)); done; echo all"
 	memoryHog = "x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done"
 )
+
+// uncountedGroups are cgroups whose count of kills cannot be read.
+type uncountedGroups struct{ cgroup.Groups }
+
+func (uncountedGroups) Kills(string) (int64, error) { return 0, syscall.EMFILE }
+
+// An error would hide the failure behind another attempt.
+func TestFailureStandsIfKillsCannotBeCounted(t *testing.T) {
+	testenv.NeedRoot(t)
+	eachMode(t, func(t *testing.T, r *supervise.Runner) {
+		e := newExecutor(t, r, func(c *Config) { c.Limits = cgroup.Limits{Memory: 256 << 20} })
+		e.limiter.groups = uncountedGroups{e.limiter.groups}
+		o, _ := run(t, e, script("exit 3"))
+		wantFailed(t, o, "exited with code 3")
+	})
+}
 
 // A fork bomb and a memory hog are stopped at the worker's limits, and at the job's own. The next job on
 // the same supervisor gets its full resources.

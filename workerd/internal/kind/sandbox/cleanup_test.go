@@ -46,6 +46,10 @@ func TestErrorAfterTheCommandKeepsItsResult(t *testing.T) {
 		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Errorf("with an unreadable log of runc: %v, %v", o, err)
 		}
+		o, err = b.executor.Run(t.Context(), b.task(shell(waitForDamage+"exit 3")), bundleDamager{b, hideLog})
+		if err != nil || o.ExitCode != 3 {
+			t.Errorf("a failure with an unreadable log of runc: %v, %v", o, err)
+		}
 		var mount string
 		preventRemoval := func(bundle string) error {
 			mount = filepath.Join(bundle, "busy")
