@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/container"
@@ -169,15 +170,18 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 // withDiskError adds to a step's error that the disk was full, or that the step's log could not be
 // written. fault is the log's write error, or nil.
 func withDiskError(err, fault error, dir string) error {
+	failure, isFailure := errors.AsType[*jobfault.Failure](err)
+	if isFailure && failure.ExitCode != 128+int(syscall.SIGKILL) {
+		fault = nil // The log has not killed the step, so its error must not explain the failure.
+	}
 	full := diskspace.Full(dir)
 	if full != "" && diskspace.IsFull(fault) {
 		// Mention the log's error too, because the step's own message about the full disk may be
 		// missing from the log.
 		full += "; keep the step's log: " + fault.Error()
 	}
-	var failure *jobfault.Failure
 	switch {
-	case errors.As(err, &failure) && full != "":
+	case isFailure && full != "":
 		return &diskspace.FullError{
 			Dir: dir,
 			Err: &jobfault.Failure{
@@ -189,7 +193,7 @@ func withDiskError(err, fault error, dir string) error {
 		}
 	case diskspace.IsFull(err):
 		return &diskspace.FullError{Dir: dir, Err: err}
-	case fault != nil && failure != nil:
+	case fault != nil && isFailure:
 		// The log's write error may be what killed the command, so do not blame the job.
 		return fmt.Errorf("keep the step's log: %w; %v", fault, err)
 	case fault != nil:

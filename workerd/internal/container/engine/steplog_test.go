@@ -34,9 +34,17 @@ func TestStepLogIsLimited(t *testing.T) {
 	}
 }
 
-// A disk error other than a full disk is never the step's fault, however the step ended.
+// Another attempt could hide the failure.
+func TestDiskErrorKeepsAStepsOwnFailure(t *testing.T) {
+	own := &jobfault.Failure{Text: "the command exited with code 1", ExitCode: 1}
+	if err := withDiskError(own, syscall.EROFS, t.TempDir()); !errors.Is(err, own) {
+		t.Errorf("%v", err)
+	}
+}
+
+// The worker kills a step whose output it cannot take, so a killed step is not at fault.
 func TestDiskErrorIsWorkersFault(t *testing.T) {
-	err := withDiskError(jobfault.Failed("the command exited with code 137"), syscall.EIO, t.TempDir())
+	err := withDiskError(&jobfault.Failure{Text: "the command exited with code 137", ExitCode: 137}, syscall.EIO, t.TempDir())
 	var failure *jobfault.Failure
 	if errors.As(err, &failure) || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "code 137") {
 		t.Errorf("%v", err)

@@ -34,6 +34,8 @@ type Request struct {
 	Networks privatenet.Policy
 	// OnBaseImage is called with each base image, as NAME@DIGEST. It may be nil.
 	OnBaseImage func(image string)
+	// OnCommandEnd is called, from another goroutine, when the command of a run step has ended. It may be nil.
+	OnCommandEnd func()
 	// Files clears, restores and saves the step caches of a cluster's job. It may be nil.
 	Files *jobfiles.Attempt
 	// Collect, if set, is called at most once with the build's files. These are the final result

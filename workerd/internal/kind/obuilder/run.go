@@ -95,6 +95,16 @@ func (b *build) runInDraft(ctx context.Context, dir string, c container.Command,
 	masked := mask.New(log, valuesOf(c.Secrets)...)
 	out := engine.NewLog(masked)
 	exit, err := b.runInNetwork(ctx, dir, c, out)
+	_, isCleanupError := errors.AsType[*container.CleanupError](err)
+	if (err == nil || isCleanupError) && b.OnCommandEnd != nil {
+		b.OnCommandEnd()
+	}
+	if isCleanupError && exit.Code != 0 {
+		// Report the failure, since another attempt could hide it. The note leaves out the error,
+		// whose words would count as the step's own complaint of a full or broken disk.
+		_ = out.WriteNote("[the worker could not remove this step's container]") // the step's log records a write error
+		err = nil
+	}
 	if err == nil {
 		err = out.ReportKilledProcess(exit)
 		// a write error is already recorded by the step's log

@@ -5,7 +5,9 @@ package job
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"sync/atomic"
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
@@ -14,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
@@ -62,6 +65,8 @@ func (e *Executor) MissingFeatures() executor.Missing {
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error { return e.builder.Healthcheck(ctx) }
 
+const notRepeated = "the job is not repeated, since it has a concurrency key and a step has run, but the worker could not finish it"
+
 // Run implements executor.Executor.
 func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	job := t.Spec.GetObuilder()
@@ -88,6 +93,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		Networks:    e.networks,
 		OnBaseImage: func(image string) { bases = append(bases, image) },
 	}
+	var hasRunCommand atomic.Bool
+	r.OnCommandEnd = func() { hasRunCommand.Store(true) }
 	if t.WantsArtifacts() {
 		r.Collect = t.CollectArtifacts
 	}
@@ -98,6 +105,11 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		id, err := e.builder.Build(ctx, r, out)
 		if id != "" {
 			t.LeaveCache(id)
+		}
+		_, isFailure := errors.AsType[*jobfault.Failure](err)
+		mustRunOnce := hasRunCommand.Load() && t.Spec.GetConcurrency().GetKey() != ""
+		if err != nil && !isFailure && mustRunOnce {
+			return nil, fmt.Errorf("%w: %w", jobfault.Failed(notRepeated), err)
 		}
 		if err != nil {
 			return nil, err
