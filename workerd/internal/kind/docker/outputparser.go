@@ -318,7 +318,7 @@ func (n *outputParser) finishStep(s *stepState) error {
 			n.failed = append(n.failed, s)
 		}
 	case s.log.Len() > 0:
-		return n.saveStepLog(s)
+		n.saveStepLog(s)
 	case s.cached && !s.replayed:
 		s.replayed = true
 		n.assignLogKey(s)
@@ -328,13 +328,14 @@ func (n *outputParser) finishStep(s *stepState) error {
 }
 
 // saveStepLog keeps a step's log for later builds, if it has grown.
-func (n *outputParser) saveStepLog(s *stepState) error {
+func (n *outputParser) saveStepLog(s *stepState) {
 	if n.stepLogs == nil || s.saved == s.log.Len() {
-		return nil
+		return
 	}
 	n.assignLogKey(s)
 	s.saved = s.log.Len()
-	return n.stepLogs.saveLog(s.key, n.sourcesOf(s), s.log.Bytes())
+	// Ignore an error, which would stop this build and repeat it. A later build only lacks the step's output.
+	_ = n.stepLogs.saveLog(s.key, n.sourcesOf(s), s.log.Bytes())
 }
 
 // sourcesOf returns what a step's log depends on besides its key.

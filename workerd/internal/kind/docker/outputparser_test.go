@@ -120,6 +120,18 @@ func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 	}
 }
 
+// An error would stop the build, and the cluster would run it again.
+func TestBuildGoesOnIfAStepLogCannotBeSaved(t *testing.T) {
+	t.Parallel()
+	type m = map[string]any
+	var out bytes.Buffer
+	n := &outputParser{out: &out, stepLogs: &stepLogs{dir: filepath.Join(t.TempDir(), "missing")}}
+	input := record(t, []m{vertex("a", nil)}, []m{logEntry("a", "built\n")}) + record(t, []m{vertex("a", m{"completed": time.Unix(2, 0)})}, nil)
+	if _, err := n.Write([]byte(input)); err != nil || !strings.Contains(out.String(), "built\n") {
+		t.Errorf("%v; the log is %q", err, &out)
+	}
+}
+
 // The least recently used logs are removed first, and the limit holds across a restart.
 func TestStepLogsArePruned(t *testing.T) {
 	dir := t.TempDir()
