@@ -95,6 +95,9 @@ func (s *Store) layerDirs(id string) ([]string, error) {
 	var all []string
 	for id != "" {
 		base, err := os.ReadFile(filepath.Join(s.Tree(id), "base"))
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("a stored image or result has been deleted, so restart the worker: %w", err)
+		}
 		if err != nil {
 			return nil, err
 		}

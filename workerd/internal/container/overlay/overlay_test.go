@@ -26,6 +26,16 @@ func TestStoreOfOlderKernels(t *testing.T) {
 	noMounts(t)
 }
 
+func TestDeletedTreeSaysWhatToDo(t *testing.T) {
+	testenv.NeedRoot(t)
+	s, err := overlay.Open(t.TempDir())
+	testenv.Must(t, err)
+	if _, err := s.Create("next", "deleted"); err == nil || !strings.Contains(err.Error(), "restart the worker") {
+		t.Errorf("%v", err)
+	}
+	testenv.Must(t, s.Close())
+}
+
 func noMounts(t *testing.T) {
 	t.Helper()
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
