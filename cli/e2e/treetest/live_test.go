@@ -205,12 +205,14 @@ func (h *history) followEdits(
 		o.Failed = func(err error) { h.t.Errorf("the edits have failed: %v", err) }
 	}
 	o.Note = func(line string) { h.t.Errorf("weir: %s", line) }
-	o.Refused = func(refused []bundle.Skipped) {
-		for _, s := range refused {
-			h.noteStep("weir: left %s alone: %s", s.Name, s.Reason)
-			// Reasons that begin with "git " mean that git ignores or used to ignore the file.
-			if !strings.HasPrefix(s.Reason, "git ") {
-				noteWarning(s.Name)
+	if o.Refused == nil {
+		o.Refused = func(refused []bundle.Skipped) {
+			for _, s := range refused {
+				h.noteStep("weir: left %s alone: %s", s.Name, s.Reason)
+				// Reasons that begin with "git " mean that git ignores or used to ignore the file.
+				if !strings.HasPrefix(s.Reason, "git ") {
+					noteWarning(s.Name)
+				}
 			}
 		}
 	}

@@ -263,6 +263,11 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 	if _, _, err := e.disk.EnterParent(f.Name); tree.IsGone(err) || !e.hasParent(f.Name) {
 		return errLostParent
 	}
+	if f.Type == tree.Directory && old == nil && e.request.WriteBack {
+		if err := e.checkNewDirectory(f.Name); err != nil {
+			return err
+		}
+	}
 	var err error
 	isGone := e.isOnDisk(f.Name, nil)
 	switch {

@@ -98,6 +98,9 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 	if err == nil {
 		err = u.writeFiles(ctx, root, upload, p.written, owner)
 	}
+	if err == nil && request.GetWriteBack() {
+		err = checkSpelling(root, p.written)
+	}
 	if err != nil {
 		return nil, err
 	}
