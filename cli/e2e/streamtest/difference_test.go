@@ -18,6 +18,8 @@ func TestDifferences(t *testing.T) {
 		"stash":             stashIsNamedAtEachLine,
 		"stash and git add": gitAddDuringStashUndoesNothing,
 		"stash and switch":  popStaysOffUsersNewBranch,
+		"two stashes":       popLeavesUsersStashAlone,
+		"not taken, switch": lateChangeStaysOffUsersNewBranch,
 		"checkout":          sameCommitLetsChangesComeBack,
 		"way back":          wayBackUndoesNothing,
 		"late return":       returnToOldCommitUndoesNothing,
@@ -75,6 +77,31 @@ func popStaysOffUsersNewBranch(w *world) {
 		"while [ -e " + mark + " ]; do sleep 0.05; done")
 	s.expectEndWith(`changes to "code" do not come back`)
 	w.expect("cat code", result{Out: "old\n"})
+}
+
+// The user stashes the same edit before the shell's git stash pop, and stays on the branch.
+func popLeavesUsersStashAlone(w *world) {
+	for _, edit := range []string{"echo mine >code", "echo mine >new"} {
+		w := w.inNewTree("echo old >code" + commitAll + "; " + edit)
+		s := w.startPipedShell("shell")
+		s.expectLine(asSomebody+"stash -qu", "")
+		w.editTree(asSomebody + "stash -qu")
+		s.expectLine("git stash pop -q >/dev/null", "")
+		s.expectEndWith("do not come back")
+		w.expect("git status -s", result{})
+	}
+}
+
+// A pipe is in the way of the write-back for a while, and the user then switches branches.
+func lateChangeStaysOffUsersNewBranch(w *world) {
+	w = w.inNewTree("echo 1 >a" + commitAll + "; git branch other; echo 2 >a" + commitAll + "; mkfifo made")
+	s := w.startPipedShell("shell")
+	s.expectLine("echo for main >made", "")
+	s.expectDifference(`"made": your tree has not taken that change`)
+	w.editTree("git switch -q other; rm made")
+	s.expectLine("echo for other >later", "")
+	s.expectEndWith(`changes to "made" do not come back`)
+	w.expect("git status -s", result{Out: "?? later\n"})
 }
 
 func pastedLinesAreChecked(w *world) {

@@ -66,6 +66,8 @@ func (u *Update) adviseOnDifference(all *Changes, name string) string {
 		return "the stash has moved there, so nothing comes back; pop or drop it there"
 	case u.conflicts[name]: // another save would be refused too
 		return "your version has not replaced the command's; " + undoThere
+	case claim.isForOtherBranch:
+		return "you have switched branches since that change; " + replace + ", or touch it there to copy it here"
 	case claim.staysOnWorker():
 		return "git or a stopped command may have made that change; " + replace + ", or touch it there to copy it here"
 	case !u.request.WriteBack:

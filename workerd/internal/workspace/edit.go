@@ -78,6 +78,9 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	if err != nil {
 		return nil, err
 	}
+	if !edit.IsGit && e.hasStash(e.disk) && e.repeatsJobsChange() {
+		e.hasOutdatedStash = true
+	}
 	for _, name := range slices.Backward(edit.Removed) { // in reverse, so that a directory comes after its files
 		e.noteRefusal(name, e.removeName(name))
 	}
@@ -403,8 +406,21 @@ func (e *editor) followHeads() error {
 			e.noteRefusal(prefix+".git/HEAD", e.replaceInGit(prefix, "HEAD", text))
 		}
 	}
+	if e.switchesUsersBranch() {
+		e.withholdDeclinedFiles()
+	}
 	e.isGitBehind = false
 	return nil
+}
+
+// repeatsJobsChange reports whether the edit changes a file just as the job has done. So it is when both have
+// stashed the same work.
+func (e *editor) repeatsJobsChange() bool {
+	isRemovedByJob := func(name string) bool { return e.Has(name) && e.isOnDisk(name, nil) }
+	isWrittenByJob := func(f tree.File) bool {
+		return f.Type != tree.Directory && e.isOnDisk(f.Name, &f) && !e.isOnDisk(f.Name, tree.Find(e.files, f.Name))
+	}
+	return slices.ContainsFunc(e.edit.Removed, isRemovedByJob) || slices.ContainsFunc(e.edit.Written, isWrittenByJob)
 }
 
 // movesUsersHead reports whether an edit of .git brings a commit or checkout of the user's.
@@ -412,6 +428,12 @@ func (e *editor) movesUsersHead() bool {
 	return slices.ContainsFunc(listRepositories(e.files), func(prefix string) bool {
 		return readHead(preferTexts(e.settings, e.readAsSent), prefix) != readHead(e.readAsSent, prefix)
 	})
+}
+
+// switchesUsersBranch reports whether an edit of .git leaves the user's branch for another commit.
+func (e *editor) switchesUsersBranch() bool {
+	before, after := readHead(e.readAsSent, ""), readHead(preferTexts(e.settings, e.readAsSent), "")
+	return before.branch != after.branch && before.commit != after.commit
 }
 
 // refreshRepositories writes git's indexes again, and notes the user's new settings for EndJob.

@@ -92,6 +92,19 @@ func (u *Update) hasDeclinedRemoval(name string) bool {
 	return isDeclined && declined.fileType == tree.Absent
 }
 
+// withholdDeclinedFiles keeps the changes to regular files that the user's tree has not taken from
+// arriving later. Links and directories are left out, since the tree refuses those for lasting reasons.
+func (u *Update) withholdDeclinedFiles() {
+	for name, declined := range u.declined {
+		old := tree.Find(u.files, name)
+		isRemovedFile := declined.fileType == tree.Absent && old != nil && old.Type == tree.Regular
+		if claim, ok := u.claims[name]; ok && (declined.fileType == tree.Regular || isRemovedFile) {
+			claim.mayBeByGit, claim.isForOtherBranch = true, true
+			u.claims[name] = claim
+		}
+	}
+}
+
 // OfferChanges notes that the client is about to get the result of FindChanges.
 func (u *Update) OfferChanges(changes *Changes) { u.offered = changes }
 

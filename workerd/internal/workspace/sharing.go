@@ -31,6 +31,8 @@ type claim struct {
 	// a scan saw the change while HEAD or the stash had moved, so writing it back could undo the
 	// user's work
 	mayBeByGit bool
+	// the user switched branches before their tree took the change; mayBeByGit is set too
+	isForOtherBranch bool
 }
 
 // staysOnWorker reports whether the change must never reach the user's tree.

@@ -54,8 +54,8 @@ type Update struct {
 	offered        *Changes            // changes that the client has fetched at a prompt, and not yet answered
 	declined       map[string]version  // the changes that the user's tree has not taken at the last prompt
 
-	// hasOutdatedStash means that the user's HEAD has moved since the job made its stash. A pop would
-	// then put the user's old edits on another branch or commit.
+	// hasOutdatedStash means that the user has stashed too, or moved HEAD, since the job made its stash.
+	// A pop would then bring back edits that the user has put aside, perhaps on another branch.
 	hasOutdatedStash bool
 
 	commands  []*Command       // the running commands that follow edits
