@@ -88,13 +88,21 @@ runs:
         weir_variables+=("GITHUB_WORKSPACE=$WEIR_CHECKOUT" "RUNNER_TEMP=$files/temp" "RUNNER_OS=$(uname -s)")
         path=$PATH added_path='' number=0 failure='' failure_code=0 filled_in=" $* "
 
+        add_masks() { # takes a value from each line; the index puts long values first, because they may contain short ones
+          while IFS=$' \t\r' read -r mask || [ -n "$mask" ]; do masks[2**50 - ${#mask} * 2**20 + ${#masks[@]}]=$mask; done
+        }
+        mask_secrets() { # weir would not recognize a secret in which a mask has hidden a part
+          for file in ${WEIR_SECRETS:+"$WEIR_SECRETS"/*}; do [ ! -r "$file" ] || add_masks <"$file"; done
+        }
         mask_output() { # hides each value that a line has named with add-mask, as a runner does
           trap '' TERM INT
           local LC_ALL=C masks=() mask line
-          while IFS= read -r line && [ "$line" != "$files/end" ]; do
+          while IFS= read -r line && [[ $line != *"$files/end" ]]; do
             if [[ $line == *::add-mask::* ]]; then
+              [ "${#masks[@]}" != 0 ] || mask_secrets
               mask=${line#*::add-mask::} line=${line%%::add-mask::*}'::add-mask::***'
-              while IFS=$' \t\r' read -r mask; do masks+=("${mask//%25/%}"); done <<<"${mask//%0[AD]/$'\n'}"
+              mask=${mask//%0[AD]/$'\n'}
+              add_masks <<<"${mask//%25/%}"
             fi
             for mask in ${masks[@]+"${masks[@]}"}; do line=${line//"$mask"/***}; done
             printf '%s\n' "$line"
@@ -185,7 +193,6 @@ runs:
         add_step() {
           local run=${step[run]:-} shell=${step[shell]:-$STEP_SHELL}
           [[ $run == *[![:space:]]* ]] || refuse "the step that ends here has no commands: give it run"
-          [[ $run != *::add-mask::[!$]* ]] || refuse "everyone could read the value after add-mask: pass it in the input secrets"
           case $shell in
           '') if [ "${GITEA_ACTIONS:-}" = true ]; then shell='bash -e -o pipefail {0}'; else shell='bash -e {0}'; fi ;;
           bash) shell='bash -e -o pipefail {0}' ;;
@@ -376,6 +383,7 @@ runs:
           [ -z "$(print_value services "$1")" ] || object services "replace the job's services with --service in flags"
         }
         check_expressions() { # the input steps, as it is written
+          [[ ! $1 =~ ::add-mask::[\"\'\ ]*$expression ]] || refuse "everyone could read the value to mask: pass it in the input secrets"
           for name in $(tr '\n' ' ' <<<"$1" | grep -oE "$expression" | sed "s/'[^']*'//g" | grep -oE '[[:alnum:]_.-]+'); do
             IFS=. read -r context key _ <<<"$name"
             context=${context,,}

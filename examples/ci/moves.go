@@ -128,7 +128,6 @@ func checkRefusedSteps(dir string, env []string) error {
 		"- uses: actions/setup-go@v5":        "cannot have uses",
 		"- run: a\n  env:\n    A: b":         "move env",
 		"- run: a\n  if: matrix.db == 'sql'": "if must be true or false",
-		`- run: echo "::add-mask::value"`:    "everyone could read",
 		"- run: a\n  shell: pwsh":            "must be bash, sh, python",
 	} {
 		errs = append(errs, s.with("STEP_STEPS="+list).check(try{code: 1, words: []string{"nothing was built", reason}}))
@@ -136,12 +135,17 @@ func checkRefusedSteps(dir string, env []string) error {
 	return errors.Join(errs...)
 }
 
-// checkMasks checks that the log hides a value after a tool has named it with add-mask.
+// checkMasks checks that the log hides a value after a tool has named it with add-mask, even if a part of it is hidden too.
 func checkMasks(dir string, env []string) error {
 	const list = `STEP_STEPS=- run: printf '::add-%s::%s\r\n' mask 'sword*%25fish%0Asecond' >&2
 - run: echo 'one sword*%fish, a second, a sword'; printf 'no newline'`
+	const nested = `STEP_STEPS=- run: printf '::add-mask::%s\n' sword swordfish; echo swordfish, broadsword`
 	s, err := stepsWithoutCluster(dir, env)
-	return errors.Join(err, s.with(list).check(try{words: []string{"\n::add-mask::***\n", "\none ***, a ***, a sword\nno newline"}}))
+	secrets := filepath.Join(s.dir, "secrets")
+	return errors.Join(err, os.Mkdir(secrets, 0o700), os.WriteFile(filepath.Join(secrets, "TOKEN"), []byte("broadsword"), 0o600),
+		s.with(list).check(try{words: []string{"\n::add-mask::***\n", "\none ***, a ***, a sword\nno newline"}}),
+		s.with(nested, "WEIR_SECRETS="+secrets).check(try{words: []string{"\n***, ***\n"}}),
+	)
 }
 
 // checkStepsOnWorker checks that steps get their variables on a worker, but not the token, and can be cancelled.

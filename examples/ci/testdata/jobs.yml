@@ -126,3 +126,11 @@
       build:
         steps:
           - WEIR ${{ env.TOKEN }}
+- name: value-to-mask-in-steps
+  steps: '- run: make "::add-mask::/swordfish"'
+  refusal: [everyone could read the value to mask]
+  workflow: |
+    jobs:
+      build:
+        steps:
+          - WEIR "::add-mask::${{ inputs.token }}"
