@@ -353,6 +353,7 @@ runs:
         # The build gets nothing from the runner. So these functions read the job in its workflow file, and object
         # to whatever it sets up, unless the step passes that on or lists it in runner-only.
         objections='' is_read='' expression='[$][{][{]([^}]|[}][^}])*[}][}]'
+        secret_names=$STEP_SECRETS secret_expression='[{][{][^}]*secrets[.][[:alnum:]_]+ *[},)|]' # but no comparison
         object() { is_listed "$1" "$STEP_RUNNER_ONLY" || objections+=$'\n'"  $2, or list $1 in runner-only"; } # NAME ADVICE
         print_value() { # KEY YAML
           awk -v key="^[^a-zA-Z0-9_]*$1[\"']? *:( +&[^ ]+)?( +|$)" '
@@ -372,7 +373,12 @@ runs:
           local variables defaults unreadable='^[[:space:]]*[*$[]|<<:|run: +[*]' # an alias or an expression
           variables=$(print_value env "$1") defaults=$(print_value defaults "$1" | sed -E 's/(^| )#.*//')
           [[ ! $variables =~ $unreadable && ! $defaults =~ $unreadable && -z $(print_value '<<' "$1") ]] || is_read=false
+          [[ $variables != '{'* ]] || variables=$(sed -E 's/^ +//; s/, */\n/g' <<<"$variables") # one variable on each line
           for name in $(tr -d "\"'" <<<"$variables" | grep -oE '[[:alnum:]_.-]+ *:' | tr -d :); do
+            if [[ $(print_value "$name" "$variables") =~ $secret_expression && -n $(printenv "$name") ]]; then
+              ! has_flag --env "$name=" || refuse "everyone could read the secret in $name: name it only in the input secrets"
+              secret_names+=" $name"
+            fi
             [[ $weir_environment != *$'\n'"$name="* ]] || is_listed "$name" "WEIR_CAPABILITY $STEP_SECRETS" ||
               has_flag --env "$name=" || has_flag --git-credentials-env "$name"$'\f' ||
               object "$name" "name the variable $name in the input env or secrets"
@@ -389,7 +395,7 @@ runs:
             context=${context,,}
             if [[ $context == env && -n $key ]]; then
               command+=("$key") # the build fails if one of its steps sets this variable
-              ! is_listed "$key" "$STEP_SECRETS" || [[ $STEP_STEPS != *"$(printenv "$key")"* ]] || context=secrets
+              ! is_listed "$key" "$secret_names" || [[ $STEP_STEPS != *"$(printenv "$key")"* ]] || context=secrets
             elif is_listed "$context" 'env job steps hashfiles' && ! is_listed "$context.$key" "${earlier_ids[*]/#/steps.}"; then
               refuse "the runner fills in $name before the first step has run: use a command or a variable in the step's script"
             fi
@@ -407,6 +413,8 @@ runs:
               for part in "$1" "$job" "$(print_value container "$job")" "$step"; do check_settings "$part"; done
               for id in "${earlier_ids[@]}"; do object "$id" "move the earlier step into steps, or its tools into --image"; done
               check_expressions "$written"
+              [[ ! $(print_value flags "$(print_value with "$step")") =~ $secret_expression ]] ||
+                refuse "everyone could read the secret in flags: pass it in the input secrets, or use a variable in runner-only"
             fi
             if ! $has_checkout && [[ $(print_word uses "$step") == */checkout@* ]]; then
               has_checkout=true

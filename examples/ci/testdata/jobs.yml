@@ -126,6 +126,37 @@
       build:
         steps:
           - WEIR ${{ env.TOKEN }}
+- name: secret-in-the-input-env
+  variables: [CC=gcc, URL=db://ada:swordfish@db, HAS_KEY=true, STEP_ENV=CC HAS_KEY URL]
+  refusal: [everyone could read the secret in URL]
+  remedy: [STEP_ENV=CC HAS_KEY, STEP_SECRETS=URL]
+  workflow: |
+    env: {CC: gcc, URL: 'db://ada:${{ secrets.PASSWORD }}@db'}
+    jobs:
+      build:
+        env:
+          HAS_KEY: ${{ secrets.KEY != '' }}
+        steps:
+          - WEIR
+- name: secret-of-the-runner-in-steps
+  steps: '- run: make swordfish'
+  variables: [TOKEN=swordfish, STEP_RUNNER_ONLY=TOKEN]
+  refusal: [everyone could read env.TOKEN]
+  workflow: |
+    env:
+      TOKEN: ${{ secrets.TOKEN }}
+    jobs:
+      build:
+        steps:
+          - WEIR ${{ env.TOKEN }}
+- name: secret-in-flags
+  refusal: [everyone could read the secret in flags]
+  workflow: |
+    jobs:
+      build:
+        steps:
+          - WEIR
+              flags: --env "TOKEN=${{ secrets.TOKEN }}"
 - name: value-to-mask-in-steps
   steps: '- run: make "::add-mask::/swordfish"'
   refusal: [everyone could read the value to mask]
