@@ -88,6 +88,11 @@ runs:
         weir_variables+=("GITHUB_WORKSPACE=$WEIR_CHECKOUT" "RUNNER_TEMP=$files/temp" "RUNNER_OS=$(uname -s)")
         path=$PATH added_path='' number=0 failure='' failure_code=0 filled_in=" $* "
 
+        # A runner checks out the branch, and a script may skip its work on any other.
+        if [[ ${GITHUB_REF:-} == refs/heads/* && $(git rev-parse HEAD 2>/dev/null) == "${GITHUB_SHA:-none}" ]]; then
+          git update-ref "$GITHUB_REF" HEAD && git symbolic-ref HEAD "$GITHUB_REF"
+        fi
+
         add_masks() { # takes a value from each line; the index puts long values first, because they may contain short ones
           while IFS=$' \t\r' read -r mask || [ -n "$mask" ]; do masks[2**50 - ${#mask} * 2**20 + ${#masks[@]}]=$mask; done
         }

@@ -148,17 +148,20 @@ func checkMasks(dir string, env []string) error {
 	)
 }
 
-// checkStepsOnWorker checks that steps get their variables on a worker, but not the token, and can be cancelled.
+// checkStepsOnWorker checks that steps get their variables and branch on a worker, but not the token, and can be cancelled.
 func checkStepsOnWorker(s step) error {
 	const list = `STEP_STEPS=- run: test "$GITHUB_SHA" = "$(git rev-parse HEAD)" && test "$files" = 'a "b"' && test "$OTHER" = flag
 - run: '! env | grep -e the-runs.token -e ^UNNAMED= && ! grep -r the-runs.token .git "${WEIR_SECRETS:-.git}"'
 - name: last
   run: exit 3`
 	const cancelled = `STEP_STEPS=- run: trap 'echo "cleans $((1 + 1))"' EXIT; ` + lasting
+	const onBranch = `STEP_STEPS=- run: echo "is on $(git branch --show-current)."`
 	const inWorkspace = `STEP_STEPS=- run: test "$LIB /runner/app" = "$WEIR_CHECKOUT/lib $WEIR_CHECKOUT"
   working-directory: /runner/app`
 	return errors.Join(
 		s.with(`STEP_STEPS=- run: test "$GITHUB_ACTIONS" = true`).check(try{}),
+		s.with(onBranch, "GITHUB_REF=refs/heads/fix/typo").check(try{words: []string{"\nis on fix/typo.\n"}}),
+		s.with(onBranch, "GITHUB_REF=refs/tags/v1").check(try{words: []string{"\nis on .\n"}}),
 		s.with(inWorkspace, "GITHUB_WORKSPACE=/runner/app", "STEP_ENV=LIB", "LIB=/runner/app/lib").check(try{}),
 		s.with(`STEP_STEPS=- run: test "$command $flags" = 'a b'`, "STEP_ENV=command flags", "command=a", "flags=b").check(try{}),
 		s.with(list, "STEP_ENV=files OTHER GITHUB_SHA", `files=a "b"`, "OTHER=input", "STEP_FLAGS=--env OTHER=flag").
