@@ -264,7 +264,8 @@ runs:
           fi
           in_block=false
           [[ ! $line =~ ^\ *(#|$) ]] || continue
-          [[ $line =~ ^(\ *(-\ +)?)([a-z-]+):(\ +(.*[^ ]))?\ *$ ]] || refuse "expected KEY: VALUE; several lines need run: |"
+          [[ $line =~ ^(\ *(-\ +)?)([a-z-]+):(\ +(.*[^ ]))?\ *$ ]] ||
+            refuse "expected KEY: VALUE, also after a dash; several lines need run: |, or a variable if an expression has them"
           prefix=${BASH_REMATCH[1]} key=${BASH_REMATCH[3]} value=${BASH_REMATCH[5]}
           if [[ $prefix == *-* && ${key_indent:-${prefix/-/ }} == "${prefix/-/ }" ]]; then
             [ -z "$key_indent" ] || add_step
@@ -305,6 +306,9 @@ runs:
           echo "nothing was built: $*" >&2
           exit 1
         }
+
+        [[ ${STEP_ENV:-}${STEP_RUNNER_ONLY:-}$STEP_SECRETS != *,* ]] ||
+          refuse "separate the names in the inputs env, secrets and runner-only with spaces, not commas"
 
         # The workflow's variables are read first, because this script's own may have the same names.
         weir_environment=$'\n'$(env)
@@ -401,6 +405,8 @@ runs:
             if [[ $context == env && -n $key ]]; then
               command+=("$key") # the build fails if one of its steps sets this variable
               ! is_listed "$key" "$secret_names" || [[ $STEP_STEPS != *"$(printenv "$key")"* ]] || context=secrets
+            elif is_listed "$context" 'always cancelled failure'; then
+              refuse "the runner fills in $name() before the first step has run: write if: always(), without braces"
             elif is_listed "$context" 'env job steps hashfiles' && ! is_listed "$context.$key" "${earlier_ids[*]/#/steps.}"; then
               refuse "the runner fills in $name before the first step has run: use a command or a variable in the step's script"
             fi
@@ -435,7 +441,8 @@ runs:
           done
           [[ $is_read == true && $checkout == "$GITHUB_SHA" ]] ||
             object unread-workflow "cannot read this job: check out its workflow at the run's commit, in plain YAML"
-          [ -z "$objections" ] || refuse "the build could lack what the job $GITHUB_JOB sets up on the runner:$objections"
+          [ -z "$objections" ] || refuse "the build could lack what the job $GITHUB_JOB sets up on the runner:$objections
+        The build gets nothing that runner-only lists: no variable, file or tool."
         }
 
         for variable in "${weir_variables[@]}"; do

@@ -157,6 +157,17 @@
         steps:
           - WEIR
               flags: --env "TOKEN=${{ secrets.TOKEN }}"
+- name: condition-on-earlier-steps
+  steps: '- run: make true'
+  refusal: [fills in always() before]
+  workflow: |
+    jobs:
+      build:
+        steps:
+          - WEIR ${{ always() }}
+- name: commas
+  variables: ['STEP_RUNNER_ONLY=A, B']
+  refusal: ['with spaces, not commas']
 - name: value-to-mask-in-steps
   steps: '- run: make "::add-mask::/swordfish"'
   refusal: [everyone could read the value to mask]
