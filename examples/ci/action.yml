@@ -435,9 +435,15 @@ runs:
             fi
           done < <(print_value steps "$job" | split_list)
         }
+        print_letters() { sed 's/ #.*//' <<<"$1" | tr -cd a-zA-Z0-9; }
+        may_be_running() { # WORKFLOW; on GitHub, a called workflow runs under the name of its caller
+          local name
+          name=$(print_letters "$(print_value name "$1")")
+          [[ -z $name || $name == "$(print_letters "$GITHUB_WORKFLOW")" || $1 == *workflow_call* ]]
+        }
         check_workflows() {
           for file in "$checkout_dir"/.[!.]*/workflows/*.y*ml; do
-            [ ! -f "$file" ] || check_job "$(cat "$file")"
+            if [ -f "$file" ] && may_be_running "$(cat "$file")"; then check_job "$(cat "$file")"; fi
           done
           [[ $is_read == true && $checkout == "$GITHUB_SHA" ]] ||
             object unread-workflow "cannot read this job: check out its workflow at the run's commit, in plain YAML"

@@ -75,6 +75,23 @@
       build:
         steps:
           - WEIR
+- name: same-job-in-another-workflow
+  refusal: [cannot read this job]
+  remedy: ['GITHUB_WORKFLOW=Nightly: all']
+  workflow: |
+    name: 'Nightly: all' # for the badge
+    jobs:
+      build:
+        steps:
+          - WEIR
+- name: called-workflow
+  workflow: |
+    name: shared
+    on: workflow_call
+    jobs:
+      build:
+        steps:
+          - WEIR
 - name: computed-variables
   refusal: [cannot read this job]
   workflow: |
