@@ -1,6 +1,7 @@
 package autopilot
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -199,6 +200,28 @@ func TestRemovalGivesTheVoteToAStandby(t *testing.T) {
 		}
 		if promoted != c.promoted || (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
 			t.Errorf("%+v: promoted %q, %v", c, promoted, err)
+		}
+	}
+}
+
+// A joiner that gets ErrNoVote reports that it is ready, and an operator then stops the next node.
+func TestJoinerWaitsWhileVotesAreMissing(t *testing.T) {
+	for _, c := range []struct {
+		members, joiner string
+		waits           bool
+	}{
+		{"a1:leader b1:voter c1:unready", "c1", true},
+		{"a1 a2:leader:standby b1:voter c1:unready", "c1", true},        // the leader first hands over
+		{"a1 a2:leader:standby b1:voter c1 c2:unready", "c2", true},     // and c1 is to get the vote
+		{"a1:leader:shrunk a2:unready b1:voter", "a2", true},            // a third zone may yet return
+		{"a1:unready a2:leader:standby b1:voter c1:voter", "a1", false}, // a2 keeps the vote until a1 is ready
+		{"a1:leader a2:unready b1:voter c1:voter", "a2", false},
+		{"a1:leader a2:unready b1:voter c1:voter:silent", "a2", false},
+		{"a1:leader a2:unready b1:voter c1:behind", "a2", false},
+	} {
+		err := parseMembers(c.members).mayVote(raftnode.NodeID(c.joiner))
+		if waits := !errors.Is(err, raftnode.ErrNoVote); err == nil || waits != c.waits {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

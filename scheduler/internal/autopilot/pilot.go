@@ -235,8 +235,11 @@ func (p *Pilot) RankSuccessor(id raftnode.NodeID) int {
 }
 
 // MayVote answers a member that asks for a vote; see raftnode.Config.
-func (p *Pilot) MayVote(id raftnode.NodeID) error {
-	c := p.describeCluster()
+func (p *Pilot) MayVote(id raftnode.NodeID) error { return p.describeCluster().mayVote(id) }
+
+// mayVote decides on a member's request for a vote. After ErrNoVote the member reports that it is ready, and an
+// operator may stop the next node. So the member must wait while the cluster is still to get more working voters.
+func (c cluster) mayVote(id raftnode.NodeID) error {
 	m, err := c.findMember(string(id))
 	switch {
 	case err != nil:
@@ -247,6 +250,8 @@ func (p *Pilot) MayVote(id raftnode.NodeID) error {
 		return fmt.Errorf("it must work for %v before it votes; its health is: %s", c.stableAfter, m.Health)
 	case m.zone == "":
 		return nil
+	case c.chooseVoters().count(c.isWorking) > c.currentVoters().count(c.isWorking):
+		return errors.New("the cluster lacks voters, and autopilot has yet to give out the votes")
 	case slices.ContainsFunc(c.planMoves(), func(s step) bool { return s.action == promote }):
 		return errors.New("autopilot is giving out votes")
 	}
