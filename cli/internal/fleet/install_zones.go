@@ -186,15 +186,14 @@ func (s *installer) adviseOnProfile(roundTrip time.Duration) string {
 }
 
 // reportZones says which zones the cluster could lose, once the leader has had time to spread the votes.
-func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
+func (s *installer) reportZones(ctx context.Context, admin health.Cluster) {
 	if !slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.zone != "" }) {
 		return
 	}
-	var report *pb.AutopilotStatus
 	f := finisher{Env: s.Env, wait: min(s.Wait, time.Minute)}
 	// Ignore a timeout: the report printed below shows what is still wrong.
 	_ = f.awaitStep(ctx, "autopilot", func() (problems []string) {
-		report, _ = admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+		report, _ := admin.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		for _, m := range report.GetMembers() {
 			isKnown := m.Role.GetZone() != "" && (m.Stable || len(report.ZoneTolerance.GetNotSurvived()) == 0)
 			if s.isNamedNodeWithZone(m.Name) && !isKnown {
@@ -203,6 +202,12 @@ func (s *installer) reportZones(ctx context.Context, admin *client.Client) {
 		}
 		return problems
 	})
+	s.Connect = s.dir.adminFile() // for members whose addresses are not in admin's capability
+	report, err := health.FetchAutopilotStatus(ctx, s.Env, admin)
+	if err != nil {
+		s.PrintStatus("warning: cannot tell which zones the cluster could lose: %v", err)
+		return
+	}
 	for _, text := range health.DescribeZoneTolerance(report.GetZoneTolerance()) {
 		fmt.Fprintln(s.Stdout, strings.Join(ui.Wrap(text, 80), "\n"))
 	}

@@ -1,15 +1,20 @@
 package fleet
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 func TestSetupSSHReadsZones(t *testing.T) {
@@ -81,6 +86,34 @@ func TestSetupSSHWarnsOfAProfileThatIsTooQuick(t *testing.T) {
 		s := &installer{plan: setup.Plan{Profile: c.profile}, isNewPlan: true}
 		if got := s.adviseOnProfile(c.roundTrip); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s with %v: %q, want %q", c.profile, c.roundTrip, got, c.want)
+		}
+	}
+}
+
+// hopefulCluster is a cluster whose leader claims to survive the loss of any zone.
+type hopefulCluster struct {
+	pb.MembershipClient
+	leader *pb.NodeStatus
+}
+
+func (c hopefulCluster) Members() pb.MembershipClient { return c }
+func (hopefulCluster) Admin() pb.AdminServiceClient   { return nil }
+
+func (c hopefulCluster) Survey(context.Context) []client.NodeReport {
+	return []client.NodeReport{{Status: c.leader}}
+}
+
+func (hopefulCluster) GetAutopilot(context.Context, *pb.GetAutopilotRequest, ...grpc.CallOption) (*pb.AutopilotStatus, error) {
+	return &pb.AutopilotStatus{ZoneTolerance: &pb.ZoneTolerance{Survived: []string{"a", "b", "c"}}}, nil
+}
+
+func TestSetupSSHCountsNoZoneAsSurvivedUnderAnOlderLeader(t *testing.T) {
+	for want, storage := range map[string]*pb.NodeStorage{"survives the loss of any zone": {}, "Upgrade n1": nil} {
+		var said strings.Builder
+		s := &installer{Env: &cmdenv.Env{Stdout: &said, Now: time.Now}, machines: []*sshMachine{{zone: "a"}}}
+		s.reportZones(t.Context(), hopefulCluster{leader: &pb.NodeStatus{Name: "n1", State: "leader", Storage: storage}})
+		if !strings.Contains(strings.ReplaceAll(said.String(), "\n", " "), want) {
+			t.Errorf("it says %q, want %q", &said, want)
 		}
 	}
 }
