@@ -224,3 +224,10 @@ func TestRenewalRestartsNothingWhereverItIsInterrupted(t *testing.T) {
 		}
 	})
 }
+
+func TestUpgradeNamesTheProgramBehindALink(t *testing.T) {
+	runInWorld(t, "n1", func(w *world) {
+		w.nodes[1].process.Program = "/opt/weir/weir"
+		w.expectFailure(w.upgrade(), cmdenv.ExitUsage, "starts /opt/weir/weir, directly or through a link")
+	})
+}

@@ -195,6 +195,10 @@ func (u *upgrader) findServices(m *upgradeMachine) (err error) {
 		}
 		err := fmt.Errorf("%s is not run by a service %s that starts %s or %s: upgrade it by hand",
 			v.title, v.unit.Unit, setup.PackagedProgram, setup.PlainProgram)
+		if v.found.Program != "" {
+			err = fmt.Errorf("%s starts %s, directly or through a link, and weir replaces only %s or %s: upgrade it by hand",
+				v.title, v.found.Program, setup.PackagedProgram, setup.PlainProgram)
+		}
 		if v.unit == setup.NodeService {
 			return err
 		}
