@@ -250,7 +250,7 @@ func (s *Server) wireServices() error {
 	s.api.Register(s.grpc)
 	s.clocks = newClocks(s.peers, s.cfg.Name, s.wallTime, s.store, s.log.Named("clocks"), s.registry)
 	s.same = newStateComparer(s.peers, s.store, s.cfg.Name, s.evictCallers, s.log.Named("state"), s.registry)
-	s.space = &diskMonitor{dir: s.cfg.DataDir, log: s.log.Named("disk")}
+	s.space = &diskMonitor{dir: s.cfg.DataDir, log: s.log.Named("disk"), onLogRoom: s.logs.NoteRoom}
 	watchBackup(s.registry, s.store)
 	s.expiry = newExpiryMonitor(s.tls, s.log.Named("tls"), s.registry)
 	return s.openWeb()

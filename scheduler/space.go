@@ -22,9 +22,10 @@ const (
 // diskMonitor watches the free space on the data directory's disk. When the disk is full, the node
 // can no longer take part in commits.
 type diskMonitor struct {
-	dir string
-	log hclog.Logger
-	now atomic.Pointer[usage]
+	dir       string
+	log       hclog.Logger
+	onLogRoom func() // called when the disk of the build logs is no longer full
+	now       atomic.Pointer[usage]
 }
 
 type usage struct {
@@ -64,9 +65,12 @@ func (s *diskMonitor) measureUsage() {
 	if err != nil {
 		return // the node's own writes report what is wrong with the disk
 	}
-	was := s.lowSpaceWarning()
+	was, wasLogDiskFull := s.lowSpaceWarning(), s.lastUsage().isLogDiskFull
 	logDisk, err := fsutil.StatDisk(filepath.Join(s.dir, logsDir))
 	s.now.Store(&usage{free: disk.Free, size: disk.Size, isLogDiskFull: err == nil && logDisk.Size > 0 && logDisk.Free < minFreeLogSpace})
+	if wasLogDiskFull && err == nil && !s.lastUsage().isLogDiskFull {
+		s.onLogRoom()
+	}
 	if now := s.lowSpaceWarning(); was == "" && now != "" {
 		s.log.Warn(now)
 	}

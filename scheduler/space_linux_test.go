@@ -13,7 +13,8 @@ import (
 
 func TestFullLogDiskIsNoticedWithoutAWrite(t *testing.T) {
 	testenv.NeedRoot(t)
-	monitor := &diskMonitor{dir: t.TempDir(), log: hclog.NewNullLogger()}
+	roomReports := 0
+	monitor := &diskMonitor{dir: t.TempDir(), log: hclog.NewNullLogger(), onLogRoom: func() { roomReports++ }}
 	logs := filepath.Join(monitor.dir, logsDir)
 	testenv.Must(t, os.Mkdir(logs, 0o700))
 	if err := syscall.Mount("tmpfs", logs, "tmpfs", 0, "size=2m"); err != nil {
@@ -26,5 +27,8 @@ func TestFullLogDiskIsNoticedWithoutAWrite(t *testing.T) {
 		if got := monitor.fullLogDiskWarning(); (got != "") != (usedBytes > 0) {
 			t.Errorf("with %d bytes in use: %q", usedBytes, got)
 		}
+	}
+	if roomReports != 1 {
+		t.Errorf("it reports %d times that the disk has room again", roomReports)
 	}
 }

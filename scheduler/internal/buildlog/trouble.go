@@ -73,6 +73,16 @@ func (t *trouble) recordResult(err error, now time.Time) (fresh bool, after time
 	return true, 0
 }
 
+// NoteRoom tells the service that its full disk has room again. Without this call, an idle node
+// would report the full disk until its next write.
+func (s *Service) NoteRoom() {
+	s.trouble.mu.Lock()
+	defer s.trouble.mu.Unlock()
+	if errors.Is(s.trouble.err, store.ErrFull) {
+		s.trouble.err, s.trouble.open = nil, false
+	}
+}
+
 // Trouble returns what is wrong with this node's log store, or "".
 func (s *Service) Trouble() string {
 	s.trouble.mu.Lock()

@@ -119,3 +119,15 @@ func (s *choosy) Put(pieces []store.Piece) []store.Written {
 	}
 	return all
 }
+
+func TestRoomEndsOnlyTheTroubleOfAFullDisk(t *testing.T) {
+	t.Parallel()
+	for err, lasts := range map[error]bool{store.ErrFull: false, errors.New("input/output error"): true} {
+		var s Service
+		s.trouble.recordResult(err, time.Now())
+		s.NoteRoom()
+		if got := s.Trouble(); (got != "") != lasts {
+			t.Errorf("after %v, it says %q", err, got)
+		}
+	}
+}
