@@ -47,7 +47,9 @@ func TestThreeNodesMakeOneClusterAndSurviveTheirLeader(t *testing.T) {
 
 func TestFiveNodesMakeOneClusterAndSurviveTwo(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 5, nil)
+	// Each round of an election may cost twenty TLS handshakes, all in this process. With shorter
+	// timeouts, a busy machine finishes none of them before the next round begins.
+	c := newTestCluster(t, 5, steady)
 	c.startAll()
 	first := c.leader()
 	c.voters("n1", "n2", "n3", "n4", "n5")

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -331,7 +332,7 @@ func (c *testCluster) converge(want ...string) {
 			got := n.applied()
 			for _, w := range want {
 				if !slices.Contains(got, w) {
-					return fmt.Errorf("%s lacks %q: %d commands; %+v", n.name, w, len(got), n.node.Status())
+					return fmt.Errorf("%s lacks %q: %d commands%s", n.name, w, len(got), c.describeNodes())
 				}
 			}
 			if first == nil {
@@ -343,6 +344,17 @@ func (c *testCluster) converge(want ...string) {
 		}
 		return nil
 	})
+}
+
+// describeNodes returns a line with the status of each running node.
+func (c *testCluster) describeNodes() string {
+	var text strings.Builder
+	for _, n := range c.nodes {
+		if n.stop != nil {
+			fmt.Fprintf(&text, "\n%+v", n.node.Status())
+		}
+	}
+	return text.String()
 }
 
 // snapshotAll has every running node take a snapshot, once it has applied the last command.
