@@ -44,6 +44,25 @@ func Build(file string, o BuildOptions) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build %s: %w\n%s", pkg, err, out)
 	}
+	return statSources(pkg)
+}
+
+// statSources makes the test's cached result depend on the sources of a program. go test notices
+// the files that the test itself looks at, but not the files that its child processes read.
+func statSources(pkg string) error {
+	const format = `{{if and .Module .Module.Main}}
+{{range .GoFiles}}{{$.Dir}}/{{.}}
+{{end}}{{range .EmbedFiles}}{{$.Dir}}/{{.}}
+{{end}}{{end}}`
+	out, err := exec.Command("go", "list", "-deps", "-f", format, pkg).Output()
+	if err != nil {
+		return fmt.Errorf("list the sources of %s: %w", pkg, err)
+	}
+	for file := range strings.FieldsFuncSeq(string(out), func(r rune) bool { return r == '\n' }) {
+		if _, err := os.Stat(file); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
