@@ -89,6 +89,7 @@ func (b *BuildKit) Ping(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
+	r.comparesContents = true
 	clock, err := r.renewFileTimes(ctx, out)
 	if err != nil {
 		return err

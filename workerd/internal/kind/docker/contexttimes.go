@@ -24,7 +24,7 @@ import (
 //  2. The files of a commit get one time, so that make does not regenerate a committed file.
 //  3. The files of an upload keep the order of their times, so that make does what it does on the user's machine.
 //  4. Twins get different times. Twins are files that differ in content, but have the same size, and would get the
-//     same time from rules 2 and 3.
+//     same time from rules 2 and 3. Most engines do not need this rule if the times are whole seconds.
 //
 // Rules 2 to 4 give each file an age: how long before the end of the span its time is. docs/design/docker.md has the reasons.
 
@@ -55,8 +55,10 @@ func (r Request) renewFileTimes(ctx context.Context, log io.Writer) (clock fileC
 		f.order -= f.order % int64(clock.twinStep) // the clock cannot keep a finer order
 		f.age = 0                                  // reset the age from an earlier try of the build
 	}
-	if err := separateTwins(root, files, clock.twinStep); err != nil {
-		return clock, err
+	if clock == nanosecondClock || !r.comparesContents {
+		if err := separateTwins(root, files, clock.twinStep); err != nil {
+			return clock, err
+		}
 	}
 	span := separateByOrder(files, clock.orderStep)
 	if err := clock.explainWait(span, log); err != nil {

@@ -89,7 +89,7 @@ func TestFileTimesOnDiskWithWholeSeconds(t *testing.T) {
 	testenv.NeedRoot(t)
 	t.Parallel()
 	disk := filepath.Join(t.TempDir(), "disk")
-	testenv.Must(t, exec.Command(testenv.Need(t, "mkfs.ext4", "e2fsprogs"), "-I", "128", disk, "1M").Run())
+	testenv.Must(t, exec.Command(testenv.Need(t, "mkfs.ext4", "e2fsprogs"), "-I", "128", "-N", "1000", disk, "4M").Run())
 	dir := mountPrivately(t, "-o", "loop", disk)
 	names := []string{"a", "b"}
 	for _, name := range names {
@@ -115,6 +115,15 @@ func TestFileTimesOnDiskWithWholeSeconds(t *testing.T) {
 			t.Errorf("the log does not explain the wait: %q", &log)
 		}
 	}
+	for i := range int(maxSecondsSpan/time.Second) + 2 {
+		testenv.Must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), fmt.Appendf(nil, "%03d", i), 0o644))
+	}
+	if _, err := r.renewFileTimes(t.Context(), io.Discard); err == nil {
+		t.Error("more twins than seconds are accepted for an engine that would confuse them")
+	}
+	r.comparesContents = true
+	_, err := r.renewFileTimes(t.Context(), io.Discard)
+	testenv.Must(t, err)
 }
 
 func TestFileTimesOfManyTwins(t *testing.T) {

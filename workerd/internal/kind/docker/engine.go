@@ -69,6 +69,8 @@ type Request struct {
 	Kill  <-chan struct{}
 
 	contextFiles []*contextFile // set by markContext, so that Build need not walk the context again; may be nil
+	// comparesContents is set by an engine that tells files apart by their contents if their times are whole seconds.
+	comparesContents bool
 }
 
 // ConfigDir is the private configuration directory of docker programs.

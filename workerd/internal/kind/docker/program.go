@@ -34,6 +34,7 @@ type Program struct {
 	root          string // the daemon's directory, or containerd's if that holds the layers
 	isRootGuessed bool   // see IsDirGuessed
 	multiPlatform bool   // the daemon uses containerd's image store, where an image can have several platforms
+	hasNativeDiff bool   // the daemon takes a layer from overlayfs as it is, without comparing file times
 	mark          string // prefix of the names of this worker's images
 	buildkit      bool   // the client can build with BuildKit
 	buildx        string // path of the buildx plugin, which docker 23 and later need for BuildKit
@@ -90,6 +91,7 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	}
 	root, driver, _ := strings.Cut(storage, "\t")
 	p.root, p.multiPlatform = root, strings.Contains(driver, "io.containerd.snapshotter")
+	p.hasNativeDiff = strings.Contains(driver, "[Native Overlay Diff true]")
 	if p.multiPlatform {
 		_, snapshotter, _ := strings.Cut(driver, "\t")
 		p.root, p.isRootGuessed = p.findContainerdLayers(ctx, snapshotter)
