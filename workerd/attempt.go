@@ -44,6 +44,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	}
 	if err == nil {
 		stopTimeout := w.enforceRenewalTimeout(a)
+		task.OnBuildEnd = stopTimeout
 		outcome, phases, err = w.executeJob(a, task, exec, meter)
 		stopTimeout()
 	} else {

@@ -1,6 +1,7 @@
 package workerd
 
 import (
+	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/executor"
@@ -22,8 +23,8 @@ const (
 // enforceRenewalTimeout kills an attempt of a job with a concurrency key if the cluster
 // acknowledges no renewal of its lease within the grant's renewal timeout. It does so a
 // little early, since the cluster then gives the key to another job. If this process
-// freezes, its watchdog kills it and all that it runs. Call stop when the attempt has
-// ended.
+// freezes, its watchdog kills it and all that it runs. Call stop as soon as the build has
+// ended: a kill after that would only make it run again. Further calls do nothing.
 func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 	if a.grant.LeashMs <= 0 {
 		return func() {}
@@ -43,10 +44,10 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 			}
 		}
 	}()
-	return func() {
+	return sync.OnceFunc(func() {
 		close(over)
 		<-ended
-	}
+	})
 }
 
 // checkRenewal kills an attempt whose renewal timeout is nearly over, and gives the

@@ -69,6 +69,9 @@ type Task struct {
 	EarlierFailure string
 
 	CacheLeft func(name string) // called by LeaveCache; may be nil
+	// OnBuildEnd is called once none of the build's processes is left, before the worker's health is
+	// checked and the artifacts are stored. It may be nil.
+	OnBuildEnd func()
 
 	collect func(jobfiles.Tree) // see CollectArtifacts
 }
@@ -97,11 +100,22 @@ type Framed interface {
 func Standard(next Executor, worker string) Executor {
 	// Masked lies inside the layers that cut the log or insert lines into it. Otherwise they could
 	// split a secret before it is masked.
-	limited := WithFiles(BlameWorker(Timed(Limited(Masked(Echoed(scanned{next}))))))
+	limited := WithFiles(BlameWorker(announcesEnd{Timed(Limited(Masked(Echoed(scanned{next}))))}))
 	if _, ok := next.(Framed); ok {
 		return limited
 	}
 	return Logged(limited, worker)
+}
+
+// announcesEnd calls a task's OnBuildEnd.
+type announcesEnd struct{ next Executor }
+
+func (e announcesEnd) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
+	outcome, err := e.next.Run(ctx, t, out)
+	if t.OnBuildEnd != nil {
+		t.OnBuildEnd()
+	}
+	return outcome, err
 }
 
 // Refuse returns an executor that runs nothing: every attempt ends with the outcome.
