@@ -190,8 +190,10 @@ func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string)
 		for i, piece := range b.Manifest.Pieces {
 			name := fmt.Sprint(b.Id, ".", i)
 			sizes[name] = piece.StoredBytes
+			// weir raft may-stop does not wait for caches, so a corrupted copy may have been the last.
+			mayBeLost := b.Kind == pb.BundleKind_BUNDLE_CACHE && w.flipped[name]
 			// Nodes do not replicate a cache that a newer one has replaced.
-			if b.Committed && !b.InBucket && !b.Replaced {
+			if b.Committed && !b.InBucket && !b.Replaced && !mayBeLost {
 				needed = append(needed, name)
 			}
 		}
