@@ -19,8 +19,14 @@ func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
 		switch request := call.Command.(type) {
 		case *raft.RequestPreVoteRequest:
 			request.ID = idOfKnownVoter(r, request.ID)
+			if leader := findStaleLeader(r); leader != "" {
+				request.Addr = []byte(leader) // a pre-vote is not recorded, and Raft objects only to other addresses
+			}
 		case *raft.RequestVoteRequest:
 			request.ID = idOfKnownVoter(r, request.ID)
+			if findStaleLeader(r) != "" {
+				request.LeadershipTransfer = true // makes Raft consider the request although it knows a leader
+			}
 		}
 		select {
 		case n.wire.Calls <- call:
@@ -28,6 +34,20 @@ func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
 			return
 		}
 	}
+}
+
+// findStaleLeader returns the address of a leader that Raft still names although this node has
+// given up on that leader, or "".
+//
+// hashicorp/raft notes the sender of a snapshot as the leader even while it is a candidate, and
+// only a follower ever forgets a leader. If the sender dies, the candidate refuses every vote,
+// "since we have a leader". Its own log is behind, so nobody may ever win.
+func findStaleLeader(r *raft.Raft) raft.ServerAddress {
+	if r.State() != raft.Candidate {
+		return ""
+	}
+	leader, _ := r.LeaderWithID()
+	return leader
 }
 
 // idOfKnownVoter returns the candidate's id if this node knows it as a voter, and otherwise the id

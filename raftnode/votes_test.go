@@ -2,7 +2,10 @@ package raftnode
 
 import (
 	"errors"
+	"strings"
 	"testing"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -47,6 +50,40 @@ func TestAbsentMemberVotesOnceTheLeaderIsDead(t *testing.T) {
 	leader.kill()
 
 	absent.start()
+	c.propose("after")
+	c.converge("before", "after")
+}
+
+// A node that has given up on the leader still gets the start of that leader's snapshot. The only
+// other living node needs its vote.
+func TestCandidateVotesAfterASnapshotOfTheDeadLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newTestCluster(t, 3, steady)
+	c.startAll()
+	c.voters("n1", "n2", "n3")
+	leader := c.leader()
+	behind := c.followers(leader)[0]
+	c.net.cut(behind.addr)
+	c.propose("before")
+	leader.kill()
+	r := behind.node.raft.Load()
+	eventually(t, "a candidate", func() error {
+		if r.State() != raft.Candidate {
+			return errors.New("it still follows")
+		}
+		return nil
+	})
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.node.ID()), Addr: []byte(leader.node.wire.LocalAddr())}
+	snapshot := &raft.InstallSnapshotRequest{
+		RPCHeader: header, SnapshotVersion: raft.SnapshotVersionMax, Term: r.CurrentTerm(), LastLogIndex: 100, Size: 100,
+		Configuration: raft.EncodeConfiguration(raft.Configuration{Servers: configuredServers(r)}),
+	}
+	answer := make(chan raft.RPCResponse, 1)
+	behind.node.wire.Calls <- raft.RPC{Command: snapshot, Reader: strings.NewReader("cut off"), RespChan: answer}
+	<-answer
+
+	c.net.heal(behind.addr)
 	c.propose("after")
 	c.converge("before", "after")
 }
