@@ -71,7 +71,8 @@ func installBackupAgent(ctx context.Context, cl *client.Client, agent setup.Back
 	return strings.TrimSpace(problem + "\n" + lastLine), nil
 }
 
-// awaitBackup waits until the agent runs and the cluster has recorded a backup after a time.
+// awaitBackup waits until the agent runs and reports no failure, and the cluster has recorded a backup after a time.
+// ok is false if the agent does not run, or the cluster has no such backup.
 func awaitBackup(ctx context.Context, cl *client.Client, agent setup.BackupAgent, after time.Time) (_ setup.AgentState, ok bool, _ error) {
 	deadline := time.Now().Add(backupAgentTimeout)
 	for {
@@ -80,7 +81,9 @@ func awaitBackup(ctx context.Context, cl *client.Client, agent setup.BackupAgent
 			return state, false, err
 		}
 		ok = state == setup.AgentRunning && readLastBackup(ctx, cl).After(after)
-		if ok || time.Now().After(deadline) {
+		// A last failure may be from before the agent got its new capability.
+		isWorking := ok && !strings.Contains(agent.ReadLastLogLine(), failedSnapshotText)
+		if isWorking || time.Now().After(deadline) {
 			return state, ok, nil
 		}
 		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
