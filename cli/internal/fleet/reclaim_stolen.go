@@ -287,7 +287,7 @@ func (r *reclaimer) replaceGossipKey(ctx context.Context) error {
 		if n.settings.GossipKey == "" {
 			continue
 		}
-		gossiping[n], err = capfile.ClientAt(r.Env, admin, []string{n.node.Address()})
+		gossiping[n], err = r.connectToNode(admin, n)
 		if err != nil {
 			return err
 		}
@@ -313,6 +313,20 @@ func (r *reclaimer) replaceGossipKey(ctx context.Context) error {
 		err = errors.Join(err, n.describeError(n.remote.ReplaceGossipKey(n.old, text)))
 	}
 	return r.ReportSuccess(err, "the nodes use a new gossip key")
+}
+
+// connectToNode returns a client for one node alone. Its calls wait for a node that has just
+// started, and has yet to catch up.
+func (r *reclaimer) connectToNode(admin capability.Capability, n *reclaimedNode) (*client.Client, error) {
+	admin, err := admin.At([]string{n.node.Address()}, admin.Pins())
+	if err != nil {
+		return nil, err
+	}
+	options, err := r.CompleteOptions(client.Options{FixedAddresses: true, RetryFor: r.Wait, Notice: r.PrintNotice})
+	if err != nil {
+		return nil, err
+	}
+	return client.New(admin, options)
 }
 
 // createGossipKey puts a new key into the directory, unless an earlier run has.
