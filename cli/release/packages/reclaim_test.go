@@ -13,7 +13,7 @@ const (
 	reclaimCluster = "weir setup reclaim n1 n2 n3"
 	// reclaimSteps matches the output lines at which interruptAtEachStep interrupts weir setup
 	// reclaim.
-	reclaimSteps = `^weir: (node n[12] (trusts .|uses)|wrote [^ ]*|worker linux/n3 trusts .|revoked|the nodes use a new gossip key)`
+	reclaimSteps = `^weir: (node n[12] (trusts .|uses)|wrote [^ ]*|worker linux/n3 trusts .|revoked)`
 )
 
 // emptyMachine is a script that removes everything that weir setup has put on a node that has no
