@@ -56,7 +56,9 @@ func TestSetupUpgradeOfAgedCluster(t *testing.T) {
 		node.run("dpkg --install " + oldPackage)
 	})
 	c.checkIsBack(lostJob)
-	c.own.expect(offer, 0, "hourly snapshots")
+	if said := c.own.expect(offer, 0, "replacing weir-cluster/backup-agent.cap"); strings.Contains(said, "warning: weir-backup") {
+		t.Errorf("set-up warns of the agents that it has just repaired:\n%s", said)
+	}
 	c.checkAgentsStoreSnapshots()
 	c.checkRuns("0.5.0", agedNodes...)
 }
