@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -91,6 +92,7 @@ type Copy struct {
 	Record
 	Dir     string
 	readers []context.CancelCauseFunc // each stops a reader of the idle copy
+	reading sync.WaitGroup            // counts the readers that have not returned yet
 	// generation counts how often the copy was put back into the store. A sync marks the copy as
 	// synced only if this has not changed meanwhile.
 	generation uint64

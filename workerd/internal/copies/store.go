@@ -319,6 +319,8 @@ func (s *Store) ReadCopy(ctx context.Context, matches func(*Copy) bool, read fun
 	}
 	c := s.idle[i]
 	c.readers = append(c.readers, stop)
+	c.reading.Add(1)
+	defer c.reading.Done()
 	s.mu.Unlock()
 	err := read(ctx, c.TreeDir())
 	return cmp.Or(context.Cause(ctx), err)

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -33,6 +35,34 @@ func TestJobTakesCopyFromItsReader(t *testing.T) {
 	err := s.ReadCopy(t.Context(), func(*Copy) bool { return true }, func(_ context.Context, dir string) error {
 		if s.TakeCopy(func(c *Copy) bool { return c.Key == key }) == nil || isDir(dir) {
 			t.Error("the job has no copy, or the reader can still reach it")
+		}
+		return nil
+	})
+	if !errors.Is(err, ErrTaken) {
+		t.Errorf("got %v, want the read to be void", err)
+	}
+}
+
+// The space of a removed file is free only once its reader has closed it.
+func TestPruneWaitsForTheReadersOfACopy(t *testing.T) {
+	s := storeWithCopy(t, Key{Name: "c"})
+	isReading, isPruned := make(chan struct{}), make(chan struct{})
+	var pruning sync.WaitGroup
+	defer pruning.Wait()
+	pruning.Go(func() {
+		defer close(isPruned)
+		<-isReading
+		if err := s.Prune(t.Context(), time.Now().Add(time.Hour), func() bool { return false }); err != nil {
+			t.Error(err)
+		}
+	})
+	err := s.ReadCopy(t.Context(), func(*Copy) bool { return true }, func(ctx context.Context, _ string) error {
+		close(isReading)
+		<-ctx.Done()
+		select {
+		case <-isPruned:
+			t.Error("Prune has returned while the copy was still being read")
+		case <-time.After(100 * time.Millisecond):
 		}
 		return nil
 	})

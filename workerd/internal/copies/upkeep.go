@@ -52,6 +52,7 @@ func (s *Store) Prune(ctx context.Context, before time.Time, enough func() bool)
 		if len(s.RemoveIdle(func(other *Copy) bool { return other == c })) > 0 {
 			s.AddNote(c.Key, "this worker has removed its copy for lack of disk space")
 			s.forgetCopy(c)
+			c.reading.Wait() // an open file keeps its space, and the caller measures what was freed
 			err = errors.Join(err, owndir.RemoveAll(c.Dir))
 		}
 	}
