@@ -138,7 +138,7 @@ examples: build ## run everything under examples/
 
 # The BuildKit that make test-deps installs, if it has.
 BUILDKIT := $(lastword $(wildcard $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/buildkit-v*))
-bench: build ## measure everything against its limit; takes half an hour
+bench: build ## measure everything against its limit; takes about an hour
 	@PATH="$$PATH$(addprefix :,$(BUILDKIT))" bin/weir bench
 	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/internal/kind/obuilder
 	@$(GO) test -run '^$$' -bench RecordOfSources -benchtime 9x ./workerd/internal/kind/command
