@@ -38,12 +38,13 @@ type history struct {
 	// that commit is missing locally or is HEAD.
 	pinned string
 	tags   []tag
+	// shallowRoots are the commits whose parents the user's own repository lacks.
+	shallowRoots []string
 }
 
-// selectHistory chooses the commits and tags to export. alreadyShallow lists the commits whose
-// parents the user's own repository lacks.
-func (x *export) selectHistory(ctx context.Context, alreadyShallow []string) (*history, error) {
-	h, head := &history{pinned: x.findPinned(ctx)}, x.refs.head
+// selectHistory chooses the commits and tags to export.
+func (x *export) selectHistory(ctx context.Context, shallowRoots []string) (*history, error) {
+	h, head := &history{pinned: x.findPinned(ctx), shallowRoots: shallowRoots}, x.refs.head
 	tips := append(slices.Collect(maps.Values(x.refs.branches)), head, h.pinned)
 	slices.Sort(tips)
 	tips = slices.DeleteFunc(slices.Compact(tips), func(commit string) bool { return commit == "" })
@@ -69,7 +70,7 @@ func (x *export) selectHistory(ctx context.Context, alreadyShallow []string) (*h
 			}
 		}
 	}
-	for _, commit := range alreadyShallow {
+	for _, commit := range shallowRoots {
 		if isSent[commit] {
 			isShallow[commit] = true
 		}

@@ -225,46 +225,28 @@ func TestExportNamesFileThatIsHeldBack(t *testing.T) {
 	}
 }
 
-func TestExportHoldsBackFileThatLastCommitWithdraws(t *testing.T) {
-	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
-	store, dir := newStore(t), newRepository(t)
-	askGit(dir, commit+"from b9^0\nM 644 inline key\ndata 6\nsecret\n"+commit+"D key\n", "fast-import", "--quiet")
-	if got := askGit(dir, "", "show", "HEAD~1:key"); got != "secret" {
-		t.Fatalf("the user's git shows %q", got)
-	}
-	if got := askGit(exportRepository(t, store, dir), "", "show", "HEAD~1:key"); got != "failed" {
-		t.Errorf("the job's git shows %q", got)
-	}
-}
-
 func TestExportFollowsWithdrawnFileThroughRenamesAndMerges(t *testing.T) {
 	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
 	const side = "commit refs/heads/side\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\nfrom b9^0\n"
 	const first, merge = commit + "from b9^0\n", "merge refs/heads/side\n"
-	write := func(name, lastLine string) string {
-		return "M 644 inline " + name + "\ndata <<END\n" + strings.Repeat("setting\n", 20) + lastLine + "\nEND\n"
-	}
-	toExample := first + write(`"k\303\251y"`, "secret") + commit + `D "k\303\251y"` + "\n" + write("example", "none")
-	sideRenames := first + write("a", "secret") + strings.Replace(side, "b9^0", "refs/heads/b9", 1) + "D a\n" + write("b", "none")
+	toExample := first + describeWrite(`"k\303\251y"`, "secret") + commit + `D "k\303\251y"` + "\n" + describeWrite("example", "none")
+	sideRenames := first + describeWrite("a", "secret") + strings.Replace(side, "b9^0", "refs/heads/b9", 1) + "D a\n" + describeWrite("b", "none")
 	for name, c := range map[string]struct {
 		history, ignored string
 		isSent           bool
 	}{
-		"renamed, then deleted": {history: first + write("a", "secret") + commit + "R a b\n" + commit + "R b c\n" + commit + "D c\n"},
-		"edited in a rename":    {history: first + write("a", "none") + commit + "D a\n" + write("b", "secret") + commit + "D b\n"},
-		"added in a merge":      {history: side + first + merge + write("a", "secret") + commit + "D a\n"},
-		"dropped in a merge":    {history: side + first + write("a", "secret") + commit + merge + "D a\n"},
-		"left out of a merge":   {history: side + write("a", "secret") + first + merge},
-		"renamed by the side":   {history: sideRenames + commit + merge + "D a\n" + write("b", "none"), isSent: true},
+		"renamed, then deleted": {history: first + describeWrite("a", "secret") + commit + "R a b\n" + commit + "R b c\n" + commit + "D c\n"},
+		"edited in a rename":    {history: first + describeWrite("a", "none") + commit + "D a\n" + describeWrite("b", "secret") + commit + "D b\n"},
+		"added in a merge":      {history: side + first + merge + describeWrite("a", "secret") + commit + "D a\n"},
+		"dropped in a merge":    {history: side + first + describeWrite("a", "secret") + commit + merge + "D a\n"},
+		"left out of a merge":   {history: side + describeWrite("a", "secret") + first + merge},
+		"renamed by the side":   {history: sideRenames + commit + merge + "D a\n" + describeWrite("b", "none"), isSent: true},
 		"replaced and ignored":  {history: toExample, ignored: "k*y"},
 		"only renamed":          {history: toExample, isSent: true},
 	} {
 		store, dir := newStore(t), newRepository(t)
-		askGit(dir, c.history, "fast-import", "--quiet")
+		askGit(dir, c.history+commit, "fast-import", "--quiet") // the last commit makes the file an older one
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte(c.ignored), 0o644))
-		hasSecret := func(dir string) bool {
-			return strings.Contains(askGit(dir, "", "cat-file", "--batch-all-objects", "--batch"), "secret")
-		}
 		if !hasSecret(dir) {
 			t.Fatalf("%s: the user's repository lacks the file", name)
 		}

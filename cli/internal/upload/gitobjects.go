@@ -72,7 +72,7 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []stri
 			older, isPartial = allOlder, false
 		}
 	}
-	withdrawn, err := x.listWithdrawnFiles(ctx, h.commits)
+	withdrawn, err := x.listWithdrawnFiles(ctx, h, files)
 	for _, id := range current {
 		delete(withdrawn, id)
 	}

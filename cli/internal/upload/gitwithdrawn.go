@@ -15,30 +15,67 @@ import (
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// listWithdrawnFiles returns the files that unpushed commits have added and then deleted. They may
+// listWithdrawnFiles returns the files that unpushed commits have written and then deleted. They may
 // be secrets that were committed by mistake. The result maps their object ids to their names, as
 // git quotes them.
-func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (map[string]string, error) {
-	if len(commits) == 0 {
+//
+// Everyday commands such as git show need the files of h.snapshots, whose ids are in snapshotFiles.
+// So such a file counts only if unpushed commits have added it, and git now ignores its name.
+func (x *export) listWithdrawnFiles(ctx context.Context, h *history, snapshotFiles []string) (map[string]string, error) {
+	if len(h.commits) == 0 {
 		return nil, nil
 	}
-	changes, err := x.diffUnpushed(ctx, commits)
+	changes, err := x.diffUnpushed(ctx, h)
 	if err != nil {
 		return nil, err
 	}
+	isIgnored := changes.findIgnoredRemovals(ctx, x.from)
 	names := map[string]string{}
-	for _, name := range slices.Sorted(maps.Keys(changes.findWithdrawn(ctx, x.from))) {
+	for _, name := range slices.Sorted(maps.Keys(changes.findWithdrawn(isIgnored))) {
 		for _, id := range changes.versions[name] {
 			names[id] = name
 		}
 	}
-	return names, nil
+	isSecret := func(name string) bool { return isIgnored[name] && changes.hasCreated(name) }
+	isWithdrawn := func(id string) bool { return names[id] != "" }
+	needed := snapshotFiles
+	if slices.ContainsFunc(slices.Collect(maps.Keys(isIgnored)), isSecret) && slices.ContainsFunc(needed, isWithdrawn) {
+		needed, err = x.listFilesReplacedInHead(ctx, h.snapshots, isSecret)
+	}
+	for _, id := range needed {
+		delete(names, id)
+	}
+	return names, err
 }
 
-// diffUnpushed returns the changes in the unpushed commits among commits.
-func (x *export) diffUnpushed(ctx context.Context, commits []string) (*fileChanges, error) {
-	unpushed, err := x.runGit(ctx, commits, "rev-list", "--parents", fmt.Sprint("--max-count=", maxCommitsWithFiles),
-		"--stdin", "--not", "--remotes")
+// listFilesReplacedInHead returns the ids of the files that commits have, and that HEAD lacks or
+// has in another version. It leaves out the names for which isSkipped is true.
+func (x *export) listFilesReplacedInHead(ctx context.Context, commits []string, isSkipped func(name string) bool) (ids []string, err error) {
+	var pairs []string
+	for _, commit := range commits {
+		pairs = append(pairs, commit+" "+x.refs.head) // git takes the second commit for the first one's parent
+	}
+	out, err := x.runGit(ctx, pairs, "diff-tree", "--stdin", "--no-commit-id", "-r")
+	if err != nil {
+		return nil, err
+	}
+	for name, versions := range parseFileChanges(out).versions {
+		if !isSkipped(name) {
+			ids = append(ids, versions...)
+		}
+	}
+	return ids, nil
+}
+
+// diffUnpushed returns the changes in the unpushed commits of a history.
+func (x *export) diffUnpushed(ctx context.Context, h *history) (*fileChanges, error) {
+	revisions := slices.Clone(h.commits)
+	for _, commit := range slices.Concat(h.shallowRoots, x.listFetchedTips(ctx)) {
+		revisions = append(revisions, "^"+commit)
+	}
+	// FETCH_HEAD may name a commit that git has pruned since. A partial clone must not fetch it again.
+	unpushed, err := x.runGit(ctx, revisions, "rev-list", "--parents", fmt.Sprint("--max-count=", maxCommitsWithFiles),
+		"--ignore-missing", "--missing=allow-any", "--stdin", "--not", "--remotes")
 	if err != nil || unpushed == "" {
 		return &fileChanges{}, err
 	}
@@ -113,11 +150,15 @@ func (c *fileChanges) listOldNames() []string {
 	return slices.Concat(slices.Collect(maps.Values(c.oldNames))...)
 }
 
-// findWithdrawn returns the deleted names and their earlier names. A renamed file counts as deleted
-// if git now ignores its old name, because git takes the change from .env to .env.example for a rename.
-func (c *fileChanges) findWithdrawn(ctx context.Context, dir string) map[string]bool {
+// hasCreated reports whether the commits have added a file of that name, or renamed one to it.
+func (c *fileChanges) hasCreated(name string) bool {
+	return c.isAdded[name] || len(c.oldNames[name]) > 0
+}
+
+// findIgnoredRemovals returns the deleted names, and the old names of renamed files, that git now ignores.
+func (c *fileChanges) findIgnoredRemovals(ctx context.Context, dir string) map[string]bool {
 	quotedNames := map[string]string{}
-	for _, quoted := range c.listOldNames() {
+	for _, quoted := range slices.Concat(c.deleted, c.listOldNames()) {
 		name := quoted
 		if quoted[0] == '"' {
 			name, _ = strconv.Unquote(quoted) // Go knows all of git's escapes
@@ -127,11 +168,18 @@ func (c *fileChanges) findWithdrawn(ctx context.Context, dir string) map[string]
 		}
 	}
 	// Ignore the error: listing the tree's files reports ignore rules that git cannot read.
-	isIgnored, _ := tree.FindIgnoredByRules(ctx, dir, slices.Sorted(maps.Keys(quotedNames)))
-	pending := slices.Clone(c.deleted)
-	for name := range isIgnored {
-		pending = append(pending, quotedNames[name])
+	names, _ := tree.FindIgnoredByRules(ctx, dir, slices.Sorted(maps.Keys(quotedNames)))
+	isIgnored := map[string]bool{}
+	for name := range names {
+		isIgnored[quotedNames[name]] = true
 	}
+	return isIgnored
+}
+
+// findWithdrawn returns the deleted names and their earlier names. A renamed file counts as deleted
+// if git now ignores its old name, because git takes the change from .env to .env.example for a rename.
+func (c *fileChanges) findWithdrawn(isIgnored map[string]bool) map[string]bool {
+	pending := slices.AppendSeq(slices.Clone(c.deleted), maps.Keys(isIgnored))
 	isWithdrawn := map[string]bool{}
 	for i := 0; i < len(pending); i++ {
 		if !isWithdrawn[pending[i]] {
