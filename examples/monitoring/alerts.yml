@@ -160,12 +160,16 @@ groups:
           summary: "pool {{ $labels.pool }} lacks {{ $value }} of its workers: they are not connected to the cluster"
           action: "'weir worker list {{ $labels.pool }}' lists them; a worker's log says which addresses it tried and why each failed. To end this alert, run 'weir worker forget' for a worker that is gone for good, or 'weir worker pause' for one that comes back"
       - alert: WeirWorkerKeepsFailing
-        expr: max by (pool, worker) (weir_failures_blamed)
+        # The worker is blamed, or all ready workers of its pool keep failing.
+        expr: >-
+          max by (pool, worker) (weir_failures_blamed)
+          or max by (pool, worker) (weir_failures_in_a_row)
+          and on (pool) count by (pool) (max by (pool, worker) (weir_failures_in_a_row)) >= max by (pool) (weir_workers{state="ready"})
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "worker {{ $labels.worker }} of pool {{ $labels.pool }} has failed {{ $value }} attempts at work that succeeds elsewhere"
-          action: "'weir worker show {{ $labels.pool }} {{ $labels.worker }}' lists its jobs. Repair the machine and run 'weir worker unpause'"
+          summary: "worker {{ $labels.worker }} of pool {{ $labels.pool }} keeps failing: {{ $value }} attempts so far"
+          action: "'weir status' says whether the same work succeeds elsewhere, and 'weir worker show {{ $labels.pool }} {{ $labels.worker }}' lists its jobs. If the machine is at fault, repair it and run 'weir worker unpause'"
       - alert: WeirLeasesExpire
         expr: increase(weir_attempts_total{outcome="worker lost"}[10m]) > 0
         labels: {severity: ticket}

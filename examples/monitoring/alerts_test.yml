@@ -108,6 +108,7 @@ tests:
     input_series:
       - {series: 'weir_failures_blamed{instance="n1",pool="linux",worker="w5"}', values: '6x3 7x12 stale'}
       - {series: 'weir_failures_in_a_row{instance="n1",pool="linux",worker="w1"}', values: '50x20'}
+      - {series: 'weir_workers{instance="n1",pool="linux",state="ready"}', values: '5x20'}
     alert_rule_test:
       - {eval_time: 5m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
       - eval_time: 12m
@@ -115,8 +116,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, pool: linux, worker: w5}
             exp_annotations:
-              summary: worker w5 of pool linux has failed 7 attempts at work that succeeds elsewhere
-              action: "'weir worker show linux w5' lists its jobs. Repair the machine and run 'weir worker unpause'"
+              summary: "worker w5 of pool linux keeps failing: 7 attempts so far"
+              action: "'weir status' says whether the same work succeeds elsewhere, and 'weir worker show linux w5' lists its jobs. If the machine is at fault, repair it and run 'weir worker unpause'"
+      - {eval_time: 20m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
+  - name: a pool's only ready worker fails every build, until one succeeds
+    interval: 1m
+    input_series:
+      - {series: 'weir_failures_in_a_row{instance="n1",pool="mac",worker="m1"}', values: '5x3 8x12 stale'}
+      - {series: 'weir_workers{instance="n1",pool="mac",state="ready"}', values: '1x20'}
+      - {series: 'weir_workers{instance="n1",pool="mac",state="paused"}', values: '2x20'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
+      - eval_time: 12m
+        alertname: WeirWorkerKeepsFailing
+        exp_alerts:
+          - exp_labels: {severity: ticket, pool: mac, worker: m1}
+            exp_annotations:
+              summary: "worker m1 of pool mac keeps failing: 8 attempts so far"
+              action: "'weir status' says whether the same work succeeds elsewhere, and 'weir worker show mac m1' lists its jobs. If the machine is at fault, repair it and run 'weir worker unpause'"
       - {eval_time: 20m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
   - name: a git server that is away is not the workers' fault
     interval: 1m

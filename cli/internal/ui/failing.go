@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -62,30 +63,49 @@ type FailingWorkers struct {
 const maxFailingNamed = 5
 
 // FindFailingWorkers returns one finding for each pool that has ready workers that are blamed for
-// failures.
+// failures, or whose ready workers all keep failing. In the second case no worker can be blamed,
+// since there is no success to compare with.
 func FindFailingWorkers(workers []*pb.Worker) (found []FailingWorkers) {
 	var pools []string
-	ready, failing := map[string]int{}, map[string][]*pb.Worker{}
+	readyByPool := map[string][]*pb.Worker{}
 	for _, w := range workers {
 		if w.State != "ready" {
 			continue
 		}
-		ready[w.Pool]++
-		if BlameOf(w) == nil {
-			continue
-		}
-		if len(failing[w.Pool]) == 0 {
+		if len(readyByPool[w.Pool]) == 0 {
 			pools = append(pools, w.Pool)
 		}
-		failing[w.Pool] = append(failing[w.Pool], w)
+		readyByPool[w.Pool] = append(readyByPool[w.Pool], w)
 	}
 	for _, pool := range pools {
-		found = append(found, FailingWorkers{describeFailing(failing[pool], ready[pool]), failing[pool]})
+		ready := readyByPool[pool]
+		blamed := slices.DeleteFunc(slices.Clone(ready), func(w *pb.Worker) bool { return BlameOf(w) == nil })
+		switch {
+		case len(blamed) > 0:
+			found = append(found, FailingWorkers{describeBlamed(blamed, len(ready)), blamed})
+		case !slices.ContainsFunc(ready, func(w *pb.Worker) bool { return w.Failing == nil }):
+			found = append(found, FailingWorkers{describeFailingPool(ready), ready})
+		}
 	}
 	return found
 }
 
-func describeFailing(failing []*pb.Worker, ready int) string {
+// describeFailingPool describes a pool whose ready workers all keep failing.
+func describeFailingPool(ready []*pb.Worker) string {
+	first := ready[0]
+	if len(ready) == 1 {
+		return fmt.Sprintf("worker %s of pool %s has failed %d attempts in a row, and the pool has no other ready worker; "+
+			"the cause may be the worker or the jobs", first.Name, first.Pool, first.Failing.Failures)
+	}
+	fewest := first.Failing.Failures
+	for _, w := range ready {
+		fewest = min(fewest, w.Failing.Failures)
+	}
+	return fmt.Sprintf("all %d ready workers of pool %s have failed at least %d attempts in a row; "+
+		"the cause may be the workers or the jobs", len(ready), first.Pool, fewest)
+}
+
+func describeBlamed(failing []*pb.Worker, ready int) string {
 	first := failing[0]
 	if len(failing) == 1 {
 		return fmt.Sprintf("worker %s of pool %s %s", first.Name, first.Pool, DescribeBlame(first))

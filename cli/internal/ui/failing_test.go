@@ -35,3 +35,25 @@ func TestFailingWorkersAreNamedByPool(t *testing.T) {
 		t.Errorf("the findings are %q, want %q", findings, want)
 	}
 }
+
+func TestPoolIsNamedIfAllReadyWorkersKeepFailing(t *testing.T) {
+	workers := []*pb.Worker{
+		{Pool: "alone", Name: "a1", State: "ready", Failing: &pb.FailureStreak{Failures: 6}},
+		{Pool: "alone", Name: "a2", State: "paused"},
+		{Pool: "both", Name: "b1", State: "ready", Failing: &pb.FailureStreak{Failures: 9}},
+		{Pool: "both", Name: "b2", State: "ready", Failing: &pb.FailureStreak{Failures: 5}},
+		{Pool: "half", Name: "h1", State: "ready", Failing: &pb.FailureStreak{Failures: 20}},
+		{Pool: "half", Name: "h2", State: "ready"},
+		{Pool: "paused", Name: "p1", State: "paused", Failing: &pb.FailureStreak{Failures: 5}},
+	}
+	var findings []string
+	for _, found := range FindFailingWorkers(workers) {
+		findings = append(findings, found.Text)
+	}
+	if want := []string{
+		"worker a1 of pool alone has failed 6 attempts in a row, and the pool has no other ready worker; the cause may be the worker or the jobs",
+		"all 2 ready workers of pool both have failed at least 5 attempts in a row; the cause may be the workers or the jobs",
+	}; !slices.Equal(findings, want) {
+		t.Errorf("the findings are %q, want %q", findings, want)
+	}
+}
