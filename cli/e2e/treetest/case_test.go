@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -105,4 +106,49 @@ func beginNextCommand(h *history, c *command, name string) error {
 	h.must(err)
 	_, err = h.workspace.Begin(ctx, sent, c.request)
 	return err
+}
+
+// Branches whose names differ only in case stay apart on the worker, also if its disk ignores case.
+func TestBranchInOtherCase(t *testing.T) {
+	t.Parallel()
+	for _, branch := range []string{"Main", "Main/fix"} {
+		for _, isLive := range []bool{false, true} {
+			t.Run(fmt.Sprint(branch, ", live: ", isLive), func(t *testing.T) {
+				h := newCaseHistory(t)
+				commit := []string{"-c", "user.name=a", "-c", "user.email=a@localhost", "commit", "--quiet", "--allow-empty", "--message=next"}
+				h.runGit("symbolic-ref", "HEAD", "refs/heads/main")
+				h.runGit("add", ".")
+				h.runGit(commit...)
+				c := &command{followsEdits: isLive}
+				h.beginCommand(c)
+				bringToWorker := func() {
+					_, err := h.workspace.End(t.Context(), 1, c.request, nil) // without changes, no scratch file is needed
+					h.must(err)
+					h.beginCommand(c)
+				}
+				if isLive {
+					follower, _, _ := h.followEdits(c.result, upload.FollowOptions{}, func(name string) { t.Errorf("%s is refused", name) })
+					bringToWorker = func() { follower.Deliver(t.Context()) }
+				}
+				for _, step := range [][]string{
+					{"checkout", "--quiet", "-b", branch}, commit, {"status"}, {"checkout", "--quiet", "main"}, commit,
+					{"checkout", "--quiet", branch}, {"branch", "--force", "main", "main~1"},
+				} {
+					h.runGit(step...)
+					bringToWorker()
+					h.compareBranches()
+				}
+			})
+		}
+	}
+}
+
+func (h *history) compareBranches() {
+	ask := func(dir string) string {
+		out, err := exec.Command("git", "-C", dir, "rev-parse", "HEAD", "main", "--symbolic-full-name", "HEAD").CombinedOutput()
+		return fmt.Sprint(string(out), err)
+	}
+	if got, want := ask(h.workspace.Checkout()), ask(h.top); got != want {
+		h.failf("the job's git says %q, want %q", got, want)
+	}
 }

@@ -255,3 +255,20 @@ func TestExportFollowsWithdrawnFileThroughRenamesAndMerges(t *testing.T) {
 		}
 	}
 }
+
+func TestExportOfTwinBranchesFitsDiskThatIgnoresCase(t *testing.T) {
+	store, dir := newStore(t), newRepository(t)
+	// Packed refs let this test run on a disk that ignores case, too.
+	main, head := mustRunGit(t, dir, "", "rev-parse", "b1"), mustRunGit(t, dir, "", "rev-parse", "HEAD")
+	packed := fmt.Sprintf("%s refs/heads/Main\n%s refs/heads/main\n", head, main)
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, ".git", "packed-refs"), []byte(packed), 0o644))
+	mustRunGit(t, dir, "", "symbolic-ref", "HEAD", "refs/heads/Main")
+	export := exportRepository(t, store, dir)
+	loose, err := os.ReadDir(filepath.Join(export, ".git", "refs", "heads"))
+	testenv.Must(t, err)
+	if len(loose) != 1 || loose[0].Name() != "Main" {
+		t.Fatalf("the branches with files are %v, want only Main", loose)
+	}
+	testenv.Must(t, os.Remove(filepath.Join(export, ".git", "refs", "heads", "Main"))) // as a worker on such a disk does
+	checkGitsAnswers(t, export, dir, "rev-parse HEAD Main main", "branch --show-current")
+}

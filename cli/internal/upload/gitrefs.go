@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/layers"
 )
 
@@ -143,8 +144,15 @@ func (x *export) addRefs(h *history) {
 	if r.head != "" {
 		x.files["logs/HEAD"] = fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tupload: %s\n", strings.Repeat("0", len(r.head)), r.head, r.describeHead())
 	}
-	for name, commit := range r.branches {
-		x.files[name] = []byte(commit + "\n")
+	var packed []byte
+	hasTwins := r.hasTwinBranches()
+	for _, name := range slices.Sorted(maps.Keys(r.branches)) {
+		if hasTwins {
+			packed = fmt.Appendf(packed, "%s %s\n", r.branches[name], name)
+		}
+		if !hasTwins || name == r.branch { // the worker looks for the current branch in its own file
+			x.files[name] = []byte(r.branches[name] + "\n")
+		}
 	}
 	if r.branches[r.remoteHead] != "" {
 		x.files["refs/remotes/origin/HEAD"] = []byte("ref: " + r.remoteHead + "\n")
@@ -153,7 +161,6 @@ func (x *export) addRefs(h *history) {
 	if h.pinned != "" {
 		x.files["refs/weir/pinned"] = []byte(h.pinned + "\n")
 	}
-	var packed []byte
 	looseTags := 0
 	for _, t := range h.tags {
 		packed = fmt.Appendf(packed, "%s %s\n", t.object, t.name)
@@ -167,6 +174,19 @@ func (x *export) addRefs(h *history) {
 	if len(h.shallow) > 0 {
 		x.files["shallow"] = []byte(strings.Join(h.shallow, "\n") + "\n")
 	}
+}
+
+// hasTwinBranches reports whether a worker's disk may be unable to hold a file for each branch, as
+// for Main beside main, or Main/fix beside main.
+func (r *refs) hasTwinBranches() bool {
+	for name := range r.branches {
+		for other := range r.branches {
+			if name != other && tree.IsWithin(tree.FoldName(name), tree.FoldName(other)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // isPortableRef reports whether a ref's name is a valid file name on every system, and cannot

@@ -444,6 +444,7 @@ func (e *editor) refreshRepositories() {
 	maps.Copy(e.gitSettings, e.settings)
 	for _, prefix := range listRepositories(e.files) {
 		e.noteRefusal(prefix+".git/index", e.replaceIndex(prefix))
+		e.noteRefusal(prefix+".git/packed-refs", revealTwinBranch(e.root, prefix))
 	}
 }
 

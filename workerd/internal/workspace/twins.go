@@ -37,6 +37,45 @@ func (e *editor) checkNewDirectory(name string) error {
 	return nil
 }
 
+// revealTwinBranch removes the file of the current branch if the disk takes it for that of another
+// branch too, as with Main and main. git then finds both in packed-refs, where the client has put them.
+func revealTwinBranch(root *os.Root, prefix string) error {
+	if !ignoresCase(root) {
+		return nil
+	}
+	read := readFromDisk(root)
+	current := readHead(read, prefix)
+	packed, _ := read(prefix + ".git/packed-refs") // without that file there is no twin
+	var isPacked, hasTwin bool
+	for line := range strings.Lines(string(packed)) {
+		commit, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+		if name == current.branch {
+			isPacked = commit == current.commit
+		} else if strings.EqualFold(name, current.branch) {
+			hasTwin = true
+		}
+	}
+	if !isPacked || !hasTwin {
+		return nil
+	}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	dir, base, err := disk.EnterParent(prefix + ".git/" + current.branch)
+	if err == nil {
+		err = dir.Remove(base, false)
+	}
+	if tree.IsGone(err) {
+		return nil
+	}
+	return err
+}
+
+// ignoresCase reports whether the disk of a directory with a .git ignores case. Every workspace has a .git.
+func ignoresCase(root *os.Root) bool {
+	_, err := root.Lstat(".GIT")
+	return err == nil
+}
+
 type twinFinder struct {
 	disk        *tree.Cursor
 	ignoresCase bool
@@ -44,8 +83,7 @@ type twinFinder struct {
 }
 
 func newTwinFinder(root *os.Root) *twinFinder {
-	_, err := root.Lstat(".GIT") // every workspace has a .git
-	return &twinFinder{disk: tree.NewCursor(root), ignoresCase: err == nil, listings: map[string][]string{}}
+	return &twinFinder{disk: tree.NewCursor(root), ignoresCase: ignoresCase(root), listings: map[string][]string{}}
 }
 
 // findTwin returns the name in other case that the disk has in place of name, or "". Names in .git

@@ -214,10 +214,13 @@ func (u *Update) writeFiles(ctx context.Context, root *os.Root, upload *layers.T
 
 // checkNames refuses names that root's file system treats as the same name, also if they come in
 // different layers or edits. It is slow for a large tree, and needed only when a name is new.
+// It skips .git, where clients up to 0.7.0 send a file for each of the branches Main and main.
 func checkNames(root *os.Root, files []tree.File) error {
-	entries := make([]bundle.Entry, len(files))
-	for i, f := range files {
-		entries[i] = bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type)}
+	entries := make([]bundle.Entry, 0, len(files))
+	for _, f := range files {
+		if !tree.IsInGit(f.Name) {
+			entries = append(entries, bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type)})
+		}
 	}
 	return bundle.CheckNames(root, entries)
 }
@@ -248,9 +251,24 @@ func (u *Update) recordStaying(staying []tree.File) {
 // BeginJob is the last step before the job runs, after the sources have their times. It writes git's index, and
 // notes how the files are now. isReowned means that all of them have changed their owner.
 func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
-	if err := u.writeIndexes(root, owner, isReowned); err != nil || u.request == nil {
+	if err := u.writeIndexes(root, owner, isReowned); err != nil {
 		return err
 	}
+	if u.request != nil {
+		if err := u.recordStart(ctx, root, clockDir, isReowned); err != nil {
+			return err
+		}
+	}
+	for _, prefix := range listRepositories(u.files) {
+		if err := revealTwinBranch(root, prefix); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordStart notes how the files of a kept directory are, so that EndJob can find the job's changes.
+func (u *Update) recordStart(ctx context.Context, root *os.Root, clockDir string, isReowned bool) error {
 	u.arrivals = nil // free the lists, which may be large
 	u.redated = nil
 	u.gitSettings = map[string][]byte{}
