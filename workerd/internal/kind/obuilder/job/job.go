@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 )
@@ -108,7 +109,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		}
 		_, isFailure := errors.AsType[*jobfault.Failure](err)
 		mustRunOnce := hasRunCommand.Load() && t.Spec.GetConcurrency().GetKey() != ""
-		if err != nil && !isFailure && mustRunOnce {
+		if err != nil && !isFailure && mustRunOnce && !isOutageBetweenSteps(err) {
 			return nil, fmt.Errorf("%w: %w", jobfault.Failed(notRepeated), err)
 		}
 		if err != nil {
@@ -116,6 +117,14 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		}
 		return executor.Succeeded(id, bases), nil
 	})
+}
+
+// isOutageBetweenSteps reports whether a build has stopped because a service that its next step needs,
+// such as a registry, is unavailable. The earlier steps are complete, and the job may be tried again.
+func isOutageBetweenSteps(err error) bool {
+	_, isOutage := errors.AsType[*outage.Error](err)
+	_, isInStep := errors.AsType[*container.CleanupError](err) // a runtime that hangs counts as an outage too
+	return isOutage && !isInStep
 }
 
 // prepareContext sets a request's build context. If the job's source is only a repository, the
