@@ -98,7 +98,7 @@ type export struct {
 }
 
 // exportVersion must be increased whenever a release exports the same repository differently.
-const exportVersion = 3
+const exportVersion = 4
 
 // exportNote records which state of a repository its export was made from, so that an unchanged
 // export can be reused.
