@@ -83,12 +83,12 @@ engine-deps:
 	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
 
 release-deps: basic-deps
-	@for version in 0.4.0 0.5.0 0.6.0; do \
+	@for version in 0.5.0 0.6.0 0.7.0; do \
 	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
 
-early-release-deps: ## builds releases 0.1.0 to 0.3.0 and a base image, which make test-release and make chaos need
+early-release-deps: ## builds releases 0.1.0 to 0.4.0 and a base image, which make test-release and make chaos need
 	@.ci/base-image >/dev/null
-	@for version in 0.1.0 0.2.0 0.3.0; do .ci/released $$version >/dev/null || exit 1; done
+	@for version in 0.1.0 0.2.0 0.3.0 0.4.0; do .ci/released $$version >/dev/null || exit 1; done
 
 RACE_PACKAGES := ./raftnode/... ./scheduler/... ./workerd/... ./proto/...
 RACE ?= -short $(RACE_PACKAGES)

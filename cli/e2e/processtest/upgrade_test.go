@@ -21,7 +21,7 @@ import (
 )
 
 // previousRelease is the newest release that .ci/released builds.
-const previousRelease = "0.6.0"
+const previousRelease = "0.7.0"
 
 // TestUpgrade starts a cluster of a past release and upgrades it to this build one process at a
 // time, nodes first or workers first. Meanwhile clients of the past release submit and follow
@@ -30,12 +30,12 @@ func TestUpgrade(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	playUpgrades(t, map[string]upgradeCase{
-		"0.4.0-nodes-first":   {"0.4.0", "wal", 13, (*upgrade).nodesFirst},
-		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
 		"0.5.0-nodes-first":   {"0.5.0", "bolt", 14, (*upgrade).nodesFirst},
 		"0.5.0-workers-first": {"0.5.0", "wal", 14, (*upgrade).workersFirst},
 		"0.6.0-nodes-first":   {"0.6.0", "wal", 15, (*upgrade).nodesFirst},
 		"0.6.0-workers-first": {"0.6.0", "bolt", 15, (*upgrade).workersFirst},
+		"0.7.0-nodes-first":   {"0.7.0", "bolt", 16, (*upgrade).nodesFirst},
+		"0.7.0-workers-first": {"0.7.0", "wal", 16, (*upgrade).workersFirst},
 	})
 }
 
@@ -49,6 +49,8 @@ func TestUpgradeFromEarlyReleases(t *testing.T) {
 		"0.2.0-workers-first": {"0.2.0", "bolt", 9, (*upgrade).workersFirst},
 		"0.3.0-nodes-first":   {"0.3.0", "bolt", 12, (*upgrade).nodesFirst},
 		"0.3.0-workers-first": {"0.3.0", "wal", 12, (*upgrade).workersFirst},
+		"0.4.0-nodes-first":   {"0.4.0", "wal", 13, (*upgrade).nodesFirst},
+		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
 	})
 }
 

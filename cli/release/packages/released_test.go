@@ -36,7 +36,8 @@ type oldCluster struct {
 }
 
 // buildReleases returns the files of two releases: this checkout built as release 1.3.0, and
-// release 0.4.0. With withPackages, it includes their packages.
+// release 0.4.0, which is built only for the release-only tests. With withPackages, it includes
+// their packages.
 func buildReleases(t *testing.T, withPackages bool) (files []string) {
 	return buildReleasesFrom(t, "0.4.0", withPackages)
 }

@@ -22,12 +22,12 @@ const (
 	renewSteps   = `^weir: (logging in to .*|node .. uses)`
 )
 
-// The manual's commands upgrade the packages of release 0.4.0 and renew the certificates, under
+// The manual's commands upgrade the packages of release 0.5.0 and renew the certificates, under
 // load and despite interruptions. The release-only tests interrupt the commands at every step, and
 // add more machines and faults.
 func TestSetupUpgrade(t *testing.T) {
 	t.Parallel()
-	c := setUpOldCluster(t, buildReleases(t, true), threeNodes+" --worker admin@n3 --package "+oldPackage)
+	c := setUpOldCluster(t, buildReleasesFrom(t, "0.5.0", true), threeNodes+" --worker admin@n3 --package "+oldPackage)
 	writeDropIn(c.named["n3"], "weir-worker", "Environment=WEIR_SLOTS=0")
 	c.own.expect(upgradePackage, 2, "weir-worker would not start with the new weir: --slots 0")
 	writeDropIn(c.named["n3"], "weir-worker", "")
@@ -47,8 +47,9 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 		plan = c.own.run(command + " --dry-run")
 		return strings.Contains(plan, "(the leader)")
 	})
+	oldVersion := strings.Fields(c.own.run(oldProgram + " --version"))[1]
 	checkSays(c.t, plan, "renew the certificate of node n2", "save a snapshot",
-		"(the leader) runs 0.4.0", "afterwards", "worker linux/n3 runs 0.4.0", "Nothing has been changed")
+		"(the leader) runs "+oldVersion, "afterwards", "worker linux/n3 runs "+oldVersion, "Nothing has been changed")
 	checkLeaderIsPlannedLast(c.t, plan)
 	c.own.run("[ ! -e weir-cluster/snapshots ]")
 	if now := c.listPIDs(names...); now != pids {
