@@ -23,6 +23,7 @@ import (
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
@@ -129,9 +130,8 @@ func (o *submitOptions) buildRequest(e *cmdenv.Env, argv []string) (*pb.SubmitRe
 }
 
 // completeRequest uploads the job's source and fills in the rest of the request. The upload changes
-// the spec, so it must happen before a CI step's request key is computed and before the secrets are
-// sealed. Both depend on the spec.
-func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (err error) {
+// the spec, so it must happen before the secrets are sealed to that spec.
+func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) error {
 	treesync.WarnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.files.UploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
@@ -144,10 +144,7 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *cmdenv.Env, cl *
 	}
 	// Refresh the request key's timestamp, because the key may have expired during a long upload.
 	req.Key.CreatedMs = e.Now().UnixMilli()
-	if o.ciStep != "" {
-		req.Key.Id, err = cistep.RequestKey(o.ciStep, req, o.secrets.SortedIDs())
-	}
-	return err
+	return nil
 }
 
 // poolEnv names the variable that holds the pool when --pool is not given.
@@ -258,7 +255,13 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	if err := o.secrets.Seal(ctx, e, cl, req, secrets); err != nil {
 		return err
 	}
-	reply, err := o.submitOrInterrupt(ctx, e, cl, req, interrupts, giveUp)
+	spec070 := o.files.MakeSpecOf070(req.Spec)
+	if spec070 != nil {
+		if err := o.secrets.Seal(ctx, e, cl, &pb.SubmitRequest{Pool: req.Pool, Spec: spec070}, secrets); err != nil {
+			return err
+		}
+	}
+	reply, err := o.submitOrInterrupt(ctx, e, cl, req, spec070, interrupts, giveUp)
 	if err != nil {
 		return err
 	}
@@ -282,10 +285,27 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *cmdenv.Env, cl *
 	return err
 }
 
+// submitOrFind submits the job, or finds the job of an earlier try. If spec070 is not nil, that try
+// may have had this spec instead. submitOrFind leaves the key and the spec that it used last in req.
+func (o *submitOptions) submitOrFind(
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, spec070 *pb.JobSpec,
+) (*pb.SubmitReply, error) {
+	if o.ciStep != "" {
+		step := cistep.Step{ID: o.ciStep, SecretIDs: o.secrets.SortedIDs(), Spec070: spec070}
+		return step.Submit(ctx, e, cl, req)
+	}
+	reply, err := cl.Submit(ctx, req)
+	if client.Reason(err) != reason.Conflict || spec070 == nil {
+		return reply, err
+	}
+	req.Spec = spec070
+	return cl.Submit(ctx, req)
+}
+
 // submitOrInterrupt submits the job. If an interrupt signal arrives first, it cancels the job and
 // returns an error.
 func (o *submitOptions) submitOrInterrupt(
-	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest,
+	ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, spec070 *pb.JobSpec,
 	interrupts *cmdenv.Interrupts, giveUp context.CancelCauseFunc,
 ) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
@@ -293,11 +313,7 @@ func (o *submitOptions) submitOrInterrupt(
 	answered := make(chan struct{})
 	go func() { // This goroutine ends when the submit call returns. giveUp cancels that call.
 		defer close(answered)
-		if o.ciStep != "" {
-			reply, err = cistep.Submit(ctx, e, cl, req, len(o.secrets.SortedIDs()) > 0)
-		} else {
-			reply, err = cl.Submit(ctx, req)
-		}
+		reply, err = o.submitOrFind(ctx, e, cl, req, spec070)
 	}()
 	if !interrupts.AwaitNext(answered) {
 		return reply, err

@@ -1,15 +1,12 @@
 package cistep
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -19,45 +16,12 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// RequestKey returns the request key of a CI step's build. The key hashes the build's spec as well
-// as the step's id, because the entries of a CI matrix and the commands of a script often share
-// that id. The cache key is hashed into a separate suffix, so that Submit can warn about builds
-// that differ only in their cache keys.
-func RequestKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
-	bare := proto.CloneOf(req.Spec)
-	bare.Layers = nil // Ignore the layers: another upload may have split the same files into different layers.
-	bare.CacheKey = ""
-	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(bare)
-	if err != nil {
-		return "", fmt.Errorf("encode the job's spec: %w", err)
-	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s", step, req.Pool, secretIDs, spec))
-	key := fmt.Sprintf("step-%x", sum[:16])
-	if req.Spec.CacheKey == "" {
-		return key, nil
-	}
-	sum = sha256.Sum256([]byte(req.Spec.CacheKey))
-	return fmt.Sprintf("%s/cache-%x", key, sum[:8]), nil
-}
-
-// entryKey returns the request key of a named build: stepKey followed by a hash of the name. For a
-// build without a name it returns stepKey.
-func entryKey(stepKey, name string) string {
-	if name == "" {
-		return stepKey
-	}
-	sum := sha256.Sum256([]byte(name))
-	return fmt.Sprintf("%s%s%x", stepKey, nameMark, sum[:16])
-}
-
-// nameMark separates the RequestKey from the hash of the build's name.
-const nameMark = "/name-"
-
-// stepKeyOf returns the key that RequestKey computed for a job, without the suffixes that were
-// added later, such as the hash of its name.
-func stepKeyOf(j *pb.Job) string {
-	key, _, _ := strings.Cut(fsm.OriginalKey(j.RequestKey), nameMark)
-	return key
+// Step is a CI step that submits a build.
+type Step struct {
+	ID        string   // the id that all attempts of the step share
+	SecretIDs []string // sorted
+	// Spec070 is the build's spec as release 0.7.0 submits it, or nil if that does not differ.
+	Spec070 *pb.JobSpec
 }
 
 // isFirstAttempt reports whether the CI system says that this step has not been retried.
@@ -65,31 +29,23 @@ func isFirstAttempt() bool {
 	return os.Getenv("GITHUB_RUN_ATTEMPT") == "1" || os.Getenv("BUILDKITE_RETRY_COUNT") == "0"
 }
 
-// variablesAdvice names the usual reason why the entries of a matrix submit equal builds.
-const variablesAdvice = "the step's variables reach the job only with --env NAME=VALUE."
-
-// Submit submits the build of a CI step, or finds the job of an earlier attempt of the step. req
-// must hold the key from RequestKey.
+// Submit submits the step's build, or finds the job of an earlier attempt of the step. It leaves the
+// key and the spec that it used last in req.
 //
 // Builds with different names normally get separate jobs. The exception is a retried step that has
 // submitted the build under only one name: the retry finds that job even under a new name. The
 // exception does not apply to builds with secrets, whose values may differ, as between staging and
 // production. Builds with different cache keys always get separate jobs.
-func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
-	step, name := req.Key.Id, req.About.GetName()
-	req.Key.Id = entryKey(step, name)
+func (s Step) Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+	key, err := s.makeKey(req.Pool, req.Spec)
+	if err != nil {
+		return nil, err
+	}
+	name := req.About.GetName()
+	req.Key.Id = entryKey(key, name)
 	if !isFirstAttempt() {
-		earlier, err := listStepJobs(ctx, cl, req, step)
-		if err != nil {
+		if err := s.adoptEarlierKey(ctx, e, cl, req, key); err != nil {
 			return nil, err
-		}
-		earlier = slices.DeleteFunc(earlier, func(j *pb.Job) bool { return stepKeyOf(j) != step })
-		only := onlyEntryKey(earlier)
-		if only != "" && (!hasSecrets || earlier[0].About.GetName() == name) {
-			req.Key.Id = only
-		}
-		if only != "" && earlier[0].About.GetName() != name {
-			warnOfDuplicate(e, earlier[0], name)
 		}
 		return submitOrReplace(ctx, e, cl, req)
 	}
@@ -97,34 +53,64 @@ func Submit(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.Submi
 	if err != nil {
 		return nil, err
 	}
+	if reply.Repeat {
+		warnOfDuplicate(e, &pb.Job{Id: reply.Job, About: req.About}, name)
+		return reply, nil
+	}
 	// Look for duplicates after submitting. If two matrix entries submit at the same moment, at
 	// least one of them then sees the other's job.
-	// Ignore errors: the job has been submitted, so the caller must get the reply and follow it.
-	jobs, _ := listStepJobs(ctx, cl, req, step)
-	duplicate := slices.IndexFunc(jobs, func(j *pb.Job) bool { return j.Id != reply.Job })
-	switch {
-	case reply.Repeat:
-		warnOfDuplicate(e, &pb.Job{Id: reply.Job, About: req.About}, name)
-	case duplicate >= 0:
-		warnOfDuplicate(e, jobs[duplicate], name)
+	if duplicate := s.findDuplicate(ctx, cl, req, key, reply.Job); duplicate != nil {
+		warnOfDuplicate(e, duplicate, name)
 	}
 	return reply, nil
 }
 
-// warnOfDuplicate warns that the CI step has already submitted an identical build, which is the job
-// duplicate.
-func warnOfDuplicate(e *cmdenv.Env, duplicate *pb.Job, name string) {
-	text := fmt.Sprintf("This step has already submitted the same build, as job %d", duplicate.Id)
-	if other := duplicate.About.GetName(); other != name {
-		text += fmt.Sprintf(" with the name %q", other)
+// adoptEarlierKey gives req the request key of the earlier job that a retry should find, if there is
+// such a job. If the key is one of release 0.7.0, req also gets the spec that belongs to it.
+func (s Step) adoptEarlierKey(ctx context.Context, e *cmdenv.Env, cl *client.Client, req *pb.SubmitRequest, key string) error {
+	spec070 := cmp.Or(s.Spec070, req.Spec)
+	key070, err := s.makeKeyOf070(req.Pool, spec070)
+	if err != nil {
+		return err
 	}
-	e.WarnOnRunPage(text + ". If they should differ: " + variablesAdvice)
+	earlier, err := listStepJobs(ctx, cl, req, key)
+	if err != nil {
+		return err
+	}
+	if key070 != key {
+		earlier070, err := listStepJobs(ctx, cl, req, key070)
+		if err != nil {
+			return err
+		}
+		earlier = append(earlier, earlier070...)
+		slices.SortFunc(earlier, func(a, b *pb.Job) int { return cmp.Compare(b.Id, a.Id) })
+	}
+
+	name := req.About.GetName()
+	ownKeys := []string{entryKey(key, name), entryKey(key070, name)}
+	found := slices.IndexFunc(earlier, func(j *pb.Job) bool { return slices.Contains(ownKeys, fsm.OriginalKey(j.RequestKey)) })
+	if onlyEntryKey(earlier) != "" {
+		isRenamed := earlier[0].About.GetName() != name
+		if isRenamed {
+			warnOfDuplicate(e, earlier[0], name)
+		}
+		if !isRenamed || len(s.SecretIDs) == 0 {
+			found = 0
+		}
+	}
+	if found < 0 {
+		return nil
+	}
+	req.Key.Id = fsm.OriginalKey(earlier[found].RequestKey)
+	if stepKeyOf(earlier[found]) == key070 {
+		req.Spec = spec070
+	}
+	return nil
 }
 
-// listStepJobs returns the jobs of the same build as stepKey, with any name and cache key, the newest first.
+// listStepJobs returns the jobs that were submitted with stepKey under any name, the newest first.
 func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, stepKey string) (jobs []*pb.Job, err error) {
-	prefix, _, _ := strings.Cut(stepKey, "/")
-	list := &pb.ListJobsRequest{Pool: req.Pool, Client: req.Client, RequestKeyPrefix: prefix}
+	list := &pb.ListJobsRequest{Pool: req.Pool, Client: req.Client, RequestKeyPrefix: stepKey}
 	for {
 		page, err := cl.Jobs().ListJobs(ctx, list)
 		switch {
@@ -135,7 +121,8 @@ func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest,
 		case len(page.Jobs) > 0 && page.Jobs[0].RequestKey == "": // an older node has ignored the prefix
 			return nil, nil
 		}
-		jobs = append(jobs, page.Jobs...)
+		// Release 0.7.0 uses the same prefix for builds with a cache key.
+		jobs = append(jobs, slices.DeleteFunc(page.Jobs, func(j *pb.Job) bool { return stepKeyOf(j) != stepKey })...)
 		if page.NextBefore == 0 {
 			return jobs, nil
 		}

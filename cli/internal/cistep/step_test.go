@@ -11,7 +11,7 @@ import (
 func TestStepKeyDependsOnSecretIDsButNotTheirFiles(t *testing.T) {
 	keyWith := func(files ...string) string {
 		secrets := sealing.Secrets{Files: files}
-		key, err := RequestKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.SortedIDs())
+		key, err := Step{ID: "step", SecretIDs: secrets.SortedIDs()}.makeKey("p", &pb.JobSpec{})
 		testenv.Must(t, err)
 		return key
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -60,6 +61,17 @@ func (o *FileOptions) UploadSource(ctx context.Context, e *cmdenv.Env, cl *clien
 		e.PrintStatus("sent what keeps growing as it was at one moment: %s", ui.ListNames(o.sent.Grown))
 	}
 	return err
+}
+
+// MakeSpecOf070 returns a copy of spec with the id that release 0.7.0 gives its upload, by which a
+// retry finds a job of that release. It returns nil if that id does not differ.
+func (o *FileOptions) MakeSpecOf070(spec *pb.JobSpec) *pb.JobSpec {
+	if o.sent == nil || o.sent.ID070 == "" {
+		return nil
+	}
+	spec070 := proto.CloneOf(spec)
+	spec070.Upload = o.sent.ID070
+	return spec070
 }
 
 func isRegularFile(name string) bool {

@@ -29,12 +29,11 @@ import (
 // ErrNoRepository means that a directory has no .git that could be sent.
 var ErrNoRepository = errors.New("it is not the top of a git repository")
 
-// exportGit exports the repositories of a tree into dir, and lists the exported files. state is
-// equal whenever the repositories are in the same state. report comes from makeReport. If it is
-// nil, the previous report stays, so that it need not be sent again.
-func exportGit(ctx context.Context, dir string, repositories []repository, report []byte) (_ *bundle.Selection, state string, err error) {
+// exportGit exports the repositories of a tree into dir, and lists the exported files. report comes
+// from makeReport. If it is nil, the previous report stays, so that it need not be sent again.
+func exportGit(ctx context.Context, dir string, repositories []repository, report []byte) (_ *bundle.Selection, identity gitIdentity, err error) {
 	if len(repositories) == 0 || repositories[0].prefix != "" {
-		return nil, "", ErrNoRepository
+		return nil, identity, ErrNoRepository
 	}
 	var prefixes []byte
 	for _, r := range repositories {
@@ -43,7 +42,7 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 	list := filepath.Join(filepath.Dir(dir), "repositories")
 	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {
 		if err := errors.Join(os.RemoveAll(dir), os.WriteFile(list, prefixes, 0o600)); err != nil {
-			return nil, "", err
+			return nil, identity, err
 		}
 	}
 	pins := map[string]string{} // each submodule's pinned commit, by its prefix
@@ -60,25 +59,25 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 		}
 		note, err := x.updateExport(ctx)
 		if err != nil {
-			return nil, "", fmt.Errorf("prepare .git for the job: %w", err)
+			return nil, identity, fmt.Errorf("prepare .git for the job: %w", err)
 		}
-		state += note.State
+		identity.addRepository(note.Identity)
 		for i, commit := range note.Pins {
 			pins[r.prefix+x.nested[i]+"/"] = commit
 		}
 	}
 	if report != nil {
 		if err := writeIfChanged(filepath.Join(dir, filepath.FromSlash(layers.ReportName)), report); err != nil {
-			return nil, "", err
+			return nil, identity, err
 		}
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return nil, "", err
+		return nil, identity, err
 	}
 	defer root.Close()
 	selection, err := bundle.AllWithStamps(root)
-	return selection, state, err
+	return selection, identity, err
 }
 
 // export builds the reduced copy of one git repository that a job gets.
@@ -109,6 +108,8 @@ type exportNote struct {
 	Pins    []string `json:"pins"`    // export.pinned for each of export.nested
 	Files   int      `json:"files"`
 	Boot    string   `json:"boot"`
+
+	Identity gitIdentity `json:"identity"` // releases up to 0.7.0 leave it out
 }
 
 func digestValues(values ...any) string {
@@ -147,7 +148,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 			return note, err
 		}
 		last = exportNote{}
-	} else if last.Version == note.Version {
+	} else if last.Version == note.Version && last.Identity != (gitIdentity{}) {
 		return last, nil
 	}
 	index, err := x.listIndex(ctx)
@@ -155,6 +156,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 		return note, err
 	}
 	note.Pins = x.listPins(index)
+	note.Identity = x.identifyRepository(string(shallow), excludes, string(attributes), index)
 	note.State = digestValues(note.History, excludes, string(attributes), index)
 	if note.State != last.State {
 		x.files = map[string][]byte{"info/exclude": []byte(excludes), "info/attributes": attributes}

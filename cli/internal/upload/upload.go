@@ -3,7 +3,6 @@ package upload
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -118,7 +117,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 			return err
 		}
 	}
-	var gitState string
+	var gitID gitIdentity
 	sends, sendCtx := errgroup.WithContext(ctx)
 	filesSent := make(chan struct{})
 	sends.Go(func() error {
@@ -127,7 +126,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	})
 	if o.WithGit {
 		sends.Go(func() error {
-			exported, state, err := exportGit(sendCtx, git.dir, r.repositories, report)
+			exported, identity, err := exportGit(sendCtx, git.dir, r.repositories, report)
 			if err == nil && o.GitIsOptional {
 				git.store = &delayedStore{Store: store, after: filesSent}
 				err = o.checkLimits(selection.Files()+exported.Files(), selection.Bytes+exported.Bytes)
@@ -135,7 +134,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 			if err == nil {
 				err = git.sendChanges(sendCtx, exported.Entries)
 			}
-			gitState = state
+			gitID = identity
 			if o.GitIsOptional && sendCtx.Err() == nil {
 				r.GitError = err
 				return nil
@@ -160,7 +159,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	// Use git's logical state for the id, because the same objects can be split into packs in
 	// different ways.
 	case o.NeedsStableID && o.WithGit:
-		r.ID = fmt.Sprintf("%x", sha256.Sum256([]byte(layers.Digest(files.files)+gitState)))
+		r.ID, r.ID070 = gitID.identifyUpload(layers.Digest(files.files))
 	case o.NeedsStableID:
 		r.ID, err = files.digestWhole(ctx, selection)
 	default:
