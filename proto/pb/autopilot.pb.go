@@ -25,9 +25,12 @@ const (
 
 // Autopilot is the autopilot's data in the replicated state, which each new leader takes over.
 type Autopilot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Settings      *AutopilotSettings     `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	Roles         []*MemberRole          `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"` // only for members that have a role
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Settings *AutopilotSettings     `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	Roles    []*MemberRole          `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"` // only for members that have a role
+	// The last known zone of each name that a member has or had, the members first. It only advises
+	// set-up, and needs no feature level: older nodes store it unread, and an older leader drops it.
+	LastZones     []*NodeZone `protobuf:"bytes,3,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,6 +79,65 @@ func (x *Autopilot) GetRoles() []*MemberRole {
 	return nil
 }
 
+func (x *Autopilot) GetLastZones() []*NodeZone {
+	if x != nil {
+		return x.LastZones
+	}
+	return nil
+}
+
+type NodeZone struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the node's name
+	Zone          string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeZone) Reset() {
+	*x = NodeZone{}
+	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeZone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeZone) ProtoMessage() {}
+
+func (x *NodeZone) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeZone.ProtoReflect.Descriptor instead.
+func (*NodeZone) Descriptor() ([]byte, []int) {
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NodeZone) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NodeZone) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
 // AutopilotSettings are the operator's settings for autopilot. In the replicated state, a missing
 // field has its default. In a request, a missing field is left unchanged.
 type AutopilotSettings struct {
@@ -96,7 +158,7 @@ type AutopilotSettings struct {
 
 func (x *AutopilotSettings) Reset() {
 	*x = AutopilotSettings{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -108,7 +170,7 @@ func (x *AutopilotSettings) String() string {
 func (*AutopilotSettings) ProtoMessage() {}
 
 func (x *AutopilotSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[1]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -121,7 +183,7 @@ func (x *AutopilotSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotSettings.ProtoReflect.Descriptor instead.
 func (*AutopilotSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *AutopilotSettings) GetStableAfterMs() int64 {
@@ -171,7 +233,7 @@ type MemberRole struct {
 
 func (x *MemberRole) Reset() {
 	*x = MemberRole{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -183,7 +245,7 @@ func (x *MemberRole) String() string {
 func (*MemberRole) ProtoMessage() {}
 
 func (x *MemberRole) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[2]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -196,7 +258,7 @@ func (x *MemberRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRole.ProtoReflect.Descriptor instead.
 func (*MemberRole) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MemberRole) GetNodeId() string {
@@ -235,7 +297,7 @@ type GetAutopilotRequest struct {
 
 func (x *GetAutopilotRequest) Reset() {
 	*x = GetAutopilotRequest{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +309,7 @@ func (x *GetAutopilotRequest) String() string {
 func (*GetAutopilotRequest) ProtoMessage() {}
 
 func (x *GetAutopilotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[3]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +322,7 @@ func (x *GetAutopilotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAutopilotRequest.ProtoReflect.Descriptor instead.
 func (*GetAutopilotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{4}
 }
 
 type AutopilotStatus struct {
@@ -270,13 +332,14 @@ type AutopilotStatus struct {
 	FailureTolerance uint32                 `protobuf:"varint,3,opt,name=failure_tolerance,json=failureTolerance,proto3" json:"failure_tolerance,omitempty"` // how many more voters may fail
 	Members          []*MemberHealth        `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	ZoneTolerance    *ZoneTolerance         `protobuf:"bytes,5,opt,name=zone_tolerance,json=zoneTolerance,proto3" json:"zone_tolerance,omitempty"` // missing if no member has a zone
+	LastZones        []*NodeZone            `protobuf:"bytes,6,rep,name=last_zones,json=lastZones,proto3" json:"last_zones,omitempty"`             // as in Autopilot; empty from a leader of release 0.7.0 or older
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AutopilotStatus) Reset() {
 	*x = AutopilotStatus{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -288,7 +351,7 @@ func (x *AutopilotStatus) String() string {
 func (*AutopilotStatus) ProtoMessage() {}
 
 func (x *AutopilotStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[4]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -301,7 +364,7 @@ func (x *AutopilotStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutopilotStatus.ProtoReflect.Descriptor instead.
 func (*AutopilotStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AutopilotStatus) GetSettings() *AutopilotSettings {
@@ -339,6 +402,13 @@ func (x *AutopilotStatus) GetZoneTolerance() *ZoneTolerance {
 	return nil
 }
 
+func (x *AutopilotStatus) GetLastZones() []*NodeZone {
+	if x != nil {
+		return x.LastZones
+	}
+	return nil
+}
+
 // ZoneTolerance says which zones the cluster could lose now, one at a time. It would still have a leader,
 // room for new files, and a copy of every artifact, upload and build log.
 type ZoneTolerance struct {
@@ -352,7 +422,7 @@ type ZoneTolerance struct {
 
 func (x *ZoneTolerance) Reset() {
 	*x = ZoneTolerance{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -364,7 +434,7 @@ func (x *ZoneTolerance) String() string {
 func (*ZoneTolerance) ProtoMessage() {}
 
 func (x *ZoneTolerance) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -377,7 +447,7 @@ func (x *ZoneTolerance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneTolerance.ProtoReflect.Descriptor instead.
 func (*ZoneTolerance) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ZoneTolerance) GetSurvived() []string {
@@ -416,7 +486,7 @@ type MemberHealth struct {
 
 func (x *MemberHealth) Reset() {
 	*x = MemberHealth{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -428,7 +498,7 @@ func (x *MemberHealth) String() string {
 func (*MemberHealth) ProtoMessage() {}
 
 func (x *MemberHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -441,7 +511,7 @@ func (x *MemberHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberHealth.ProtoReflect.Descriptor instead.
 func (*MemberHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MemberHealth) GetName() string {
@@ -504,7 +574,7 @@ type SetVoteRequest struct {
 
 func (x *SetVoteRequest) Reset() {
 	*x = SetVoteRequest{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +586,7 @@ func (x *SetVoteRequest) String() string {
 func (*SetVoteRequest) ProtoMessage() {}
 
 func (x *SetVoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +599,7 @@ func (x *SetVoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVoteRequest.ProtoReflect.Descriptor instead.
 func (*SetVoteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetVoteRequest) GetMember() string {
@@ -557,10 +627,15 @@ var File_weir_v1_autopilot_proto protoreflect.FileDescriptor
 
 const file_weir_v1_autopilot_proto_rawDesc = "" +
 	"\n" +
-	"\x17weir/v1/autopilot.proto\x12\aweir.v1\"n\n" +
+	"\x17weir/v1/autopilot.proto\x12\aweir.v1\"\xa0\x01\n" +
 	"\tAutopilot\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.weir.v1.AutopilotSettingsR\bsettings\x12)\n" +
-	"\x05roles\x18\x02 \x03(\v2\x13.weir.v1.MemberRoleR\x05roles\"\xaf\x02\n" +
+	"\x05roles\x18\x02 \x03(\v2\x13.weir.v1.MemberRoleR\x05roles\x120\n" +
+	"\n" +
+	"last_zones\x18\x03 \x03(\v2\x11.weir.v1.NodeZoneR\tlastZones\"2\n" +
+	"\bNodeZone\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\"\xaf\x02\n" +
 	"\x11AutopilotSettings\x12+\n" +
 	"\x0fstable_after_ms\x18\x01 \x01(\x03H\x00R\rstableAfterMs\x88\x01\x01\x124\n" +
 	"\x14remove_dead_after_ms\x18\x02 \x01(\x03H\x01R\x11removeDeadAfterMs\x88\x01\x01\x12\"\n" +
@@ -579,13 +654,15 @@ const file_weir_v1_autopilot_proto_rawDesc = "" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x18\n" +
 	"\astandby\x18\x03 \x01(\bR\astandby\x12\x18\n" +
 	"\ademoted\x18\x04 \x01(\bR\ademoted\"\x15\n" +
-	"\x13GetAutopilotRequest\"\x80\x02\n" +
+	"\x13GetAutopilotRequest\"\xb2\x02\n" +
 	"\x0fAutopilotStatus\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.weir.v1.AutopilotSettingsR\bsettings\x12\x18\n" +
 	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12+\n" +
 	"\x11failure_tolerance\x18\x03 \x01(\rR\x10failureTolerance\x12/\n" +
 	"\amembers\x18\x04 \x03(\v2\x15.weir.v1.MemberHealthR\amembers\x12=\n" +
-	"\x0ezone_tolerance\x18\x05 \x01(\v2\x16.weir.v1.ZoneToleranceR\rzoneTolerance\"f\n" +
+	"\x0ezone_tolerance\x18\x05 \x01(\v2\x16.weir.v1.ZoneToleranceR\rzoneTolerance\x120\n" +
+	"\n" +
+	"last_zones\x18\x06 \x03(\v2\x11.weir.v1.NodeZoneR\tlastZones\"f\n" +
 	"\rZoneTolerance\x12\x1a\n" +
 	"\bsurvived\x18\x01 \x03(\tR\bsurvived\x12!\n" +
 	"\fnot_survived\x18\x02 \x03(\tR\vnotSurvived\x12\x16\n" +
@@ -615,29 +692,32 @@ func file_weir_v1_autopilot_proto_rawDescGZIP() []byte {
 	return file_weir_v1_autopilot_proto_rawDescData
 }
 
-var file_weir_v1_autopilot_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_weir_v1_autopilot_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_weir_v1_autopilot_proto_goTypes = []any{
 	(*Autopilot)(nil),           // 0: weir.v1.Autopilot
-	(*AutopilotSettings)(nil),   // 1: weir.v1.AutopilotSettings
-	(*MemberRole)(nil),          // 2: weir.v1.MemberRole
-	(*GetAutopilotRequest)(nil), // 3: weir.v1.GetAutopilotRequest
-	(*AutopilotStatus)(nil),     // 4: weir.v1.AutopilotStatus
-	(*ZoneTolerance)(nil),       // 5: weir.v1.ZoneTolerance
-	(*MemberHealth)(nil),        // 6: weir.v1.MemberHealth
-	(*SetVoteRequest)(nil),      // 7: weir.v1.SetVoteRequest
+	(*NodeZone)(nil),            // 1: weir.v1.NodeZone
+	(*AutopilotSettings)(nil),   // 2: weir.v1.AutopilotSettings
+	(*MemberRole)(nil),          // 3: weir.v1.MemberRole
+	(*GetAutopilotRequest)(nil), // 4: weir.v1.GetAutopilotRequest
+	(*AutopilotStatus)(nil),     // 5: weir.v1.AutopilotStatus
+	(*ZoneTolerance)(nil),       // 6: weir.v1.ZoneTolerance
+	(*MemberHealth)(nil),        // 7: weir.v1.MemberHealth
+	(*SetVoteRequest)(nil),      // 8: weir.v1.SetVoteRequest
 }
 var file_weir_v1_autopilot_proto_depIdxs = []int32{
-	1, // 0: weir.v1.Autopilot.settings:type_name -> weir.v1.AutopilotSettings
-	2, // 1: weir.v1.Autopilot.roles:type_name -> weir.v1.MemberRole
-	1, // 2: weir.v1.AutopilotStatus.settings:type_name -> weir.v1.AutopilotSettings
-	6, // 3: weir.v1.AutopilotStatus.members:type_name -> weir.v1.MemberHealth
-	5, // 4: weir.v1.AutopilotStatus.zone_tolerance:type_name -> weir.v1.ZoneTolerance
-	2, // 5: weir.v1.MemberHealth.role:type_name -> weir.v1.MemberRole
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2, // 0: weir.v1.Autopilot.settings:type_name -> weir.v1.AutopilotSettings
+	3, // 1: weir.v1.Autopilot.roles:type_name -> weir.v1.MemberRole
+	1, // 2: weir.v1.Autopilot.last_zones:type_name -> weir.v1.NodeZone
+	2, // 3: weir.v1.AutopilotStatus.settings:type_name -> weir.v1.AutopilotSettings
+	7, // 4: weir.v1.AutopilotStatus.members:type_name -> weir.v1.MemberHealth
+	6, // 5: weir.v1.AutopilotStatus.zone_tolerance:type_name -> weir.v1.ZoneTolerance
+	1, // 6: weir.v1.AutopilotStatus.last_zones:type_name -> weir.v1.NodeZone
+	3, // 7: weir.v1.MemberHealth.role:type_name -> weir.v1.MemberRole
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_autopilot_proto_init() }
@@ -645,14 +725,14 @@ func file_weir_v1_autopilot_proto_init() {
 	if File_weir_v1_autopilot_proto != nil {
 		return
 	}
-	file_weir_v1_autopilot_proto_msgTypes[1].OneofWrappers = []any{}
+	file_weir_v1_autopilot_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_autopilot_proto_rawDesc), len(file_weir_v1_autopilot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -95,6 +95,7 @@ func TestAutopilot(t *testing.T) {
 	w.killNode(n5)
 	raft("autopilot set --remove-dead-after 5s")
 	w.untilMembers("n1 n2 n3 (n4)")
+	w.checkLastZone(n5, "b")
 	if out := strings.Join(strings.Fields(raft("autopilot get")), " "); out != "stable-after 1s remove-dead-after 5s min-voters 3 leader-zone -" {
 		t.Errorf("the settings are %q", out)
 	}
@@ -105,6 +106,17 @@ func TestAutopilot(t *testing.T) {
 		}
 	}
 	w.finishInFirstAttempt(build)
+}
+
+// checkLastZone checks that a new leader knows the zone of a removed node.
+func (w *world) checkLastZone(removed *local.Node, zone string) {
+	w.t.Helper()
+	w.WaitUntil("another leader", func() bool { return w.weir(w.AdminFile, "raft", "transfer").Code == 0 })
+	report, err := w.AdminClient.Members().GetAutopilot(w.ctx, &pb.GetAutopilotRequest{})
+	w.Must(err)
+	if !slices.ContainsFunc(report.LastZones, func(z *pb.NodeZone) bool { return z.Name == removed.Name && z.Zone == zone }) {
+		w.t.Errorf("the last zones are %v, and lack zone %s of %s", report.LastZones, zone, removed.Name)
+	}
 }
 
 // finishInFirstAttempt lets the gated job "build" finish. It checks that the job was never

@@ -87,9 +87,7 @@ func ApplyFile(ctx context.Context, e *cmdenv.Env, file string, o ApplyOptions) 
 	if o.HasWorkerFlags {
 		return cmdenv.UsageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
-	if zone := f.Zones[f.Name]; zone != "" { // only release 0.6.0 has written zones into these files
-		e.PrintStatus("%s puts a new node into zone %s. If that is out of date, change `zone` in /etc/weir/%s", file, zone, setup.NodeConfig)
-	}
+	chooseAppliedZone(ctx, e, setup.Machine{Root: "/"}, &f)
 	warnOfGossip(ctx, e, setup.Machine{Root: "/"}, f)
 	check := func(m setup.Machine) error {
 		return errors.Join(m.CheckNode(f), checkNodeMachine(ctx, e, m, f, o.BehindNAT))

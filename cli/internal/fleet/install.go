@@ -122,7 +122,7 @@ type installer struct {
 	pins          []mtls.Pin
 	members       []*pb.Member
 	nodeVersions  []string
-	memberZones   map[string]string // zones by member name
+	lastZones     map[string]string // by the names of members and former members
 	agreedLevel   uint32
 	hadNoMajority bool
 	listedPools   []*pb.Pool

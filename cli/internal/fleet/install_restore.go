@@ -183,7 +183,7 @@ func (s *installer) checkRestoreMachine(m *sshMachine) error {
 			"To give that data up, move the content of its data directory away")
 	}
 	if m.becomesNode() && m.zone == "" && len(s.listSnapshotZones()) > 0 {
-		return fmt.Errorf("it needs a zone, and the snapshot does not say which node was in which (%s): add --zone ZONE=%s",
+		return fmt.Errorf("it needs a zone, since the lost cluster had zones (%s): add --zone ZONE=%s",
 			ui.Clean(strings.Join(s.listSnapshotZones(), ", ")), m.Text)
 	}
 	level, err := m.remote.ReadPreparedLevel()
@@ -193,8 +193,7 @@ func (s *installer) checkRestoreMachine(m *sshMachine) error {
 	return err
 }
 
-// listSnapshotZones returns the sorted zones of the lost cluster. The snapshot records zones by the
-// lost nodes' ids, so it does not tell which new node belongs in which zone.
+// listSnapshotZones returns the sorted zones of the lost cluster.
 func (s *installer) listSnapshotZones() (zones []string) {
 	if s.restoration == nil {
 		return nil

@@ -1,9 +1,9 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -48,41 +48,54 @@ func (s *installer) planZones() error {
 	return nil
 }
 
-// learnZones asks the leader for the members' zones, since it also knows those of members that are down. Without a
-// leader, only the zones of the nodes that answer are known.
-func (s *installer) learnZones(ctx context.Context, cl *client.Client, reports []client.NodeReport) {
-	s.memberZones = map[string]string{}
+const lastZoneNotice = "node %s gets zone %s, the last one that the cluster knew for it"
+
+// fetchLastZones asks the leader for the last zone of each name that a member has or had. It returns an
+// empty map if no leader answers.
+func fetchLastZones(ctx context.Context, cl health.Cluster) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
+	defer cancel()
+	recorded, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+	zones := map[string]string{}
+	for _, z := range recorded.GetLastZones() {
+		zones[z.Name] = z.Zone
+	}
+	for _, m := range recorded.GetMembers() { // a leader of release 0.7.0 or older knows only these
+		zones[m.Name] = cmp.Or(m.Role.GetZone(), zones[m.Name])
+	}
+	return zones
+}
+
+// learnZones asks the leader for the nodes' zones, since it also knows those of nodes that are down or were removed.
+// Without a leader, only the zones of the nodes that answer are known. describeZoneDoubts warns about any node that
+// ends up without a zone.
+func (s *installer) learnZones(ctx context.Context, cl health.Cluster, reports []client.NodeReport) {
+	s.lastZones = map[string]string{}
 	if !s.hadNoMajority {
-		ctx, cancel := context.WithTimeout(ctx, health.StopCheckTimeout)
-		defer cancel()
-		// Ignore the error: describeZoneDoubts warns about any node that ends up without a zone.
-		recorded, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{})
-		for _, m := range recorded.GetMembers() {
-			s.memberZones[m.Name] = m.Role.GetZone()
-		}
+		s.lastZones = fetchLastZones(ctx, cl)
 	}
 	for _, r := range reports {
 		if r.Status.GetZone() != "" {
 			// Prefer the node's own report, because the leader may not have recorded a change of
 			// zone yet.
-			s.memberZones[r.Status.Name] = r.Status.Zone
+			s.lastZones[r.Status.Name] = r.Status.Zone
 		}
 	}
 }
 
-// chooseZone decides a node's zone. A new machine gets the zone given with --zone, or else the zone
-// of the member that it replaces. An existing node keeps its zone.
+// chooseZone decides a node's zone. A new machine gets the zone given with --zone, or else the last zone
+// of its name. An existing node keeps its zone.
 func (s *installer) chooseZone(m *sshMachine) error {
 	if m.node == nil {
 		return nil
 	}
 	name := m.node.Name
 	switch {
-	case m.becomesNode() && m.zone == "" && s.memberZones[name] != "":
-		m.zone = s.memberZones[name]
-		s.PrintStatus("node %s gets zone %s, as the cluster has it", name, ui.Clean(m.zone))
+	case m.becomesNode() && m.zone == "" && s.lastZones[name] != "":
+		m.zone = s.lastZones[name]
+		s.PrintStatus(lastZoneNotice, name, ui.Clean(m.zone))
 	case m.becomesNode():
-	case m.zone == "" || m.zone == m.identity.Zone || m.zone == s.memberZones[name]:
+	case m.zone == "" || m.zone == m.identity.Zone || m.zone == s.lastZones[name]:
 		m.zone = m.identity.Zone
 	default:
 		return fmt.Errorf("it is a node already, and not in zone %s: set `zone: "+
@@ -94,7 +107,10 @@ func (s *installer) chooseZone(m *sshMachine) error {
 
 // listZones returns the zones that the cluster has before this run, sorted.
 func (s *installer) listZones() []string {
-	zones := slices.AppendSeq(s.listSnapshotZones(), maps.Values(s.memberZones))
+	zones := s.listSnapshotZones()
+	for _, m := range s.members {
+		zones = append(zones, s.lastZones[m.Name])
+	}
 	for _, m := range s.machines {
 		zones = append(zones, m.identity.Zone)
 	}
@@ -116,7 +132,7 @@ func (s *installer) describeZoneDoubts() string {
 		case !m.becomesNode() || slices.Contains(zones, m.zone):
 		case m.zone == "":
 			doubts = append(doubts, fmt.Sprintf("Node %s gets no zone, although others have one: add --zone ZONE=%s.", m.node.Name, m.Text))
-		default:
+		case m.zone != s.lastZones[m.node.Name]:
 			doubts = append(doubts, fmt.Sprintf("Node %s begins the new zone %s.", m.node.Name, m.zone))
 		}
 	}

@@ -42,6 +42,18 @@ func TestSetupSSHReadsZones(t *testing.T) {
 	}
 }
 
+// zonedCluster has the members n1 and n3, and remembers the zone of a node that was removed.
+type zonedCluster struct{ hopefulCluster }
+
+func (c zonedCluster) Members() pb.MembershipClient { return c }
+
+func (zonedCluster) GetAutopilot(context.Context, *pb.GetAutopilotRequest, ...grpc.CallOption) (*pb.AutopilotStatus, error) {
+	return &pb.AutopilotStatus{
+		Members:   []*pb.MemberHealth{{Name: "n1", Role: &pb.MemberRole{Zone: "fra"}}, {Name: "n3", Role: &pb.MemberRole{Zone: "lon"}}},
+		LastZones: []*pb.NodeZone{{Name: "removed", Zone: "ams"}},
+	}, nil
+}
+
 func TestSetupSSHTakesZonesFromTheCluster(t *testing.T) {
 	for _, c := range []struct {
 		node, flag string
@@ -52,13 +64,18 @@ func TestSetupSSHTakesZonesFromTheCluster(t *testing.T) {
 		{node: "n3", wantZone: "lon"},
 		{node: "n3", flag: "fra", wantZone: "fra"},
 		{node: "n3", flag: "Lon", wantZone: "Lon", wantSaid: "n3 begins the new zone Lon. So far the cluster has these zones: fra, lon."},
+		{node: "removed", wantZone: "ams"},
+		{node: "removed", flag: "ams", wantZone: "ams"},
+		{node: "removed", flag: "fra", wantZone: "fra"},
+		{node: "n4", flag: "ams", wantZone: "ams", wantSaid: "n4 begins the new zone ams"},
 		{node: "n4", wantSaid: "n4 gets no zone"},
 		{node: "n3", identity: setup.Identity{Node: "n3", Zone: "ams"}, wantZone: "ams"},
 		{node: "n3", flag: "fra", identity: setup.Identity{Node: "n3", Zone: "lon"}, wantZone: "fra", wantSaid: "a node already"},
 	} {
 		m := &sshMachine{node: &setup.Node{Name: c.node}, zone: c.flag, identity: c.identity}
 		s := &installer{Env: &cmdenv.Env{Stderr: io.Discard}, machines: []*sshMachine{m}}
-		s.memberZones = map[string]string{"n1": "fra", "n3": "lon"}
+		s.members = []*pb.Member{{Name: "n1"}, {Name: "n3"}}
+		s.learnZones(t.Context(), zonedCluster{}, nil)
 		err := s.chooseZone(m)
 		said := s.describeZoneDoubts()
 		if err != nil {

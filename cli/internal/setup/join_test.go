@@ -36,7 +36,7 @@ func TestLastNodeGetsTheConfigurationOfAnOnlyNode(t *testing.T) {
 	text := nodeConfig(f).text
 	for _, gone := range []Node{f.Nodes[1], f.Nodes[2]} {
 		f.RemoveNode(gone.Name)
-		text = must(removeFromJoin(text, gone.Address(), f.joinAddresses()))
+		text = must(removeFromJoin(text, gone.Address(), f.JoinAddresses()))
 	}
 	if want := nodeConfig(f).text; text != want {
 		t.Errorf("got\n%s\nwant\n%s", text, want)

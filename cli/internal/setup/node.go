@@ -23,9 +23,9 @@ const NodeConfig = "node.yaml"
 
 func nodeConfig(f NodeFile) config {
 	if f.hasGrown() {
-		return formatNodeConfig(f, f.joinAddresses(), "")
+		return formatNodeConfig(f, f.JoinAddresses(), "")
 	}
-	return formatNodeConfig(f, f.joinAddresses(), strconv.Itoa(len(f.Nodes)))
+	return formatNodeConfig(f, f.JoinAddresses(), strconv.Itoa(len(f.Nodes)))
 }
 
 // formatNodeConfig generates a node's configuration. If bootstrapExpect is empty, the node cannot
@@ -45,6 +45,12 @@ func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config 
 	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\nlog-json: true\n\n", f.Profile, tlsDir, nodeDataDir)
 	b.WriteString("# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
 	return config{NodeConfig, appendSettings(b.String(), f.Settings), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}
+}
+
+// IsNode reports whether the machine has a node's certificate.
+func (m Machine) IsNode() bool {
+	_, err := os.Stat(m.underRoot(tlsDir + "/" + certFile))
+	return err == nil
 }
 
 // CheckNode returns the error that InstallNode's checks would return, without changing anything.
@@ -70,7 +76,7 @@ func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error)
 		join = append(join, item.Value)
 	}
 	if f.hasGrown() && string(have) == formatNodeConfig(f, join, settings["bootstrap-expect"].Value).text {
-		missing := slices.DeleteFunc(f.joinAddresses(), func(address string) bool { return slices.Contains(join, address) })
+		missing := slices.DeleteFunc(f.JoinAddresses(), func(address string) bool { return slices.Contains(join, address) })
 		return formatNodeConfig(f, append(join, missing...), ""), false, nil
 	}
 	c = nodeConfig(f)
@@ -82,7 +88,7 @@ func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error)
 }
 
 func (f NodeFile) adviseOnJoin() string {
-	return fmt.Sprintf("remove bootstrap-expect there, and set `join: [\"%s\"]`", strings.Join(f.joinAddresses(), `", "`))
+	return fmt.Sprintf("remove bootstrap-expect there, and set `join: [\"%s\"]`", strings.Join(f.JoinAddresses(), `", "`))
 }
 
 func (m Machine) installNodeConfig(f NodeFile) error {

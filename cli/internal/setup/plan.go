@@ -7,6 +7,7 @@ package setup
 
 import (
 	"cmp"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,8 +17,11 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/grpc/credentials"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -218,11 +222,12 @@ type NodeFile struct {
 }
 
 // TLSFiles are the files of a node's TLS directory, in the order in which they are written.
-var TLSFiles = []string{caFile, gossipFile, "node-key.pem", certFile}
+var TLSFiles = []string{caFile, gossipFile, keyFile, certFile}
 
 const (
 	caFile     = "ca.pem"
 	certFile   = "node.pem"
+	keyFile    = "node-key.pem"
 	gossipFile = "gossip.key"
 )
 
@@ -230,6 +235,20 @@ const (
 func (f NodeFile) Node() Node {
 	nodes := f.AllNodes()
 	return nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.Name == f.Name })]
+}
+
+// Credentials returns the credentials with which the file's node calls other nodes.
+func (f NodeFile) Credentials() (credentials.TransportCredentials, error) {
+	cert, err := tls.X509KeyPair([]byte(f.TLS[certFile]), []byte(f.TLS[keyFile]))
+	if err != nil {
+		return nil, err
+	}
+	pins := PinsOf([]byte(f.TLS[caFile]))
+	return mtls.Dialing(func(host string) *tls.Config {
+		config := mtls.PinnedConfig(pins, host, mtls.ProtoGRPC)
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
+		return config
+	}), nil
 }
 
 // SetZone sets the zone of the node that the file is for. An empty string means no zone.
@@ -245,8 +264,8 @@ func (f NodeFile) listPeers() []Node {
 // cluster without the added nodes.
 func (p Plan) hasGrown() bool { return len(p.Added)+len(p.Others) > 0 }
 
-// joinAddresses returns the addresses of the node's peers, for its join setting.
-func (f NodeFile) joinAddresses() []string { return Plan{Nodes: f.listPeers()}.Addresses() }
+// JoinAddresses returns the addresses of the node's peers, for its join setting.
+func (f NodeFile) JoinAddresses() []string { return Plan{Nodes: f.listPeers()}.Addresses() }
 
 // Encode returns the text of a Plan or NodeFile.
 func Encode[T Plan | NodeFile](v T) []byte {

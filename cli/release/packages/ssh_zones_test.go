@@ -27,8 +27,23 @@ func TestSetupWithZones(t *testing.T) {
 	n3 := named["n3"]
 	n3.run("sed -i 's/^zone:.*/zone: london/' /etc/weir/node.yaml; systemctl restart weir-server")
 	own.await("weir raft autopilot health" + asAdmin + " | grep 'n3 *london'")
-	n3.run("systemctl stop weir-server; rm -r /var/lib/weir/* /etc/weir/tls /etc/weir/node.yaml")
+	const emptyNode = "systemctl stop weir-server; rm -r /var/lib/weir/* /etc/weir/tls /etc/weir/node.yaml"
+	n3.run(emptyNode)
 	own.expect(replaceNode, 0, "node n3 gets zone london")
+	own.await("weir status" + asAdmin + " | grep 'survives the loss of any zone'")
+
+	// It also gets that zone if the node was removed first, whether over ssh or from its file.
+	removeNode := func() {
+		n3.run(emptyNode)
+		own.run("weir raft remove n3 --force" + asAdmin)
+	}
+	removeNode()
+	own.expect(replaceNode, 0, "node n3 gets zone london")
+	own.await("weir status" + asAdmin + " | grep 'survives the loss of any zone'")
+	removeNode()
+	own.run("cp weir-cluster/n3.setup .")
+	own.copyTo(n3, "n3.setup")
+	n3.expect("chmod 600 n3.setup; /usr/local/bin/weir setup apply n3.setup", 0, "node n3 gets zone london")
 	own.await("weir status" + asAdmin + " | grep 'survives the loss of any zone'")
 
 	for _, name := range []string{"n1", "n4"} {

@@ -18,8 +18,10 @@ func (p *Pilot) Report(ctx context.Context) (*pb.AutopilotStatus, error) {
 		return nil, err
 	}
 	c := p.describeCluster()
+	stored := p.storedRecord()
 	status := &pb.AutopilotStatus{
-		Settings: p.withDefaults(p.storedRecord().Settings), Healthy: len(filter(c.members, member.isHealthy)) == len(c.members),
+		Settings: p.withDefaults(stored.Settings), Healthy: len(filter(c.members, member.isHealthy)) == len(c.members),
+		LastZones: stored.LastZones,
 	}
 	slices.SortFunc(c.members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
 	for _, m := range c.members {

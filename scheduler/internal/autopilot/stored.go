@@ -61,35 +61,43 @@ func roleOf(a *pb.Autopilot, id raftnode.NodeID) *pb.MemberRole {
 	return &pb.MemberRole{NodeId: string(id)}
 }
 
-// changeRoles lets change edit the role of each member, and forgets those of former members. The
-// caller holds p.changing.
-func (p *Pilot) changeRoles(ctx context.Context, change func(raftnode.NodeID, *pb.MemberRole)) error {
+// changeRoles returns a new record in which change has edited the role of each member. It has no roles
+// of former members. The caller holds p.changing.
+func (p *Pilot) changeRoles(change func(raftnode.Member, *pb.MemberRole)) *pb.Autopilot {
 	old := p.storedRecord()
-	a := &pb.Autopilot{Settings: old.Settings}
+	a := &pb.Autopilot{Settings: old.Settings, LastZones: old.LastZones}
 	for _, m := range p.node.Members() {
 		role := roleOf(old, m.ID)
-		change(m.ID, role)
+		change(m, role)
 		if role.Zone != "" || role.Demoted {
 			a.Roles = append(a.Roles, role)
 		}
 	}
-	return p.storeRecord(ctx, a)
+	return a
 }
 
 // noteZones stores the zone and standby setting that each member reports. The next leader needs
 // them even for members that have died and cannot be asked.
 func (p *Pilot) noteZones(ctx context.Context, seen map[raftnode.NodeID]observation) error {
-	return p.changeRoles(ctx, func(id raftnode.NodeID, role *pb.MemberRole) {
-		if status := seen[id].status; status != nil {
+	var known []*pb.NodeZone
+	a := p.changeRoles(func(m raftnode.Member, role *pb.MemberRole) {
+		status := seen[m.ID].status
+		if status != nil {
 			role.Zone, role.Standby = status.Zone, status.Standby
 		}
+		if status != nil || role.Zone != "" {
+			known = append(known, &pb.NodeZone{Name: m.Name, Zone: role.Zone})
+		}
 	})
+	a.LastZones = updateLastZones(a.LastZones, known)
+	return p.storeRecord(ctx, a)
 }
 
 func (p *Pilot) noteDemoted(ctx context.Context, member raftnode.NodeID, demoted bool) error {
-	return p.changeRoles(ctx, func(id raftnode.NodeID, role *pb.MemberRole) {
-		if id == member {
+	a := p.changeRoles(func(m raftnode.Member, role *pb.MemberRole) {
+		if m.ID == member {
 			role.Demoted = demoted
 		}
 	})
+	return p.storeRecord(ctx, a)
 }
