@@ -106,6 +106,7 @@ type exportNote struct {
 	State   string   `json:"state"`   // a digest of the repository's state
 	History string   `json:"history"` // a digest of the part of the state that determines commits and refs
 	Pins    []string `json:"pins"`    // export.pinned for each of export.nested
+	Pushed  string   `json:"pushed"`  // see digestPushed
 	Files   int      `json:"files"`
 	Boot    string   `json:"boot"`
 
@@ -148,6 +149,8 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 			return note, err
 		}
 		last = exportNote{}
+	} else if last.Pushed != x.digestPushed(ctx) {
+		last = exportNote{} // Choose the files again, but keep the copy's packs.
 	} else if last.Version == note.Version && last.Identity != (gitIdentity{}) {
 		return last, nil
 	}
@@ -173,7 +176,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 			return note, err
 		}
 	}
-	note.Files = x.countFiles()
+	note.Pushed, note.Files = x.digestPushed(ctx), x.countFiles()
 	if text, err = json.Marshal(note); err != nil {
 		return note, err
 	}

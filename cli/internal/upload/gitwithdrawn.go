@@ -103,6 +103,17 @@ func (x *export) diffUnpushed(ctx context.Context, h *history) (*fileChanges, er
 	return c, err
 }
 
+// digestPushed returns a text that changes when other commits count as pushed. It returns "" if the
+// export holds back no file, since a push then changes nothing.
+func (x *export) digestPushed(ctx context.Context) string {
+	if _, err := os.Stat(filepath.Join(x.to, layers.HeldBack)); err != nil {
+		return ""
+	}
+	// Ignore the error: the digest then changes, and diffUnpushed reports damaged refs.
+	remoteTips, _ := x.runGit(ctx, nil, "rev-parse", "--remotes")
+	return digestValues(remoteTips, slices.Sorted(slices.Values(x.listFetchedTips(ctx))))
+}
+
 // fileChanges says what some commits have done to files. Names are as git quotes them.
 type fileChanges struct {
 	versions map[string][]string // the ids of the new contents of each name

@@ -136,3 +136,19 @@ func TestExportHoldsBackFileAfterFetchOfOwnCommits(t *testing.T) {
 		})
 	}
 }
+
+func TestExportHasHeldBackFileAfterPush(t *testing.T) {
+	for _, remote := range []string{"origin", "fork"} {
+		t.Run(remote, func(t *testing.T) {
+			store, dir, server := newStore(t), newRepository(t), t.TempDir()
+			mustRunGit(t, server, "", "init", "--quiet", "--bare")
+			mustRunGit(t, dir, "", "remote", "add", remote, server)
+			importCommits(t, dir, describeWrite("notes", "secret")+nextCommit+"D notes\n"+nextCommit)
+			if hasSecret(exportRepository(t, store, dir)) {
+				t.Error("the job has the file before the push")
+			}
+			mustRunGit(t, dir, "", "push", "--quiet", remote, "b9") // sets no upstream, so the job's refs stay the same
+			checkGitsAnswers(t, exportRepository(t, store, dir), dir, "log --patch")
+		})
+	}
+}
