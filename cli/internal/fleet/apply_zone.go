@@ -5,8 +5,10 @@ package fleet
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/cmdenv"
+	"github.com/weirbuild/weir/cli/internal/health"
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -16,31 +18,51 @@ import (
 // such a zone, the file stays as it is.
 func chooseAppliedZone(ctx context.Context, e *cmdenv.Env, m setup.Machine, f *setup.NodeFile) {
 	_, hasZone := m.Setting(setup.NodeConfig, "zone")
-	var last string
+	var known clusterZones
 	if !m.IsNode() && !hasZone {
-		last = askForLastZone(ctx, e, *f)
+		// Ignore the error: the node has no peers, or the checks of its keys will report it.
+		if cl, err := connectWithNodeFile(e, *f); err == nil {
+			defer cl.Close()
+			known = askForZones(ctx, cl)
+		}
 	}
-	switch written := f.Zones[f.Name]; {
+	known.assignZone(e, f)
+}
+
+// clusterZones is what a cluster knows about its zones.
+type clusterZones struct {
+	last    map[string]string // see fetchLastZones
+	current []string          // the zones of the nodes that have answered, sorted
+}
+
+// askForZones returns no zones if the cluster does not answer, as while it is first set up.
+func askForZones(ctx context.Context, cl health.Cluster) (z clusterZones) {
+	reports := cl.Survey(ctx)
+	if !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return len(r.Status.GetMembers()) > 0 }) {
+		return z
+	}
+	for _, r := range reports {
+		if zone := r.Status.GetZone(); zone != "" {
+			z.current = append(z.current, zone)
+		}
+	}
+	slices.Sort(z.current)
+	return clusterZones{last: fetchLastZones(ctx, cl), current: slices.Compact(z.current)}
+}
+
+// assignZone puts the node's last zone into f, and says so. It warns if the node gets no zone,
+// although others have one.
+func (z clusterZones) assignZone(e *cmdenv.Env, f *setup.NodeFile) {
+	switch last, written := z.last[f.Name], f.Zones[f.Name]; {
 	case last != "":
 		f.SetZone(last)
 		e.PrintStatus(lastZoneNotice, f.Name, ui.Clean(last))
 	case written != "": // only release 0.6.0 has written zones into these files
 		e.PrintStatus("the file puts a new node into zone %s. If that is out of date, change `zone` in /etc/weir/%s", written, setup.NodeConfig)
+	case len(z.current) > 0:
+		e.PrintStatus("warning: node %s gets no zone, although other nodes have one (%s): set `zone` in /etc/weir/%s afterwards, "+
+			"and restart the node when `weir raft may-stop %[1]s` says yes", f.Name, ui.Clean(strings.Join(z.current, ", ")), setup.NodeConfig)
 	}
-}
-
-// askForLastZone asks the other nodes of a file for the last zone of its node. It returns "" if the
-// cluster knows none or does not answer, as while it is first set up.
-func askForLastZone(ctx context.Context, e *cmdenv.Env, f setup.NodeFile) string {
-	cl, err := connectWithNodeFile(e, f)
-	if err != nil {
-		return "" // the node has no peers, or the checks of its keys will report the error
-	}
-	defer cl.Close()
-	if !slices.ContainsFunc(cl.Survey(ctx), func(r client.NodeReport) bool { return len(r.Status.GetMembers()) > 0 }) {
-		return ""
-	}
-	return fetchLastZones(ctx, cl)[f.Name]
 }
 
 func connectWithNodeFile(e *cmdenv.Env, f setup.NodeFile) (*client.Client, error) {
