@@ -272,3 +272,12 @@ func TestExportOfTwinBranchesFitsDiskThatIgnoresCase(t *testing.T) {
 	testenv.Must(t, os.Remove(filepath.Join(export, ".git", "refs", "heads", "Main"))) // as a worker on such a disk does
 	checkGitsAnswers(t, export, dir, "rev-parse HEAD Main main", "branch --show-current")
 }
+
+// After git checkout Fix on a disk that ignores case, git lists only the branch fix. A ref outside
+// refs/heads has the same effect on any disk.
+func TestExportHasCurrentBranchThatGitDoesNotList(t *testing.T) {
+	store, dir := newStore(t), newRepository(t)
+	mustRunGit(t, dir, "", "update-ref", "refs/other/fix", "HEAD")
+	mustRunGit(t, dir, "", "symbolic-ref", "HEAD", "refs/other/fix")
+	checkGitsAnswers(t, exportRepository(t, store, dir), dir, "rev-parse HEAD", "symbolic-ref HEAD")
+}

@@ -74,6 +74,11 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 		r.head = strings.TrimSpace(out)
 	}
 	r.listing = fmt.Sprint(r.objectFormat, r.head, r.shortHead, r.branch, r.upstream, r.remoteHead, r.branches, r.tags)
+	// On a disk that ignores case, git checkout Fix accepts the branch fix, and git lists no Fix.
+	// Add it after making the listing, which is part of gitIdentity.
+	if r.branch != "" && r.head != "" {
+		r.branches[r.branch] = r.head
+	}
 	return r, nil
 }
 
