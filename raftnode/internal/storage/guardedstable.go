@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/waitlock"
 )
 
 // guardedStable is the stable store, which holds Raft's term and vote. Raft cannot handle its
@@ -21,7 +22,7 @@ type guardedStable struct {
 	log            hclog.Logger
 	closing        <-chan struct{}
 
-	mu    sync.RWMutex // guards store; held for writing only to replace it
+	mu    waitlock.RWMutex // guards store; held for writing only to replace it
 	store stableStore
 
 	probing chan struct{} // holds one token while no probe is being written

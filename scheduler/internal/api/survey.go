@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -22,7 +23,7 @@ type Survey struct {
 	Disk  func() string // says what is wrong with this node's disk, or returns ""
 	Peers Peers
 
-	mu   sync.Mutex
+	mu   waitlock.Mutex // held during a survey, so that callers share it
 	text string
 	at   time.Time
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/waitlock"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/state"
@@ -39,7 +40,7 @@ type Config struct {
 type Pilot struct {
 	Config
 	node     *raftnode.Node
-	changing sync.Mutex // held from a decision until its change is made
+	changing waitlock.Mutex // held from a decision until its change is made
 
 	mu          sync.Mutex
 	begun       time.Time // when this node became the leader
